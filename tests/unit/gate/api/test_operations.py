@@ -16,6 +16,7 @@ from l2sync.node import api
 from l2sync.schema.events import EventKind
 from l2sync.schema.gate import GateQuery
 from l2sync.schema.overlay import BridgeQuery, TellSegmentsQuery
+from l2sync.schema.quorum import LocksQuery
 from l2sync.schema.requests import HooksQuery, Named, Query, UnlockQuery
 from tests.unit.agent.control_bench import grant
 
@@ -32,7 +33,7 @@ def test_every_request_to_the_agent_has_an_operation() -> None:
     asked = {name for part in (broker, cluster, events, locks, operations, quorum, trees) for name in vars(part)} | {
         "StatusQuery"
     }
-    others = {UnlockQuery, HooksQuery, BridgeQuery, TellSegmentsQuery}
+    others = {UnlockQuery, HooksQuery, BridgeQuery, TellSegmentsQuery, LocksQuery}
     assert {one.__name__ for one in flat(Query) - flat(GateQuery) - others} <= asked
 
 
