@@ -123,7 +123,7 @@ class ForOthers:
         """Whose locks the tokens are of, as far as is known here."""
 
     async def answer(self, host: str, body: bytes) -> bytes:
-        """Answer a request of another host. Never raises."""
+        """Answer a request of another host. Raises NotReached without a majority, so that it asks a third one."""
         try:
             query = _query(body)
             if reason := _objection(host, query):
@@ -134,9 +134,11 @@ class ForOthers:
         except msgspec.DecodeError as error:
             return encode_line(failure("bad_request", str(error)))
         except RequestFailed as error:
+            if error.code == "no_majority":
+                raise NotReached(str(error)) from None
             return encode_line(failure(error.code, str(error)))
         except NoAgent as error:
-            return encode_line(failure("no_majority", str(error)))
+            raise NotReached(str(error)) from None
         if isinstance(query, LeaseQuery):
             self._owners[self._agent.decode(reply, LeaseInfo).token] = host
         return encode_line(reply)

@@ -17,7 +17,7 @@ class Refused(NotReached):
 
 
 Answerer: TypeAlias = Callable[[str, bytes], Awaitable[bytes]]
-"""Answers the requests of one kind. Gets the asking host's name, and the body. May raise Refused."""
+"""Answers the requests of one kind. Gets the asking host's name, and the body. It refuses by NotReached."""
 
 
 class Caller(NamedTuple):

@@ -6,19 +6,20 @@ import itertools
 import secrets
 import time
 from collections.abc import Awaitable, Callable, Iterable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass, field
 
 import trio
 import zmq
 
 from l2sync.gate.http.settings import split_address
-from l2sync.gate.overlay.coordinator.base import Place
+from l2sync.gate.overlay.coordinator.base import NotReached, Place
 from l2sync.gate.overlay.settings import OverlaySettings
 from l2sync.overlay.wide_queue import SECOND
 from l2sync.schema.overlay import BridgeInfo, SegmentLink
 
 from .admission import Admission
-from .base import Answerer, Caller, Host, NoLink, Refused
+from .base import Answerer, Caller, Host, NoLink
 from .connection import Connection
 from .dialer import Dialer
 from .introduction import Connect, Introduction
@@ -26,6 +27,7 @@ from .listener import Listener
 from .requests import ANSWER, REQUEST, Requests
 
 _LOOK_EVERY_S = 0.5
+_MOST_ASKED = 3
 _REQUESTS = (REQUEST[0], ANSWER[0])
 
 
@@ -36,6 +38,8 @@ class _Peer:
     host: Host
     instance: str
     connections: list[Connection] = field(default_factory=list)
+    failed_at: int = 0
+    """When it last failed to answer a request that any host could have answered (ns)."""
 
 
 class Links:
@@ -123,27 +127,26 @@ class Links:
             self._dial(addresses)
 
     async def request(self, to: str | None, kind: str, body: bytes, within_s: float) -> bytes:
-        """Ask a host, by its name; with None, the configured ones, until one answers. Returns the answer.
+        """Ask a host, by its name; with None, one after the other, until one answers. Returns the answer.
 
         Raises NoLink if there is none in time, and Refused.
         """
-        refused: Refused | None = None
         with trio.move_on_after(within_s):
             while True:
                 changed = self._changed
-                for host in self._overlords() if to is None else [to]:
-                    try:
-                        return await self._requests.ask(host, kind, body)
-                    except NoLink:
-                        continue
-                    except Refused as error:
-                        refused = error
-                        if to is not None:
-                            raise
-                if refused is not None:
-                    raise refused
+                with suppress(NoLink):
+                    return await (self._ask_any(kind, body) if to is None else self._requests.ask(to, kind, body))
                 await changed.wait()
-        raise NoLink(f"{to or 'none of the overlords'} has not answered within {within_s:g} s")
+        raise NoLink(f"{to or 'no other host'} has {'not ' if to else ''}answered within {within_s:.1f} s")
+
+    def reaches(self, name: str) -> bool:
+        """Whether there is a link with this host."""
+        return name in self._peers
+
+    def overlords(self) -> list[str]:
+        """The names of the configured hosts with which there is a link."""
+        dialers = [self._dialers.get((address,)) for address in self._settings.overlords]
+        return [dialer.host for dialer in dialers if dialer is not None and dialer.host in self._peers]
 
     def send(self, link: int, packet: bytes, *, urgent: bool) -> None:
         """Send a packet to a host, if there is a link. `flush` has to follow."""
@@ -265,9 +268,21 @@ class Links:
             dialer = self._dialers[addresses] = Dialer(self, addresses)
             self._nursery.start_soon(dialer.run)
 
-    def _overlords(self) -> list[str]:
-        dialers = [self._dialers.get((address,)) for address in self._settings.overlords]
-        return [dialer.host for dialer in dialers if dialer is not None and dialer.host in self._peers]
+    async def _ask_any(self, kind: str, body: bytes) -> bytes:
+        """Ask a few hosts, the overlords first. One that refuses, or takes too long, is the last to be asked again."""
+        overlords, failure = self.overlords(), NotReached()
+        peers = sorted(self._peers.values(), key=lambda peer: (peer.failed_at, peer.host.name not in overlords))
+        if not peers:
+            raise NoLink("there is no link")
+        for peer in peers[:_MOST_ASKED]:
+            try:
+                return await self._requests.ask(peer.host.name, kind, body)
+            except NotReached as error:
+                peer.failed_at, failure = time.monotonic_ns(), error
+            except trio.Cancelled:
+                peer.failed_at = time.monotonic_ns()
+                raise
+        raise failure
 
     async def _send_part(self, host: str, packet: bytes) -> None:
         peer = self._peers.get(host)

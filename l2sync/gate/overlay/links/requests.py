@@ -10,6 +10,8 @@ from typing import TypeAlias
 import structlog
 import trio
 
+from l2sync.gate.overlay.coordinator.base import NotReached
+
 from .base import Answerer, NoLink, Refused
 
 _HEAD = struct.Struct(">cIcB")
@@ -106,7 +108,7 @@ class Requests:
     async def _answer(self, host: str, number: int, kind: str, body: bytes) -> None:
         try:
             answer, end = await self._found(host, kind, body), _LAST
-        except Refused as error:
+        except NotReached as error:
             answer, end = str(error).encode(), _REFUSED
         try:
             for part in _parts(ANSWER, number, end, b"", answer):
@@ -116,13 +118,13 @@ class Requests:
         self._coming.get(host, {}).pop(number, None)
 
     async def _found(self, host: str, kind: str, body: bytes) -> bytes:
-        """The answer. Raises Refused."""
+        """The answer. Raises NotReached."""
         answerer = self._answerers.get(kind)
         if answerer is None:
             raise Refused(f"this host answers no requests of the kind {kind!r}")
         try:
             return await answerer(host, body)
-        except Refused:
+        except NotReached:
             raise
         except Exception as error:  # in one request, and all others go on
             self._log.error("host_request_failed", kind=kind, host=host, reason=str(error), exc_info=error)
