@@ -48,6 +48,8 @@ from .quorum.gate_carrier import GateCarrier
 from .quorum.member import QuorumMember
 from .quorum.obedience import Obedience
 from .quorum.queue_client import QueueClient
+from .quorum.tunnel import Tunnel
+from .quorum.tunnel_seal import TunnelSeal
 from .runtime.crash_marker import CrashMarker, Work
 from .runtime.driver import Driver
 from .runtime.interfaces import SocketLink
@@ -224,14 +226,17 @@ async def build(
     if control_service.events is not None:
         with trio.CancelScope(shield=True):  # whoever is cancelled here would leave the trees open
             await control_service.events.begin(outdated)
-    carrier = GateCarrier(driver)
-    quorum = _quorum_member(config, node, driver, carrier, outdated)
     rate_limit = RateLimit(node.outgoing_batches.pacer.limit, parse_rate(config.cluster.max_rate))
 
     def away() -> list[str]:
         return [one.name for one in control_service.status().attendance.away]
 
     key_rotation = KeyRotation(node, keys, steps, partial(save_steps, state_dir), away, driver.coalesced_timers)
+    tunnel = _tunnel(config, node, driver, key_rotation) if config.cluster.segment else None
+    carrier = GateCarrier(tunnel or driver)
+    quorum = _quorum_member(config, node, driver, carrier, outdated)
+    if tunnel is not None:
+        tunnel.member, driver.effect_runner.quorum_peer_lost = quorum, tunnel.peer_lost
     obedience = Obedience(node, driver, rate_limit, key_rotation)
     quorum.common_settings.obey, quorum.common_settings.ban = obedience.obey, obedience.ban
     client = QuorumClient(quorum)
@@ -244,7 +249,7 @@ async def build(
         config.cluster.name,
         control_service.naming,
         away,
-        GateRequests(carrier, config.cluster.name),
+        GateRequests(carrier, config.cluster.name, tunnel),
         obedience.prepare,
     )
     return NodeRuntime(node, driver, watches, control_service, quorum, rate_limit, key_rotation, feeds)
@@ -298,6 +303,16 @@ def _control_service(
         journal, driver.tree_executors, service.look, service.agent_status.glance, driver.coalesced_timers
     )
     return service
+
+
+def _tunnel(config: Config, node: Node, driver: Driver, key_rotation: KeyRotation) -> Tunnel:
+    """The quorum's way to its members on other segments."""
+    return Tunnel(
+        driver,
+        TunnelSeal(config.cluster.name, config.node.name, lambda: key_rotation.keys.values()),
+        lambda name: any(peer.name == name and not peer.far for peer in node.ctx.online()),
+        node.cluster.cluster_state.bans.banned,
+    )
 
 
 def _quorum_member(config: Config, node: Node, driver: Driver, carrier: GateCarrier, outdated: bool) -> QuorumMember:

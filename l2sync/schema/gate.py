@@ -1,4 +1,4 @@
-"""What a gate asks of its agent over the control socket. The gate carries the quorum's messages over HTTP."""
+"""What a gate asks of its agent over the control socket. The gate carries the quorum's messages to other hosts."""
 
 from __future__ import annotations
 
@@ -61,4 +61,23 @@ class GateRequestQuery(msgspec.Struct, frozen=True, tag="gate_request", tag_fiel
     message: CarriedMessage
 
 
-GateQuery: TypeAlias = GateTakeQuery | GateAnswerQuery | GateRequestQuery
+class SealedMessage(msgspec.Struct, frozen=True):
+    """A message of the quorum for a host of another segment. Only agents can open it."""
+
+    host: str
+    sealed: bytes
+
+
+class TunnelTakeQuery(msgspec.Struct, frozen=True, tag="tunnel_take", tag_field="request"):
+    """Answered with a list of :class:`SealedMessage` as soon as there are any, or empty after ``wait_s``."""
+
+    wait_s: Seconds = 30
+
+
+class TunnelBringQuery(msgspec.Struct, frozen=True, tag="tunnel_bring", tag_field="request"):
+    """Passes on what the agent of another host has sealed."""
+
+    sealed: bytes
+
+
+GateQuery: TypeAlias = GateTakeQuery | GateAnswerQuery | GateRequestQuery | TunnelTakeQuery | TunnelBringQuery

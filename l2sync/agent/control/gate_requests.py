@@ -1,10 +1,11 @@
-"""Answers the gate's requests: it fetches messages of the quorum for members at URLs, and brings theirs."""
+"""Answers the gate's requests: it fetches messages of the quorum for members at URLs or far away, and brings theirs."""
 
 from __future__ import annotations
 
 import msgspec
 
 from l2sync.agent.quorum.gate_carrier import GateCarrier, NotBelieved, Outgoing
+from l2sync.agent.quorum.tunnel import Tunnel
 from l2sync.consensus import Envelope, Member, Message, pack_message, unpack_message
 from l2sync.consensus.messages import Start
 from l2sync.schema.gate import (
@@ -14,17 +15,20 @@ from l2sync.schema.gate import (
     GateRequestQuery,
     GateTakeQuery,
     MessageToSend,
+    TunnelBringQuery,
+    TunnelTakeQuery,
 )
 
 from .path_names import Refusal
 
 
 class GateRequests:
-    """``cluster``: the name of this host's cluster."""
+    """``cluster``: the name of this host's cluster. ``tunnel``: None if the cluster has one segment."""
 
-    def __init__(self, carrier: GateCarrier, cluster: str) -> None:
+    def __init__(self, carrier: GateCarrier, cluster: str, tunnel: Tunnel | None = None) -> None:
         self.carrier = carrier
         self._cluster = cluster
+        self._tunnel = tunnel
 
     async def answer(self, query: GateQuery) -> object:
         """Carry out a request. Raises Refusal."""
@@ -38,6 +42,13 @@ class GateRequests:
                     return None
                 case GateRequestQuery(cluster, message):
                     return await self._ask(cluster, message)
+                case TunnelTakeQuery(wait_s) if self._tunnel is not None:
+                    return await self._tunnel.take(wait_s)
+                case TunnelBringQuery(sealed) if self._tunnel is not None:
+                    self._tunnel.bring(sealed)
+                    return None
+                case _:
+                    raise Refusal("failed", "this agent joins no segments")
         except NotBelieved as error:
             raise Refusal("unknown_member", str(error)) from None
 

@@ -47,7 +47,7 @@ from .path_names import Refusal
 from .service import ControlService
 
 _LONG_LINES = 2
-_GATE_LINES = b'{"request":"gate_answer"', b'{"request":"gate_request"'
+_GATE_LINES = b'{"request":"gate_answer"', b'{"request":"gate_request"', b'{"request":"tunnel_bring"'
 """How lines begin that may be longer than `MAX_LINE`."""
 MOST_CLIENTS = 1024
 KEPT_FOR_ROOT = 32

@@ -23,6 +23,7 @@ from .coordinator.base import Coordinator, Place, View
 from .coordinator.choice import COORDINATE, ForOthers, make_coordinator
 from .links import Links
 from .settings import OverlaySettings
+from .tunnel import TunnelEnd
 
 _TICK_S = 0.25
 _TELL_S = 4.0
@@ -49,7 +50,8 @@ class Joined:
         self._port = AgentPort(Path(info.socket), self._taken)
         self._bridge: Bridge | None = None
         self._news = trio.Event()
-        self.links.answerers[COORDINATE] = ForOthers(self._agent).answer
+        self.links.answerers[COORDINATE] = ForOthers(AgentLink(control_socket)).answer
+        self._tunnel = TunnelEnd(info.node, AgentLink(control_socket), self.links)
 
     def renew(self, info: BridgeInfo) -> None:
         """The cluster has other keys."""
@@ -64,6 +66,7 @@ class Joined:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self.links.run)
             nursery.start_soon(self._port.run)
+            nursery.start_soon(self._tunnel.run)
             await self.links.listening()
             addresses = self.links.addresses()
             here = Place(self._info.node, self._info.segment, addresses, attached=not self._info.has_interface)
