@@ -5,7 +5,7 @@ driver gives it the frames of the segment, the packets of the wide links, the lo
 be sent, and where.
 """
 
-from .forwarder import Forwarder, Role, ToLink, ToSegment, role
+from .forwarder import Forwarder, Role, ToLink, ToSegment
 from .packets import MOST_SEGMENTS, BadPacket, Reach
 
-__all__ = ["MOST_SEGMENTS", "BadPacket", "Forwarder", "Reach", "Role", "ToLink", "ToSegment", "role"]
+__all__ = ["MOST_SEGMENTS", "BadPacket", "Forwarder", "Reach", "Role", "ToLink", "ToSegment"]

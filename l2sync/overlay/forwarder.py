@@ -6,7 +6,8 @@ bridge of one segment:
 - What a bridge has put on a segment is marked, and no bridge takes it from there.
 - Each crossing has a number, and each bridge takes each number once. Numbers that are too old to be remembered count as
   taken. So the memory is bounded, however fast frames come.
-- The quorum's token is part of the number. Once a later token of a segment is known, earlier ones count for nothing.
+- The lock's token is part of the number. Earlier tokens count for nothing beside a later one that is heard, or that the
+  coordinator has named. So a bridge may go on while the coordinator is away (decision 114).
 
 A bridge believes another one in what concerns that one's own segment, and segments that it does not hear itself. So a
 hostile host can cut off its own segment, and those that are reached through it alone.
@@ -15,7 +16,7 @@ hostile host can cut off its own segment, and those that are reached through it 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from enum import Enum, auto
 from typing import NamedTuple, TypeAlias
@@ -61,11 +62,6 @@ class Role(Enum):
     STANDBY = auto()
 
 
-def role(held: HeldLock | None, now: int) -> Role:
-    """A host's role. ``held``: its lock on the segment."""
-    return Role.BRIDGE if held is not None and now < held.ends_at else Role.STANDBY
-
-
 @dataclass(slots=True)
 class _Link:
     """A wide link: the segment of the host at its other end, and its token if that host is the bridge."""
@@ -82,6 +78,10 @@ class Forwarder:
         self.segment = segment
         self.counters: Counter[str] = Counter()
         self._held: HeldLock | None = None
+        self._replaced = False
+        """Whether another host has got the lock since, as far as this one was told."""
+        self._named: Mapping[int, int] = {}
+        """The tokens of the bridges by segment, as the coordinator has told them last."""
         self._links: dict[int, _Link] = {}
         self._known: dict[int, Hearing] = {}
         self._routes: Routes | None = None
@@ -96,15 +96,24 @@ class Forwarder:
     # --- the role ---------------------------------------------------------------------------------
 
     def role(self, now: int) -> Role:
-        """What this host does now."""
-        return role(self._held, now)
+        """What this host does now. A lock that can't be renewed is good until another host is known to have it."""
+        if self._held is None or (self._replaced and now >= self._held.ends_at):
+            return Role.STANDBY
+        return Role.BRIDGE
 
     def hold(self, held: HeldLock | None, now: int) -> list[Out]:
-        """This host has got the lock on its segment, or has lost it. Renewals change the lock itself."""
+        """This host has got the lock on its segment, or stands down. Renewals change the lock itself."""
         before, self._held = self._held, held
         if held is not None and (before is None or before.token != held.token):
             self._number = 0
+        self._replaced = False
         return self._tell(now)
+
+    def fence(self, tokens: Mapping[int, int]) -> None:
+        """The coordinator has named the tokens of the bridges, by segment. 0: it knows none."""
+        self._named = tokens
+        if self._held is not None and tokens.get(self.segment, 0) not in (0, self._held.token):
+            self._held = None
 
     # --- links ------------------------------------------------------------------------------------
 
@@ -120,10 +129,11 @@ class Forwarder:
 
     def _leads_to(self, segment: int, now: int) -> int | None:
         """The link to the bridge of a segment; None if there is none that works."""
+        least = self._named.get(segment) or 1
         found = [
             (link.token, -number)
             for number, link in self._links.items()
-            if link.segment == segment and link.token and now - link.heard_at < SILENT_AFTER
+            if link.segment == segment and link.token >= least and now - link.heard_at < SILENT_AFTER
         ]
         return -max(found)[1] if found else None
 
@@ -138,7 +148,8 @@ class Forwarder:
         if known is not None and (known.token, known.hears) == (self._held.token, hears):
             return False
         version = known.version + 1 if known is not None else 0
-        return self._learn([Hearing(self.segment, self._held.token, version, hears)])
+        self._known[self.segment], self._routes = Hearing(self.segment, self._held.token, version, hears), None
+        return True
 
     def _learn(self, told: Iterable[Hearing]) -> bool:
         """Keep what is newer than what is known. Returns whether anything was."""
@@ -210,8 +221,7 @@ class Forwarder:
 
     def arrived(self, link: int, packet: bytes, now: int) -> list[Out]:
         """A packet has come over a wide link."""
-        end = self._links.get(link)
-        if end is None:
+        if link not in self._links:
             return []
         try:
             message = parse(packet)
@@ -219,7 +229,7 @@ class Forwarder:
             self.counters["bad_packets"] += 1
             return []
         if isinstance(message, Hello):
-            return self._greeted(end, message, now)
+            return self._greeted(link, message, now)
         if self.role(now) is not Role.BRIDGE or not self._take(message, link, now):
             return []
         sender, receiver = ends(message.frame)
@@ -233,11 +243,19 @@ class Forwarder:
             out.append(ToSegment(mark_crossed(message.frame), reach, address))
         return out
 
-    def _greeted(self, end: _Link, hello: Hello, now: int) -> list[Out]:
+    def _greeted(self, link: int, hello: Hello, now: int) -> list[Out]:
+        end = self._links[link]
         if hello.segment != end.segment:
             self.counters["false_hellos"] += 1
             return []
         end.token, end.heard_at = hello.token, now
+        if (held := self._held) is not None and now >= held.ends_at:
+            self._replaced |= any(one.segment == self.segment and one.token > held.token for one in hello.known)
+        known = self._known.get(end.segment)
+        if known is not None and known.token > hello.token and self._leads_to(end.segment, now) == link:
+            # That token was a lie, or one of another coordinator. Others would tell of it for ever.
+            del self._known[end.segment]
+            self._routes = None
         news = self._learn(
             one
             for one in hello.known

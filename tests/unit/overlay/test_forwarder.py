@@ -7,7 +7,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from l2sync.base.held_lock import HeldLock
-from l2sync.overlay import Forwarder, Reach, Role, role
+from l2sync.overlay import Forwarder, Reach, Role
 from l2sync.overlay.packets import EVERYWHERE, Crossing, Hearing, Hello
 
 from .net import ALL, MS, SECOND, Net, a_frame
@@ -201,13 +201,38 @@ def test_a_hostile_bridge_cuts_off_no_segment_but_its_own():
         assert [net.arrived[other, frame] for other in victims] == [int(other != segment) for other in victims]
 
 
-def test_the_role_follows_the_lock():
-    held = HeldLock(token=5, time=10, asked_at=100)
-    assert role(None, 100) is Role.STANDBY
-    assert role(held, 109) is Role.BRIDGE
-    assert role(held, 110) is Role.STANDBY
-    held.renewed(105)
-    assert role(held, 114) is Role.BRIDGE
+def test_a_bridge_goes_on_without_its_coordinator_until_it_hears_of_a_successor():
+    net = settled(3, RING)
+    former, successor = net.hosts[:2]
+    net.elect(former, lasts=SECOND)
+    net.run(10 * SECOND)
+    check_each_once(net, 0, 3)
+    net.elect(successor)
+    net.run(SECOND)
+    assert former.forwarder.role(net.now) is Role.STANDBY
+    check_each_once(net, 10, 3)
+
+
+def test_a_bridge_is_fenced_by_the_word_of_the_coordinator():
+    net = settled(2, [(0, 1)])
+    former, far = net.hosts[0], net.hosts[2]
+    far.forwarder.fence({0: 9})
+    net.say(former, a_frame(1))
+    net.run(SECOND)
+    assert not net.arrived
+    former.forwarder.fence({0: 0})
+    assert former.forwarder.role(net.now) is Role.BRIDGE
+    former.forwarder.fence({0: 9})
+    assert former.forwarder.role(net.now) is Role.STANDBY
+
+
+def test_tokens_may_begin_anew_with_another_coordinator():
+    net = settled(3, RING)
+    net.hosts[0].forwarder.hold(HeldLock(1 << 40, 1 << 60, net.now), net.now)
+    net.run(3 * SECOND)
+    net.elect(net.hosts[0])
+    net.run(3 * SECOND)
+    check_each_once(net, 0, 3)
 
 
 @given(st.binary(max_size=200) | st.binary(max_size=100).map(lambda rest: b"H" + rest) | st.binary().map(b"C".__add__))

@@ -79,7 +79,9 @@ class Bridge:
             self._forwarder = Forwarder(own.number)
             self._far.clear()
         self._place_all(own)
-        self._do(self._forwarder.hold(view.held, self._clock()))
+        if view.held is not None:  # otherwise a bridge goes on until it has a successor
+            self._do(self._forwarder.hold(view.held, self._clock()))
+        self._forwarder.fence({segment.number: segment.token for segment in view.segments})
         self._agent.want(self._here.attached or self.role() is Role.BRIDGE)
         self._links.flush()
 
