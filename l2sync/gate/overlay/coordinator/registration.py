@@ -113,13 +113,19 @@ class _Host:
     async def stand(self) -> None:
         """Wait for the lock of the bridge, and keep it, again and again."""
         while True:
-            while self._here.segment not in self._found.numbers or len(self._rivals()) >= _CANDIDATES:
+            while not self._may_stand() or len(self._rivals()) >= _CANDIDATES:
                 await self._looked.wait()
             if self._rivals():
                 await trio.sleep(self._pause())
             lock = await self._request(self._registry.stand, self._registry.bridge_s)
             await self._keep(lock)
             self._tokens.discard(lock.token)
+
+    def _may_stand(self) -> bool:
+        """A host without an interface would cut off those that have one."""
+        here, segments = self._here, segments_of(self._found)
+        wired = any(not host.attached for one in segments if one.name == here.segment for host in one.hosts)
+        return here.segment in self._found.numbers and not (here.attached and wired)
 
     def _rivals(self) -> set[str]:
         """The other hosts of this segment that are its bridge, or wait to be."""
@@ -134,6 +140,10 @@ class _Host:
         """Renew the lock of the bridge, whether it is held or waited for, until it has gone."""
         was_held = False
         while (held := await self._renew(lock, self._held is None)) is not None:
+            if not self._may_stand():
+                self._hold(None)
+                await self._release(lock.token)
+                return
             was_held |= held
             self._hold(lock if held else None)
             if held:  # otherwise the next renewal waits until it is
