@@ -48,7 +48,7 @@ def _made(told: Told) -> Coordinator:
         login = Login(*told.how["login"]) if "login" in told.how else None
         root = told.how.get("root", "/dimint")
         return RegistryCoordinator(ZookeeperRegistry(tuple(told.how["servers"]), root, told.how["session_s"], login))
-    return RegistryCoordinator(QuorumRegistry(QuorumAccess(AgentLink(Path(told.how["socket"])))))
+    return RegistryCoordinator(QuorumRegistry(QuorumAccess(AgentLink(Path(told.how["socket"]))), told.how["session_s"]))
 
 
 async def _main(told: Told, output: BinaryIO) -> None:

@@ -132,7 +132,7 @@ class QuorumSite:
     """Three agents, all members of the quorum. Each host's gate asks one of them."""
 
     kind = "quorum"
-    session_s = 4.0
+    session_s = 8.0
 
     def __init__(self, place: Path) -> None:
         self._cluster = Cluster(3, place)
@@ -148,7 +148,7 @@ class QuorumSite:
     def how(self, number: int) -> tuple[Host, dict[str, Any]]:
         """As `Site.how`."""
         agent = self._cluster.agents[number % 3]
-        return agent.host, {"socket": str(agent.socket)}
+        return agent.host, {"socket": str(agent.socket), "session_s": int(self.session_s)}
 
     def go_away(self) -> None:
         """As `Site.go_away`."""

@@ -35,7 +35,8 @@ def make_coordinator(settings: OverlaySettings, control_socket: Path, overlords:
         root, session_s = settings.zookeeper_root, settings.session_s
         return RegistryCoordinator(ZookeeperRegistry(settings.zookeeper, root, session_s, _login(settings), clients))
     # A link of its own, because locks must be renewed in time, whatever clients do.
-    return RegistryCoordinator(QuorumRegistry(QuorumAccess(AgentLink(control_socket), overlords)))
+    access = QuorumAccess(AgentLink(control_socket), overlords)
+    return RegistryCoordinator(QuorumRegistry(access, settings.session_s))
 
 
 def _login(settings: OverlaySettings) -> Login | None:

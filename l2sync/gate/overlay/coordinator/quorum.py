@@ -23,19 +23,18 @@ from l2sync.schema.quorum import (
 from l2sync.schema.segment_locks import NUMBERS, names_of
 
 from .base import Place
-from .quorum_access import QuorumAccess
+from .quorum_access import LONGEST_TIME_S, QuorumAccess
 from .quorum_locks import bridge_lock, candidate_of, host_lock, place_of
 from .registry import Found, Unavailable
 
 
 class QuorumRegistry:
-    """See `Registry`."""
+    """See `Registry`. ``session_s``: another host takes over within this time."""
 
-    host_s = 10
-    bridge_s = 2
-    """After three seconds without a ping, the segment would be offline for the others (decision 110)."""
-
-    def __init__(self, access: QuorumAccess) -> None:
+    def __init__(self, access: QuorumAccess, session_s: int = 10) -> None:
+        # The other half is for an election, in case the quorum's master has gone with the bridge.
+        self.bridge_s = min(max(2, session_s // 2), LONGEST_TIME_S)
+        self.host_s = max(10, self.bridge_s)
         self._access = access
         self._numbers: tuple[str, ...] = ()
 

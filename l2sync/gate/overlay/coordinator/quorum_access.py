@@ -31,7 +31,7 @@ from .quorum_locks import candidate_of, place_of
 
 COORDINATE = "coordinate"
 """The kind of these requests between gates."""
-_LONGEST_TIME_S = 60
+LONGEST_TIME_S = 60
 _LONGEST_NAME = 2048
 _MOST_WAIT_S = 2.0
 _MOST_KNOWN = 4096
@@ -130,7 +130,7 @@ class ForOthers:
                 return encode_line(failure("bad_request", reason))
             if isinstance(query, RenewLeaseQuery | ReleaseLeaseQuery) and not await self._is_of(host, query):
                 return encode_line(success(LeaseInfo(0) if isinstance(query, RenewLeaseQuery) else None))
-            reply = await self._agent.request(query, _LONGEST_TIME_S)
+            reply = await self._agent.request(query, LONGEST_TIME_S)
         except msgspec.DecodeError as error:
             return encode_line(failure("bad_request", str(error)))
         except RequestFailed as error:
@@ -147,7 +147,7 @@ class ForOthers:
         """Whether this is a lock of the host on a segment. For others, it is as if there were none."""
         token = query.token
         if token not in self._owners or isinstance(query, ReleaseLeaseQuery):
-            told = await self._agent.ask(LocksQuery(PREFIX), LocksInfo, _LONGEST_TIME_S)
+            told = await self._agent.ask(LocksQuery(PREFIX), LocksInfo, LONGEST_TIME_S)
             self._owners[token] = next((_owner(one) for one in told.locks if one.token == token), "")
         return self._owners[token] == host
 
@@ -158,7 +158,7 @@ def _objection(host: str, query: CoordinationQuery) -> str:
         case GetSettingQuery(name) | SetSettingQuery(name):
             return "" if name == NUMBERS else f"{name} is no setting of segments"
         case LeaseQuery(ttl_s, names, leads, paths):
-            fits = ttl_s <= _LONGEST_TIME_S and sum(map(len, names)) <= _LONGEST_NAME and not leads and not paths
+            fits = ttl_s <= LONGEST_TIME_S and sum(map(len, names)) <= _LONGEST_NAME and not leads and not paths
             lock = LeaseInfo(0, resources=tuple(f"name {name}" for name in names))
             return "" if fits and _owner(lock) == host else "this is no lock of the asking host on a segment"
         case LocksQuery(prefix):

@@ -176,7 +176,7 @@ class _Host:
         """
         while True:
             asked_at = boot_time()
-            wait_s = lock.time / 3 / SECOND if waits else 0
+            wait_s = min(lock.time / 3 / SECOND, _LOOK_S) if waits else 0
             # There may be another way to the coordinator, so one request does not get all the time that is left.
             within_s = min(lock.time / 2 / SECOND + wait_s, self._rest(lock))
             with suppress(Unavailable):
