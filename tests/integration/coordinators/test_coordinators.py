@@ -129,20 +129,10 @@ def test_a_host_that_was_suspended_is_the_bridge_no_more(hosts: Hosts) -> None:
     assert wait(lambda: first.own().bridge == second.name and not first.leads(), PATIENCE_S), hosts.told()
 
 
-def test_another_host_takes_over_within_the_session(hosts: Hosts) -> None:
-    """Twenty times in a row: the bridge is killed, and comes back."""
-    names = "abc"
-    running = {name: hosts.start(name) for name in names}
-    times = []
-    for _ in range(20):
-        bridge = hosts.bridge(*running.values())
-        assert wait(lambda: all(len(one.own().hosts) == len(names) for one in running.values()), PATIENCE_S)
-        name = next(name for name, one in running.items() if one is bridge)
-        del running[name]
+def test_one_host_after_the_other_takes_over(hosts: Hosts) -> None:
+    """`tools/bench segments` measures how long that takes."""
+    running = [hosts.start(name) for name in "abc"]
+    while running:
+        bridge = hosts.bridge(*running)
+        running.remove(bridge)
         bridge.end(signal.SIGKILL)
-        began = time.monotonic()
-        hosts.bridge(*running.values(), within_s=PATIENCE_S)
-        times.append(time.monotonic() - began)
-        running[name] = hosts.start(name)
-    print("without a bridge (s):", *(f"{one:.1f}" for one in sorted(times)))
-    assert max(times) <= hosts.site.session_s + 1

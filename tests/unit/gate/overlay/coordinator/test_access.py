@@ -25,13 +25,12 @@ from l2sync.schema.quorum import (
     LocksInfo,
     LocksQuery,
     QuorumInfo,
-    QuorumQuery,
     QuorumStatusQuery,
     ReleaseLeaseQuery,
     RenewLeaseQuery,
     SetSettingQuery,
 )
-from l2sync.schema.requests import Reply, decode_reply, encode_line, success
+from l2sync.schema.requests import Query, Reply, decode_reply, encode_line, success
 from tests.unit.agent.quorum.network import Host, three
 
 FAR = Place("far1", "afar", ("10.0.2.1:5557",))
@@ -44,7 +43,7 @@ class Agent(AgentLink):
         super().__init__(Path("/run/l2sync/sock"))
         self.requests = None if host is None else QuorumRequests(host.client, "web", PathNames({}), list)
 
-    async def request(self, query: QuorumQuery, within_s: float = math.inf) -> Reply:  # type: ignore[override]
+    async def request(self, query: Query, within_s: float = math.inf) -> Reply:
         if self.requests is None:
             raise NoAgent("no agent answers")
         try:
