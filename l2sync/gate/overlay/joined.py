@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable
 from pathlib import Path
 
 import trio
 
 from l2sync.agent.control.client import NoAgent, RequestFailed
 from l2sync.gate.agent_link import AgentLink
+from l2sync.gate.http.settings import SettingsError
 from l2sync.gate.workloads.runner import boot_time
 from l2sync.overlay import Role
 from l2sync.overlay.segment_port import PortFrame
@@ -19,7 +19,7 @@ from .bridge.agent_port import AgentPort
 from .bridge.bridge import Bridge
 from .bridge.neighbours import wanted
 from .bridge.overview import overview
-from .coordinator.base import Coordinator, Place, View
+from .coordinator.base import Place, View
 from .coordinator.choice import COORDINATE, ForOthers, make_coordinator
 from .links import Links
 from .settings import OverlaySettings
@@ -34,19 +34,12 @@ _PATIENCE_S = 1.0
 class Joined:
     """One stay in the overlay, under one name and on one segment."""
 
-    def __init__(
-        self,
-        info: BridgeInfo,
-        settings: OverlaySettings,
-        control_socket: Path,
-        coordinator: Callable[[Links], Coordinator] | None = None,
-    ) -> None:
-        """``coordinator`` makes one; by default, it is the one that the settings name."""
+    def __init__(self, info: BridgeInfo, settings: OverlaySettings, control_socket: Path) -> None:
         self.links = Links(info, settings)
         self.view = View()
         self._info, self._settings = info, settings
         self._agent = AgentLink(control_socket)
-        self._make_coordinator = coordinator or (lambda links: make_coordinator(settings, control_socket, links))
+        self._control_socket = control_socket
         self._port = AgentPort(Path(info.socket), self._taken)
         self._bridge: Bridge | None = None
         self._news = trio.Event()
@@ -56,10 +49,6 @@ class Joined:
     def renew(self, info: BridgeInfo) -> None:
         """The cluster has other keys."""
         self.links.renew(info)
-
-    def change(self, settings: OverlaySettings) -> bool:
-        """Take other settings. Returns False if everything has to begin anew for them."""
-        return False
 
     async def run(self) -> None:
         """Join this host's segment to the others until cancelled."""
@@ -97,8 +86,14 @@ class Joined:
         while True:
             while not self._port.is_up:
                 await self._port.changed.wait()
+            try:
+                coordinator = make_coordinator(self._settings, self._control_socket, self.links)
+            except SettingsError as error:
+                report(View(problem=str(error)))
+                await trio.sleep(_TELL_S)
+                continue
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(self._make_coordinator(self.links).run, here, report)
+                nursery.start_soon(coordinator.run, here, report)
                 while self._port.is_up:
                     await self._port.changed.wait()
                     with trio.move_on_after(_PATIENCE_S):
@@ -110,10 +105,10 @@ class Joined:
     async def _tell(self, here: Place, bridge: Bridge) -> None:
         """Tell the agent what is joined, at each change, and again and again."""
         while True:
+            self._news = trio.Event()
             told = overview(here, self.view, bridge.role() is Role.BRIDGE, bridge.hears(), self.links, self._settings)
             with contextlib.suppress(NoAgent, RequestFailed):
                 await self._agent.request(TellSegmentsQuery(told), _TELL_S)
-            self._news = trio.Event()
             with trio.move_on_after(_TELL_S):
                 await self._news.wait()
             await trio.sleep(_TICK_S)

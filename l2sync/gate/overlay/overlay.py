@@ -33,13 +33,12 @@ class Overlay:
         self._log = structlog.get_logger()
 
     def change(self, settings: OverlaySettings) -> None:
-        """Take other settings. Links that are in both stay."""
+        """Take other settings. All links are made anew."""
         if settings == self._settings:
             return
         self._settings = settings
         self._overlord.change(settings)
-        if self._joined is not None and not self._joined.change(settings):
-            self._scope.cancel()
+        self._scope.cancel()
 
     def _view(self) -> View:
         return View() if self._joined is None else self._joined.view
