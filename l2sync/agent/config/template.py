@@ -81,7 +81,7 @@ interface = {interface}
 
 [overlay]
 # For `l2sync gate`, which joins this host's segment to others: see docs/segments.md. Where other hosts reach it.
-#listen = ["10.0.1.5:5557"]
+#listen = ["0.0.0.0:5557"]
 # Hosts to which this one connects at first. This host may be among them.
 #overlords = ["10.0.1.5:5557", "10.0.2.5:5557"]
 # The highest rate of each link to another segment.

@@ -51,7 +51,7 @@ class Joined:
         self.links.renew(info)
 
     async def run(self) -> None:
-        """Join this host's segment to the others until cancelled."""
+        """Join this host's segment to the others, until cancelled or until the host has other addresses."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self.links.run)
             nursery.start_soon(self._port.run)
@@ -66,9 +66,11 @@ class Joined:
                 bridge.connected(host)
             nursery.start_soon(self._coordinate, here, bridge)
             nursery.start_soon(self._tell, here, bridge)
-            while True:
-                await trio.sleep(_TICK_S)
-                bridge.handle_timer()
+            nursery.start_soon(_tick, bridge)
+            # At boot, the gate may start before the host has an address.
+            while self.links.addresses() in (addresses, ()):  # noqa: ASYNC110 - the unit allows no netlink
+                await trio.sleep(_TELL_S)
+            nursery.cancel_scope.cancel()
 
     def _taken(self, frames: list[PortFrame]) -> None:
         if self._bridge is not None:
@@ -112,3 +114,9 @@ class Joined:
             with trio.move_on_after(_TELL_S):
                 await self._news.wait()
             await trio.sleep(_TICK_S)
+
+
+async def _tick(bridge: Bridge) -> None:
+    while True:
+        await trio.sleep(_TICK_S)
+        bridge.handle_timer()

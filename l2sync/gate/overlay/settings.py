@@ -17,7 +17,7 @@ class OverlaySettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
     Addresses are IP addresses with ports.
     """
 
-    listen: tuple[str, ...] = ()
+    listen: tuple[str, ...] = ("0.0.0.0:5557",)
     """Where the gates of other hosts reach this one. Without any, this one connects to them."""
     overlords: tuple[str, ...] = ()
     """Hosts to which this one connects at first. This host may be among them."""

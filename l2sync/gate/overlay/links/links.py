@@ -24,6 +24,7 @@ from .connection import Connection
 from .dialer import Dialer
 from .introduction import Connect, Introduction
 from .listener import Listener
+from .public_address import public_address
 from .requests import ANSWER, REQUEST, Requests
 
 _LOOK_EVERY_S = 0.5
@@ -113,7 +114,7 @@ class Links:
 
     def addresses(self) -> tuple[str, ...]:
         """Where others reach this gate."""
-        return tuple(listener.address for listener in self._listeners if not listener.problem)
+        return tuple(filter(None, (public_address(one.address, self._settings.overlords) for one in self._listeners)))
 
     def connect_to(self, places: Iterable[Place]) -> None:
         """Keep links to these hosts, which the coordinator names, besides the configured ones."""
