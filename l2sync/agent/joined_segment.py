@@ -31,6 +31,7 @@ def join_segment(running: NodeRuntime, config: Config, gate: GateLink | None, gr
         interfaces = bool(cluster.interfaces)
         info = BridgeInfo("", cluster.name, config.node.name, cluster.segment, str(socket), has_interface=interfaces)
     requests = running.control_service.overlay = OverlayRequests(info, keys.keys.values(), time.monotonic_ns)
+    requests.status = running.control_service.status
     keys.renewed = lambda renewed: requests.renew(renewed.values())
     if gate is None:
         return

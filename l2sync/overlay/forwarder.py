@@ -291,8 +291,3 @@ class Forwarder:
         links = [self._leads_to(segment, now) for segment in after]
         packet = crossing.pack() if after else b""
         return [ToLink(link, packet) for link in links if link is not None]
-
-    def hears(self, now: int) -> frozenset[int]:
-        """For the status: the segments whose bridges this host hears. A stand-by has to hear them, too."""
-        others = {link.segment for link in self._links.values()}
-        return frozenset(segment for segment in others if self._leads_to(segment, now) is not None)

@@ -76,7 +76,7 @@ class SegmentInfo(msgspec.Struct, frozen=True):
     hosts: tuple[SegmentHost, ...] = ()
     link: SegmentLink | None = None
     heard: bool = False
-    """Whether this segment's bridge hears that one's. For one's own segment, it is true."""
+    """Whether a node of it is online here. For one's own segment, it is true."""
 
 
 class SegmentsInfo(msgspec.Struct, frozen=True):

@@ -35,7 +35,7 @@ def _problems(info: SegmentsInfo) -> Iterator[str]:
         yield "no other segment is known; start the gate on its hosts, and name a host of it in overlords in [overlay]"
     for number, one in enumerate(info.segments):
         if not one.hosts:
-            yield f"{one.name}: the gate runs on none of its hosts; start it there: systemctl start l2sync-gate"
+            yield f"{one.name}: none of its hosts reaches the {info.coordinator}; see l2sync segments there"
         elif not one.bridge and not info.problem:
             yield f"{one.name} has no bridge yet; one of its hosts takes over within the time session_s"
         elif one.bridge and not one.heard and number:

@@ -23,6 +23,7 @@ from l2sync.schema.overlay import (
 )
 from l2sync.schema.status import ProblemInfo, Status
 
+from .known_segments import KnownSegments
 from .path_names import Refusal
 
 SILENT_NS = 30_000_000_000
@@ -36,6 +37,9 @@ class OverlayRequests:
 
     def __init__(self, info: BridgeInfo, keys: Iterable[bytes], clock: Callable[[], int]) -> None:
         """``keys``: those of the cluster, the one in use first."""
+        self.status: Callable[[], Status] = Status
+        """Tells which nodes are online, and which are away."""
+        self._known = KnownSegments()
         self._clock = clock
         self._told = SegmentsInfo()
         self._told_at: int | None = None
@@ -63,18 +67,18 @@ class OverlayRequests:
             case TellSegmentsQuery(told):
                 self._told = replace(told, problem=printable(told.problem[:_LONGEST_PROBLEM]))
                 self._told_at = self._clock()
+                self._known.note(self._told, self._info.segment)
                 return None
             case SegmentsQuery():
                 if not self._info.segment:
                     raise Refusal("failed", "this cluster has one segment: `segment` is not set in the configuration")
                 if self._silent():
                     raise Refusal("failed", _NO_GATE)
-                return self._told
+                return self._known.checked(self._told, self._info.segment, self.status())
 
     def completed(self, status: Status) -> Status:
         """The same status with the segments of far nodes, and with the problems of this room."""
-        far = {host.name: one.name for one in self._told.segments[1:] for host in one.hosts}
-        peers = tuple(replace(peer, segment=far.get(peer.name, "")) for peer in status.peers) if far else status.peers
+        peers = tuple(replace(peer, segment=self._known.segment_of(peer.name)) for peer in status.peers)
         return replace(status, peers=peers, problems=(*status.problems, *self.problems()))
 
     def problems(self) -> Iterable[ProblemInfo]:

@@ -108,7 +108,7 @@ class Joined:
         """Tell the agent what is joined, at each change, and again and again."""
         while True:
             self._news = trio.Event()
-            told = overview(here, self.view, bridge.role() is Role.BRIDGE, bridge.hears(), self.links, self._settings)
+            told = overview(here, self.view, bridge.role() is Role.BRIDGE, self.links, self._settings)
             with contextlib.suppress(NoAgent, RequestFailed):
                 await self._agent.request(TellSegmentsQuery(told), _TELL_S)
             with trio.move_on_after(_TELL_S):

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from l2sync.agent.control.overlay_requests import OverlayRequests
-from l2sync.schema.overlay import BridgeInfo, TellSegmentsQuery
-from l2sync.schema.status import PeerInfo, Status
+from l2sync.schema.overlay import BridgeInfo, SegmentsInfo, SegmentsQuery, TellSegmentsQuery
+from l2sync.schema.shown_segments import shown_segments
+from l2sync.schema.status import AttendanceInfo, AwayInfo, PeerInfo, Status
 from tests.unit.cli.screens import JOINED
 
 
@@ -17,3 +18,18 @@ async def test_far_nodes_name_their_segment_and_near_ones_do_not() -> None:
     told = requests.completed(Status(peers=peers))
     # then
     assert [peer.segment for peer in told.peers] == ["", "rack2", ""]
+
+
+async def test_a_segment_is_missed_until_its_nodes_are_forgotten() -> None:
+    requests = OverlayRequests(BridgeInfo("", "test", "web1", "rack1"), [bytes(32)], lambda: 0)
+    online, away = (PeerInfo(4, "web4", "online"),), [AwayInfo("web7")]
+    requests.status = lambda: Status(peers=online, attendance=AttendanceInfo(away=tuple(away)))
+
+    async def is_joined(told: SegmentsInfo) -> bool:
+        await requests.answer(TellSegmentsQuery(told))
+        return shown_segments(await requests.answer(SegmentsQuery())).joined
+
+    assert not await is_joined(JOINED), "whatever the gate says, no node of rack3 is online"
+    assert not await is_joined(SegmentsInfo(JOINED.segments[:2]))
+    away.clear()
+    assert await is_joined(SegmentsInfo(JOINED.segments[:2]))

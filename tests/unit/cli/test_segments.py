@@ -47,7 +47,7 @@ def test_without_other_segments_the_command_says_why_it_has_nothing_to_show(agen
     ("info", "problem"),
     [
         (SegmentsInfo((NEAR,)), "no other segment is known; start the gate"),
-        (SegmentsInfo((NEAR, SegmentInfo("rack2"))), "rack2: the gate runs on none of its hosts"),
+        (SegmentsInfo((NEAR, SegmentInfo("rack2"))), "rack2: none of its hosts reaches the quorum"),
         (SegmentsInfo((NEAR, replace(FAR, bridge=""))), "rack2 has no bridge yet"),
         (
             SegmentsInfo((NEAR, replace(FAR, heard=False))),

@@ -65,10 +65,6 @@ class Bridge:
         """What this host does now."""
         return Role.STANDBY if self._forwarder is None else self._forwarder.role(self._clock())
 
-    def hears(self) -> frozenset[int]:
-        """The numbers of the segments whose bridges this host hears."""
-        return frozenset() if self._forwarder is None else self._forwarder.hears(self._clock())
-
     def view_changed(self, view: View) -> None:
         """The coordinator has told something new."""
         self._view = view

@@ -2,26 +2,26 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
-
 from l2sync.gate.overlay.coordinator.base import Place, Segment, View
 from l2sync.gate.overlay.links import Links
 from l2sync.gate.overlay.settings import OverlaySettings
 from l2sync.schema.overlay import SegmentHost, SegmentInfo, SegmentsInfo
 
+from .neighbours import own_segment
 
-def overview(
-    here: Place, view: View, is_bridge: bool, hears: Collection[int], links: Links, settings: OverlaySettings
-) -> SegmentsInfo:
-    """All segments, this host's own first. ``hears``: the numbers of those whose bridges this one hears."""
+
+def overview(here: Place, view: View, is_bridge: bool, links: Links, settings: OverlaySettings) -> SegmentsInfo:
+    """All segments, this host's own first. Which of them are heard, the agent knows."""
 
     def shown(segment: Segment) -> SegmentInfo:
         own = segment.name == here.segment
         hosts = tuple(SegmentHost(one.name, _role(one, segment), one.addresses) for one in segment.hosts)
         link = None if own else links.state(segment.bridge)
-        return SegmentInfo(segment.name, segment.number, segment.bridge, hosts, link, own or segment.number in hears)
+        return SegmentInfo(segment.name, segment.number, segment.bridge, hosts, link)
 
-    segments = sorted(view.segments, key=lambda one: (one.name != here.segment, one.number))
+    # The coordinator lists no segment whose hosts it has not heard of late.
+    unlisted = [] if own_segment(view, here.segment) else [Segment(here.segment, -1, "", 0, (here,))]
+    segments = sorted([*view.segments, *unlisted], key=lambda one: (one.name != here.segment, one.number))
     role = "bridge" if is_bridge else "attached" if here.attached else "standby"
     return SegmentsInfo(tuple(map(shown, segments)), role, settings.coordinator, _problem(here, view, links, settings))
 

@@ -22,7 +22,7 @@ class Place(msgspec.Struct, frozen=True):
     addresses: tuple[str, ...] = ()
     """The IP addresses and ports at which its gate listens for other hosts; empty: it can only connect to them."""
     attached: bool = False
-    """It has no interface on its segment. So it hears it through the bridge. If no host has one, it may be the bridge."""
+    """It has no interface on its segment, and hears it by the bridge. If no host has one, it may be the bridge."""
 
 
 class Segment(NamedTuple):

@@ -104,7 +104,6 @@ def test_a_frame_reaches_the_other_segments_once() -> None:
         "c1": 1,
     }
     assert gates.agents["a1"].wants and not gates.agents["a2"].wants
-    assert gates.bridges["a2"].hears() == {1, 2}, "a stand-by that heard no bridge could not take over at once"
 
 
 def test_a_host_without_an_interface_is_on_its_segment_all_the_same() -> None:
