@@ -23,18 +23,18 @@ class Gate:
         """``settings``: lines for the section [gate] of the agent's configuration."""
         self.agent, self.url = agent, f"http://127.0.0.1:{PORT}"
         self.log = agent.place / "gate.log"
-        self._settings = settings
+        self.settings = settings
         self.process: subprocess.Popen[Any] | None = None
 
     def __enter__(self) -> Self:
         self.start()
-        assert wait(self.answers, 20), self.log.read_text()[-2000:]
+        assert wait(self.answers), self.log.read_text()[-2000:]
         return self
 
     def start(self) -> None:
         """Start it, without waiting until it answers."""
         config: Path = self.agent.place / "gate.toml"
-        config.write_text(f"{self.agent.config.read_text()}\n[gate]\n{self._settings}")
+        config.write_text(f"{self.agent.config.read_text()}\n[gate]\n{self.settings}")
         run = [sys.executable, "-m", "l2sync.cli", "gate", "--config", str(config), "--socket", str(self.agent.socket)]
         with open(self.log, "ab") as log:
             self.process = self.agent.host.popen(run, stdout=log, stderr=subprocess.STDOUT)

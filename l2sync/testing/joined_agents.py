@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import signal
 import subprocess
 from collections.abc import Collection, Sequence
 from pathlib import Path
@@ -11,7 +12,7 @@ import msgspec
 
 from l2sync.schema.overlay import SegmentsInfo
 
-from .agents import Agent, Group, wait
+from .agents import PATIENCE_S, Agent, Group, wait
 from .gates import Gate
 from .joined_lab import JoinedLab
 
@@ -28,6 +29,11 @@ class JoinedHost(Agent):
     def name(self) -> str:
         """The node's name."""
         return f"web{self.number}"
+
+    def lose_power(self) -> None:
+        """Kill its gate and its agent."""
+        self.gate.end(signal.SIGKILL)
+        self.end(signal.SIGKILL)
 
     def segments(self) -> SegmentsInfo | None:
         """The segments as this host sees them; None if it can't tell."""
@@ -69,15 +75,15 @@ class JoinedCluster(Group[JoinedHost]):
                 agent = JoinedHost(
                     number, host, place, self.key, more=self._more, segment=f"rack{segment}", attached=attached
                 )
-                places = f"listen = {json.dumps([f'{host.address}:{PORT}'])}\noverlords = {json.dumps(overlords)}\n"
-                agent.gate = Gate(agent, f"[overlay]\n{places}{self._overlay}")
+                agent.gate = Gate(agent, f"[overlay]\noverlords = {json.dumps(overlords)}\n{self._overlay}")
                 agent.segment = segment
                 self.agents.append(agent)
         return self
 
     def __exit__(self, *error: object) -> None:
         for agent in self.agents:
-            agent.gate.__exit__(None, None, None)
+            if agent.gate.process is not None:
+                agent.gate.end(signal.SIGKILL)
         self.remove()
         self.lab.__exit__(None, None, None)
 
@@ -89,18 +95,19 @@ class JoinedCluster(Group[JoinedHost]):
         """Start all gates that don't run, and wait until they answer."""
         started = [agent.gate for agent in self.running() if agent.gate.process is None]
         for gate in started:
+            assert wait(gate.agent.answers)
             gate.start()
         for gate in started:
-            assert wait(gate.answers, 60), gate.log.read_text()[-2000:]
+            assert wait(gate.answers), gate.log.read_text()[-2000:]
 
-    def join(self, members: Sequence[int] = (0,), seconds: float = 90) -> None:
+    def join(self, members: Sequence[int] = (0,), seconds: float = PATIENCE_S) -> None:
         """Start everything, found a quorum of these hosts, and wait until all hosts see each other.
 
         The first one founds it, and adds the others when the segments are joined.
         """
         self.start()
         for agent in self.running():
-            assert wait(agent.answers, 60), (agent.place / "log").read_text()[-2000:]
+            assert wait(agent.answers), (agent.place / "log").read_text()[-2000:]
         first, *others = [self.agents[number] for number in members]
         _succeed(first.ask("quorum", "start"))
         self.start_gates()
@@ -108,7 +115,7 @@ class JoinedCluster(Group[JoinedHost]):
         for other in others:
             _succeed(first.ask("quorum", "add", other.name, timeout=120))
 
-    def bridge(self, segment: int, seconds: float = 60) -> JoinedHost:
+    def bridge(self, segment: int, seconds: float = PATIENCE_S) -> JoinedHost:
         """The bridge of a segment, as a running host of it sees it. Waits until there is one."""
         found: list[JoinedHost] = []
 
