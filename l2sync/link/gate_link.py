@@ -55,8 +55,8 @@ class GateLink:
     queue_full = False
 
     def __init__(self, unhurried: bytes = b"", mtu: int = 1500) -> None:
-        self.hand_over: Callable[[bytes, Reach], None] | None = None
-        """Takes each frame that the node sends; None while the gate wants none."""
+        self.hand_over: Callable[[Sequence[bytes], Reach], None] | None = None
+        """Takes the frames that the node sends; None while the gate wants none."""
         self.mtu = mtu
         self.mac = _LOCAL + os.urandom(5)
         """The host's own address, which all far nodes share. Without an interface, it is a random one."""
@@ -79,9 +79,7 @@ class GateLink:
     def send_run(self, payloads: Sequence[bytes], address: bytes | None = None) -> int:
         """Hand frames to the gate, if it wants any. Returns their number in any case."""
         if (hand_over := self.hand_over) is not None:
-            reach = _reach(address)
-            for payload in payloads:
-                hand_over(payload, reach)
+            hand_over(payloads, _reach(address))
             self._frames_out += len(payloads)
             self._bytes_out += sum(map(len, payloads))
         return len(payloads)

@@ -3,7 +3,8 @@
 The socket is of the kind SOCK_SEQPACKET, so each message arrives whole, or not at all. Each has a letter, and what
 belongs to it:
 
-- ``F``: a frame. The agent names the Ethernet address that it came from; the gate the one that it goes to.
+- ``F``: a frame, or a train of them (`trains`). The agent names the Ethernet address that it came from; the gate the
+  one that it goes to.
 - ``W``: the gate wants frames of the segment from now on, or (``0``) none.
 """
 

@@ -21,7 +21,8 @@ TARGET = 50 * MS
 LONGEST_WAIT = SECOND
 """What has waited longer is dropped. Its sender has sent it again by then."""
 MOST_WAITING = 4096
-"""The most packets that wait. Receivers reject a frame that 8192 later ones of its sender have overtaken."""
+MOST_WAITING_BYTES = MOST_WAITING * 1500
+"""The most that waits, of each kind. Receivers reject a frame that 8192 later ones of its sender have overtaken."""
 LEAST_WINDOW, MOST_WINDOW = 6000, 32 << 20
 """In bytes."""
 LARGEST_MESSAGE = 32 << 10
@@ -78,6 +79,7 @@ class WideQueue:
         """How many bytes may be on their way."""
         self._waiting: tuple[deque[tuple[int, bytes]], deque[tuple[int, bytes]]] = deque(), deque()
         """The urgent packets and the others, each with the time when it came."""
+        self._waiting_bytes = [0, 0]
         self._on_way: deque[tuple[int, int, int]] = deque()
         """For each message that is not acked: its number, its bytes, and when it was sent."""
         self._bytes_on_way = 0
@@ -90,18 +92,22 @@ class WideQueue:
 
     def put(self, packet: bytes, urgent: bool, now: int) -> None:
         """Add a packet. If too many wait, the oldest of its kind is dropped."""
-        waiting = self._waiting[not urgent]
-        if len(waiting) >= MOST_WAITING:
-            waiting.popleft()
+        kind = int(not urgent)
+        self._waiting[kind].append((now, packet))
+        self._waiting_bytes[kind] += len(packet)
+        while len(self._waiting[kind]) > MOST_WAITING or self._waiting_bytes[kind] > MOST_WAITING_BYTES:
+            self._remove_oldest(kind)
             self.dropped += 1
-        waiting.append((now, packet))
+
+    def _remove_oldest(self, kind: int) -> None:
+        self._waiting_bytes[kind] -= len(self._waiting[kind].popleft()[1])
 
     def take(self, now: int) -> Message | None:
         """The next message to send now; None if nothing may be sent yet: see `next_deadline`."""
         packets, size = list[bytes](), 0
-        for waiting, room in zip(self._waiting, self._room(now), strict=True):
-            while waiting:
-                since, packet = waiting[0]
+        for kind, room in enumerate(self._room(now)):
+            while self._waiting[kind]:
+                since, packet = self._waiting[kind][0]
                 if now - since > LONGEST_WAIT:
                     self.dropped += 1
                 elif room <= 0 or (packets and size + len(packet) > self._largest()):
@@ -110,7 +116,7 @@ class WideQueue:
                     packets.append(packet)
                     size += len(packet)
                     room -= len(packet)
-                waiting.popleft()
+                self._remove_oldest(kind)
         if not packets:
             return None
         self._number += 1

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from l2sync.overlay import Reach
 from l2sync.overlay.segment_port import LONGEST, NO_ADDRESS, PortFrame, Want, parse
+from l2sync.overlay.trains import uncouple
 
 
 class FramesClient:
@@ -38,7 +39,7 @@ class FramesClient:
             while message := self.socket.recv(LONGEST):
                 told = parse(message)
                 assert isinstance(told, PortFrame)
-                frames.append(told)
+                frames += [told._replace(frame=frame) for frame in uncouple(told.frame)]
         return frames
 
     def wait_for(self, wanted: Callable[[PortFrame], bool], seconds: float = 20) -> PortFrame:

@@ -25,10 +25,11 @@ from l2sync.base.wakeups import Wake
 from l2sync.frames import Keyring
 from l2sync.link import FrameTooLong, GateLink, LinkDown, SegmentTap
 from l2sync.overlay import BadPacket, Reach
-from l2sync.overlay.sealed_frame import NOBODY, SHORTEST, ends, has_crossed, mark_crossed
+from l2sync.overlay.sealed_frame import NOBODY, SHORTEST, ends, mark_crossed
 from l2sync.overlay.segment_port import LONGEST, NO_ADDRESS, PortFrame, Want, parse
+from l2sync.overlay.trains import couple, uncouple
 
-from .frame_check import FrameCheck
+from .frame_check import FrameCheck, Travelling
 
 _BATCH = 256
 """The most frames that are read at a time. Then other tasks have their turn."""
@@ -145,22 +146,24 @@ class SegmentBridge:
                                     self._started_at, bridging = trio.current_time(), trio.CancelScope()
                                     await nursery.start(self._bridge, client, bridging)
                         if self._client is client:
-                            await self._bring([one for one in messages if isinstance(one, PortFrame)])
+                            await self._bring([one for one in messages if not isinstance(one, Want)])
                         await _rest(len(messages), began)
                     nursery.cancel_scope.cancel()
         finally:
             self._stop(client)
             client.close()
 
-    async def _receive(self, client: socket.socket) -> list[PortFrame | Want] | None:
+    async def _receive(self, client: socket.socket) -> list[Travelling | Want] | None:
         """The messages that have come; None if the client has gone. Those without a meaning are left out."""
         await trio.lowlevel.wait_readable(client)
-        messages = list[PortFrame | Want]()
+        messages = list[Travelling | Want]()
         for _ in range(_BATCH):
             try:
                 if not (message := client.recv(LONGEST)):
                     return messages or None
-                messages.append(parse(message))
+                messages += _unpacked(message)
+                if len(messages) >= _BATCH:
+                    break
             except BadPacket:
                 self.counters["bridge_bad_messages"] += 1
             except BlockingIOError:
@@ -244,33 +247,29 @@ class SegmentBridge:
             and one[0][_SESSION] != self._session
             and not (one[2] is Reach.ONE and ends(one[0])[1] == own != NOBODY)
         ]
-        for frame, source, reach in self._heard.passed(wanted):
+        for (source, reach), run in groupby(self._heard.passed(wanted), key=lambda one: one[1:]):
             # Somebody may have taken the mark off what a bridge has put here.
-            if not self._arrived.knows(frame):
-                self._give(PortFrame(reach, source, frame))
+            self._give([frame for frame, _, _ in run if not self._arrived.knows(frame)], source, reach)
 
-    def _sent(self, frame: bytes, reach: Reach) -> None:
+    def _sent(self, frames: Sequence[bytes], reach: Reach) -> None:
         """Hand over what this host's node has sent."""
-        self._give(PortFrame(reach, self._link.mac, frame))
+        self._give(frames, self._link.mac, reach)
 
-    def _give(self, message: PortFrame) -> None:
+    def _give(self, frames: Sequence[bytes], source: bytes, reach: Reach) -> None:
         if self._client is None:
             return
-        try:
-            self._client.send(message.pack())
-            self.counters["bridge_frames_out"] += 1
-        except OSError as error:  # that it has gone, its reader will see
-            if error.errno in (errno.EAGAIN, errno.ENOBUFS):
-                self.counters["bridge_dropped"] += 1
+        self.counters["bridge_frames_out"] += len(frames)
+        for train in couple(frames):
+            try:
+                self._client.send(PortFrame(reach, source, train).pack())
+            except OSError as error:  # that it has gone, its reader will see
+                if error.errno in (errno.EAGAIN, errno.ENOBUFS):
+                    self.counters["bridge_dropped"] += len(list(uncouple(train)))
 
     # --- from the gate to segment and node --------------------------------------------------------
 
-    async def _bring(self, messages: Sequence[PortFrame]) -> None:
+    async def _bring(self, marked: Sequence[Travelling]) -> None:
         """Give frames of other segments to the node, and put them on the segment, as far as they are for each."""
-        marked = [
-            (one.frame if has_crossed(one.frame) else mark_crossed(one.frame), one.address, one.reach)
-            for one in messages
-        ]
         own, onward = self._link.mac, list[tuple[bytes, bytes, Reach]]()
         for frame, address, reach in self._arrived.passed(marked):
             if reach is not Reach.ONE and self._heard.knows(frame):
@@ -304,6 +303,14 @@ class SegmentBridge:
                 except (LinkDown, trio.ClosedResourceError):
                     break
         self.counters["bridge_dropped"] += len(fitting)
+
+
+def _unpacked(message: bytes) -> Sequence[Travelling | Want]:
+    """What a message of the gate holds. Its frames are marked. Raises BadPacket."""
+    told = parse(message)
+    if isinstance(told, Want):
+        return [told]
+    return [(frame, told.address, told.reach) for frame in uncouple(mark_crossed(told.frame))]
 
 
 async def _rest(frames: int, began: float) -> None:

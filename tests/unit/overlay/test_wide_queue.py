@@ -164,3 +164,10 @@ def test_no_more_wait_than_receivers_can_put_in_order() -> None:
         queue.put(number.to_bytes(4), False, 0)
     message = queue.take(0)
     assert message is not None and message.packets[0] == (1).to_bytes(4) and queue.dropped == 1
+
+
+def test_long_packets_take_no_more_memory_than_short_ones():
+    queue = WideQueue()
+    for _ in range(MOST_WAITING):
+        queue.put(bytes(16 * 1500), False, 0)
+    assert queue.dropped == MOST_WAITING - MOST_WAITING // 16

@@ -19,8 +19,8 @@ _STREAM = 16
 _GATHER_S = 0.002
 """After so many frames at a time, more follow. They are collected for so long (s), because wake-ups cost more."""
 _AGAIN_S = 0.1
-_MOST_WAITING = 8192
-"""The most frames that wait for the agent. Then the oldest are dropped."""
+_MOST_WAITING = 1024
+"""The most frames, or trains of them, that wait for the agent. Then the oldest are dropped."""
 _BUFFER = 4 << 20
 
 
