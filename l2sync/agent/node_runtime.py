@@ -226,7 +226,7 @@ async def build(
     if control_service.events is not None:
         with trio.CancelScope(shield=True):  # whoever is cancelled here would leave the trees open
             await control_service.events.begin(outdated)
-    rate_limit = RateLimit(node.outgoing_batches.pacer.limit, parse_rate(config.cluster.max_rate))
+    rate_limit = RateLimit(node.outgoing_batches.pacing.limit, parse_rate(config.cluster.max_rate))
 
     def away() -> list[str]:
         return [one.name for one in control_service.status().attendance.away]

@@ -32,6 +32,7 @@ from .header import (
     Header,
     Kind,
     hand_on,
+    keep_on_segment,
     pack_header,
     parse_header,
 )
@@ -184,6 +185,7 @@ __all__ = [
     "fragment",
     "group_address",
     "hand_on",
+    "keep_on_segment",
     "key_check",
     "load_keys",
     "pack_data",

@@ -160,6 +160,11 @@ def hand_on(frame: bytes, length: int) -> bytes:
     return frame[:_KIND_AT] + bytes([frame[_KIND_AT] | HANDED_ON]) + frame[_KIND_AT + 1 : OVERHEAD + length]
 
 
+def keep_on_segment(frame: bytes) -> bytes:
+    """Mark a frame as bridges do. Then none of them takes it."""
+    return frame[:_VERSION_AT] + bytes([VERSION | CROSSED]) + frame[_VERSION_AT + 1 :]
+
+
 def as_sealed(head: bytes) -> bytes:
     """The header as its sender has sealed it, without the flags of relays and bridges."""
     version, kind = head[_VERSION_AT] & ~CROSSED, head[_KIND_AT] & ~HANDED_ON

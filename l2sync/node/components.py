@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
 from l2sync.base.implementers import implementers
 
 from .base.component import Component
 from .base.context import Context
+from .base.frame_output import SendData
 from .batch_messages import BatchMessages
 from .batches.incoming_batches import IncomingBatches
 from .batches.outgoing_batches import OutgoingBatches
@@ -37,7 +36,7 @@ from .tree_outages import TreeOutages
 class Components:
     """The components of one node. ``send_data`` seals and sends the bodies of data frames, in order."""
 
-    def __init__(self, ctx: Context, send_data: Callable[[list[bytes]], None]) -> None:
+    def __init__(self, ctx: Context, send_data: SendData) -> None:
         self.cluster_reports = ClusterReports(ctx)
         self.incoming_batches = IncomingBatches(ctx)
         self.outgoing_batches = OutgoingBatches(ctx, send_data)

@@ -9,8 +9,8 @@ bridge of one segment:
 - The lock's token is part of the number. Earlier tokens count for nothing beside a later one that is heard, or that the
   coordinator has named. So a bridge may go on while the coordinator is away (decision 114).
 
-A bridge believes another one in what concerns that one's own segment, and segments that it does not hear itself. So a
-hostile host can cut off its own segment, and those that are reached through it alone.
+A bridge believes another one in what concerns that one's own segment, and segments that it does not hear itself. Which
+segment a link leads to, the driver says.
 """
 
 from __future__ import annotations

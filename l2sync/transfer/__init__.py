@@ -1,6 +1,7 @@
 """Carries a batch's content to all receivers at once: chunks, generations, repair symbols and pacing. Pure."""
 
 from .chunk_table import ChunkTable, chunk_table, ranges_of
+from .far_pacer import FarPacer
 from .fec import BadGeneration
 from .feedback import FeedbackSchedule
 from .pacer import Pacer, PacerSettings
@@ -12,6 +13,7 @@ __all__ = [
     "BatchReceiver",
     "BatchSender",
     "ChunkTable",
+    "FarPacer",
     "FeedbackSchedule",
     "Pacer",
     "PacerSettings",

@@ -303,6 +303,11 @@ class BatchSender:
         return frozenset(self._peers | self._aside.keys())
 
     @property
+    def active_peers(self) -> frozenset[int]:
+        """The receivers that want data, without the slow ones."""
+        return frozenset(self._peers)
+
+    @property
     def _full(self) -> bool:
         return bool(self._open) and self._next_generation - next(iter(self._open)) >= _MOST_OPEN
 

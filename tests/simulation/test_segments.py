@@ -48,3 +48,38 @@ def test_a_standby_takes_over_before_anybody_counts_as_offline_for_long() -> Non
     world.write(world.hosts[0], b"file", b"text")
     assert arrival(world, world.hosts[3], b"file") < 5 * SECOND
     assert world.run(60 * SECOND, world.in_sync) and world.same()
+
+
+@pytest.mark.slow
+def test_a_large_file_reaches_near_hosts_at_their_own_rate_and_crosses_once() -> None:
+    world = TwoSegments(delay=20 * MS, rate=4_000_000)
+    world.write(world.hosts[0], b"file", Random(1).randbytes(8_000_000))
+    assert arrival(world, world.hosts[2], b"file") < 2 * SECOND
+    assert arrival(world, world.hosts[1], b"file") < 18 * SECOND
+    assert world.run(60 * SECOND, world.in_sync) and world.same()
+    assert world.joined_segments.bytes_between[0, 1] < 8_800_000
+    assert not world.joined_segments.counters["dropped"]
+
+
+@pytest.mark.slow
+def test_a_small_change_overtakes_what_a_slow_segment_still_lacks() -> None:
+    world = TwoSegments(delay=20 * MS, rate=4_000_000)
+    world.write(world.hosts[0], b"large", Random(1).randbytes(8_000_000))
+    world.run(3 * SECOND)
+    world.write(world.hosts[0], b"small", b"text")
+    assert arrival(world, world.hosts[1], b"small") < 2 * SECOND
+
+
+@pytest.mark.slow
+def test_far_hosts_wait_for_their_turn_however_long_the_near_ones_take() -> None:
+    # given a rate at which each pass takes longer than a lock may be without progress
+    world = TwoSegments(delay=20 * MS)
+    sender, far = world.hosts[:2]
+    assert sender.node is not None and far.node is not None
+    sender.node.outgoing_batches.pacing.limit(50_000)
+    # when
+    world.write(sender, b"file", Random(1).randbytes(2_000_000))
+    arrival(world, world.hosts[2], b"file")
+    arrival(world, far, b"file")
+    # then
+    assert not any(peer.misbehaving for peer in far.node.status(world.now).peers)

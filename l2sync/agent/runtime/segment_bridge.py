@@ -25,7 +25,7 @@ from l2sync.base.wakeups import Wake
 from l2sync.frames import Keyring
 from l2sync.link import FrameTooLong, GateLink, LinkDown, SegmentTap
 from l2sync.overlay import BadPacket, Reach
-from l2sync.overlay.sealed_frame import NOBODY, SHORTEST, ends, mark_crossed
+from l2sync.overlay.sealed_frame import NOBODY, SHORTEST, ends, has_crossed, mark_crossed
 from l2sync.overlay.segment_port import LONGEST, NO_ADDRESS, PortFrame, Want, parse
 from l2sync.overlay.trains import couple, uncouple
 
@@ -252,8 +252,8 @@ class SegmentBridge:
             self._give([frame for frame, _, _ in run if not self._arrived.knows(frame)], source, reach)
 
     def _sent(self, frames: Sequence[bytes], reach: Reach) -> None:
-        """Hand over what this host's node has sent."""
-        self._give(frames, self._link.mac, reach)
+        """Hand over what this host's node has sent, unless it is for this segment alone."""
+        self._give([frame for frame in frames if not has_crossed(frame)], self._link.mac, reach)
 
     def _give(self, frames: Sequence[bytes], source: bytes, reach: Reach) -> None:
         if self._client is None:

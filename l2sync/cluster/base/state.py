@@ -52,6 +52,19 @@ class SentToAll:
     bytes: int = 0
     pings: int = 0
     """How many of the frames were pings."""
+    _near_frames: int = 0
+    _near_bytes: int = 0
+
+    def keep_near(self, frames: int, size: int) -> None:
+        """So many of the frames, and of the bytes, have not left this segment."""
+        self._near_frames += frames
+        self._near_bytes += size
+
+    def towards(self, peer: Peer) -> tuple[int, int]:
+        """The frames and bytes that should have reached a peer."""
+        if peer.far:
+            return self.frames - self._near_frames, self.bytes - self._near_bytes
+        return self.frames, self.bytes
 
 
 _MOST_KNOWN = 64

@@ -152,9 +152,7 @@ class Reachability(Component):
         """Begin to count for a peer that has come online."""
         peer.heard, peer.heard_at = 0, now
         peer.trials.clear()
-        self._reception[peer.session] = _ReceptionStats(
-            self.cluster_state.sent_to_all.frames, self.cluster_state.sent_to_all.bytes, 0, now
-        )
+        self._reception[peer.session] = _ReceptionStats(*self.cluster_state.sent_to_all.towards(peer), 0, now)
 
     def left(self, peer: Peer, now: int) -> None:
         """Drop the state of a peer that has gone offline."""
@@ -216,9 +214,7 @@ class Reachability(Component):
         for place in range(min(_ASKED, len(online))):
             peer = online[(self._turn + place) % len(online)]
             number = self.cluster_state.next_trial()
-            question = _Question(
-                peer.session, self.cluster_state.sent_to_all.frames, self.cluster_state.sent_to_all.bytes, now
-            )
+            question = _Question(peer.session, *self.cluster_state.sent_to_all.towards(peer), now)
             self._questions[number] = question
             self.cluster_state.emit(Kind.PROBE, Probe(number, ProbePath.UNICAST, Asking.TALLY).pack(), peer)
         self._turn += _ASKED

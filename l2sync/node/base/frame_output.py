@@ -2,14 +2,20 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from typing import TypeAlias
+
 from l2sync.base.wakeups import Urgency
 from l2sync.cluster import OutFrame
-from l2sync.frames import MORE_FOLLOWS, NOID, OVERHEAD, Keyring, Kind
+from l2sync.frames import MORE_FOLLOWS, NOID, OVERHEAD, Keyring, Kind, keep_on_segment
 from l2sync.frames.segmentation import WHOLE as COMES_IN_PARTS
 from l2sync.frames.segmentation import cut
 from l2sync.node.api import Send, SendRun
 
 from .context import Context
+
+SendData: TypeAlias = Callable[[list[bytes], bool], None]
+"""See `FrameSender.send_data`."""
 
 _FRAMES_OUT = {int(kind): f"frames_out_{kind.name.lower()}" for kind in Kind}
 _BYTES_OUT = {int(kind): f"bytes_out_{kind.name.lower()}" for kind in Kind}
@@ -24,8 +30,11 @@ class FrameSender:
         self._cluster = context.cluster
         self._counters = context.counters
 
-    def send_data(self, bodies: list[bytes]) -> None:
-        """Send data frames to all, with consecutive serials. ``bodies`` must not be empty."""
+    def send_data(self, bodies: list[bytes], near_only: bool) -> None:
+        """Send data frames to all, with consecutive serials. ``bodies`` must not be empty.
+
+        ``near_only``: no bridge is to take them to other segments.
+        """
         cluster, cluster_state = self._cluster, self._cluster.cluster_state
         if cluster_state.out:
             # Earlier frames go first. A peer that is asked for its reception up to here must not count these.
@@ -36,8 +45,11 @@ class FrameSender:
         first = cluster_state.next_serials(len(bodies))
         frames = self._keyring.seal_run(Kind.DATA, cluster.source_id, NOID, cluster.session, first, bodies)
         (address,) = cluster_state.to_all()
-        self._context.emit(SendRun(frames, address))
         size = sum(map(len, bodies))
+        if near_only:
+            frames = list(map(keep_on_segment, frames))
+            cluster_state.sent_to_all.keep_near(len(bodies), size)
+        self._context.emit(SendRun(frames, address))
         self._counters["bytes_out_data"] += size + OVERHEAD * len(bodies)
         self._counters["frames_out_data"] += len(bodies)
         cluster_state.sent(len(bodies), size)

@@ -86,6 +86,8 @@ class IncomingBatches(Component):
                 return
             batch = self.batches[key] = IncomingBatch(key, peer, shared)
         batch.progress_at = now
+        if not message.entries and batch.content is not ContentState.LISTING:
+            return  # the origin only says that the content is still to come
         try:
             whole = batch.add(message.first, message.entries, message.last)
         finally:

@@ -63,6 +63,18 @@ PROGRESS = Transitions(
     },
 )
 
+
+class Pass(Enum):
+    """To whom the content of a batch goes now."""
+
+    ONLY = auto()
+    """To all receivers at once."""
+    NEAR = auto()
+    """To those on this segment. Its frames don't leave it."""
+    FAR = auto()
+    """Once more, to those on other segments."""
+
+
 _AWAITED = frozenset({Progress.TOLD, Progress.WANTING})
 """The others wait for a receiver in one of these states."""
 
@@ -87,6 +99,13 @@ class OutgoingBatch:
     released_at: int = 0
     only_far_since: int | None = None
     """Since when the commit waits for nobody but receivers on other segments (ns)."""
+    far: set[int] = field(default_factory=set)
+    """The receivers on other segments."""
+    current_pass: Pass = Pass.ONLY
+    reminded_at: int = 0
+    """When far receivers were last told that content is still to come (ns)."""
+    _far_wants: dict[int, list[tuple[int, int]]] = field(default_factory=dict)
+    """What they have asked for during the pass for near ones."""
 
     @property
     def number(self) -> int:
@@ -112,7 +131,43 @@ class OutgoingBatch:
         if self.audience.get(peer) in (Progress.TOLD, Progress.WANTING, None):
             self._progress(peer, Progress.WANTING)
         self.heard[peer] = now
-        self.batch_sender.want(peer, cut, now)
+        if self.waits_for_its_pass(peer):
+            self._far_wants[peer] = cut
+        else:
+            self.batch_sender.want(peer, cut, now)
+
+    def waits_for_its_pass(self, peer: int) -> bool:
+        """Whether this receiver is far, and the near ones get the content first."""
+        return self.current_pass is Pass.NEAR and peer in self.far
+
+    def receivers(self) -> set[int]:
+        """The receivers for which data is sent now."""
+        return self._awaited() | self.batch_sender.active_peers
+
+    def _awaited(self) -> set[int]:
+        return {peer for peer, progress in self.audience.items() if progress in _AWAITED}
+
+    def serve_near_first(self) -> None:
+        """Begin with a pass for the near receivers. Nothing may have been sent."""
+        self._begin_pass(Pass.NEAR, self.audience.keys() - self.far)
+
+    def turn_to_far(self, now: int) -> bool:
+        """Begin the pass for far receivers, if no near one is awaited any more. Returns whether it has begun now.
+
+        A near one that was left behind asks again, and is served in this pass.
+        """
+        if self.current_pass is not Pass.NEAR or not (awaited := self._awaited()) <= self.far:
+            return False
+        self._begin_pass(Pass.FAR, awaited)
+        self.heard.update(dict.fromkeys(awaited, now))
+        for peer in sorted(awaited & self._far_wants.keys()):
+            self.batch_sender.want(peer, self._far_wants[peer], now)
+        self._far_wants.clear()
+        return True
+
+    def _begin_pass(self, which: Pass, audience: Iterable[int]) -> None:
+        self.current_pass = which
+        self.batch_sender = BatchSender(self.number, self.table, self.batch_sender.room, audience=audience)
 
     def reports(self, peer: int, now: int) -> None:
         """A receiver reports. It may get all its data from what others asked for, and so never ask itself."""
@@ -137,13 +192,13 @@ class OutgoingBatch:
 
     def leave_behind(self, peer: int) -> None:
         """A receiver is too slow: the others no longer wait for it. It may finish later."""
-        if self.audience.get(peer) in _AWAITED:
+        if self.audience.get(peer) in _AWAITED and not self.waits_for_its_pass(peer):
             self._progress(peer, Progress.LATE)
             self.batch_sender.defer(peer)
 
     def note_far(self, far: Collection[int], now: int) -> None:
         """Note whether the commit waits for receivers on other segments alone, while others have the content."""
-        awaited = {peer for peer, progress in self.audience.items() if progress in _AWAITED}
+        awaited = self._awaited()
         if (
             self.state is not OfferState.LOCKED
             or not awaited
@@ -161,7 +216,7 @@ class OutgoingBatch:
         """
         if self.only_far_since is None or now - self.only_far_since < wait:
             return 0
-        late = [peer for peer, progress in self.audience.items() if progress in _AWAITED]
+        late = self._awaited()
         for peer in late:
             self._progress(peer, Progress.LATE)
         return len(late)
@@ -171,7 +226,8 @@ class OutgoingBatch:
         return [
             peer
             for peer, progress in self.audience.items()
-            if progress in _AWAITED and now - self.heard.get(peer, self.started) >= timeout
+            if progress in _AWAITED and not self.waits_for_its_pass(peer)
+            if now - self.heard.get(peer, self.started) >= timeout
         ]
 
     def ready(self) -> bool:
@@ -196,7 +252,7 @@ class OutgoingBatch:
         times = [
             self.heard.get(peer, self.started) + timeout
             for peer, progress in self.audience.items()
-            if progress in _AWAITED
+            if progress in _AWAITED and not self.waits_for_its_pass(peer)
         ]
         if self.only_far_since is not None:
             times.append(self.only_far_since + remote_wait)

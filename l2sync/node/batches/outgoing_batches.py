@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable
 
 from l2sync.base.display_path import display_path
 from l2sync.base.wakeups import Urgency, Wake
@@ -25,16 +24,19 @@ from l2sync.modtree import TreePath
 from l2sync.node.api import ChunksRead, DiskEvent, ReadChunks, Rescan
 from l2sync.node.base.component import Component, Sender
 from l2sync.node.base.context import Context
+from l2sync.node.base.frame_output import SendData
 from l2sync.node.tree.shared_tree import SharedTree
-from l2sync.transfer import BatchSender, Pacer, PacerSettings, chunk_table
+from l2sync.transfer import BatchSender, chunk_table
 
 from .batch_composer import BatchComposer, NextBatch, pieces, pushable
+from .batch_pacing import BatchPacing
 from .incoming_batch import FEW_ENTRIES
-from .outgoing_batch import OfferState, OutgoingBatch, Progress
+from .outgoing_batch import OfferState, OutgoingBatch, Pass, Progress
 from .refused_paths import RefusedPaths
 
 _BURST = 64 << 10
 _LOOK_AGAIN = 100_000_000
+_REMIND = 5_000_000_000
 
 _MOST_SERVED = 32
 """The most released batches that are kept although their receivers have all content, and only have to commit it."""
@@ -48,11 +50,10 @@ class OutgoingBatches(Component):
 
     messages = (Want,)
 
-    def __init__(self, context: Context, send_data: Callable[[list[bytes]], None]) -> None:
+    def __init__(self, context: Context, send_data: SendData) -> None:
         self.ctx = context
-        most = context.settings.most_rate
-        self.pacer = Pacer(PacerSettings() if most is None else PacerSettings(most_rate=most))
         self.batches: dict[int, OutgoingBatch] = {}
+        self.pacing = BatchPacing(context, self.batches)
         self.sent = Counter[str]()
         """By tree: bytes of content that were sent since the start."""
         self.told = Counter[str]()
@@ -120,9 +121,13 @@ class OutgoingBatches(Component):
         number = self.ctx.cluster.lock(shared.tag, new.lock_paths, Purpose.BATCH, now, _announcing(few))
         batch_sender = BatchSender(number, table, self.room, audience=audience)
         key = (self.ctx.cluster.session, number)
-        batch = OutgoingBatch(key, shared, new.entries, table, batch_sender, audience, now)
+        batch = OutgoingBatch(key, shared, new.entries, table, batch_sender, audience, now, reminded_at=now)
+        batch.far.update(peer.id for peer in self.ctx.online() if peer.far and peer.id in audience)
+        size = sum(chunk.length for chunk in table.chunks)
+        if not pushed and self.pacing.needs_two_passes(batch, size):
+            batch.serve_near_first()
         self.batches[number] = batch
-        self.told[shared.name] += sum(chunk.length for chunk in table.chunks)
+        self.told[shared.name] += size
         for first, last, run in told:
             body = pack_updtree(shared.tag, number, Entries(last, first, run))
             # A small batch's data is read while the index is written. It follows in the same burst (decision 30).
@@ -133,12 +138,8 @@ class OutgoingBatches(Component):
             shared.unsent.all_told(shared.counter)
             shared.delta_bases.clear()
         for peer in audience:
-            self.pacer.begin(peer, now, self._trip(peer))
+            self.pacing.begin(batch, peer, now)
         self._read(batch)
-
-    def _trip(self, peer: int) -> int | None:
-        known = self.ctx.cluster.peers.get(peer)
-        return known.rtt_ns if known is not None else None
 
     # --- messages of receivers --------------------------------------------------------------------
 
@@ -151,17 +152,19 @@ class OutgoingBatches(Component):
         """A receiver asks for chunks."""
         batch = self.batches.get(message.batch)
         if batch is not None:
-            self.pacer.begin(peer, now, self._trip(peer))
+            self.pacing.begin(batch, peer, now)
             batch.wants(peer, message.ranges, now)
             self._read(batch)
 
     def repair(self, peer: int, report: Repair, now: int) -> None:
         """A receiver reports which symbols it has lost."""
         batch = self.batches.get(report.batch)
+        if batch is None or batch.waits_for_its_pass(peer):
+            return
         # The receiver's own done may have overtaken the report. Then it needs nothing more.
-        if batch is not None and batch.audience.get(peer) not in (Progress.STAGED, Progress.COMMITTED):
+        if batch.audience.get(peer) not in (Progress.STAGED, Progress.COMMITTED):
             batch.reports(peer, now)
-            self.pacer.on_report(peer, report, now)
+            self.pacing.of(batch, peer).on_report(peer, report, now)
             batch.batch_sender.repair(peer, report, now)
 
     def done(self, peer: int, message: Done, now: int) -> None:
@@ -171,7 +174,7 @@ class OutgoingBatches(Component):
             return
         batch.done(peer, message.stage, now)
         if not any(peer in b.batch_sender.peers for b in self.batches.values()):
-            self.pacer.forget(peer)
+            self.pacing.forget(peer)
         known = self.refused_paths.of(batch.shared, peer)
         self.refused_paths.note(peer, batch, message)
         if message.failed:
@@ -205,7 +208,7 @@ class OutgoingBatches(Component):
 
     def peer_offline(self, peer: int, now: int) -> None:
         """A peer is offline: no batch waits for it any more."""
-        self.pacer.forget(peer)
+        self.pacing.forget(peer)
         self.refused_paths.forget(peer)
         for shared in self.ctx.trees.values():
             shared.peers_in_sync.discard(peer)
@@ -253,13 +256,17 @@ class OutgoingBatches(Component):
         self.ctx.emit(Rescan(batch.shared.name, tuple(sorted(lost))))
 
     def _read(self, batch: OutgoingBatch) -> None:
-        reads = batch.reads(self.ctx.settings.read_ahead)
-        if reads:
+        if self.pacing.may_read(batch) and (reads := batch.reads(self.ctx.settings.read_ahead)):
             self.ctx.emit(ReadChunks(batch.shared.name, batch.key, reads))
 
     def _advance(self, batch: OutgoingBatch, now: int) -> None:
+        if batch.turn_to_far(now):
+            for peer in batch.receivers():
+                self.pacing.begin(batch, peer, now)
+        if batch.current_pass is Pass.FAR:
+            self._read(batch)
         if batch.state is OfferState.LOCKED:
-            batch.note_far([peer.id for peer in self.ctx.online() if peer.far], now)
+            batch.note_far(batch.far, now)
         if batch.ready():
             batch.enter(OfferState.RELEASED)
             batch.released_at = self.released_at[batch.shared.name] = now
@@ -280,11 +287,9 @@ class OutgoingBatches(Component):
 
     def handle_timer(self, now: int) -> None:
         """Send what the pacer allows, leave slow receivers behind, and start new batches."""
-        turn = True
-        for batch in self._in_turn():
-            # New data goes out batch by batch. Mixed, all batches would be complete late, and losses hard to tell.
+        for batch, turn in self.pacing.in_turn():
             self._send(batch, now, turn)
-            turn = turn and not batch.batch_sender.unsent
+            self._remind(batch, now)
             late = set(batch.silent(now, self.ctx.settings.stage_timeout)) | self._laggards(batch)
             for peer in late:
                 batch.leave_behind(peer)
@@ -298,16 +303,13 @@ class OutgoingBatches(Component):
         if self.ctx.cluster.id != NOID:
             self.pump(now)
 
-    def _in_turn(self) -> list[OutgoingBatch]:
-        """The batches in the order of their start, released ones last: only receivers left behind need those."""
-        return sorted(self.batches.values(), key=lambda batch: batch.released)
-
     def _laggards(self, batch: OutgoingBatch) -> set[int]:
-        slow = self.pacer.laggards()
+        slow = self.pacing.laggards()
         return {p for p, state in batch.audience.items() if p in slow and state is Progress.WANTING}
 
     def _send(self, batch: OutgoingBatch, now: int, new_data: bool) -> None:
-        budget = min(self.pacer.budget(now), _BURST)
+        pacers = self.pacing.pacers(batch)
+        budget = min(_BURST, *(pacer.budget(now) for pacer in pacers))
         if budget <= 0:
             return
         first = self.ctx.cluster.cluster_state.serial
@@ -316,20 +318,26 @@ class OutgoingBatches(Component):
         frames = batch.batch_sender.next_frames(now, budget, first, new_data)
         self.sent[batch.shared.name] += left - batch.batch_sender.left
         if frames:
-            self._send_data(frames)
-            self.pacer.on_sent(batch.number, first + len(frames) - 1, len(frames), sum(map(len, frames)))
+            self._send_data(frames, batch.current_pass is Pass.NEAR)
+            for pacer in pacers:
+                pacer.on_sent(batch.number, first + len(frames) - 1, len(frames), sum(map(len, frames)))
             self._read(batch)
+
+    def _remind(self, batch: OutgoingBatch, now: int) -> None:
+        """Tell far receivers that content is still to come. They give up a batch of which they hear nothing."""
+        waits = batch.current_pass is Pass.NEAR or batch.batch_sender.unsent
+        if batch.far and waits and now >= batch.reminded_at + _REMIND:
+            batch.reminded_at = now
+            nothing_more = Entries(False, len(batch.entries), ())
+            self.ctx.cluster.send(Kind.UPDTREE, pack_updtree(batch.shared.tag, batch.number, nothing_more), now)
 
     def next_deadline(self) -> int | None:
         """When data may be sent, or a receiver's time is over (ns)."""
         times: list[int] = []
-        pace = self.pacer.next_deadline()
-        turn = True
-        for batch in self._in_turn():
+        for batch, turn in self.pacing.in_turn():
             at = 0 if turn and batch.batch_sender.sendable() else batch.batch_sender.next_deadline()
-            turn = turn and not batch.batch_sender.unsent
             if at is not None:
-                times.append(max(at, pace))
+                times.append(max(at, *(pacer.next_deadline() for pacer in self.pacing.pacers(batch))))
             settings = self.ctx.settings
             over = batch.next_deadline(settings.stage_timeout, settings.late_timeout, settings.remote_wait)
             if over is not None:

@@ -64,8 +64,8 @@ class StatusBuilder:
         counters = {
             **self.ctx.cluster.counters,
             **self.ctx.counters,
-            "data_rate": int(self.outgoing_batches.pacer.rate),
-            "data_rate_cuts": self.outgoing_batches.pacer.cuts,
+            "data_rate": int(self.outgoing_batches.pacing.near.rate),
+            "data_rate_cuts": self.outgoing_batches.pacing.near.cuts,
         }
         return Status(
             node=NodeInfo(
