@@ -17,6 +17,7 @@ from .introduction import MOST_BYTES, Introduction, Refusal, merge, read_introdu
 from .messages import WHO, BadMessage
 from .office import Office
 from .sockets import accept_under, accepting
+from .strangers import Strangers
 from .trio_socket import TrioSocket
 
 _MOST_CONNECTIONS = 1000
@@ -42,6 +43,7 @@ class Listener:
         self._socket = TrioSocket(
             accepting(office.context, office.secrets[0], address), self._receive, received=office.flush
         )
+        self._strangers = Strangers(self._socket.socket)
         self._bound_under: OverlaySecret | None = None
         self._renewed = trio.Event()
         self._log = structlog.get_logger()
@@ -51,6 +53,7 @@ class Listener:
         try:
             async with trio.open_nursery() as self._nursery:
                 self._nursery.start_soon(self._socket.run)
+                self._nursery.start_soon(self._strangers.run)
                 while True:
                     await self._bind()
                     await self._renewed.wait()
@@ -108,6 +111,7 @@ class Listener:
     def _asked(self, who: bytes, data: bytes, frame: zmq.Frame) -> None:
         if len(data) > MOST_BYTES or self._answering >= _MOST_ANSWERS or self._nursery is None:
             return
+        self._strangers.has_key(frame)
         self._answering += 1
         key, address = str(frame.get("User-Id")), str(frame.get("Peer-Address"))
         self._nursery.start_soon(self._answer, who, data, key, Caller(address, own=True))
@@ -122,6 +126,9 @@ class Listener:
         if not isinstance(asking, Introduction):
             if answer is not None:
                 self._socket.send([who, answer])
+            return
+        if asking.instance == self._office.introduction().instance:
+            self._socket.send([who, merge(None, asking)])  # by this, the dialer knows that it has called its own gate
             return
         objection = self._office.objection(asking)
         if objection is None and not self._office.knows(key):

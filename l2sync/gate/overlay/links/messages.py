@@ -72,4 +72,6 @@ def parse(message: bytes) -> Message:
         raise BadMessage("it ends too early") from None
     if at != len(message) or not all(packets):
         raise BadMessage("lengths that do not fit")
+    if sent_at >> 63:
+        raise BadMessage("a time that no ack can answer")
     return Packets(number, sent_at, packets)

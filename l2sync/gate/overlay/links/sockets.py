@@ -12,7 +12,8 @@ DOMAIN = b"l2sync"
 _MOST_MESSAGES = 2000
 """In ZeroMQ's own queues. The link's window keeps them nearly empty, so this only limits what a fault can cost."""
 _LONGEST = 128 << 10
-_HEARTBEAT_MS, _SILENT_MS, _HANDSHAKE_MS = 1000, 4000, 5000
+HANDSHAKE_MS = 5000
+_HEARTBEAT_MS, _SILENT_MS = 1000, 4000
 _AGAIN_MS, _AGAIN_AT_LAST_MS = 250, 4000
 
 
@@ -27,7 +28,7 @@ def _limit(socket: zmq.Socket[bytes], address: str) -> None:
     socket.set(zmq.SNDHWM, _MOST_MESSAGES)
     socket.set(zmq.RCVHWM, _MOST_MESSAGES)
     socket.set(zmq.MAXMSGSIZE, _LONGEST)
-    socket.set(zmq.HANDSHAKE_IVL, _HANDSHAKE_MS)
+    socket.set(zmq.HANDSHAKE_IVL, HANDSHAKE_MS)
     socket.set(zmq.HEARTBEAT_IVL, _HEARTBEAT_MS)  # so that a connection ends whose other side is gone without a word
     socket.set(zmq.HEARTBEAT_TIMEOUT, _SILENT_MS)
     socket.set(zmq.HEARTBEAT_TTL, _SILENT_MS)
