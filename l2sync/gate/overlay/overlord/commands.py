@@ -6,16 +6,18 @@ from collections.abc import Awaitable, Callable, Mapping
 from typing import TypeAlias
 
 import msgspec
+import structlog
 
 from l2sync.agent.control.client import NoAgent, RequestFailed
 from l2sync.gate.overlay.links.base import Caller
 
-from .messages import WRONG, Refusal, command, encode, encode_refusal, refusal_of, unknown
+from .messages import UNAVAILABLE, WRONG, Refusal, command, encode, encode_refusal, refusal_of, unknown
 from .zmtp import TOO_LONG, Message
 
 Commands: TypeAlias = Mapping[str, Callable[[bytes, Caller], Awaitable[Mapping[str, object]]]]
 """Who answers which command. They get the whole message, and raise what `refusal_of` knows."""
 
+FAULT = "the gate has failed to answer: see its log"
 _NOTHING = encode({})
 
 
@@ -27,6 +29,9 @@ async def answer(message: bytes, caller: Caller, commands: Commands) -> bytes:
         return encode(await commands[name](message, caller))
     except (Refusal, msgspec.DecodeError, UnicodeDecodeError, RequestFailed, NoAgent) as error:
         return encode_refusal(refusal_of(error))
+    except Exception as error:  # in one request, and all others go on
+        structlog.get_logger().error("foreign_request_failed", client=caller.address, reason=str(error), exc_info=error)
+        return encode_refusal(Refusal(UNAVAILABLE, FAULT))
 
 
 async def answer_client(message: Message, caller: Caller, commands: Commands) -> Message:

@@ -32,10 +32,10 @@ _AT_ONCE = 20
 
 
 class Keeper:
-    """Looks for each node every ``every_s`` seconds."""
+    """Looks for each node every ``every_s`` seconds, and at least as often as its lock has to be renewed."""
 
     def __init__(self, agent: AgentLink, table: NodeTable, every_s: float = EVERY_S) -> None:
-        self._agent, self._table, self._every_s = agent, table, every_s
+        self._agent, self._table, self._every_s = agent, table, min(every_s, EVERY_S)
         self._token = 0
         self._next_look = -math.inf
         self._missed: dict[str, int] = {}
@@ -62,11 +62,13 @@ class Keeper:
             await self._release()
             await self._table.changed(_IDLE_S)
             return
-        if await self._is_chosen():
-            if trio.current_time() >= self._next_look:
-                self._next_look = trio.current_time() + self._every_s
-                nodes = await self._without_gone(nodes)
-            await self._tell(nodes)
+        if not await self._is_chosen():
+            await trio.sleep(self._every_s)
+            return
+        if trio.current_time() >= self._next_look:
+            self._next_look = trio.current_time() + self._every_s
+            nodes = await self._without_gone(nodes)
+        await self._tell(nodes)
         await self._table.changed(max(0.0, self._next_look - trio.current_time()))
         await trio.sleep(self._every_s / 20)  # clients may change settings all the time
 

@@ -24,8 +24,8 @@ UNAVAILABLE = "DIMINT_NODE_NOT_AVAILABLE"
 _LEFT_OUT = {
     "incr": "get the value, and set it",
     "decr": "get the value, and set it",
-    "move_key": "values are in the quorum, so none has to move",
-    "move_all_key": "values are in the quorum, so none has to move",
+    "move_key": "there is no hash ring, because all values are in the quorum",
+    "move_all_key": "there is no hash ring, because all values are in the quorum",
 }
 """Commands of the existing system that are left out on purpose, and what to do instead."""
 

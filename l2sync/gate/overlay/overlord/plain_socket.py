@@ -36,7 +36,7 @@ class PlainSocket:
     def __init__(self, answer: Answer, most: int = MOST) -> None:
         self._answer = answer
         self._most = most
-        self._open: dict[trio.SocketStream, str] = {}
+        self._open: dict[trio.CancelScope, str] = {}
         """The network of each connection. The oldest one comes first."""
         self._log = structlog.get_logger()
 
@@ -56,20 +56,21 @@ class PlainSocket:
 
     async def _attend(self, stream: trio.SocketStream, address: str) -> None:
         """Answer one connection until it ends. No error of it reaches the others."""
-        self._open[stream] = network_of(address)
-        caller_name.set(self._open[stream])
+        scope = trio.CancelScope()
+        self._open[scope] = network_of(address)
+        caller_name.set(self._open[scope])
         try:
             if len(self._open) > self._most:
-                await self._make_room()
+                self._make_room()
             stream.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-            with contextlib.suppress(trio.EndOfChannel):
+            with scope, contextlib.suppress(trio.EndOfChannel):
                 await self._converse(stream, Caller(address, False))
         except (OSError, trio.BrokenResourceError, trio.ClosedResourceError, trio.TooSlowError, NotSpoken) as error:
             self._log.debug("connection_failed", client=address, reason=str(error))
         except Exception as error:
             self._log.error("foreign_request_failed", client=address, reason=str(error), exc_info=error)
         finally:
-            self._open.pop(stream, None)
+            self._open.pop(scope, None)
             await trio.aclose_forcefully(stream)
 
     async def _converse(self, stream: trio.SocketStream, caller: Caller) -> None:
@@ -95,9 +96,9 @@ class PlainSocket:
             raise trio.EndOfChannel
         return connection.receive(data)
 
-    async def _make_room(self) -> None:
+    def _make_room(self) -> None:
         """Close the oldest connection of the network that has the most. So nobody can keep out the others."""
         ((greedy, _),) = Counter(self._open.values()).most_common(1)
-        oldest = next(stream for stream, network in self._open.items() if network == greedy)
+        oldest = next(scope for scope, network in self._open.items() if network == greedy)
         del self._open[oldest]
-        await trio.aclose_forcefully(oldest)
+        oldest.cancel()

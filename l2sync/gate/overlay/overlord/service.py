@@ -54,13 +54,17 @@ class OverlordService:
         return await self._overlord.answer(message, caller)
 
     async def run(self) -> None:
-        """Answer foreign programs until cancelled."""
+        """Answer foreign programs until cancelled. No error ends it."""
         while True:
             with trio.CancelScope() as self._scope:
-                async with trio.open_nursery() as nursery:
-                    nursery.start_soon(self._serve_clients, self._settings.foreign_clients)
-                    nursery.start_soon(self._serve_nodes, self._settings.foreign_nodes)
-                    await trio.sleep_forever()
+                try:
+                    async with trio.open_nursery() as nursery:
+                        nursery.start_soon(self._serve_clients, self._settings.foreign_clients)
+                        nursery.start_soon(self._serve_nodes, self._settings.foreign_nodes)
+                        await trio.sleep_forever()
+                except* Exception as errors:
+                    self._log.error("overlord_failed", reason=repr(errors), again_s=_AGAIN_S, exc_info=errors)
+                await trio.sleep(_AGAIN_S)
 
     async def _serve_clients(self, addresses: Sequence[str]) -> None:
         sockets = await self._open(self._for_clients, addresses, "clients")

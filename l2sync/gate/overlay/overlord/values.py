@@ -17,6 +17,8 @@ from .messages import WRONG, Refusal, decode_get, decode_set
 
 MOST_BYTES = 1 << 20
 """The most bytes of names and values that strangers can fill: a quarter of what the quorum takes."""
+_LEAST_BYTES = 256
+"""What a value counts at least, because the number of the quorum's settings has a limit, too."""
 _HOLDS_S = 10.0
 _OF_HOSTS = "l2sync/"
 _check = json_decoder(msgspec.Raw)
@@ -41,7 +43,7 @@ class Values:
         asked = decode_set(message)
         name, value = _setting(asked.key, caller), _written(bytes(asked.value))
         if not caller.own:
-            await self._reserve(name, len(name.encode()) + len(value))
+            await self._reserve(name, _size(name, value))
         await self._agent.ask(SetSettingQuery(name, value), SettingInfo)
         return {"value": asked.value}
 
@@ -49,11 +51,15 @@ class Values:
         """Raises Refusal if there is no room for such a value of a stranger."""
         if time.monotonic() >= self._known_until:
             told = await self._agent.ask(SettingsQuery(VALUES), SettingsInfo)
-            self._sizes = {one.name: len(one.name.encode()) + len(one.value) for one in told.settings}
+            self._sizes = {one.name: _size(one.name, one.value) for one in told.settings}
             self._known_until = time.monotonic() + _HOLDS_S
         if sum(self._sizes.values()) - self._sizes.get(name, 0) + size > MOST_BYTES:
             raise Refusal(WRONG, f"all values together have {MOST_BYTES} bytes at the most")
         self._sizes[name] = size
+
+
+def _size(name: str, value: bytes) -> int:
+    return max(_LEAST_BYTES, len(name.encode()) + len(value))
 
 
 def _setting(key: object, caller: Caller) -> str:

@@ -10,7 +10,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from l2sync.gate.overlay.links.base import Caller
-from l2sync.gate.overlay.overlord.commands import answer_client, answer_node
+from l2sync.gate.overlay.overlord.commands import FAULT, answer_client, answer_node
 from l2sync.gate.overlay.overlord.foreign_nodes import ForeignNodes
 from l2sync.gate.overlay.overlord.node_table import NodeTable
 from l2sync.gate.overlay.overlord.overlord import Overlord
@@ -53,4 +53,4 @@ async def test_no_message_finds_a_fault(parts: tuple[bytes, ...], ours: bool) ->
             (await answer_client(parts, caller, commands))[-1],
             (await answer_node(parts, caller, commands) or (b"{}",))[-1],
         ]
-        assert all(isinstance(json.loads(one), dict) for one in answers)
+        assert all(isinstance(json.loads(one), dict) and FAULT.encode() not in one for one in answers)
