@@ -10,7 +10,15 @@ from typing import Any, NamedTuple
 
 import trio
 from kazoo.client import KazooClient
-from kazoo.exceptions import AuthFailedError, BadVersionError, KazooException, NoAuthError, NodeExistsError, NoNodeError
+from kazoo.exceptions import (
+    AuthFailedError,
+    BadVersionError,
+    ConnectionClosedError,
+    KazooException,
+    NoAuthError,
+    NodeExistsError,
+    NoNodeError,
+)
 from kazoo.retry import KazooRetry
 from kazoo.security import make_acl, make_digest_acl
 
@@ -18,7 +26,10 @@ from .registry import Unavailable
 
 _PATIENCE_S = 5.0
 _NEW_CLIENT_S = 5.0
+_LOOK_S = 0.1
 _CLOSE_S = 1.0
+_MOST_WAITING = 32
+"""The most requests that wait for a connection. kazoo keeps all, and blocks the caller's thread after some hundred."""
 _MEANT = (NoNodeError, NodeExistsError, BadVersionError)
 """Errors that callers expect."""
 
@@ -39,6 +50,9 @@ class ZookeeperClient:
         self._hosts, self._session_s, self._login = hosts, session_s, login
         self._client: Any = None
         self._made_at = -math.inf
+        self._waiting: list[Any] = []
+        self._refused = False
+        """Whether ZooKeeper has refused the login, and has answered nothing since."""
 
     @asynccontextmanager
     async def connected(self) -> AsyncIterator[None]:
@@ -89,27 +103,40 @@ class ZookeeperClient:
         token, done = trio.lowlevel.current_trio_token(), trio.Event()
         try:
             with trio.move_on_after(within_s):
+                await self._until_room()
                 answer = begin(self._client)
+                self._waiting.append(answer)
                 answer.rawlink(lambda _: wake(token, done))
                 await done.wait()
+                self._refused &= not answer.successful()
                 return answer.get_nowait()
         except _MEANT:
             raise
         except NoAuthError:
             told = "zookeeper_user may not write there" if self._login else "it wants a zookeeper_user"
             raise Unavailable(f"ZooKeeper refuses this host's entries: {told}") from None
-        except AuthFailedError:
-            self._begin_again()
-            raise Unavailable("ZooKeeper refuses zookeeper_user, or its password") from None
         except KazooException as error:
+            if isinstance(error, AuthFailedError | ConnectionClosedError):
+                self._refused |= isinstance(error, AuthFailedError)
+                self._begin_again()
+                if self._refused:
+                    raise Unavailable("ZooKeeper refuses zookeeper_user, or its password") from None
             raise Unavailable(f"ZooKeeper at {', '.join(self._hosts)} can't be reached ({_named(error)})") from None
         raise Unavailable(f"ZooKeeper at {', '.join(self._hosts)} does not answer, or has no majority")
+
+    async def _until_room(self) -> None:
+        while True:
+            self._waiting = [one for one in self._waiting if not one.ready()]
+            if len(self._waiting) < _MOST_WAITING or self._client.connected:
+                return
+            await trio.sleep(_LOOK_S)
 
     def _begin_again(self) -> None:
         """kazoo gives up after such an error. The administrator may mend it."""
         if trio.current_time() > self._made_at + _NEW_CLIENT_S:
             with suppress(KazooException):
                 self._client.stop()
+                self._client.close()
             self._begin()
 
     async def change(self, fill: Callable[[Any], None], within_s: float = _PATIENCE_S) -> bool:
