@@ -6,10 +6,8 @@ Their overlords, if any run, would take our hosts for their own, and send keys t
 from __future__ import annotations
 
 import math
-import os
-import sys
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from hashlib import sha1
 from typing import Any
@@ -18,10 +16,15 @@ import msgspec
 import trio
 from kazoo.exceptions import NodeExistsError, NoNodeError
 
+from l2sync.base.decoders import json_decoder
+from l2sync.gate.http.settings import split_address
+from l2sync.gate.management.own_address import own_address
+
 from .base import Place
 from .registry import Unavailable
 from .zookeeper_client import ZookeeperClient
 
+_decode = json_decoder(dict[str, Any])
 _AGAIN_S = 30.0
 _OURS = "l2sync"
 """The field that only our entries have. Other programs ignore it."""
@@ -31,7 +34,7 @@ class Listing:
     """``root``: the path below which the existing system keeps everything. ``clients``: where its clients reach us."""
 
     def __init__(self, client: ZookeeperClient, root: str, clients: Sequence[str] = ()) -> None:
-        self._client, self._root, self._clients = client, root, clients
+        self._client, self._root, self._clients = client, root, list(_reached(clients))
         self._shown: Mapping[str, bytes] = {}
         self._due = -math.inf
         self._started = time.time()
@@ -42,7 +45,7 @@ class Listing:
         if wanted.keys() == self._shown.keys() and trio.current_time() < self._due:
             return
         self._due = trio.current_time() + _AGAIN_S
-        with suppress(Unavailable):
+        with suppress(Unavailable, NoNodeError):
             if await self._others_rule():
                 wanted = {}
             for path in self._shown.keys() - wanted.keys():
@@ -79,17 +82,24 @@ class Listing:
         return {path: msgspec.json.encode(value) for path, value in found.items()}
 
     def _process(self) -> dict[str, Any]:
-        """What the existing programs tell of themselves. Figures that change are 0."""
+        """What the existing programs tell of themselves. Everybody can read it, so ours tells next to nothing."""
         return {
-            "cwd": os.getcwd(),
+            "cwd": "/",
             "name": "l2sync",
-            "cmdline": sys.argv,
+            "cmdline": ["l2sync", "gate"],
             "create_time": self._started,
             "cpu_percent": 0.0,
             "memory_percent": 0.0,
             "memory_info": [0] * 7,
             "is_running": True,
         }
+
+
+def _reached(addresses: Sequence[str]) -> Iterator[str]:
+    """Where other hosts reach the sockets that listen at these addresses."""
+    for host, port in map(split_address, addresses):
+        if own := own_address([host]):
+            yield f"[{own}]:{port}" if ":" in own else f"{own}:{port}"
 
 
 def _connect(here: Place) -> dict[str, Any]:
@@ -99,8 +109,8 @@ def _connect(here: Place) -> dict[str, Any]:
     return {"cmd": "connect", "ip": ip.strip("[]"), **ports, "enabled": True, "value": 0, "stored_key": []}
 
 
-def _is_ours(value: bytes) -> bool:
+def _is_ours(value: bytes | None) -> bool:
     try:
-        return _OURS in msgspec.json.decode(value, type=dict[str, Any])
+        return _OURS in _decode(value or b"")
     except msgspec.DecodeError:
         return False
