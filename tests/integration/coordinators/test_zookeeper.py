@@ -3,17 +3,22 @@
 from __future__ import annotations
 
 import json
+import signal
 from collections.abc import Callable, Iterator
 from hashlib import sha1
 from pathlib import Path
 from typing import Any
 
 import pytest
+import trio
+import zmq
 from kazoo.client import KazooClient
 
 from l2sync.testing.agents import wait
 from l2sync.testing.lab import Host
 from l2sync.testing.zookeeper import PORT
+from tests.unit.gate.overlay.overlord.site import overlords
+from tests.unit.gate.overlay.overlord.test_overlord import Node, gone
 
 from .sites import PATIENCE_S, Candidate, Hosts, ZookeeperSite
 
@@ -57,6 +62,11 @@ def _tree(site: ZookeeperSite, place: str) -> dict[str, dict[str, Any]]:
     return found
 
 
+def _paths(client: KazooClient, top: str) -> list[str]:
+    """A path, and all below it."""
+    return [top, *(path for name in sorted(client.get_children(top)) for path in _paths(client, f"{top}/{name}"))]
+
+
 def _id(host: Candidate) -> str:
     return sha1(host.name.encode()).hexdigest()
 
@@ -77,6 +87,64 @@ def test_the_bridge_stays_when_the_leader_is_killed(hosts: Hosts, site: Zookeepe
         assert first.own().token == token
     finally:
         site.come_back()
+
+
+def test_a_host_whose_session_has_expired_registers_again(hosts: Hosts, site: ZookeeperSite) -> None:
+    one = hosts.start("a")
+    hosts.bridge(one)
+    token = one.own().token
+    assert wait(lambda: _id(one) in _tree(site, "/dimint/node/list"), PATIENCE_S)
+    one.process.send_signal(signal.SIGSTOP)
+    assert wait(lambda: _id(one) not in _tree(site, "/dimint/node/list"), PATIENCE_S), "its session has ended"
+    one.process.send_signal(signal.SIGCONT)
+    assert wait(lambda: one.leads() and one.own().token > token, PATIENCE_S), hosts.told()
+    other = hosts.start("b")
+    assert wait(lambda: len(other.own().hosts) == 2 and other.own().bridge == one.name, PATIENCE_S), hosts.told()
+
+
+def test_a_host_makes_again_what_was_deleted(hosts: Hosts, site: ZookeeperSite) -> None:
+    def delete(client: KazooClient) -> None:
+        change = client.transaction()
+        for path in reversed(_paths(client, "/deleted/l2sync")):
+            change.delete(path)
+        assert all(done is True for done in change.commit())
+
+    host, how = site.how(0)
+    _asked(host, lambda client: client.create("/deleted/l2sync/segments", b'["former"]', makepath=True))
+    one = hosts.start("a", how={**how, "root": "/deleted"})
+    hosts.bridge(one)
+    token = one.own().token
+    _asked(host, delete)
+    assert wait(lambda: one.leads() and one.own().token > token and not one.view().problem, PATIENCE_S), hosts.told()
+    assert one.own().number == 1
+
+
+@pytest.mark.parametrize("value", [None, b"nonsense"])
+def test_entries_without_a_meaning_end_no_host(hosts: Hosts, site: ZookeeperSite, value: bytes | None) -> None:
+    host, how = site.how(0)
+    how = {**how, "root": f"/spoilt{len(value or b'')}"}
+    hosts.bridge(hosts.start("a", how=how)).end()
+    _asked(host, lambda client: [client.set(path, value) for path in _paths(client, f"{how['root']}/l2sync/segments")])
+    hosts.bridge(hosts.start("b", how=how))
+
+
+def test_a_foreign_node_that_connects_registers_and_dies_leaves_no_trace(hosts: Hosts, site: ZookeeperSite) -> None:
+    host, how = site.how(0)
+    one = hosts.bridge(hosts.start("a", how={**how, "root": "/visited"}))
+    assert wait(lambda: _id(one) in _tree(site, "/visited/node/role"), PATIENCE_S)
+    before = _asked(host, lambda client: _paths(client, "/visited"))
+
+    async def visit(context: zmq.Context[Any]) -> None:
+        async with overlords("web1", look_s=0.1) as ours:
+            node = Node(context, ours.hosts[0].nodes)
+            path = f"/visited/node/list/{(await node.connect())['node_id']}"
+            _asked(host, lambda client: client.create(path, b"{}", ephemeral=True))
+            node.die()
+            await gone(ours, 0)
+            assert ours.value("l2sync/foreign/nodes") is None
+
+    trio.run(visit, zmq.Context())
+    assert wait(lambda: _asked(host, lambda client: _paths(client, "/visited")) == before, PATIENCE_S)
 
 
 def test_existing_programs_see_our_hosts_where_they_look(hosts: Hosts, site: ZookeeperSite) -> None:

@@ -15,7 +15,7 @@ from __future__ import annotations
 import json
 import secrets
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from typing import Any
 from urllib.parse import quote
@@ -24,8 +24,9 @@ import msgspec
 import trio
 from kazoo.exceptions import BadVersionError, NoNodeError
 
+from l2sync.base.decoders import json_decoder
 from l2sync.gate.workloads.runner import boot_time
-from l2sync.schema.segment_locks import names_of
+from l2sync.schema.segment_locks import names_of, objection_to
 
 from .base import Place
 from .registry import Candidate, Found, Unavailable
@@ -42,6 +43,9 @@ class _Record(msgspec.Struct):
 
     token: int = 0
     over: bool = True
+
+
+_decode_record, _decode_place = json_decoder(_Record), json_decoder(Place)
 
 
 @dataclass(slots=True)
@@ -66,6 +70,11 @@ class _Children:
         self._version: tuple[int, int] | None = None
         self.names: list[str] = []
         """In the order in which they were made."""
+
+    @property
+    def missing(self) -> bool:
+        """Whether the node itself was not there at the last look."""
+        return self._version is None
 
     async def look(self, client: ZookeeperClient) -> list[str]:
         stat = await client.ask(lambda asked: asked.exists_async(self.path))
@@ -122,8 +131,12 @@ class ZookeeperRegistry:
         """See `Registry`."""
         hosts = tuple(filter(None, map(_place, await self._hosts.look(self._client))))
         queue = await self._queue.look(self._client)
-        if not {segment, *(one.segment for one in hosts)} <= set(self._numbers):
-            self._numbers = await self._numbered(segment)
+        unknown = {segment, *(one.segment for one in hosts)} - set(self._numbers)
+        if unknown or self._hosts.missing or self._queue.missing:
+            try:
+                self._numbers = await self._numbered(segment)
+            except (BadVersionError, NoNodeError):
+                raise Unavailable("somebody has changed the list of segments at the same time") from None
         if self._here is not None:
             await self._listing.show(self._here, any(entry.held for entry in self._entries.values()))
         candidates, seen = [], set[str]()
@@ -148,13 +161,13 @@ class ZookeeperRegistry:
         await self._client.make(self._hosts.path, b"")
         await self._client.make(self._queue.path, b"")
         value, stat = await self._client.ask(lambda client: client.get_async(path))
-        names = names_of(value)
-        if segment not in names:
-            names += (segment,)
-            try:
-                await self._client.ask(lambda client: client.set_async(path, msgspec.json.encode(names), stat.version))
-            except BadVersionError:
-                raise Unavailable("another segment got its number at the same time") from None
+        stored = names_of(value or b"")
+        names = stored or self._numbers  # if somebody has deleted them, the numbers stay nevertheless
+        names += () if segment in names else (segment,)
+        if names != stored:
+            if reason := objection_to(listed := msgspec.json.encode(names)):
+                raise Unavailable(reason)
+            await self._client.ask(lambda client: client.set_async(path, listed, stat.version))
         return names
 
     # --- entries of this host ---------------------------------------------------------------------
@@ -193,7 +206,7 @@ class ZookeeperRegistry:
     async def renew(self, token: int, wait_s: float, within_s: float) -> bool | None:
         """See `Registry`."""
         entry = self._entries[token]
-        with trio.move_on_after(within_s):
+        with trio.move_on_after(within_s), suppress(NoNodeError):  # the next call finds out what was deleted
             if entry.held:
                 # Others may hold the lock soon after the node has gone. So a majority has to say that it is there.
                 there = await self._client.change(lambda change: change.check(entry.path, -1), within_s)
@@ -219,8 +232,9 @@ class ZookeeperRegistry:
             return False
         entry.first_since = entry.first_since or boot_time()
         path = self._record_of(entry.segment)
+        await self._client.make(path, b"")
         value, stat = await self._client.ask(lambda client: client.get_async(path))
-        last = msgspec.json.decode(value, type=_Record)
+        last = _record(value)
         rest = entry.first_since + self.bridge_s * SECOND * 11 // 10 - boot_time()
         if not last.over and last.token != token and rest > 0:
             await trio.sleep(min(wait_s, rest / SECOND))
@@ -268,9 +282,17 @@ def _name(told: dict[str, Any]) -> str:
     return text.replace("/", "\\u002f").replace("\x7f", "\\u007f")
 
 
+def _record(value: bytes | None) -> _Record:
+    """If it has no meaning, there may be a bridge still."""
+    try:
+        return _decode_record(value or b"")
+    except msgspec.DecodeError:
+        return _Record(over=False)
+
+
 def _place(name: str) -> Place | None:
     try:
-        return msgspec.json.decode(name[:-_NUMBER], type=Place)
+        return _decode_place(name[:-_NUMBER].encode())
     except msgspec.DecodeError:
         return None
 
