@@ -23,6 +23,8 @@ _LATELY = 0b11
 """A link works for a peer if it has carried one of its last two pings."""
 _SLACK = 1
 """So many pings may a link have lost more than the best one, and still count as good."""
+_MOST_ADDRESSES = 8
+"""Of one peer on one link. Anybody can send a recorded ping from any address."""
 SILENT = 5_000_000_000
 """After so long (ns) without any ping, a peer has no say. Its cluster takes it for offline earlier."""
 NEW = 3_000_000_000
@@ -102,15 +104,23 @@ class LinkSelection:
                     self._drop(session, way)
         if serial in peer.serials:  # others are older than what we compare, or recordings
             way = Way(link, address)
+            if way not in peer.ways and sum(one.link == link for one in peer.ways) >= _MOST_ADDRESSES:
+                return
             peer.ways[way] = peer.ways.get(way, 0) | 1 << peer.serials.index(serial)
             self._by_address.setdefault(address, set()).add(session)
 
     def to_one(self, address: bytes) -> tuple[Way, ...]:
         """The ways by which a frame to this address is to go: one, unless nobody has been heard there."""
-        for session in self._by_address.get(address, ()):
-            ways = [way for way in self._peers[session].good() if way.link not in self._down]
-            if ways:
-                return (next((way for way in ways if way.address == address), ways[0]),)
+        peers = [self._peers[session] for session in self._by_address.get(address, ())]
+        other: Way | None = None
+        for peer in peers:  # a recording may have come from this address, too: so any way to the address itself wins
+            for way in peer.good():
+                if way.link not in self._down:
+                    if way.address == address:
+                        return (way,)
+                    other = other or way
+        if other is not None:
+            return (other,)
         return tuple(Way(link, address) for link in self._up())
 
     def to_all(self, now: int) -> tuple[int, ...]:

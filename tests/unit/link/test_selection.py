@@ -139,3 +139,19 @@ def test_what_a_peer_leaves_behind_goes_with_it() -> None:
     selection.expect([1], now)
     assert selection.to_all(now) == (0,)
     assert {way.link for way in selection.to_one(address(2))} == {0, 1, 2}
+
+
+def test_a_recording_under_the_address_of_another_peer_draws_no_frames_away() -> None:
+    selection, now = after({1: {0}, 2: {0}})
+    selection.heard(0, address(2), 1, 10, now)
+    selection.heard(0, address(1), 2, 10, now)
+    assert [selection.to_one(address(peer)) for peer in (1, 2)] == [(Way(0, address(peer)),) for peer in (1, 2)]
+
+
+def test_a_recording_from_invented_addresses_fills_no_table() -> None:
+    selection, now = after({1: {0}})
+    invented = [number.to_bytes(6) for number in range(200)]
+    for source in invented:
+        selection.heard(0, source, 1, 10, now)
+    assert sum(len(selection.to_one(source)) == 1 for source in invented) < 8
+    assert selection.to_one(address(1)) == (Way(0, address(1)),)
