@@ -293,6 +293,7 @@ class MultiLink:
                 member.open()
                 connected = member.live().connected()
             except LinkDown as error:
+                member.up = False  # it may have gone down just after it was opened
                 self._tell(member, error.reason)
                 continue
             self._poll.register(member.live().fileno(), select.EPOLLIN)

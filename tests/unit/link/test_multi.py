@@ -329,3 +329,15 @@ def test_a_closed_link_says_so() -> None:
         with pytest.raises(LinkDown):
             call()
     assert bench.link.receive_unhurried() == []
+
+
+def test_a_link_that_goes_down_while_it_is_opened_is_opened_again(monkeypatch: pytest.MonkeyPatch) -> None:
+    bench = Bench(down=[0])
+    with monkeypatch.context() as meanwhile:
+        meanwhile.setattr(bench.ports[0], "reopen", lambda: None)
+        bench.link.refresh()
+    bench.link.refresh()
+    bench.ports[0].down = False
+    bench.link.refresh()
+    bench.ports[0].arrives(frame(DATA, 1))
+    assert bench.readable() and not bench.link.faults
