@@ -232,7 +232,11 @@ class SegmentBridge:
         while True:
             await trio.lowlevel.wait_readable(tap.unhurried_fileno())
             await trio.sleep(Wake.CROSSING.delay_s)
-            self._hear(tap.overhear_unhurried(_BATCH))
+            count = _BATCH
+            while count == _BATCH:  # or else a few thousand forged pings a second would crowd out the real ones
+                began, heard = trio.current_time(), tap.overhear_unhurried(_BATCH)
+                self._hear(heard)
+                await _rest(count := len(heard), began)
             with contextlib.suppress(LinkDown):
                 if tap.refresh():
                     self._link.mac = self._taps[0].mac
@@ -298,7 +302,8 @@ class SegmentBridge:
                     elif fitting:
                         await trio.lowlevel.wait_writable(tap.fileno())
                 except FrameTooLong:
-                    tap.refresh()
+                    with contextlib.suppress(LinkDown):
+                        tap.refresh()
                     break
                 except (LinkDown, trio.ClosedResourceError):
                     break

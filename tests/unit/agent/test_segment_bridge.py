@@ -8,11 +8,13 @@ import socket
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager
 from pathlib import Path
+from typing import Any
 
 import pytest
 import trio
 
 from l2sync.agent.runtime.segment_bridge import SegmentBridge
+from l2sync.base.wakeups import Wake
 from l2sync.frames import NOID, UNHURRIED, Keyring, Kind, group_address, hand_on
 from l2sync.link import GateLink, PacketLink, SegmentTap
 from l2sync.overlay import Reach
@@ -313,3 +315,23 @@ async def test_nobody_else_may_connect(lab: Lab, tmp_path: Path):
         assert await trio.to_thread.run_sync(cut_off, 65534, 65534, [65534])
         assert not await trio.to_thread.run_sync(cut_off, 65534, 65534, [4242])
         assert not await trio.to_thread.run_sync(cut_off, 65534, 4242, [])
+
+
+async def test_forged_pings_do_not_make_a_real_one_wait_again_and_again(
+    lab: Lab, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+):
+    """With a pause after each batch, 5,000 of them a second would cut the segment off."""
+    pauses, sleep = list[float](), trio.sleep
+
+    def counted(seconds: float) -> Any:
+        pauses.append(seconds)
+        return sleep(seconds)
+
+    async with running(lab, tmp_path) as scene:
+        gate, ping = await scene.client(), Sealer(THEIRS).frame(kind=Kind.PING)
+        monkeypatch.setattr(trio, "sleep", counted)
+        for _ in range(2000):
+            scene.neighbour.send(ping[:-16] + bytes(16))
+        scene.neighbour.send(ping)
+        await until(gate.taken)
+        assert pauses.count(Wake.CROSSING.delay_s) <= 2
