@@ -5,10 +5,13 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from l2sync.base.bounded_dict import BoundedDict
+from l2sync.base.display_path import printable
 from l2sync.schema.overlay import SegmentInfo, SegmentsInfo
 from l2sync.schema.status import Status
 
 _MOST_HOSTS = 4096
+_LONGEST_HOST, _LONGEST_SEGMENT = 255, 64
+"""Names are cut, because the gate may have been taken over."""
 
 
 class KnownSegments:
@@ -20,8 +23,9 @@ class KnownSegments:
     def note(self, told: SegmentsInfo, own: str) -> None:
         """The gate has told this. ``own``: the name of this host's segment."""
         for segment in told.segments:
+            name = "" if segment.name == own else printable(segment.name[:_LONGEST_SEGMENT])
             for host in segment.hosts:
-                self._segments[host.name] = "" if segment.name == own else segment.name
+                self._segments[host.name[:_LONGEST_HOST]] = name
 
     def segment_of(self, host: str) -> str:
         """The segment of a far host; empty for any other."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from l2sync.agent.control.overlay_requests import OverlayRequests
-from l2sync.schema.overlay import BridgeInfo, SegmentsInfo, SegmentsQuery, TellSegmentsQuery
+from l2sync.schema.overlay import BridgeInfo, SegmentHost, SegmentInfo, SegmentsInfo, SegmentsQuery, TellSegmentsQuery
 from l2sync.schema.shown_segments import shown_segments
 from l2sync.schema.status import AttendanceInfo, AwayInfo, PeerInfo, Status
 from tests.unit.cli.screens import JOINED
@@ -33,3 +33,11 @@ async def test_a_segment_is_missed_until_its_nodes_are_forgotten() -> None:
     assert not await is_joined(SegmentsInfo(JOINED.segments[:2]))
     away.clear()
     assert await is_joined(SegmentsInfo(JOINED.segments[:2]))
+
+
+async def test_a_gate_can_put_neither_escapes_nor_megabytes_into_the_status() -> None:
+    requests = OverlayRequests(BridgeInfo("", "test", "web1", "rack1"), [bytes(32)], lambda: 0)
+    far = SegmentInfo("\x1b[2J" + "x" * 1_000_000, hosts=(SegmentHost("web2", "bridge"),))
+    await requests.answer(TellSegmentsQuery(SegmentsInfo((SegmentInfo("rack1"), far))))
+    (peer,) = requests.completed(Status(peers=(PeerInfo(2, "web2"),))).peers
+    assert len(peer.segment) < 100 and peer.segment.isprintable()
