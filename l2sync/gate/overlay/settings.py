@@ -10,6 +10,8 @@ import msgspec
 from l2sync.base.rates import LEAST_RATE, parse_rate
 from l2sync.gate.http.settings import SettingsError, split_address
 
+_CLIENTS = ("127.0.0.1:5556",)
+
 
 class OverlaySettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The keys of the section [overlay] in the agent's configuration. Only the gate reads them. All are optional.
@@ -21,7 +23,7 @@ class OverlaySettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
     """Where the gates of other hosts reach this one. Without any, this one connects to them."""
     overlords: tuple[str, ...] = ()
     """Hosts to which this one connects at first. This host may be among them."""
-    clients: tuple[str, ...] = ()
+    clients: tuple[str, ...] = _CLIENTS
     """Where clients with the cluster's keys reach this host."""
     foreign_nodes: tuple[str, ...] = ()
     """Where nodes of another system reach this host, without encryption. They get a role, and nothing of ours."""
@@ -58,6 +60,11 @@ class OverlaySettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
             yield missing, "it is missing, and the other one of the two is set"
         if self.max_rate and (parse_rate(self.max_rate) or 0) < LEAST_RATE:
             yield "max_rate", f"{self.max_rate!r} is not a rate"
+
+    def client_addresses(self) -> tuple[str, ...]:
+        """``clients``. The default gives way if another setting needs its port."""
+        taken = {*self.listen, *self.foreign_nodes, *self.foreign_clients} & {*_CLIENTS, "0.0.0.0:5556", "[::]:5556"}
+        return () if taken and self.clients == _CLIENTS else self.clients
 
     def most_rate(self) -> int | None:
         """``max_rate`` in bytes per second."""

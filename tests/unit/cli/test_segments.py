@@ -8,7 +8,16 @@ from collections.abc import Callable
 import pytest
 from msgspec.structs import replace
 
-from l2sync.schema.overlay import SegmentHost, SegmentInfo, SegmentLink, SegmentsInfo, SegmentsQuery
+from l2sync.gate.overlay.links.client_keys import client_keys
+from l2sync.schema.overlay import (
+    BridgeInfo,
+    OverlaySecret,
+    SegmentHost,
+    SegmentInfo,
+    SegmentLink,
+    SegmentsInfo,
+    SegmentsQuery,
+)
 from l2sync.schema.requests import success
 from l2sync.schema.shown_segments import shown_segments
 
@@ -73,3 +82,13 @@ def test_names_can_not_command_the_terminal(agent: FakeAgent, l2sync: Run) -> No
     agent.answer = lambda query: success(SegmentsInfo((replace(NEAR, name="a\x1b[2J", bridge="b\x1b[2J"),)))
     out = l2sync("segments")[1]
     assert "\x1b" not in out and r"a\x1b[2J" in out
+
+
+def test_programs_get_the_keys_for_clients_that_are_in_force(agent: FakeAgent, l2sync: Run) -> None:
+    secrets = OverlaySecret(b"a" * 32, b"b" * 32), OverlaySecret(b"c" * 32, b"d" * 32)
+    agent.answer = lambda query: success(BridgeInfo("1", "web", "web1", "rack1", secrets=secrets))
+    status, out, _ = l2sync("segments", "--client-keys")
+    assert (status, json.loads(out)) == (0, client_keys(secrets[0]))
+    agent.answer = lambda query: success(BridgeInfo("1", "web", "web1"))
+    status, _, err = l2sync("segments", "--client-keys")
+    assert status == 1 and "set segment" in err

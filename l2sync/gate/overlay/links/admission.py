@@ -8,6 +8,7 @@ import zmq
 
 from l2sync.schema.overlay import OverlaySecret
 
+from .client_keys import client_secret
 from .sockets import DOMAIN, public_key
 from .trio_socket import TrioSocket
 
@@ -21,7 +22,7 @@ class Admission:
     """Answers ZeroMQ's questions who may connect. Without `run`, nobody may."""
 
     def __init__(self, context: zmq.Context[zmq.Socket[bytes]]) -> None:
-        self._keys = frozenset[bytes]()
+        self._of_gates = self._of_clients = frozenset[str]()
         self._second, self._count = 0, 0
         socket = context.socket(zmq.REP)
         socket.set(zmq.LINGER, 0)
@@ -30,16 +31,23 @@ class Admission:
         self.run = self._socket.run
 
     def admit(self, secrets: tuple[OverlaySecret, ...]) -> None:
-        """From now on, let in who has one of these client keys, and nobody else."""
-        self._keys = frozenset(public_key(secret.client) for secret in secrets)
+        """From now on, let in the gates and the clients that have a key of these secrets, and nobody else."""
+        self._of_gates = frozenset(public_key(secret.client).hex() for secret in secrets)
+        self._of_clients = frozenset(public_key(client_secret(secret)).hex() for secret in secrets)
 
     def knows(self, user: str) -> bool:
-        """Whether this user's key is still one of the cluster."""
-        return any(key.hex() == user for key in self._keys)
+        """Whether this user's key is still one of the cluster's gates."""
+        return user in self._of_gates
+
+    def admits(self, user: str) -> bool:
+        """Whether it is still one of its gates, or of their clients."""
+        return user in self._of_gates or user in self._of_clients
 
     def _asked(self, message: list[zmq.Frame]) -> None:
         version, number, domain, _address, _identity, mechanism, *credentials = (frame.bytes for frame in message)
-        ours = domain == DOMAIN and mechanism == b"CURVE" and len(credentials) == 1 and credentials[0] in self._keys
+        ours = (
+            domain == DOMAIN and mechanism == b"CURVE" and len(credentials) == 1 and self.admits(credentials[0].hex())
+        )
         status, text = (b"200", b"OK") if ours else (b"400", b"unknown key")
         if ours and self._too_many():
             status, text = b"300", b"too many handshakes"  # so that the other side tries again

@@ -10,8 +10,6 @@ import msgspec
 from l2sync.base.decoders import json_decoder
 
 _Text = Annotated[str, msgspec.Meta(max_length=255)]
-MOST_BYTES = 64 << 10
-"""Of a JSON message."""
 
 
 class Introduction(msgspec.Struct, frozen=True, kw_only=True):

@@ -67,6 +67,8 @@ class Links:
         self._admission = Admission(self.context)
         self._admission.admit(info.secrets)
         self._listeners = [Listener(self, address) for address in settings.listen]
+        self.for_clients = [Listener(self, address) for address in settings.client_addresses()]
+        """Other hosts are not told of these."""
         self._dialers: dict[tuple[str, ...], Dialer] = {}
         self._peers: dict[str, _Peer] = {}
         self._by_number: dict[int, _Peer] = {}
@@ -83,7 +85,7 @@ class Links:
             async with trio.open_nursery() as nursery:
                 self._nursery = nursery
                 nursery.start_soon(self._admission.run)
-                for listener in self._listeners:
+                for listener in (*self._listeners, *self.for_clients):
                     nursery.start_soon(listener.run)
                 for address in self._settings.overlords:
                     self._dial((address,))
@@ -99,14 +101,14 @@ class Links:
 
     async def listening(self) -> None:
         """Wait until others can connect, as far as that is possible."""
-        for listener in self._listeners:
+        for listener in (*self._listeners, *self.for_clients):
             await listener.tried.wait()
 
     def renew(self, info: BridgeInfo) -> None:
         """The cluster has other keys. Links under keys that are still known stay, or are there again at once."""
         self._info, self.secrets = info, info.secrets
         self._admission.admit(info.secrets)
-        for listener in self._listeners:
+        for listener in (*self._listeners, *self.for_clients):
             listener.renew()
         for connection in self._all():
             if not self.knows(connection.key):
@@ -211,8 +213,12 @@ class Links:
         return None
 
     def knows(self, key: str) -> bool:
-        """Whether a client key is one of the cluster."""
+        """Whether a public key is one of the cluster's gates."""
         return self._admission.knows(key)
+
+    def admits(self, key: str) -> bool:
+        """Whether it is one of its gates, or of their clients."""
+        return self._admission.admits(key)
 
     async def answer(self, message: bytes, caller: Caller) -> bytes | None:
         """The answer to a JSON message."""

@@ -1,7 +1,8 @@
-"""Where other gates connect to this one."""
+"""Where other gates and clients connect to this one."""
 
 from __future__ import annotations
 
+from collections import Counter
 from functools import partial
 
 import msgspec
@@ -13,7 +14,7 @@ from l2sync.schema.overlay import OverlaySecret
 
 from .base import Caller
 from .connection import Connection
-from .introduction import MOST_BYTES, Introduction, Refusal, merge, read_introduction
+from .introduction import Introduction, Refusal, merge, read_introduction
 from .messages import WHO, BadMessage
 from .office import Office
 from .sockets import accept_under, accepting
@@ -22,7 +23,9 @@ from .trio_socket import TrioSocket
 
 _MOST_CONNECTIONS = 1000
 _MOST_ANSWERS = 64
-"""The most JSON messages that are answered at a time. Others are dropped."""
+"""The most JSON messages that are answered at a time, for each key. So clients keep no gate out."""
+_BUSY = msgspec.json.encode({"error": "DIMINT_NODE_NOT_AVAILABLE", "text": "too many requests at a time"})
+_FORMER_KEY = msgspec.json.encode(Refusal("this key of the cluster is no longer in force"))
 _AGAIN_S = 1.0
 
 
@@ -38,7 +41,7 @@ class Listener:
         """Is set when it listens, or could not."""
         self._office = office
         self._connections: dict[bytes, Connection] = {}
-        self._answering = 0
+        self._answering = Counter[str]()
         self._nursery: trio.Nursery | None = None
         self._socket = TrioSocket(
             accepting(office.context, office.secrets[0], address), self._receive, received=office.flush
@@ -94,45 +97,49 @@ class Listener:
             return
 
     def _receive(self, message: list[zmq.Frame]) -> None:
-        if len(message) != 2:
+        *envelope, data = (frame.bytes for frame in message)
+        connection = self._connections.get(envelope[0])
+        if envelope[1:] not in ([], [b""]):  # a socket of the kind REQ adds an empty part, and expects one
             return
-        who, data = message[0].bytes, message[1].bytes
-        connection = self._connections.get(who)
-        if data[:1] == b"{":
-            self._asked(who, data, message[1])
-        elif connection is None:
-            self._socket.send([who, WHO])
-        else:
-            try:
-                connection.receive(data)
-            except BadMessage:
-                connection.end()
+        if connection is None or data[:1] == b"{":
+            self._asked(envelope, data, message[-1])
+            return
+        try:
+            connection.receive(data)
+        except BadMessage:
+            connection.end()
 
-    def _asked(self, who: bytes, data: bytes, frame: zmq.Frame) -> None:
-        if len(data) > MOST_BYTES or self._answering >= _MOST_ANSWERS or self._nursery is None:
-            return
+    def _asked(self, envelope: list[bytes], data: bytes, frame: zmq.Frame) -> None:
+        """Take a message that belongs to no link."""
         self._strangers.has_key(frame)
-        self._answering += 1
         key, address = str(frame.get("User-Id")), str(frame.get("Peer-Address"))
-        self._nursery.start_soon(self._answer, who, data, key, Caller(address, own=True))
+        if not self._office.admits(key):
+            self._socket.send([*envelope, _FORMER_KEY])
+        elif self._office.knows(key) and data[:1] != b"{":
+            self._socket.send([*envelope, WHO])
+        elif self._answering[key] >= _MOST_ANSWERS:
+            self._socket.send([*envelope, _BUSY])
+        elif self._nursery is not None:
+            self._answering[key] += 1
+            self._nursery.start_soon(self._answer, envelope, data, key, Caller(address, own=True))
 
-    async def _answer(self, who: bytes, data: bytes, key: str, caller: Caller) -> None:
-        """Answer a JSON message. If it is the introduction of a gate, there is a connection from now on."""
+    async def _answer(self, envelope: list[bytes], data: bytes, key: str, caller: Caller) -> None:
+        """Answer a JSON message."""
         try:
             answer = await self._office.answer(data, caller)
         finally:
-            self._answering -= 1
-        asking = read_introduction(data)
-        if not isinstance(asking, Introduction):
-            if answer is not None:
-                self._socket.send([who, answer])
-            return
+            self._answering[key] -= 1
+        if self._office.knows(key) and isinstance(asking := read_introduction(data), Introduction):
+            self._introduced(envelope[0], asking, key, answer)
+        elif answer is not None:
+            self._socket.send([*envelope, answer])
+
+    def _introduced(self, who: bytes, asking: Introduction, key: str, answer: bytes | None) -> None:
+        """A gate has said who it is. If nothing speaks against it, there is a connection from now on."""
         if asking.instance == self._office.introduction().instance:
             self._socket.send([who, merge(None, asking)])  # by this, the dialer knows that it has called its own gate
             return
         objection = self._office.objection(asking)
-        if objection is None and not self._office.knows(key):
-            objection = "this key of the cluster is no longer in force"
         if objection is None and len(self._connections) >= _MOST_CONNECTIONS:
             objection = "too many hosts have connected to this one"
         if objection is not None:

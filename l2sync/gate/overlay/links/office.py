@@ -38,7 +38,10 @@ class Office(Protocol):
         """Flush the busy connections."""
 
     def knows(self, key: str) -> bool:
-        """Whether a client key is one of the cluster."""
+        """Whether a public key is one of the cluster's gates."""
+
+    def admits(self, key: str) -> bool:
+        """Whether it is one of its gates, or of their clients."""
 
     async def answer(self, message: bytes, caller: Caller) -> bytes | None:
         """The answer to a JSON message."""

@@ -25,7 +25,8 @@ class Gate:
     def __init__(
         self, told: BridgeInfo, overlords: Sequence[str] = (), listen: str = "127.0.0.1:0", rate: str = ""
     ) -> None:
-        self.links = Links(told, OverlaySettings(listen=(listen,), overlords=tuple(overlords), max_rate=rate))
+        settings = OverlaySettings(listen=(listen,), overlords=tuple(overlords), clients=(), max_rate=rate)
+        self.links = Links(told, settings)
         self.scope = trio.CancelScope()
         self.there: list[Host] = []
         self.got: list[tuple[str, bytes]] = []
