@@ -82,6 +82,7 @@ nav:
       - Latency: latency.md
       - Map of the code: map.md
       - Protocol: protocol.md
+      - Wide links: wide-links.md
       - The modtree: modtree.md
       - Models: model/README.md
       - Measurements: performance/
