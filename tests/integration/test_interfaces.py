@@ -11,7 +11,7 @@ import pytest
 from l2sync.testing.agents import Agent, Cluster, wait
 from l2sync.testing.lab import Lab
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.root, pytest.mark.slow]
 SIZE = 48_000_000
 
 
@@ -30,6 +30,10 @@ class SecondCable:
         """Bytes that the host has sent by this cable."""
         place = f"/sys/class/net/{self.port}/statistics/rx_bytes"
         return int(subprocess.check_output(["ip", "netns", "exec", self.bridge, "cat", place]))
+
+
+def problems(agent: Agent) -> str:
+    return str((agent.status() or {})["problems"])
 
 
 def ip(command: str) -> None:
@@ -58,11 +62,11 @@ def test_two_interfaces_on_one_segment_carry_a_change_once_and_stand_in_for_each
         # Then everybody gets it nevertheless, and status names the cable
         cluster.flush()
         cluster.judge()
-        assert wait(lambda: "eth0: the interface has no carrier" in str(first.status()), 20)
+        assert wait(lambda: "eth0: the interface has no carrier" in problems(first))
         assert first.ask("status").returncode == 0
         # When it is plugged in again, then nothing is left of that
         first.host.plug_cable()
-        assert wait(lambda: "no carrier" not in str(first.status()), 20)
+        assert wait(lambda: "no carrier" not in problems(first))
         cluster.settle()
 
 
