@@ -73,7 +73,7 @@ HEADER = Struct(
     "version"
     / Const(VERSION, Int8ub)
     * "the protocol version; frames of other versions are dropped; flag 0x80: a bridge has brought the frame from "
-    "another segment, and the tag is that of the frame without this flag",
+    "another segment, or is not to take it, and the tag is that of the frame without this flag",
     "kind"
     / Int8ub
     * "the kind of the body, as in the sections below; flag 0x80: more frames follow at once, so the receiver need not "

@@ -106,7 +106,7 @@ _LENGTH = struct.Struct(">I")
     Record(
         "last" / Flag * "whether these are the last entries of the batch",
         "first" / Int32ub * "the index of the first one in the batch",
-        "entries" / Listed(LongOctets) * "the packed entries",
+        "entries" / Listed(LongOctets) * "the packed entries; none after the last ones: the content is still to come",
     )
 )
 @dataclass(frozen=True, slots=True)

@@ -39,8 +39,8 @@ class _Arrivals:
 class FarPacer(Pacer):
     """The third limit follows the receiver in the middle. Slower ones are left behind, as on one segment."""
 
-    delivered: float = 1 << 20
-    """Bytes per second that arrived when the wide links were last in full use."""
+    delivered: float = 0
+    """Bytes per second that arrived when the wide links were last in full use; 0: not known."""
     _arrivals: dict[int, _Arrivals] = field(default_factory=dict)
 
     def forget(self, peer: int) -> None:
@@ -61,6 +61,10 @@ class FarPacer(Pacer):
             samples.popleft()
         if (elapsed := now - samples[0][0]) >= QUEUE:
             self.delivered = arrivals.size * SECOND / elapsed
+
+    def carries(self, time: int) -> float:
+        """The bytes that can be sent within this time (ns), as far as is known."""
+        return max(_LEAST_WINDOW, self.delivered * time / SECOND)
 
     def _span(self, peer: int) -> int:
         """The time (ns) whose data may be on its way. Many receivers report seldom."""

@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping
 
 from l2sync.cluster import FanOut
-from l2sync.node.api import SECOND
 from l2sync.node.base.context import Context
 from l2sync.transfer import FarPacer, Pacer
 
@@ -62,7 +61,7 @@ class BatchPacing:
         ahead = sum(one.current_pass is not Pass.ONLY and not one.served for one in self._batches.values())
         return (
             0 < len(batch.far) < len(batch.audience)
-            and size > max(settings.push_bytes, self.far.delivered * settings.remote_wait / SECOND)
+            and size > self.far.carries(settings.remote_wait)
             and ahead < _MOST_AHEAD
             # A chain leads through far nodes. A node that knows no far ones may refuse frames with a bridge's mark.
             and cluster.cluster_state.way is not FanOut.CHAIN

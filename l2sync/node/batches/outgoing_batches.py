@@ -124,7 +124,7 @@ class OutgoingBatches(Component):
         batch = OutgoingBatch(key, shared, new.entries, table, batch_sender, audience, now, reminded_at=now)
         batch.far.update(peer.id for peer in self.ctx.online() if peer.far and peer.id in audience)
         size = sum(chunk.length for chunk in table.chunks)
-        if not pushed and self.pacing.needs_two_passes(batch, size):
+        if self.pacing.needs_two_passes(batch, sum(table.chunks[index].length for index in pushed) or size):
             batch.serve_near_first()
         self.batches[number] = batch
         self.told[shared.name] += size
@@ -133,7 +133,7 @@ class OutgoingBatches(Component):
             # A small batch's data is read while the index is written. It follows in the same burst (decision 30).
             self.ctx.cluster.send(Kind.UPDTREE, body, now, urgency=_announcing(few and at_once))
         if new.fresh:
-            batch_sender.push(pushed)
+            batch.batch_sender.push(pushed)
         if not shared.unsent:
             shared.unsent.all_told(shared.counter)
             shared.delta_bases.clear()
