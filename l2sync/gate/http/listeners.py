@@ -50,7 +50,7 @@ class Listeners:
         try:
             with _shared(self._opened.values()):
                 for address in settings.listen:
-                    opened[address] = self._opened.get(address) or _listen(address, both, share)
+                    opened[address] = self._opened.get(address) or listen(address, both, share)
         except SettingsError:
             _close(opened, self._opened)
             raise
@@ -86,8 +86,11 @@ def _share(sockets: Iterable[socket.socket], allowed: bool) -> None:
         one.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, allowed)
 
 
-def _listen(address: str, both: bool, share: bool) -> socket.socket:
-    """Listen at an address. ``both``: IPv4 has sockets of its own. ``share``: the port may be in use by this gate."""
+def listen(address: str, both: bool = False, share: bool = False) -> socket.socket:
+    """Listen at an address. Raises SettingsError.
+
+    ``both``: IPv4 has sockets of its own. ``share``: the port may be in use by this gate.
+    """
     host, port = split_address(address)
     listener = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET, socket.SOCK_STREAM)
     try:

@@ -50,8 +50,19 @@ def test_the_gate_reaches_its_agent_as_a_user_without_rights(hosts: Hosts) -> No
     web.do("systemctl daemon-reload && systemctl start l2sync-gate.socket")
     assert web.do(ASK) == "200\n"
     assert "ActiveState=active" in web.do("systemctl show l2sync-gate --property=ActiveState")
+    _be_a_bridge(web)
     _intrude(web)
     web.halt()
+
+
+def _be_a_bridge(web: Machine) -> None:
+    """Given a segment, then both units allow all that a bridge does."""
+    web.do("""sed -i 's/^\\[cluster\\]$/[cluster]\\nsegment = "rack1"/' /etc/l2sync/l2sync.toml""")
+    web.do("""sed -i 's|^#overlords = .*|overlords = ["127.0.0.1:5557"]|' /etc/l2sync/l2sync.toml""")
+    web.do("systemctl reload l2sync")
+    web.until("l2sync segments", "this host is on rack1, and is the bridge")
+    web.do("""/usr/bin/python3 -c "import socket; socket.create_connection(('127.0.0.1', 5557))" """)
+    assert "NRestarts=0" in web.do("systemctl show l2sync-gate --property=NRestarts")
 
 
 def _intrude(web: Machine) -> None:

@@ -183,7 +183,7 @@ class Links:
     def problems(self) -> list[str]:
         """Why hosts can't be reached, or can't reach this one."""
         return [
-            *(f"{one.address}: {one.problem}" for one in self._listeners if one.problem),
+            *(one.problem for one in self._listeners if one.problem),
             *(dialer.problem for dialer in self._dialers.values() if dialer.problem and not dialer.leads_here),
         ]
 

@@ -10,6 +10,7 @@ import structlog
 import trio
 import zmq
 
+from l2sync.gate.http.settings import SettingsError
 from l2sync.schema.overlay import OverlaySecret
 
 from .base import Caller
@@ -17,7 +18,7 @@ from .connection import Connection
 from .introduction import Introduction, Refusal, merge, read_introduction
 from .messages import WHO, BadMessage
 from .office import Office
-from .sockets import accept_under, accepting
+from .sockets import accept_under, accepting, bind
 from .strangers import Strangers
 from .trio_socket import TrioSocket
 
@@ -83,8 +84,8 @@ class Listener:
         accept_under(socket, secret)
         while True:
             try:
-                socket.bind(f"tcp://{self.address}")
-            except zmq.ZMQError as error:
+                bind(socket, self.address)
+            except SettingsError as error:
                 if self._bound_under is None and self.problem != str(error):  # else it is about to be closed
                     self.problem = str(error)
                     self._log.warning("overlay_not_listening", address=self.address, reason=self.problem)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import zmq
 from zmq.utils import z85
 
+from l2sync.gate.http.listeners import listen
 from l2sync.schema.overlay import OverlaySecret
 
 DOMAIN = b"l2sync"
@@ -49,6 +50,17 @@ def accepting(context: zmq.Context[zmq.Socket[bytes]], secret: OverlaySecret, ad
 def accept_under(socket: zmq.Socket[bytes], secret: OverlaySecret) -> None:
     """Set the key for addresses that are bound from now on."""
     socket.set(zmq.CURVE_SECRETKEY, secret.server)
+
+
+def bind(socket: zmq.Socket[bytes], address: str) -> None:
+    """Let others connect at an address. Raises SettingsError.
+
+    ZeroMQ would list the interfaces first. The gate's unit forbids that, and then ZeroMQ aborts the process.
+    """
+    listener = listen(address)
+    listener.setblocking(False)
+    socket.set(zmq.USE_FD, listener.detach())
+    socket.bind(f"tcp://{address}")
 
 
 def connecting(context: zmq.Context[zmq.Socket[bytes]], secret: OverlaySecret, address: str) -> zmq.Socket[bytes]:
