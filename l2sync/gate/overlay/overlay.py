@@ -57,21 +57,21 @@ class Overlay:
                 continue
             with trio.CancelScope() as self._scope:
                 async with trio.open_nursery() as nursery:
-                    self._joined = Joined(info, self._settings, self._control_socket)
-                    self._joined.links.answer_json = self._overlord.answer
-                    nursery.start_soon(self._guard, self._joined)
+                    nursery.start_soon(self._stay, info)
                     while True:
                         before, info = info, await self._ask(info.version)
-                        if not _fits(before, info):
+                        if self._joined is None or not _fits(before, info):
                             break
                         self._joined.renew(info)
                     nursery.cancel_scope.cancel()
             self._joined = None
 
-    async def _guard(self, joined: Joined) -> None:
+    async def _stay(self, info: BridgeInfo) -> None:
         """An error here must not end the gate."""
         try:
-            await joined.run()
+            self._joined = Joined(info, self._settings, self._control_socket)
+            self._joined.links.answer_json = self._overlord.answer
+            await self._joined.run()
         except* Exception as errors:
             first = errors.exceptions[0]
             while isinstance(first, ExceptionGroup):
