@@ -53,8 +53,8 @@ class Bridge:
         """All hosts with which there is a link."""
         self._far: dict[int, int] = {}
         """The links to other segments, with the segments' numbers. The coordinator has confirmed each."""
-        self._ports: dict[int, set[bytes]] = {}
-        """The links to hosts of this segment without an interface, with the addresses that were seen there."""
+        self._ports: dict[int, bytes] = {}
+        """The links to hosts of this segment without an interface, with the address that was last seen there."""
         self._to_bridge: int | None = None
         """The link by which this host reaches its segment, if it has no interface."""
         self._forwarder: Forwarder | None = None
@@ -98,7 +98,7 @@ class Bridge:
 
     def _place_all(self, own: Segment) -> None:
         """Find out where each link leads."""
-        far, ports, self._to_bridge = dict[int, int](), dict[int, set[bytes]](), None
+        far, ports, self._to_bridge = dict[int, int](), dict[int, bytes](), None
         for link, host in self._hosts.items():
             found = place_of(self._view, host)
             if found is None:
@@ -108,7 +108,7 @@ class Bridge:
                 far[link] = segment.number
                 continue
             if place.attached:
-                ports[link] = self._ports.get(link, set())
+                ports[link] = self._ports.get(link, NO_ADDRESS)
             if self._here.attached and host.name == own.bridge:
                 self._to_bridge = link
         self._ports = ports
@@ -155,7 +155,7 @@ class Bridge:
         """A frame has come on the segment: from the agent, or from a host without an interface."""
         assert self._forwarder is not None
         if port is not None:
-            self._ports[port].add(one.address)
+            self._ports[port] = one.address
         self._do(self._forwarder.heard(one.frame, one.address, one.reach, now))
         if one.reach is not Reach.ONE and (self._ports or port is not None):
             self._put(ToSegment(mark_crossed(one.frame), one.reach), port, from_agent=port is None)
@@ -170,8 +170,8 @@ class Bridge:
     def _put(self, sent: ToSegment, port: int | None = None, *, from_agent: bool = False) -> None:
         """Put a frame on the segment, but for the port from which it has come."""
         message = PortFrame(sent.reach, sent.address or NO_ADDRESS, sent.frame).pack()
-        for link, addresses in self._ports.items():
-            if sent.address in addresses:
+        for link, address in self._ports.items():
+            if sent.address == address:
                 self._links.send(link, message, urgent=is_urgent_frame(message))
                 return
             if sent.address is None and link != port:
