@@ -73,7 +73,7 @@ _SAYINGS = {
     "group_master": "the master of the group {group} is {master}",
     "group_no_master": "the group {group} has no master",
     "overlay_failed": "an error has ended the links to other segments; next try in {again_s} s: {reason}",
-    "overlay_not_listening": "nobody can reach the gate at {address}: {reason}",
+    "overlay_not_listening": "the gate does not listen for other hosts: {reason}",
     "host_request_failed": "an error in a request of {host} ({kind}): {reason}",
     "answer_not_sent": "an answer could not be sent to {host}: {reason}",
     "message_failed": "an error in a message to {url}: {reason}",
