@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import signal
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from hashlib import sha1
 from pathlib import Path
 from typing import Any
@@ -13,6 +14,7 @@ import pytest
 import trio
 import zmq
 from kazoo.client import KazooClient
+from kazoo.exceptions import NoNodeError
 
 from l2sync.testing.agents import wait
 from l2sync.testing.lab import Host
@@ -56,7 +58,11 @@ def _tree(site: ZookeeperSite, place: str) -> dict[str, dict[str, Any]]:
 
     def read(client: KazooClient) -> dict[str, dict[str, Any]]:
         names = client.get_children(place) if client.exists(place) else []
-        return {name: json.loads(client.get(f"{place}/{name}")[0]) for name in names}
+        entries = {}
+        for name in names:
+            with suppress(NoNodeError):  # its session has just ended
+                entries[name] = json.loads(client.get(f"{place}/{name}")[0])
+        return entries
 
     found: dict[str, dict[str, Any]] = _asked(site.lab.hosts[0], read)
     return found
