@@ -104,6 +104,7 @@ class ClientStream(trio.abc.HalfCloseableStream):
             self._touched = trio.Event()
 
     async def receive_some(self, max_bytes: int | None = None) -> bytes | bytearray:
+        self._end()  # an answer of hypercorn's own may have handed the connection over
         if not self._peer.known_as:
             max_bytes = min(max_bytes or _OF_STRANGERS, _OF_STRANGERS)
             await trio.lowlevel.checkpoint()  # the app may have got a request, and not have begun

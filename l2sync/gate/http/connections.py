@@ -5,6 +5,7 @@ from __future__ import annotations
 import resource
 import socket
 from collections import Counter
+from http import HTTPStatus
 from ssl import SSLContext
 from typing import Any, TypeAlias, cast
 
@@ -32,6 +33,7 @@ MOST = 1500
 _AT_ONCE = 50
 """The most connections that are accepted before all others get their turn."""
 _AGAIN_S = 0.1
+_LINGER_S = 10.0
 _SHORT = 1 << 16
 """Longer parts of an answer (bytes) are sent as they are, without a copy."""
 
@@ -185,8 +187,23 @@ class _Http1(H11Protocol):
         if gathered:
             await self._send_now(RawData(gathered))
 
+    async def _send_error_response(self, status_code: int) -> None:
+        await super()._send_error_response(status_code)
+        if status_code == HTTPStatus.REQUEST_HEADER_FIELDS_TOO_LARGE and self.stream is None:
+            self.connection_state["peer"].go_on = _linger
+
     async def _check_protocol(self, event: h11.Request) -> None:
         """Change to no other protocol. A client that offers one gets its answer in HTTP/1.1."""
+
+
+async def _linger(client: trio.abc.Stream) -> None:
+    """Keep the connection of a client that still sends, and read no more (RFC 9112, 9.6).
+
+    If it were closed, the client would get a reset instead of its answer, and try again at once.
+    """
+    if isinstance(client, ClientStream):
+        await client.send_eof()
+    await trio.sleep(_LINGER_S)
 
 
 class _Connection(h11.Connection):

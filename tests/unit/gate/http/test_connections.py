@@ -249,3 +249,11 @@ async def answered(stream: trio.SocketStream) -> None:
 )
 def test_whoever_has_many_addresses_counts_once(one: str, other: str, same: bool) -> None:
     assert (network_of(one) == network_of(other)) == same
+
+
+async def test_who_still_sends_a_head_that_is_too_long_gets_to_read_why_it_is_refused(tmp_path: Path) -> None:
+    async with served(tmp_path) as port, await trio.open_tcp_stream("127.0.0.1", port) as client:
+        await client.send_all(b"GET / HTTP/1.1\r\nX: " + b"x" * 30_000)
+        assert b"".join([part async for part in client]).startswith(b"HTTP/1.1 431")
+        await trio.testing.wait_all_tasks_blocked()
+        await client.send_all(b"more")  # a reset would have made this fail
