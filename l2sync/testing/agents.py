@@ -113,6 +113,7 @@ class Group(Generic[A]):
 
     def make_key(self) -> None:
         """Make the cluster's key."""
+        self.place.mkdir(exist_ok=True)
         subprocess.run([sys.executable, "-m", "l2sync.cli", "keygen", str(self.key)], check=True, capture_output=True)
 
     def remove(self) -> None:
@@ -177,8 +178,8 @@ class Cluster(Group[Agent]):
         self.lab = Lab(hosts=hosts)
 
     def __enter__(self) -> Cluster:
-        self.lab.__enter__()
         self.make_key()
+        self.lab.__enter__()
         for number, host in enumerate(self.lab.hosts):
             tree = self._trees[number] if self._trees else None
             self.agents.append(Agent(number, host, self.place / f"host{number}", self.key, tree, self._more))

@@ -65,8 +65,8 @@ class JoinedCluster(Group[JoinedHost]):
         self._attached, self._overlay, self._more = attached, overlay, more
 
     def __enter__(self) -> JoinedCluster:
-        self.lab.__enter__()
         self.make_key()
+        self.lab.__enter__()
         overlords = [f"{lab.hosts[0].address}:{PORT}" for lab in self.lab.segments]
         for segment, lab in enumerate(self.lab.segments):
             for host in lab.hosts:

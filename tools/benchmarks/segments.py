@@ -8,7 +8,6 @@ from __future__ import annotations
 import argparse
 import os
 import shutil
-import signal
 import statistics
 import subprocess
 import sys
@@ -32,6 +31,7 @@ RATE = 50.0
 _PATIENCE_S = 900.0
 _TIDYING_S = 15.0
 _KILLS = 20
+_STREAM = 8 << 20
 
 
 class Joined(L2sync):
@@ -54,9 +54,9 @@ class Joined(L2sync):
             self.launch(host, [self.command, "gate", *place])
 
 
-def copy(kind: type[Peer], tree: Path, size: int, place: Path) -> str:
-    """Let a peer copy the tree. Returns cells: time, times one copy at the links' rate, bytes on the links."""
-    with JoinedLab(HOSTS, delay=DELAY_S, rate=RATE) as lab:
+def copy(kind: type[Peer], tree: Path, size: int, place: Path, hosts: Sequence[int], rate: float) -> str:
+    """Let a peer copy the tree. Returns cells: time, times one copy at ``rate``, bytes on the links, load."""
+    with JoinedLab(hosts, delay=DELAY_S, rate=rate) as lab:
         peer = kind(lab, place)
         try:
             peer.start(time.monotonic() + 180)
@@ -64,12 +64,13 @@ def copy(kind: type[Peer], tree: Path, size: int, place: Path) -> str:
             wanted = marks(tree, None, peer.strictness)
             before = [link.sent_from(0) for link in lab.links if 0 in link.ends]
             total = _on_all(lab)
-            begin = time.monotonic()
+            begin, idle = time.monotonic(), _idle_s()
             for entry in tree.iterdir():
                 entry.rename(peer.source / entry.name)
             try:
                 peer.transfer(wanted, begin + _PATIENCE_S)
                 seconds = time.monotonic() - begin
+                busy = 1 - (_idle_s() - idle) / seconds
                 sent = [link.sent_from(0) for link in lab.links if 0 in link.ends]
                 total = _on_all(lab) - total
                 _judge(peer)
@@ -80,7 +81,13 @@ def copy(kind: type[Peer], tree: Path, size: int, place: Path) -> str:
         finally:
             peer.stop()
     each = " and ".join(f"{(now - then) / size:.2f}" for now, then in zip(sent, before, strict=True))
-    return f"{seconds:.1f} s | {seconds / (size * 8 / RATE / 1e6):.2f} | {each} | {total / size:.2f}"
+    one_copy = size * 8 / rate / 1e6
+    return f"{seconds:.1f} s | {seconds / one_copy:.2f} | {each} | {total / size:.2f} | {100 * busy:.0f} %"
+
+
+def _idle_s() -> float:
+    """For how long a processor has had nothing to do, on average."""
+    return float(Path("/proc/uptime").read_text().split()[1]) / (os.cpu_count() or 1)
 
 
 def _on_all(lab: JoinedLab) -> int:
@@ -98,7 +105,7 @@ def _judge(peer: Peer) -> None:
 
 
 def gaps(place: Path, session_s: int, kills: int) -> list[float]:
-    """Seconds from the death of a segment's bridge until a change of another segment arrives there again."""
+    """Seconds from the death of a bridge, in a stream, until a change of another segment arrives there again."""
     found = []
     with JoinedCluster([1, 3], place, delay=DELAY_S, rate=RATE, overlay=f"session_s = {session_s}\n") as cluster:
         cluster.join(seconds=180)
@@ -106,7 +113,8 @@ def gaps(place: Path, session_s: int, kills: int) -> list[float]:
         for number in range(kills):
             victim = cluster.bridge(1)
             receiver = next(host for host in cluster.of(1) if host is not victim)
-            victim.gate.end(signal.SIGKILL)
+            _begin_stream(cluster, place)
+            victim.lose_power()
             began = time.monotonic()
             while time.monotonic() - began < _PATIENCE_S:
                 name = f"kill{number}-{time.monotonic() - began:.3f}"
@@ -114,9 +122,20 @@ def gaps(place: Path, session_s: int, kills: int) -> list[float]:
                 if wait(lambda: any(receiver.tree.glob(f"kill{number}-*")), 0.1):  # noqa: B023 - it is called at once
                     break
             found.append(time.monotonic() - began)
+            victim.start()
             cluster.start_gates()
             cluster.settle(180)
+            cluster.judge()
     return found
+
+
+def _begin_stream(cluster: JoinedCluster, place: Path) -> None:
+    """Change a file, and return when half of it has crossed."""
+    link = cluster.lab.link(0, 1)
+    before = link.sent_from(0)
+    (place / "stream").write_bytes(os.urandom(_STREAM))
+    (place / "stream").rename(cluster.agents[0].tree / "stream")
+    assert wait(lambda: link.sent_from(0) > before + _STREAM // 2)
 
 
 def main(arguments: Sequence[str]) -> int:
@@ -125,6 +144,8 @@ def main(arguments: Sequence[str]) -> int:
     parser.add_argument("--install", action="store_true", help="install rsync, ssh and syncthing, only")
     parser.add_argument("--files", type=int, default=10_000, help="in the tree (10000)")
     parser.add_argument("--mean", type=int, default=10_000, help="the mean size of a file in bytes (10000)")
+    parser.add_argument("--hosts", type=int, nargs=3, default=HOSTS, metavar="N", help="on each segment (4 3 3)")
+    parser.add_argument("--rate", type=float, default=RATE, help="of the links for the tree, in Mbit/s (50)")
     parser.add_argument("--kills", type=int, default=_KILLS, help=f"how often a bridge is killed ({_KILLS})")
     parser.add_argument("--session", type=int, default=10, help="session_s in [overlay] (10)")
     parser.add_argument("--only", default="", help="names of peers, with commas between them; by default, all")
@@ -140,18 +161,17 @@ def main(arguments: Sequence[str]) -> int:
     try:
         size = make_tree(place / "tree", options.files, options.files // 12, options.mean, seed=1)
         print(f"{machine.description()}\n{options.files:,} files, {size / 1e6:.1f} MB\n")
-        print("| | time | x one copy | sent to each segment, x payload | on all links, x payload |")
-        print("| --- | --- | --- | --- | --- |", flush=True)
+        print("| | time | x one copy | sent to each segment, x payload | on all links, x payload | processors busy |")
+        print("| --- | --- | --- | --- | --- | --- |", flush=True)
         for kind in kinds:
             if (options.only and kind.name not in options.only.split(",")) or kind.missing():
                 continue
             try:
-                print(
-                    f"| {kind.name} | {copy(kind, place / 'tree', size, place / kind.name.split()[-1])} |", flush=True
-                )
+                cells = copy(kind, place / "tree", size, place / kind.name.split()[-1], options.hosts, options.rate)
+                print(f"| {kind.name} | {cells} |", flush=True)
             except (Unable, TimeoutError) as error:
                 good = False
-                print(f"| {kind.name} | {str(error).splitlines()[0]} | | | |", flush=True)
+                print(f"| {kind.name} | {str(error).splitlines()[0]} | | | | |", flush=True)
                 print(error, file=sys.stderr)
         if options.kills:
             times = gaps(place / "gaps", options.session, options.kills)
