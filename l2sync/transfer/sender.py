@@ -80,7 +80,8 @@ class BatchSender:
         self._aside: dict[int, tuple[tuple[int, int], ...]] = {}
         """Slow receivers, with the ranges that each asked for last. They are served after all others are done."""
         self._gone: list[int] = []
-        self._next_generation = 0
+        self.next_generation = 0
+        """The number of the next generation. Receivers ignore a number that they have finished."""
         self._last_sent = 0
         self._probe_after = _PROBE_FIRST
         self._current: Generation | None = None
@@ -241,8 +242,8 @@ class BatchSender:
         for index in finished:
             self._drop(index)
         source = cut(pack_records(records, self._compress), self.room)
-        generation = Generation(self._next_generation, source, frozenset(index for index, _, _ in records))
-        self._next_generation += 1
+        generation = Generation(self.next_generation, source, frozenset(index for index, _, _ in records))
+        self.next_generation += 1
         self._open[generation.number] = generation
         for index in generation.chunks:
             self._in_open[index] = self._in_open.get(index, 0) + 1
@@ -309,7 +310,7 @@ class BatchSender:
 
     @property
     def _full(self) -> bool:
-        return bool(self._open) and self._next_generation - next(iter(self._open)) >= _MOST_OPEN
+        return bool(self._open) and self.next_generation - next(iter(self._open)) >= _MOST_OPEN
 
     def _probe_due(self, now: int) -> bool:
         return bool(self._open and self._peers and now - self._last_sent >= self._probe_after)

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from itertools import count
 from random import Random
 
 import pytest
 
+from l2sync.overlay.sealed_frame import has_content
 from l2sync.testing.joined_segments import JoinedSegments, WideRules
 from l2sync.testing.simulated_segment import Rules
 from l2sync.testing.world import MS, SECOND, Host, World
@@ -83,3 +85,24 @@ def test_far_hosts_wait_for_their_turn_however_long_the_near_ones_take() -> None
     arrival(world, far, b"file")
     # then
     assert not any(peer.misbehaving for peer in far.node.status(world.now).peers)
+
+
+@pytest.mark.slow
+def test_nothing_crosses_for_a_near_host_that_was_left_behind() -> None:
+    # given a near host that gets the first half of a file, and then no content for a while
+    world = TwoSegments(delay=20 * MS)
+    until, frames = world.now + 3 * SECOND, count()
+    world.segment.drop_when = lambda _, port, frame: (
+        port == 2 and has_content(frame) and next(frames) > 500 and world.now < until
+    )
+    # when
+    world.write(world.hosts[0], b"file", Random(1).randbytes(1_500_000))
+    world.run(SECOND)
+    assert (sender := world.hosts[0].node) and (near := world.hosts[2].node)
+    for batch in sender.outgoing_batches.batches.values():
+        batch.leave_behind(near.cluster.id)
+    arrival(world, world.hosts[1], b"file")
+    assert world.now < until
+    arrival(world, world.hosts[2], b"file")
+    # then
+    assert world.joined_segments.bytes_between[0, 1] < 1_800_000

@@ -72,7 +72,7 @@ class Pass(Enum):
     NEAR = auto()
     """To those on this segment. Its frames don't leave it."""
     FAR = auto()
-    """Once more, to those on other segments."""
+    """Once more, to those on other segments. Near ones that were left behind get another pass after it."""
 
 
 _AWAITED = frozenset({Progress.TOLD, Progress.WANTING})
@@ -104,8 +104,10 @@ class OutgoingBatch:
     current_pass: Pass = Pass.ONLY
     reminded_at: int = 0
     """When far receivers were last told that content is still to come (ns)."""
-    _far_wants: dict[int, list[tuple[int, int]]] = field(default_factory=dict)
-    """What they have asked for during the pass for near ones."""
+    _next_wants: dict[int, list[tuple[int, int]]] = field(default_factory=dict)
+    """What the receivers that wait for their pass have asked for."""
+    _generations: dict[Pass, int] = field(default_factory=dict)
+    """The number of the next generation at the end of the last pass of each kind."""
 
     @property
     def number(self) -> int:
@@ -131,14 +133,16 @@ class OutgoingBatch:
         if self.audience.get(peer) in (Progress.TOLD, Progress.WANTING, None):
             self._progress(peer, Progress.WANTING)
         self.heard[peer] = now
-        if self.waits_for_its_pass(peer):
-            self._far_wants[peer] = cut
-        else:
+        if not self.waits_for_its_pass(peer):
             self.batch_sender.want(peer, cut, now)
+        elif self.audience[peer] in (Progress.WANTING, Progress.LATE):
+            self._next_wants[peer] = cut
+            if self.current_pass is Pass.FAR:
+                self._progress(peer, Progress.LATE)  # it was offline, and must not make the commit wait for this pass
 
     def waits_for_its_pass(self, peer: int) -> bool:
-        """Whether this receiver is far, and the near ones get the content first."""
-        return self.current_pass is Pass.NEAR and peer in self.far
+        """Whether the content goes to the other side of the wide links now."""
+        return self.current_pass is (Pass.NEAR if peer in self.far else Pass.FAR)
 
     def receivers(self) -> set[int]:
         """The receivers for which data is sent now."""
@@ -151,23 +155,31 @@ class OutgoingBatch:
         """Begin with a pass for the near receivers. Nothing may have been sent."""
         self._begin_pass(Pass.NEAR, self.audience.keys() - self.far)
 
-    def turn_to_far(self, now: int) -> bool:
-        """Begin the pass for far receivers, if no near one is awaited any more. Returns whether it has begun now.
+    def begin_next_pass(self, now: int) -> bool:
+        """Begin the next pass, if this one is over and a receiver waits. Returns whether it has begun now.
 
-        A near one that was left behind asks again, and is served in this pass.
+        Far receivers don't wait for a near one that was left behind. That one asks again.
         """
-        if self.current_pass is not Pass.NEAR or not (awaited := self._awaited()) <= self.far:
+        if self.current_pass is Pass.ONLY:
             return False
-        self._begin_pass(Pass.FAR, awaited)
-        self.heard.update(dict.fromkeys(awaited, now))
-        for peer in sorted(awaited & self._far_wants.keys()):
-            self.batch_sender.want(peer, self._far_wants[peer], now)
-        self._far_wants.clear()
+        is_near = self.current_pass is Pass.NEAR
+        waiting = self._awaited() | self._next_wants.keys()
+        if not waiting or not all(map(self.waits_for_its_pass, waiting)) or (not is_near and self.batch_sender.peers):
+            return False
+        self._begin_pass(Pass.FAR if is_near else Pass.NEAR, waiting)
+        self.heard.update(dict.fromkeys(waiting, now))
+        for peer, ranges in sorted(self._next_wants.items()):
+            self.batch_sender.want(peer, ranges, now)
+        self._next_wants.clear()
         return True
 
     def _begin_pass(self, which: Pass, audience: Iterable[int]) -> None:
+        self._generations[self.current_pass] = self.batch_sender.next_generation
         self.current_pass = which
         self.batch_sender = BatchSender(self.number, self.table, self.batch_sender.room, audience=audience)
+        # Near receivers have heard all passes. Far ones would take the generations of near passes for lost.
+        first = max(self._generations.values()) if which is Pass.NEAR else self._generations.get(which, 0)
+        self.batch_sender.next_generation = first
 
     def reports(self, peer: int, now: int) -> None:
         """A receiver reports. It may get all its data from what others asked for, and so never ask itself."""
@@ -182,12 +194,14 @@ class OutgoingBatch:
             self._progress(peer, Progress.STAGED)
         if stage is Stage.COMMITTED:
             self._progress(peer, Progress.COMMITTED)
+        self._next_wants.pop(peer, None)
         self.batch_sender.forget(peer)
 
     def drop(self, peer: int) -> None:
         """Forget a receiver that went offline."""
         self.audience.pop(peer, None)
         self.heard.pop(peer, None)
+        self._next_wants.pop(peer, None)
         self.batch_sender.forget(peer)
 
     def leave_behind(self, peer: int) -> None:

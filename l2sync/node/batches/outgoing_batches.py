@@ -154,6 +154,7 @@ class OutgoingBatches(Component):
         if batch is not None:
             self.pacing.begin(batch, peer, now)
             batch.wants(peer, message.ranges, now)
+            self._begin_next_pass(batch, now)
             self._read(batch)
 
     def repair(self, peer: int, report: Repair, now: int) -> None:
@@ -259,11 +260,14 @@ class OutgoingBatches(Component):
         if self.pacing.may_read(batch) and (reads := batch.reads(self.ctx.settings.read_ahead)):
             self.ctx.emit(ReadChunks(batch.shared.name, batch.key, reads))
 
-    def _advance(self, batch: OutgoingBatch, now: int) -> None:
-        if batch.turn_to_far(now):
+    def _begin_next_pass(self, batch: OutgoingBatch, now: int) -> None:
+        if batch.begin_next_pass(now):
             for peer in batch.receivers():
                 self.pacing.begin(batch, peer, now)
-        if batch.current_pass is Pass.FAR:
+
+    def _advance(self, batch: OutgoingBatch, now: int) -> None:
+        self._begin_next_pass(batch, now)
+        if batch.current_pass is not Pass.ONLY:
             self._read(batch)
         if batch.state is OfferState.LOCKED:
             batch.note_far(batch.far, now)
@@ -325,8 +329,9 @@ class OutgoingBatches(Component):
 
     def _remind(self, batch: OutgoingBatch, now: int) -> None:
         """Tell far receivers that content is still to come. They give up a batch of which they hear nothing."""
-        waits = batch.current_pass is Pass.NEAR or batch.batch_sender.unsent
-        if batch.far and waits and now >= batch.reminded_at + _REMIND:
+        if not batch.far or now < batch.reminded_at + _REMIND:
+            return
+        if batch.batch_sender.unsent or any(map(batch.waits_for_its_pass, batch.receivers())):
             batch.reminded_at = now
             nothing_more = Entries(False, len(batch.entries), ())
             self.ctx.cluster.send(Kind.UPDTREE, pack_updtree(batch.shared.tag, batch.number, nothing_more), now)
