@@ -13,7 +13,7 @@ from statistics import median_low
 
 from l2sync.frames import Repair
 
-from .feedback import FeedbackSchedule
+from .feedback import report_interval
 from .pacer import MS, SECOND, Pacer
 
 QUEUE = 400 * MS
@@ -68,7 +68,7 @@ class FarPacer(Pacer):
 
     def _span(self, peer: int) -> int:
         """The time (ns) whose data may be on its way. Many receivers report seldom."""
-        return (self._receivers[peer].trip or 0) + FeedbackSchedule(len(self._receivers)).every + QUEUE
+        return (self._receivers[peer].trip or 0) + report_interval(len(self._receivers)) + QUEUE
 
     def _window_left(self, now: int) -> int:
         usual = super()._window_left(now)

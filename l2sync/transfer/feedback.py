@@ -37,6 +37,11 @@ def random_backoff(longest: int, group: int, rng: Random) -> int:
     return min(max(0, int(longest / rise * log(drawn * (exp(rise) - 1) * longest / rise))), longest)
 
 
+def report_interval(group: int) -> int:
+    """The longest time (ns) between two progress reports of one receiver in a group of this size."""
+    return _EVERY * max(group, _CROWDED) // _CROWDED
+
+
 @dataclass(frozen=True, slots=True)
 class FeedbackSchedule:
     """How often, and how late, one receiver of a group reports. ``round_trip``: the longest one known (ns)."""
@@ -67,7 +72,7 @@ class FeedbackSchedule:
     @property
     def every(self) -> int:
         """The longest time (ns) from the arrival of data to a progress report, without the back-off."""
-        return _EVERY * max(self.group, _CROWDED) // _CROWDED
+        return report_interval(self.group)
 
     def progress_wait(self) -> int:
         """The time (ns) between two progress reports. They are spaced, but none makes another needless."""
