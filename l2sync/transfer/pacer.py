@@ -28,6 +28,8 @@ Each burst wakes the sender, and has a salt of its own. A timer of the agent is 
 """
 _NEAR = 10 * MS
 """A shorter round trip (ns) is mostly the time that the receiver takes to answer. Meanwhile frames fill its buffer."""
+_LEAST_FRAMES = 8
+"""A round with fewer frames tells nothing of losses."""
 _BATCHES = 16
 """The number of batches whose progress is remembered: those that were last sent or reported on."""
 
@@ -191,11 +193,12 @@ class Pacer:
         if sent is None:
             return
         receiver.count(report.batch, sent.until(report.last_serial), report.symbols, now)
-        if receiver.elapsed < self.settings.round:
+        # At a low rate a round takes longer. Otherwise none would count, and the rate would never grow again.
+        if receiver.elapsed < max(self.settings.round, 2 * _LEAST_FRAMES * self._frame_size() * SECOND / self.rate):
             return
         frames, got, elapsed = receiver.sent, receiver.got, receiver.elapsed
         receiver.sent = receiver.got = receiver.elapsed = 0
-        if frames >= 8:
+        if frames >= _LEAST_FRAMES:
             loss = max(0.0, 1 - got / frames)
             if peer not in self._lagging:
                 self._measure(peer, loss, got * self._frame_size() * SECOND / elapsed, now)

@@ -9,7 +9,7 @@ import pytest
 
 from l2sync.frames import Repair
 from l2sync.overlay.wide_queue import LONGEST_WAIT
-from l2sync.transfer import FarPacer
+from l2sync.transfer import FarPacer, PacerSettings
 from l2sync.transfer.pacer import MS, SECOND
 
 FRAME = 5000
@@ -40,9 +40,9 @@ class Way:
         return Repair(1, self.arrived, self.arrived, ()) if self.arrived > before else None
 
 
-def send(*ways: Way, seconds: int = 10) -> FarPacer:
+def send(*ways: Way, seconds: int = 10, first_rate: int = 8_000_000) -> FarPacer:
     """Send all that the pacer allows."""
-    pacer = FarPacer()
+    pacer = FarPacer(PacerSettings(first_rate))
     for peer, way in enumerate(ways):
         pacer.begin(peer, 0, way.trip)
     for now in range(0, seconds * SECOND, STEP):
@@ -70,6 +70,11 @@ def test_one_slow_receiver_of_three_does_not_set_the_pace() -> None:
     fast = Way(2_000_000)
     assert send(fast, Way(2_000_000), Way(200_000)).laggards() == {2}
     assert fast.arrived * FRAME > 8 * fast.rate
+
+
+@pytest.mark.parametrize("fallen", [100_000, 300_000, 600_000])
+def test_a_rate_of_few_frames_in_a_round_grows_again(fallen: int) -> None:
+    assert send(Way(2_000_000), first_rate=fallen).rate > 2_000_000
 
 
 def test_a_window_that_no_report_opens_does_not_stay_closed() -> None:
