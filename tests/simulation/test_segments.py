@@ -106,3 +106,18 @@ def test_nothing_crosses_for_a_near_host_that_was_left_behind() -> None:
     arrival(world, world.hosts[2], b"file")
     # then
     assert world.joined_segments.bytes_between[0, 1] < 1_800_000
+
+
+@pytest.mark.slow
+def test_a_far_host_that_has_dropped_a_batch_does_not_stop_it(monkeypatch: pytest.MonkeyPatch) -> None:
+    # given a batch with more generations than the sender keeps open, which near hosts have committed
+    monkeypatch.setattr("l2sync.transfer.sender._MOST_OPEN", 2)
+    world = TwoSegments(delay=20 * MS, rate=2_000_000)
+    assert (sender := world.hosts[0].node) and (far := world.hosts[3].node)
+    world.write(world.hosts[0], b"file", Random(1).randbytes(1_500_000))
+    arrival(world, world.hosts[2], b"file")
+    # when a far host drops it without a word, and no other host can send it
+    world.kill(world.hosts[2])
+    far.incoming_batches.evict(sender.cluster.session)
+    # then
+    assert arrival(world, world.hosts[1], b"file") < 25 * SECOND

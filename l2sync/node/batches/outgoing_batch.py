@@ -206,7 +206,7 @@ class OutgoingBatch:
 
     def leave_behind(self, peer: int) -> None:
         """A receiver is too slow: the others no longer wait for it. It may finish later."""
-        if self.audience.get(peer) in _AWAITED and not self.waits_for_its_pass(peer):
+        if self.audience.get(peer) in _AWAITED:
             self._progress(peer, Progress.LATE)
             self.batch_sender.defer(peer)
 
@@ -234,6 +234,24 @@ class OutgoingBatch:
         for peer in late:
             self._progress(peer, Progress.LATE)
         return len(late)
+
+    def _late_far(self) -> list[int]:
+        """The far receivers that the commit does not wait for, but the data does."""
+        return sorted(p for p in self.far & self.batch_sender.active_peers if self.audience.get(p) is Progress.LATE)
+
+    def defer_far(self, slow: Collection[int]) -> None:
+        """Serve those late far receivers last that are slow, unless all are."""
+        if self.far and self.batch_sender.active_peers.difference(slow):
+            for peer in self._late_far():
+                if peer in slow:
+                    self.batch_sender.defer(peer)
+
+    def give_up_far(self, now: int, timeout: int) -> list[int]:
+        """Stop serving late far receivers that were silent for ``timeout`` ns, until they ask again. Returns them."""
+        gone = [peer for peer in self._late_far() if now - self.heard[peer] >= timeout] if self.far else []
+        for peer in gone:
+            self.batch_sender.forget(peer)
+        return gone
 
     def silent(self, now: int, timeout: int) -> list[int]:
         """Receivers that should make progress, and have not been heard of for ``timeout`` ns."""

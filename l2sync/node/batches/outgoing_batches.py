@@ -294,11 +294,7 @@ class OutgoingBatches(Component):
         for batch, turn in self.pacing.in_turn():
             self._send(batch, now, turn)
             self._remind(batch, now)
-            late = set(batch.silent(now, self.ctx.settings.stage_timeout)) | self._laggards(batch)
-            for peer in late:
-                batch.leave_behind(peer)
-                self.ctx.counters["left_behind"] += 1
-            self.ctx.counters["left_behind"] += batch.go_on_without_far(now, self.ctx.settings.remote_wait)
+            self._leave_behind(batch, now)
             self._advance(batch, now)
         self.pump(now)
 
@@ -307,9 +303,19 @@ class OutgoingBatches(Component):
         if self.ctx.cluster.id != NOID:
             self.pump(now)
 
-    def _laggards(self, batch: OutgoingBatch) -> set[int]:
-        slow = self.pacing.laggards()
-        return {p for p, state in batch.audience.items() if p in slow and state is Progress.WANTING}
+    def _leave_behind(self, batch: OutgoingBatch, now: int) -> None:
+        """Let neither the commit nor the data wait for receivers that are slow or silent."""
+        settings, slow = self.ctx.settings, self.pacing.laggards()
+        lagging = {p for p, state in batch.audience.items() if p in slow and state is Progress.WANTING}
+        for peer in set(batch.silent(now, settings.stage_timeout)) | lagging:
+            if not batch.waits_for_its_pass(peer):
+                batch.leave_behind(peer)
+                self.ctx.counters["left_behind"] += 1
+        self.ctx.counters["left_behind"] += batch.go_on_without_far(now, settings.remote_wait)
+        batch.defer_far(slow)
+        # A receiver that waits for the batch's turn asks once in each stage_timeout.
+        for peer in batch.give_up_far(now, 2 * settings.stage_timeout):
+            self.pacing.forget(peer)
 
     def _send(self, batch: OutgoingBatch, now: int, new_data: bool) -> None:
         pacers = self.pacing.pacers(batch)

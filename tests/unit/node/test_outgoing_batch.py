@@ -50,3 +50,17 @@ def test_a_batch_that_only_other_segments_get_waits_for_the_first_of_them() -> N
     batch.done(3, Stage.STAGED, 1000)
     batch.note_far([3, 4], 1000)
     assert batch.go_on_without_far(1100, 100) == 1
+
+
+def test_far_receivers_leave_a_slow_one_behind_after_the_commit_too() -> None:
+    table, nothing = chunk_table([]), Any
+    audience = dict.fromkeys((3, 4), Progress.LATE)
+    batch = OutgoingBatch((7, 1), nothing, (), table, BatchSender(1, table, 1000), audience, 0, far={3, 4})
+    for peer in audience:
+        batch.wants(peer, [], 0)
+    batch.defer_far({3, 4})
+    assert batch.receivers() == {3, 4}
+    batch.defer_far({4})
+    assert batch.receivers() == {3}
+    batch.done(3, Stage.STAGED, 10)
+    assert batch.receivers() == {4}
