@@ -88,6 +88,7 @@ class Forwarder:
         self._taken: dict[int, tuple[int, ReplayWindow]] = {}
         """For each origin: its token, and the numbers that were taken under it."""
         self._number = 0
+        """Of the last crossing. It never begins anew, because a token may be held a second time."""
         self._places = Places()
         self._strangers_until = 0
         """When the frames of strangers that have crossed are made up for (ns), at the rate that is allowed."""
@@ -103,10 +104,7 @@ class Forwarder:
 
     def hold(self, held: HeldLock | None, now: int) -> list[Out]:
         """This host has got the lock on its segment, or stands down. Renewals change the lock itself."""
-        before, self._held = self._held, held
-        if held is not None and (before is None or before.token != held.token):
-            self._number = 0
-        self._replaced = False
+        self._held, self._replaced = held, False
         return self._tell(now)
 
     def fence(self, tokens: Mapping[int, int]) -> None:

@@ -226,6 +226,16 @@ def test_a_bridge_is_fenced_by_the_word_of_the_coordinator():
     assert former.forwarder.role(net.now) is Role.STANDBY
 
 
+def test_a_bridge_that_has_stood_down_in_error_goes_on_under_the_same_token():
+    net = settled(2, [(0, 1)])
+    bridge, held = net.hosts[0].forwarder, HeldLock(9, 1 << 60, net.now)
+    for first in (0, 10):
+        bridge.hold(held, net.now)
+        net.run(3 * SECOND)
+        check_each_once(net, first, 2)
+        bridge.fence({0: 8})  # the last word of a coordinator that is away
+
+
 def test_tokens_may_begin_anew_with_another_coordinator():
     net = settled(3, RING)
     net.hosts[0].forwarder.hold(HeldLock(1 << 40, 1 << 60, net.now), net.now)
