@@ -98,7 +98,8 @@ def test_nothing_crosses_for_a_near_host_that_was_left_behind() -> None:
     # when
     world.write(world.hosts[0], b"file", Random(1).randbytes(1_500_000))
     world.run(SECOND)
-    assert (sender := world.hosts[0].node) and (near := world.hosts[2].node)
+    sender, near = world.hosts[0].node, world.hosts[2].node
+    assert sender is not None and near is not None
     for batch in sender.outgoing_batches.batches.values():
         batch.leave_behind(near.cluster.id)
     arrival(world, world.hosts[1], b"file")
@@ -113,7 +114,8 @@ def test_a_far_host_that_has_dropped_a_batch_does_not_stop_it(monkeypatch: pytes
     # given a batch with more generations than the sender keeps open, which near hosts have committed
     monkeypatch.setattr("l2sync.transfer.sender._MOST_OPEN", 2)
     world = TwoSegments(delay=20 * MS, rate=2_000_000)
-    assert (sender := world.hosts[0].node) and (far := world.hosts[3].node)
+    sender, far = world.hosts[0].node, world.hosts[3].node
+    assert sender is not None and far is not None
     world.write(world.hosts[0], b"file", Random(1).randbytes(1_500_000))
     arrival(world, world.hosts[2], b"file")
     # when a far host drops it without a word, and no other host can send it
@@ -121,3 +123,16 @@ def test_a_far_host_that_has_dropped_a_batch_does_not_stop_it(monkeypatch: pytes
     far.incoming_batches.evict(sender.cluster.session)
     # then
     assert arrival(world, world.hosts[1], b"file") < 25 * SECOND
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("origin", range(4))
+def test_a_difference_that_returns_with_a_link_is_not_compared_without_a_pause(origin: int) -> None:
+    world = TwoSegments(delay=20 * MS, rate=1_000_000)
+    world.write(world.hosts[origin], b"file", Random(1).randbytes(400_000))
+    world.run(2 * SECOND)
+    world.joined_segments.cut_links.add(frozenset((0, 1)))
+    world.run(14 * SECOND)
+    world.segment.heal()
+    assert world.run(60 * SECOND, world.same)
+    assert sum(host.node.ctx.counters["comparisons"] for host in world.hosts if host.node) < 20

@@ -125,7 +125,7 @@ class AntiEntropy(Component):
         if current.is_theirs or now < current.last + current.wait:
             return
         # The same digests differ again, so something is in the way: compare less and less often.
-        same = digests == current.fingerprint
+        same = digests == current.fingerprint and current.wait > 0
         current.wait = min(current.wait * 2, 30 * settings.reconcile_every) if same else settings.reconcile_every
         current.fingerprint, current.last = digests, now
         self.ctx.counters["comparisons"] += 1
