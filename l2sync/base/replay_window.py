@@ -6,12 +6,13 @@ from __future__ import annotations
 class ReplayWindow:
     """The serials of a session that were seen. Each is accepted once; those older than the window are rejected."""
 
-    __slots__ = ("_first", "_highest", "_words")
+    __slots__ = ("_first", "_highest", "_size", "_width", "_words")
     # The window is a ring of words. Words are cleared as it moves on, so no frame shifts the whole window (RFC 6479).
     _WORD = 8
     _BITS = (1 << _WORD) - 1
     WIDTH = 8192
-    _WORDS = (WIDTH >> _WORD) + 1
+    WIDE = 16 * WIDTH
+    """The width after `widen`: more than the frames of one second at 1 Gbit/s."""
     LEAP = 1 << 40
     """A serial this far above the highest one is rejected: no correct sender counts so far between two frames."""
 
@@ -19,7 +20,21 @@ class ReplayWindow:
         """``first``: the lowest serial to accept. Frames from before the session registered may be recordings."""
         self._first = first
         self._highest = first - 1
-        self._words = [0] * self._WORDS
+        self._width, self._size = self.WIDTH, (self.WIDTH >> self._WORD) + 1
+        self._words = [0] * self._size
+
+    def widen(self) -> None:
+        """Remember `WIDE` serials from now on. Those that were too old stay so.
+
+        Content waits before a wide link, while its sender goes on counting, and its pings overtake it.
+        """
+        if self._width == self.WIDE:
+            return
+        self._first = max(self._first, self._highest - self._width + 1)
+        self._width, self._size = self.WIDE, (self.WIDE >> self._WORD) + 1
+        before, self._words = self._words, [0] * self._size
+        for word in range(self._first >> self._WORD, (self._highest >> self._WORD) + 1):
+            self._words[word % self._size] = before[word % len(before)]
 
     @property
     def highest(self) -> int:
@@ -34,9 +49,9 @@ class ReplayWindow:
         """Whether `admit` would accept this serial. Nothing changes."""
         if serial > self._highest:
             return serial - self._highest < self.LEAP
-        if serial < self._first or serial <= self._highest - self.WIDTH:
+        if serial < self._first or serial <= self._highest - self._width:
             return False
-        return not self._words[(serial >> self._WORD) % self._WORDS] & 1 << (serial & self._BITS)
+        return not self._words[(serial >> self._WORD) % self._size] & 1 << (serial & self._BITS)
 
     def admit(self, serial: int) -> bool:
         """Accept a serial if it is new, and mark it as seen; returns whether it was accepted."""
@@ -44,12 +59,12 @@ class ReplayWindow:
         if serial > self._highest:
             if serial - self._highest >= self.LEAP:
                 return False
-            for passed in range(max(top + 1, word - self._WORDS + 1), word + 1):
-                self._words[passed % self._WORDS] = 0
+            for passed in range(max(top + 1, word - self._size + 1), word + 1):
+                self._words[passed % self._size] = 0
             self._highest = serial
-        elif serial < self._first or serial <= self._highest - self.WIDTH:
+        elif serial < self._first or serial <= self._highest - self._width:
             return False
-        bit, at = 1 << (serial & self._BITS), word % self._WORDS
+        bit, at = 1 << (serial & self._BITS), word % self._size
         if self._words[at] & bit:
             return False
         self._words[at] |= bit
@@ -62,7 +77,7 @@ class ReplayWindow:
         """
         first, last = serials[0], serials[-1]
         begin, word = first >> self._WORD, last >> self._WORD
-        streams = first > self._highest and last - self._highest < self.LEAP and word - begin < self._WORDS
+        streams = first > self._highest and last - self._highest < self.LEAP and word - begin < self._size
         if not streams or serials != list(range(first, first + len(serials))):
             fresh = [self.admit(serial) for serial in serials]
             return None if all(fresh) else fresh
@@ -70,5 +85,5 @@ class ReplayWindow:
         for at in range(begin, word + 1):
             low = max(first - (at << self._WORD), 0)
             high = min(last - (at << self._WORD), self._BITS)
-            self._words[at % self._WORDS] |= (1 << high + 1) - (1 << low)
+            self._words[at % self._size] |= (1 << high + 1) - (1 << low)
         return None

@@ -65,6 +65,8 @@ class DataFrameReceiver:
             self.counters["bad_forged"] += forged
         if not bodies:
             return end
+        if peer.far:
+            peer.replay.widen()
         fresh = peer.replay.admit_all(serials)
         if fresh is not None:
             self.counters["replayed"] += len(bodies) - sum(fresh)

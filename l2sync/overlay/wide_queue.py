@@ -22,7 +22,7 @@ LONGEST_WAIT = SECOND
 """What has waited longer is dropped. Its sender has sent it again by then."""
 MOST_WAITING = 4096
 MOST_WAITING_BYTES = MOST_WAITING * 1500
-"""The most that waits, of each kind. Receivers reject a frame that 8192 later ones of its sender have overtaken."""
+"""The most that waits, of each kind. A bridge rejects a crossing that 8192 later ones have overtaken."""
 LEAST_WINDOW, MOST_WINDOW = 6000, 32 << 20
 """In bytes."""
 LARGEST_MESSAGE = 32 << 10

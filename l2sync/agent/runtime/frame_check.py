@@ -11,9 +11,10 @@ from l2sync.base.bounded_dict import BoundedDict
 from l2sync.base.replay_window import ReplayWindow
 from l2sync.frames import OVERHEAD, Keyring, RemoteError, parse_header
 from l2sync.overlay import Reach
+from l2sync.overlay.sealed_frame import has_content
 
 MOST_SESSIONS = 1024
-"""The most sessions whose serials are remembered, about 2 KiB each. Those that were heard last stay."""
+"""The most sessions whose serials are remembered, 2 to 36 KiB each. Those that were heard last stay."""
 _SESSION, _SERIAL = slice(13, 21), slice(27, 33)
 _LENGTH = struct.Struct(">33xH")
 
@@ -42,8 +43,7 @@ class FrameCheck:
                 end = max(end, at + 1)
                 run = [frame for frame in frames[at:end] if self._opens(frame[0])]
             else:
-                session = int.from_bytes(frames[at][0][_SESSION])
-                fresh = self._window(session).admit_all(serials)
+                fresh = self._window(frames[at][0]).admit_all(serials)
                 run = list(frames[at:end] if fresh is None else compress(frames[at:end], fresh))
             self.refused += end - at - len(run)
             yield from map(_cut, run)
@@ -60,11 +60,14 @@ class FrameCheck:
             self.keyring.open(header, frame)
         except RemoteError:
             return False
-        return self._window(header.session).admit(header.serial)
+        return self._window(frame).admit(header.serial)
 
-    def _window(self, session: int) -> ReplayWindow:
+    def _window(self, frame: bytes) -> ReplayWindow:
+        session = int.from_bytes(frame[_SESSION])
         window = self._seen.get(session) or ReplayWindow()
         self._seen[session] = window  # it is the newest now
+        if has_content(frame):
+            window.widen()
         return window
 
 

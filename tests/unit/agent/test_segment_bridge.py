@@ -335,3 +335,13 @@ async def test_forged_pings_do_not_make_a_real_one_wait_again_and_again(
         scene.neighbour.send(ping)
         await until(gate.taken)
         assert pauses.count(Wake.CROSSING.delay_s) <= 2
+
+
+async def test_content_is_brought_although_much_later_frames_have_overtaken_it(lab: Lab, tmp_path: Path):
+    async with running(lab, tmp_path) as scene:
+        gate, far = await scene.client(), Sealer(FAR)
+        first, late = far.frame(kind=Kind.DATA), far.frame(kind=Kind.DATA)
+        far.serial += 80_000
+        for frame in (first, far.frame(), late):
+            gate.bring(frame)
+        assert mark_crossed(late) in (await scene.brought(gate))[0]

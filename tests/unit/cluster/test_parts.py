@@ -208,3 +208,15 @@ def test_a_claim_that_waits_until_all_know_the_same_nodes_is_not_held_without_en
         peer.view = cluster_state.view if second % 20 == 0 else None
         claims.expire(second * 1000 * MS)
     assert cluster_state.violations["web1"]["lock held without end"] == 1 and len(claims.table) == 0
+
+
+@given(st.lists(st.integers(0, 3 * ReplayWindow.WIDTH)), st.lists(st.integers(0, 2 * ReplayWindow.WIDE)))
+def test_a_window_that_is_widened_takes_later_serials_and_none_twice(before: list[int], after: list[int]) -> None:
+    window = ReplayWindow()
+    seen = set(filter(window.admit, before))
+    too_old = window.highest - ReplayWindow.WIDTH
+    window.widen()
+    for serial in [*before, *after, *before, *after]:
+        fresh = serial not in seen and serial > max(too_old, window.highest - ReplayWindow.WIDE)
+        assert window.admit(serial) is fresh
+        seen.add(serial)
