@@ -60,6 +60,8 @@ class JoinedSegments:
     def __init__(self, rng: Random, rules: Rules, wide: WideRules, places: Sequence[int]) -> None:
         """``places``: for each port, in the order in which they will be added, the number of its segment."""
         self.wide = wide
+        self.links: dict[tuple[int, int], WideRules] = {}
+        """The rules from one segment to another, where they differ from ``wide``."""
         self.segments = [SimulatedSegment(Random(rng.getrandbits(32)), rules) for _ in range(max(places) + 1)]
         self.counters: Counter[str] = Counter()
         """For the wide links: packets that were sent, lost or dropped, and bytes."""
@@ -73,6 +75,9 @@ class JoinedSegments:
         self._numbers: dict[tuple[int, int], int] = {}
         self._group = group_address(cluster_tag("sim"))
         self._events: list[tuple[int, int, Callable[[int], None]]] = []
+        self._watched: dict[int, int] = {}
+        """For each segment with frames on their way: the time of its next event (ns)."""
+        self._delivered: list[Delivery] = []
         self._order = 0
         self._token = 0
         self._free_at: dict[int, int] = {}
@@ -82,6 +87,8 @@ class JoinedSegments:
             if one.segment != other.segment:
                 self._join(one, other)
         self._schedule(0, self._elect)
+        for bridge in self.bridges:
+            self._schedule(0, partial(self._tick, bridge))
 
     def _add_bridge(self, number: int) -> Bridge:
         segment = number // 2
@@ -164,27 +171,37 @@ class JoinedSegments:
     def transmit(self, port: int, payload: bytes, address: bytes | None, now: int) -> bool:
         """Send a payload. Returns False if the queue is full."""
         segment, local = self._ports[port]
-        return self.segments[segment].transmit(local, payload, address, now)
+        return self._transmit(segment, local, payload, address, now)
+
+    def _transmit(self, segment: int, port: int, payload: bytes, address: bytes | None, now: int) -> bool:
+        taken = self.segments[segment].transmit(port, payload, address, now)
+        self._watch(segment)
+        return taken
+
+    def _watch(self, segment: int) -> None:
+        """Make an event of what a segment does next. So the cost of a step does not grow with the segments."""
+        due = self.segments[segment].next_time()
+        if due is not None and due < self._watched.get(segment, due + 1):
+            self._watched[segment] = due
+            self._schedule(due, partial(self._switch, segment))
+
+    def _switch(self, segment: int, now: int) -> None:
+        if self._watched.get(segment) == now:
+            for when, port, payload, source in self.segments[segment].deliver(now):
+                self._delivered.append((when, self._numbers[segment, port], payload, source))
+            del self._watched[segment]
+            self._watch(segment)
 
     def next_time(self) -> int | None:
         """The time of the next event (ns)."""
-        times = [segment.next_time() for segment in self.segments]
-        times += [bridge.forwarder.next_deadline() for bridge in self.bridges if bridge.alive]
-        times += [self._events[0][0]] if self._events else []
-        return min((time for time in times if time is not None), default=None)
+        return self._events[0][0]
 
     def deliver(self, until: int) -> list[Delivery]:
         """Return the frames that arrive up to this time (ns), and let the bridges do their work."""
-        delivered = []
-        while (now := self.next_time()) is not None and now <= until:
-            for number, segment in enumerate(self.segments):
-                for when, port, payload, source in segment.deliver(now):
-                    delivered.append((when, self._numbers[number, port], payload, source))
-            while self._events and self._events[0][0] <= now:
-                heapq.heappop(self._events)[2](now)
-            for bridge in self.bridges:
-                if bridge.alive and bridge.forwarder.next_deadline() <= now:
-                    self._do(bridge, bridge.forwarder.handle_timer(now), now)
+        while self._events[0][0] <= until:
+            now, _, action = heapq.heappop(self._events)
+            action(now)
+        delivered, self._delivered = self._delivered, []
         return delivered
 
     # --- bridges ----------------------------------------------------------------------------------
@@ -218,6 +235,13 @@ class JoinedSegments:
             self._do(bridge, forwarder.connected(link, other.segment, now), now)
         return forwarder
 
+    def _tick(self, bridge: Bridge, now: int) -> None:
+        """Run a bridge's timer. A forwarder only ever puts its deadline off."""
+        if bridge.alive:
+            self._do(bridge, bridge.forwarder.handle_timer(now), now)
+        due = bridge.forwarder.next_deadline() if bridge.alive else now + SECOND // 10
+        self._schedule(due, partial(self._tick, bridge))
+
     def _hears(self, bridge: Bridge, when: int, payload: bytes, source: bytes, address: bytes | None) -> None:
         if bridge.alive:
             reach = Reach.ALL if address is None else Reach.GROUP if address[0] & 1 else Reach.ONE
@@ -230,14 +254,15 @@ class JoinedSegments:
                 continue
             address = self._group if one.reach is Reach.GROUP else one.address
             try:
-                if not self.segments[bridge.segment].transmit(bridge.port, one.frame, address, now):
+                if not self._transmit(bridge.segment, bridge.port, one.frame, address, now):
                     self.counters["refused"] += 1
             except (FrameTooLong, LinkDown):
                 self.counters["too_long"] += 1
 
     def _send(self, here: Bridge, there: Bridge, packet: bytes, now: int) -> None:
         """Send a packet over a wide link. All bridges of two segments share its rate."""
-        way, rules = (here.segment, there.segment), self.wide
+        way = here.segment, there.segment
+        rules = self.links.get(way, self.wide)
         begin = max(now, self._busy_until[way])
         self.counters["sent"] += 1
         if frozenset(way) in self.cut_links or begin - now > _MOST_WAITING or self._rng.random() < rules.loss:
