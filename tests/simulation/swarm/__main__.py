@@ -17,11 +17,16 @@ from .plan import Scenario
 from .plants import PLANTS, planted
 from .run import Outcome, run
 from .shrink import shrink
-from .wide import widen
+from .wide import make_wide, widen
 
 _ABOUT = (
     "Whole nodes on simulated disks and a simulated segment, troubled by all that can go wrong, from one seed each."
 )
+
+
+def _segments(text: str) -> int | None:
+    """None: each seed chooses."""
+    return None if text == "any" else int(text)
 
 
 def _arguments(given: Sequence[str] | None) -> argparse.Namespace:
@@ -29,7 +34,9 @@ def _arguments(given: Sequence[str] | None) -> argparse.Namespace:
     parser.add_argument("--seeds", type=int, default=100, metavar="N", help="how many seeds to run (100)")
     parser.add_argument("--from", type=int, default=0, dest="first", metavar="S", help="the first seed (0)")
     parser.add_argument("--nodes", type=int, metavar="N", help="exactly so many nodes in every run (3 to 30)")
-    parser.add_argument("--segments", type=int, default=1, metavar="N", help="segments, joined by wide links (1)")
+    parser.add_argument(
+        "--segments", type=_segments, default=1, metavar="N", help="segments, joined by wide links, or 'any' (1)"
+    )
     parser.add_argument("--minutes", type=float, metavar="M", help="stop after so many minutes")
     parser.add_argument("--jobs", type=int, default=1, metavar="J", help="processes to run them in (1)")
     parser.add_argument("--plant", choices=sorted(PLANTS), metavar="BUG", help="plant a bug, to see that it is found")
@@ -42,17 +49,24 @@ def _arguments(given: Sequence[str] | None) -> argparse.Namespace:
     arguments = parser.parse_args(given)
     if arguments.nodes is not None and not 1 <= arguments.nodes <= 30:
         parser.error(f"--nodes {arguments.nodes}: from 1 to 30")
-    if not 1 <= arguments.segments <= 10:
+    if arguments.segments is None and arguments.nodes is not None:
+        parser.error("--segments any chooses the nodes itself")
+    if arguments.segments is not None and not 1 <= arguments.segments <= 10:
         parser.error(f"--segments {arguments.segments}: from 1 to 10")
     return arguments
 
 
-def _one(seed: int, nodes: int | None, segments: int, plant: str | None) -> Outcome:
+def _scenario(seed: int, nodes: int | None, segments: int | None) -> Scenario:
+    if segments is None:
+        return make_wide(seed)
+    return make(seed, nodes) if segments == 1 else widen(make(seed, nodes), segments)
+
+
+def _one(seed: int, nodes: int | None, segments: int | None, plant: str | None) -> Outcome:
     with ExitStack() as stack:
         if plant is not None:
             stack.enter_context(planted(plant))
-        scenario = make(seed, nodes)
-        outcome = run(scenario if segments == 1 else widen(scenario, segments))
+        outcome = run(_scenario(seed, nodes, segments))
     if outcome.fault is None:
         outcome.history.clear()
     return outcome

@@ -19,11 +19,12 @@ _SIZES = (0, 1, 40, 40, 300, 300, 300, 2000, 2000, 20_000, 60_000)
 
 
 class Maker:
-    """Chooses a run; ``nodes``: exactly so many hosts."""
+    """Chooses a run; ``nodes``: exactly so many hosts; ``light``: users do little, and the trouble is the same."""
 
-    def __init__(self, seed: int, nodes: int | None = None) -> None:
+    def __init__(self, seed: int, nodes: int | None = None, light: bool = False) -> None:
         self.rng = Random(seed)
         self.seed = seed
+        self.light = light
         self.hosts = nodes or self.rng.choice((3,) * 8 + (4,) * 5 + (5, 5, 6, 8))
         if nodes is None and seed % 50 == 49:
             self.hosts = self.rng.randrange(9, 31)
@@ -41,7 +42,7 @@ class Maker:
             self._add(rng.choice((1, 1, 1, rng.randrange(3000))), "start", host)
         count = rng.choice((20, 60, 120, 240)) if self.hosts < 9 else 60
         quiet = rng.choice((0, 1500, 3000))
-        for _ in range(count):
+        for _ in range(20 if self.light else count):
             self._work(quiet + rng.randrange(self.length))
         for trouble in (self._crashes, self._network, self._clocks, self._refusals, self._state):
             if rng.random() < 0.6:
@@ -57,7 +58,7 @@ class Maker:
         if (anew := Random(f"anew {self.seed}")).random() < 0.05:
             self._all_anew(anew)
         batch = 1000
-        if (trees := Random(f"trees {self.seed}")).random() < 0.3 and self.hosts < 9:
+        if (trees := Random(f"trees {self.seed}")).random() < 0.3 and self.hosts < 9 and not self.light:
             batch = trees.choice((5, 12, 40))
             self._whole_trees(trees)
         self.operations.sort(key=lambda op: op.at)

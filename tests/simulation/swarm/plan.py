@@ -35,13 +35,19 @@ class Operation(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Wide(msgspec.Struct, frozen=True, omit_defaults=True):
-    """Links between segments. Hosts are on them in turn. Delay, jitter: µs, one way; rate: bit/s (0: any)."""
+    """Links between segments. Delay, jitter: µs, one way; rate: bit/s (0: any).
+
+    ``places``: the segment of each host; without it, hosts are on them in turn.
+    ``unlike``: links that differ from the others, each with its two segments, its delay and its loss.
+    """
 
     segments: int
     delay: int = 20_000
     jitter: int = 0
     loss: float = 0.0
     rate: int = 0
+    places: tuple[int, ...] = ()
+    unlike: tuple[tuple[int, int, int, float], ...] = ()
 
 
 class Scenario(msgspec.Struct, frozen=True, omit_defaults=True):

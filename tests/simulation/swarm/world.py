@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import heapq
 from collections.abc import Callable
+from dataclasses import replace
 from random import Random
 
 from l2sync.cluster import PeerState
@@ -23,7 +24,10 @@ def _network(scenario: Scenario, rules: Rules) -> SimulatedSegment | JoinedSegme
     if wide is None:
         return SimulatedSegment(rng, rules)
     links = WideRules(wide.delay * 1000, wide.jitter * 1000, wide.loss, wide.rate)
-    return JoinedSegments(rng, rules, links, [host % wide.segments for host in range(scenario.hosts)])
+    joined = JoinedSegments(rng, rules, links, wide.places or [host % wide.segments for host in range(scenario.hosts)])
+    for one, other, delay, loss in wide.unlike:
+        joined.links[one, other] = joined.links[other, one] = replace(links, delay=delay * 1000, loss=loss)
+    return joined
 
 
 class World:
