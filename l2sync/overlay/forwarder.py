@@ -33,6 +33,8 @@ SECOND = 1_000_000_000
 HELLO_EVERY = SECOND
 SILENT_AFTER = 3 * SECOND
 """A link without a packet for this long is not used."""
+_NEWS_AT_ONCE, _NEWS_EVERY = 4, SECOND // 10
+"""So many hellos with news are sent at once, and further news waits up to this time (ns)."""
 _STRANGERS = 1000
 """The most frames a second of nodes without an id that cross, and the most at once. 200 nodes that join need fewer."""
 
@@ -93,6 +95,8 @@ class Forwarder:
         self._strangers_until = 0
         """When the frames of strangers that have crossed are made up for (ns), at the rate that is allowed."""
         self._hello_at = 0
+        self._news_until = 0
+        """When the hellos with news are made up for (ns), at the rate that is allowed."""
 
     # --- the role ---------------------------------------------------------------------------------
 
@@ -123,7 +127,7 @@ class Forwarder:
     def closed(self, link: int, now: int) -> list[Out]:
         """A link has gone."""
         self._links.pop(link, None)
-        return self._tell(now) if self._look(now) else []
+        return self._tell_news(now) if self._look(now) else []
 
     def _leads_to(self, segment: int, now: int) -> int | None:
         """The link to the bridge of a segment; None if there is none that works."""
@@ -166,6 +170,15 @@ class Forwarder:
         self._hello_at = now + HELLO_EVERY
         hello = self._hello(now)
         return [ToLink(link, hello) for link in self._links]
+
+    def _tell_news(self, now: int) -> list[Out]:
+        """Each hello with news makes all others send one. Without a limit, N segments that start send some N⁴."""
+        until = max(self._news_until, now - _NEWS_AT_ONCE * _NEWS_EVERY) + _NEWS_EVERY
+        if until > now:
+            self._hello_at = min(self._hello_at, until)
+            return []
+        self._news_until = until
+        return self._tell(now)
 
     def handle_timer(self, now: int) -> list[Out]:
         """Keep the links alive."""
@@ -260,7 +273,7 @@ class Forwarder:
             if one.segment != self.segment
             and (one.token == hello.token if one.segment == end.segment else self._leads_to(one.segment, now) is None)
         )
-        return self._tell(now) if self._look(now) or news else []
+        return self._tell_news(now) if self._look(now) or news else []
 
     def _take(self, crossing: Crossing, link: int, now: int) -> bool:
         """Whether this crossing has come by the right way, and is new here. From now on it is not."""

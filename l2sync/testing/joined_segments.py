@@ -52,6 +52,7 @@ class Bridge:
     links: dict[int, Bridge]
     held: HeldLock | None = None
     alive: bool = True
+    wakes_at: int | None = None
 
 
 class JoinedSegments:
@@ -87,8 +88,6 @@ class JoinedSegments:
             if one.segment != other.segment:
                 self._join(one, other)
         self._schedule(0, self._elect)
-        for bridge in self.bridges:
-            self._schedule(0, partial(self._tick, bridge))
 
     def _add_bridge(self, number: int) -> Bridge:
         segment = number // 2
@@ -235,12 +234,19 @@ class JoinedSegments:
             self._do(bridge, forwarder.connected(link, other.segment, now), now)
         return forwarder
 
+    def _wake(self, bridge: Bridge, when: int) -> None:
+        if bridge.wakes_at is None or when < bridge.wakes_at:
+            bridge.wakes_at = when
+            self._schedule(when, partial(self._tick, bridge))
+
     def _tick(self, bridge: Bridge, now: int) -> None:
-        """Run a bridge's timer. A forwarder only ever puts its deadline off."""
+        if bridge.wakes_at != now:
+            return
+        bridge.wakes_at = None
         if bridge.alive:
             self._do(bridge, bridge.forwarder.handle_timer(now), now)
-        due = bridge.forwarder.next_deadline() if bridge.alive else now + SECOND // 10
-        self._schedule(due, partial(self._tick, bridge))
+        else:
+            self._wake(bridge, now + SECOND // 10)
 
     def _hears(self, bridge: Bridge, when: int, payload: bytes, source: bytes, address: bytes | None) -> None:
         if bridge.alive:
@@ -248,6 +254,7 @@ class JoinedSegments:
             self._do(bridge, bridge.forwarder.heard(payload, source, reach, when), when)
 
     def _do(self, bridge: Bridge, out: list[Out], now: int) -> None:
+        self._wake(bridge, max(now, bridge.forwarder.next_deadline()))
         for one in out:
             if isinstance(one, ToLink):
                 self._send(bridge, bridge.links[one.link], one.packet, now)
