@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from l2sync.cluster import Event, PeerPinged
 from l2sync.frames import Ask, Digests, Kind, Piece, TreeState, pack_updtree
@@ -55,6 +55,10 @@ class _Round:
     fingerprint: tuple[bytes, ...] = ()
     is_theirs: bool = False
     """Whether another node begins the next comparison."""
+    looked: tuple[int, bytes] | None = None
+    """When the digests of all peers were last looked at, and this node's digest then."""
+    differing: set[int] = field(default_factory=set)
+    """The peers that had another digest then, and have not announced this node's since."""
 
 
 class AntiEntropy(Component):
@@ -90,7 +94,22 @@ class AntiEntropy(Component):
         if isinstance(event, PeerPinged):
             for shared in self.ctx.trees.values():
                 if self._rounds[shared.name].differ_since is not None:
-                    self.tick(now, self._under_way(shared), shared)
+                    self._pinged(event.id, shared, now)
+
+    def _pinged(self, number: int, shared: SharedTree, now: int) -> None:
+        """After a change all peers ping at once. So pings that are read together share one look at all peers."""
+        current, busy = self._rounds[shared.name], self._under_way(shared)
+        peer = self.ctx.cluster.peers.get(number)
+        if not busy and peer is not None and current.looked is not None and current.looked[0] == now:
+            told = [
+                one.digest for one in peer.trees if one.tree == shared.tag and readiness(one) == TreeReadiness.READY
+            ]
+            if told == [shared.digest] == [current.looked[1]]:
+                shared.peers_in_sync.add(number)
+                current.differing.discard(number)
+                if current.differing:
+                    return
+        self.tick(now, busy, shared)
 
     def handle_timer(self, now: int) -> None:
         """Go on with comparisons, and begin those that are due."""
@@ -107,8 +126,10 @@ class AntiEntropy(Component):
             current.differ_since = now if current.differ_since is None else current.differ_since
             return
         ready = self._ready(shared)
-        shared.peers_in_sync |= {peer for peer, state in ready if state.digest == shared.digest}
-        digests = tuple(sorted({state.digest for _, state in ready} | {shared.digest}))
+        own = shared.digest
+        shared.peers_in_sync |= {peer for peer, state in ready if state.digest == own}
+        current.looked, current.differing = (now, own), {peer for peer, state in ready if state.digest != own}
+        digests = tuple(sorted({state.digest for _, state in ready} | {own}))
         if len(digests) == 1:
             if ready:
                 shared.write_counter.confirm()
