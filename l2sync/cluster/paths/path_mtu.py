@@ -130,7 +130,7 @@ class PathMtu(Component):
         if not self.mtu or (before == takes and path is not None):
             return
         size, name = self.size(), peer.name
-        if takes < size:
+        if takes <= size:
             size = takes
         else:
             size = min((path.takes for path in self._paths.values()), default=self.mtu)

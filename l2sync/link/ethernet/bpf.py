@@ -151,7 +151,7 @@ def accepts(payload: bytes, cluster_tag: bytes, sieve: Sieve = _ALL) -> Port | N
         return own
     if len(payload) < SESSION_OFFSET + 8:
         return None
-    mark = int.from_bytes(payload[SESSION_OFFSET + 4 : SESSION_OFFSET + 8]) & _MARK
-    if mark in {session & _MARK for session in sieve.sessions}:
+    sender = int.from_bytes(payload[SESSION_OFFSET : SESSION_OFFSET + 8])
+    if sender in sieve.sessions or sender & _MARK in {session & _MARK for session in sieve.sessions}:
         return own
     return Port.STRANGERS if own is Port.APART else None
