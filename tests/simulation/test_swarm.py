@@ -12,7 +12,7 @@ from .swarm.maker import make
 from .swarm.plan import Scenario
 from .swarm.plants import planted
 from .swarm.run import run
-from .swarm.wide import widen
+from .swarm.wide import make_wide, sizes_of, widen
 
 CASES = sorted((Path(__file__).parent / "swarm" / "cases").glob("*.json"))
 
@@ -64,6 +64,18 @@ def test_ten_seeds_break_no_promise(first: int) -> None:
 @pytest.mark.parametrize(("seed", "segments"), [(0, 2), (2, 2), (8, 2), (508, 3), (523, 3)])
 def test_hosts_on_several_segments_break_no_promise(seed: int, segments: int) -> None:
     assert told(widen(make(seed, 2 * segments), segments)) is None
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(12))
+def test_segments_that_the_seed_chooses_break_no_promise(seed: int) -> None:
+    assert told(make_wide(seed)) is None, f"tools/swarm --segments any --from {seed} --seeds 1 tells it in short"
+
+
+def test_a_thousand_seeds_have_2_to_10_segments_of_1_to_30_hosts() -> None:
+    chosen = [sizes_of(seed) for seed in range(1000)]
+    assert {len(sizes) for sizes in chosen} == set(range(2, 11))
+    assert (min(map(min, chosen)), max(map(max, chosen))) == (1, 30)
 
 
 @pytest.mark.slow
