@@ -58,7 +58,8 @@ class DemoNode:
         text = text.replace(f'name = "{self.name}"', own, 1)
         if self.segment:
             text = text.replace('#segment = ""', f'segment = "{self.segment}"', 1)
-            text += f'\n[overlay]\nlisten = ["{self.host.address}:{PORT}"]\noverlords = {json.dumps(overlords)}\n'
+            links = f'listen = ["{self.host.address}:{PORT}"]\noverlords = {json.dumps(overlords)}\n'
+            text = text.replace("\n[overlay]\n", f"\n[overlay]\n{links}", 1)
         (self.folder / "l2sync.toml").write_text(text)
 
     def start(self) -> None:
