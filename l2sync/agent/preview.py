@@ -81,6 +81,8 @@ def preview(config: Config, tree: TreeSection) -> Preview:
     else:
         why = "the agent runs on this host, so its trees are merged already: see l2sync status and l2sync conflicts"
         raise CannotPreview(why)
+    if not config.cluster.interfaces:
+        raise CannotPreview("this host has no interface, and a preview needs another host on its Ethernet segment")
     try:
         there = visit(config, tree.name)
         here = glance(Path(tree.path), index_place(Path(config.node.state_dir), tree.name), tree_options(tree))

@@ -372,3 +372,14 @@ def test_check_warns_of_a_root_in_which_others_may_rename(
     found = warned(flags, tmp_path / "www")
     assert [told.startswith(who or "-") for told in found] == ([True] if who else [])
     assert all(("so replace" if above else ".l2syncignore") in told for told in found)
+
+
+def test_a_preview_without_an_interface_is_refused(l2sync: Run, tmp_path: Path) -> None:
+    write_key(tmp_path / "key")
+    text = configuration_text("web", str(tmp_path / "key"), [], "web1", [("www", f"{tmp_path}/www")])
+    text = text.replace('#segment = ""', 'segment = "cloud"').replace(
+        "\n[node]", f'\n[node]\ncontrol_socket = "{tmp_path}/s"'
+    )
+    (tmp_path / "l2sync.toml").write_text(text)
+    status, _, err = l2sync("join", "--preview", "www", "--config", tmp_path / "l2sync.toml")
+    assert status == 1 and "this host has no interface" in err
