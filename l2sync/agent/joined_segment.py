@@ -32,6 +32,7 @@ def join_segment(running: NodeRuntime, config: Config, gate: GateLink | None, gr
         info = BridgeInfo("", cluster.name, config.node.name, cluster.segment, str(socket), has_interface=interfaces)
     requests = running.control_service.overlay = OverlayRequests(info, keys.keys.values(), time.monotonic_ns)
     requests.status = running.control_service.status
+    requests.hears_far_nodes = lambda: any(peer.far for peer in running.node.cluster.cluster_state.online())
     keys.renewed = lambda renewed: requests.renew(renewed.values())
     if gate is None:
         return

@@ -29,7 +29,7 @@ from .path_names import Refusal
 SILENT_NS = 30_000_000_000
 """A gate that has told nothing for so long does not join the segments."""
 _LONGEST_PROBLEM = 500
-_NO_GATE = "no gate joins this segment to the others: systemctl start l2sync-gate"
+_NO_GATE = "no gate runs on this host to join its segment to others: systemctl start l2sync-gate"
 
 
 class OverlayRequests:
@@ -39,6 +39,8 @@ class OverlayRequests:
         """``keys``: those of the cluster, the one in use first."""
         self.status: Callable[[], Status] = Status
         """Tells which nodes are online, and which are away."""
+        self.hears_far_nodes: Callable[[], bool] = lambda: False
+        """Tells whether a bridge brings nodes of other segments."""
         self._known = KnownSegments()
         self._clock = clock
         self._told = SegmentsInfo()
@@ -84,7 +86,9 @@ class OverlayRequests:
     def problems(self) -> Iterable[ProblemInfo]:
         """Why this segment is not joined to the others. The sync on the segment does not depend on it."""
         if self._info.segment and self._silent() and self._clock() - self._since > SILENT_NS:
-            yield ProblemInfo("segments", _NO_GATE)
+            # A host needs no gate while another one is the bridge. But a gate that has ended is missed.
+            if self._told_at is not None or not self.hears_far_nodes():
+                yield ProblemInfo("segments", _NO_GATE)
         elif self._info.segment and not self._silent() and self._told.problem:
             yield ProblemInfo("segments", self._told.problem)
 

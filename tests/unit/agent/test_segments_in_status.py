@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from l2sync.agent.control.overlay_requests import OverlayRequests
+from l2sync.agent.control.overlay_requests import SILENT_NS, OverlayRequests
 from l2sync.schema.overlay import BridgeInfo, SegmentHost, SegmentInfo, SegmentsInfo, SegmentsQuery, TellSegmentsQuery
 from l2sync.schema.shown_segments import shown_segments
 from l2sync.schema.status import AttendanceInfo, AwayInfo, PeerInfo, Status
@@ -41,3 +41,15 @@ async def test_a_gate_can_put_neither_escapes_nor_megabytes_into_the_status() ->
     await requests.answer(TellSegmentsQuery(SegmentsInfo((SegmentInfo("rack1"), far))))
     (peer,) = requests.completed(Status(peers=(PeerInfo(2, "web2"),))).peers
     assert len(peer.segment) < 100 and peer.segment.isprintable()
+
+
+async def test_a_gate_is_missed_only_if_there_was_one_or_nobody_is_the_bridge() -> None:
+    now = 0
+    requests = OverlayRequests(BridgeInfo("", "test", "web1", "rack1"), [bytes(32)], lambda: now)
+    now += 2 * SILENT_NS
+    assert [*requests.problems()]
+    requests.hears_far_nodes = lambda: True
+    assert not [*requests.problems()]
+    await requests.answer(TellSegmentsQuery(JOINED))
+    now += 2 * SILENT_NS
+    assert [*requests.problems()]
