@@ -88,6 +88,10 @@ class SegmentsInfo(msgspec.Struct, frozen=True):
     coordinator: str = "quorum"
     problem: str = ""
     """Why segments are not joined, and what to do."""
+    unlisted: tuple[str, ...] = ()
+    """Hosts with which the gate has a link, but which the coordinator does not list."""
+    unheard: tuple[str, ...] = ()
+    """Hosts that the coordinator lists on this segment, but which the agent has not met. The agent adds them."""
 
 
 class TellSegmentsQuery(msgspec.Struct, frozen=True, tag="tell_segments", tag_field="request"):

@@ -24,15 +24,38 @@ class ShownSegments(msgspec.Struct, frozen=True):
 
 def shown_segments(info: SegmentsInfo) -> ShownSegments:
     problems = tuple(_problems(info))
-    joined = len(info.segments) > 1 and all(one.bridge and one.heard for one in info.segments)
+    has_others = len(info.segments) > 1 or (_has_attached_hosts(info) and not info.problem)
+    joined = has_others and not info.unheard and all(one.bridge and one.heard for one in info.segments)
     return ShownSegments(joined, problems, info.role, info.coordinator, info.segments)
+
+
+def _has_attached_hosts(info: SegmentsInfo) -> bool:
+    """Whether gates join hosts without an interface, as in a cloud. Then one segment may be the whole cluster."""
+    return any(host.role == "attached" for one in info.segments for host in one.hosts)
+
+
+def _some(names: tuple[str, ...]) -> str:
+    return names[0] if len(names) == 1 else f"{names[0]} and {len(names) - 1} more"
 
 
 def _problems(info: SegmentsInfo) -> Iterator[str]:
     if info.problem:
         yield info.problem
-    elif len(info.segments) < 2:
+    elif len(info.segments) < 2 and not (_has_attached_hosts(info) or info.unlisted or info.unheard):
         yield "no other segment is known; start the gate on its hosts, and name a host of it in overlords in [overlay]"
+    if info.unlisted:
+        other = (
+            "a quorum of its own (l2sync quorum status)" if info.coordinator == "quorum" else "another zookeeper_root"
+        )
+        yield (
+            f"{_some(info.unlisted)}: linked, but unknown to the {info.coordinator}; "
+            f"if that lasts, see whether the agent runs there, and whether that side has {other}"
+        )
+    if info.unheard:
+        yield (
+            f"{_some(info.unheard)}: named on this segment, but not heard on it; "
+            "if that lasts, give each Ethernet segment its own name, or set interface = [] in a cloud"
+        )
     for number, one in enumerate(info.segments):
         if not one.hosts:
             yield f"{one.name}: none of its hosts reaches the {info.coordinator}; see l2sync segments there"

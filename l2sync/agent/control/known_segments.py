@@ -31,10 +31,16 @@ class KnownSegments:
         """The segment of a far host; empty for any other."""
         return self._segments.get(host, "")
 
-    def checked(self, told: SegmentsInfo, own: str, status: Status) -> SegmentsInfo:
-        """The segments with whether each is heard, and with those of the nodes that are expected, but not listed."""
+    def checked(self, told: SegmentsInfo, own: str, node: str, status: Status) -> SegmentsInfo:
+        """The segments with whether each is heard, and with those of the nodes that are expected, but not listed.
+
+        ``own`` and ``node``: the names of this host's segment, and of this host.
+        """
         heard = {self.segment_of(peer.name) for peer in status.peers if peer.state == "online"}
         missed = {self.segment_of(host.name) for host in status.attendance.away}
         unlisted = (heard | missed) - {"", *(one.name for one in told.segments)}
         segments = (*told.segments, *map(SegmentInfo, sorted(unlisted)))
-        return replace(told, segments=tuple(replace(one, heard=one.name in {own, *heard}) for one in segments))
+        segments = tuple(replace(one, heard=one.name in {own, *heard}) for one in segments)
+        near = {host.name for one in told.segments if one.name == own for host in one.hosts}
+        met = {node, *(peer.name for peer in status.peers), *(host.name for host in status.attendance.away)}
+        return replace(told, segments=segments, unheard=tuple(sorted(near - met)))

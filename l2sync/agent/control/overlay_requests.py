@@ -76,7 +76,7 @@ class OverlayRequests:
                     raise Refusal("failed", "this cluster has one segment: `segment` is not set in the configuration")
                 if self._silent():
                     raise Refusal("failed", _NO_GATE)
-                return self._known.checked(self._told, self._info.segment, self.status())
+                return self._known.checked(self._told, self._info.segment, self._info.node, self.status())
 
     def completed(self, status: Status) -> Status:
         """The same status with the segments of far nodes, and with the problems of this room."""

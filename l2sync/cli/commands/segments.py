@@ -25,7 +25,7 @@ def segments(ctx: click.Context, as_json: bool, keys: bool, socket: Path | None)
 
     If segments are not joined, it says why, and what to do.
 
-    Exit status: 0 all are joined, 3 some are not, 1 the cluster has one segment only, or this host has no gate.
+    Exit status: 0 all are joined, 3 some are not, 1 this host names no segment, or has no gate.
     """
     if keys:
         _say_keys(socket)

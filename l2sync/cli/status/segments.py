@@ -13,7 +13,7 @@ from l2sync.schema.wording import amount, count
 
 _MOST_HOSTS = 3
 _NUMBERS = ("round trip", "rate", "sent", "received")
-_ROLES = {"bridge": "is the bridge", "standby": "stands by", "attached": "has no interface on it, and hears its bridge"}
+_ROLES = {"bridge": "is the bridge", "standby": "stands by", "attached": "hears it through the bridge"}
 
 
 def render_segments(told: ShownSegments) -> RenderableType:

@@ -22,7 +22,7 @@ async def test_far_nodes_name_their_segment_and_near_ones_do_not() -> None:
 
 async def test_a_segment_is_missed_until_its_nodes_are_forgotten() -> None:
     requests = OverlayRequests(BridgeInfo("", "test", "web1", "rack1"), [bytes(32)], lambda: 0)
-    online, away = (PeerInfo(4, "web4", "online"),), [AwayInfo("web7")]
+    online, away = tuple(PeerInfo(n, f"web{n}", "online") for n in (2, 3, 4)), [AwayInfo("web7")]
     requests.status = lambda: Status(peers=online, attendance=AttendanceInfo(away=tuple(away)))
 
     async def is_joined(told: SegmentsInfo) -> bool:
@@ -53,3 +53,11 @@ async def test_a_gate_is_missed_only_if_there_was_one_or_nobody_is_the_bridge() 
     await requests.answer(TellSegmentsQuery(JOINED))
     now += 2 * SILENT_NS
     assert [*requests.problems()]
+
+
+async def test_a_host_that_names_this_segment_but_was_never_heard_is_told() -> None:
+    requests = OverlayRequests(BridgeInfo("", "test", "web1", "rack1"), [bytes(32)], lambda: 0)
+    requests.status = lambda: Status(peers=tuple(PeerInfo(n, f"web{n}", "online") for n in (2, 4, 7)))
+    await requests.answer(TellSegmentsQuery(JOINED))
+    told = shown_segments(await requests.answer(SegmentsQuery()))
+    assert not told.joined and told.problems[0].startswith("web3: named on this segment, but not heard")

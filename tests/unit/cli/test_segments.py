@@ -56,6 +56,8 @@ def test_without_other_segments_the_command_says_why_it_has_nothing_to_show(agen
     ("info", "problem"),
     [
         (SegmentsInfo((NEAR,)), "no other segment is known; start the gate"),
+        (SegmentsInfo((NEAR,), unlisted=("web4", "web5")), "web4 and 1 more: linked, but unknown to the quorum"),
+        (SegmentsInfo((NEAR,), unheard=("web3",)), "web3: named on this segment, but not heard"),
         (SegmentsInfo((NEAR, SegmentInfo("rack2"))), "rack2: none of its hosts reaches the quorum"),
         (SegmentsInfo((NEAR, replace(FAR, bridge=""))), "rack2 has no bridge yet"),
         (
@@ -92,3 +94,10 @@ def test_programs_get_the_keys_for_clients_that_are_in_force(agent: FakeAgent, l
     agent.answer = lambda query: success(BridgeInfo("1", "web", "web1"))
     status, _, err = l2sync("segments", "--client-keys")
     assert status == 1 and "set segment" in err
+
+
+def test_hosts_in_a_cloud_are_joined_in_one_segment() -> None:
+    cloud = replace(NEAR, hosts=(SegmentHost("web1", "bridge"), SegmentHost("web2", "attached")))
+    told = shown_segments(SegmentsInfo((cloud,)))
+    assert told.joined and not told.problems
+    assert not shown_segments(SegmentsInfo((cloud,), problem="10.0.2.5:5557 has not answered")).joined

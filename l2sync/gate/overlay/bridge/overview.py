@@ -23,7 +23,15 @@ def overview(here: Place, view: View, is_bridge: bool, links: Links, settings: O
     unlisted = [] if own_segment(view, here.segment) else [Segment(here.segment, -1, "", 0, (here,))]
     segments = sorted([*view.segments, *unlisted], key=lambda one: (one.name != here.segment, one.number))
     role = "bridge" if is_bridge else "attached" if here.attached else "standby"
-    return SegmentsInfo(tuple(map(shown, segments)), role, settings.coordinator, _problem(here, view, links, settings))
+    problem = _problem(here, view, links, settings)
+    return SegmentsInfo(tuple(map(shown, segments)), role, settings.coordinator, problem, _unlisted(view, links))
+
+
+def _unlisted(view: View, links: Links) -> tuple[str, ...]:
+    if view.problem or not view.segments:
+        return ()
+    listed = {host.name for segment in view.segments for host in segment.hosts}
+    return tuple(sorted({host.name for host in links.hosts()} - listed))
 
 
 def _role(place: Place, segment: Segment) -> str:
@@ -35,5 +43,5 @@ def _problem(here: Place, view: View, links: Links, settings: OverlaySettings) -
         return "this host knows no other: set listen or overlords under [overlay]"
     if len(view.segments) > 1 and not view.problem:
         return ""
-    found = [view.problem, *links.problems()]
+    found = [*links.problems(), view.problem]  # the cause first: without a link, no far quorum answers
     return "; ".join(one for one in found if one)
