@@ -303,7 +303,7 @@ def _cluster_faults(cluster: ClusterSection) -> Iterator[tuple[str, str]]:
 
 def _interface_faults(names: tuple[str, ...], has_segment: bool) -> Iterator[str]:
     if not names and not has_segment:
-        yield "without an interface, this host reaches no other"
+        yield "without an interface, this host reaches no other, unless `segment` is set"
     if len(names) > MOST_INTERFACES:
         yield f"there are more than {MOST_INTERFACES}"
     for place, name in enumerate(names):

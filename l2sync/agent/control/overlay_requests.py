@@ -73,7 +73,7 @@ class OverlayRequests:
                 return None
             case SegmentsQuery():
                 if not self._info.segment:
-                    raise Refusal("failed", "this cluster has one segment: `segment` is not set in the configuration")
+                    raise Refusal("failed", "this host knows one segment only: `segment` is not set under [cluster]")
                 if self._silent():
                     raise Refusal("failed", _NO_GATE)
                 return self._known.checked(self._told, self._info.segment, self._info.node, self.status())

@@ -406,7 +406,8 @@ class QuorumMember:
             if not self.contacts:
                 await self.find_members(quorum)
             if not self.contacts:
-                raise QuorumError("no member of a quorum answers; l2sync quorum start starts one", no_majority=True)
+                remedy = "if the cluster has none yet, run l2sync quorum start on one host only"
+                raise QuorumError(f"no member of a quorum answers; {remedy}", no_majority=True)
             quorum.ask_at(self.contacts)
         self._requests += 1
         number, done, answers = self._requests, trio.Event(), list[Answer]()
