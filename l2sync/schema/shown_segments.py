@@ -63,5 +63,5 @@ def _problems(info: SegmentsInfo) -> Iterator[str]:
             yield f"{one.name} has no bridge yet; one of its hosts takes over within the time session_s"
         elif one.bridge and not one.heard and number:
             places = [place for host in one.hosts if host.name == one.bridge for place in host.addresses]
-            where = f"; let {places[0]} through firewalls" if places else ""
+            where = f"; if it runs, let {places[0]} through firewalls" if places else ""
             yield f"{one.name}: its bridge {one.bridge} can't be heard{where}"

@@ -166,7 +166,7 @@ def test_a_segment_that_is_not_joined_stands_out_with_the_remedy(agent: Scripted
     rows = tab.get_by_role("region", name="Segments").get_by_role("listitem")
     expect(rows).to_have_text(
         [
-            re.compile("rack3: its bridge web7 can't be heard; let 10.0.3.7:5557 through"),
+            re.compile("rack3: its bridge web7 can't be heard; if it runs, let 10.0.3.7:5557 through"),
             re.compile("rack1.*bridge web1.*2 stand-bys: web2 and web3"),
             re.compile("rack2.*bridge web4.*40.2 ms.*1.2 GiB sent, 13.4 MiB received"),
             re.compile("rack3.*bridge web7"),

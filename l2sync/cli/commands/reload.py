@@ -18,6 +18,8 @@ def reload(socket: Path | None) -> None:
 
     If one of them has a fault, the command names it, and the agent keeps its settings. It also refuses keys that would
     cut off a node that is online.
+
+    The gate reads [gate] and [overlay] again at SIGHUP. `systemctl reload l2sync` reloads both.
     """
     with agent(socket) as client:
         client.request(ReloadQuery())

@@ -62,7 +62,7 @@ def test_without_other_segments_the_command_says_why_it_has_nothing_to_show(agen
         (SegmentsInfo((NEAR, replace(FAR, bridge=""))), "rack2 has no bridge yet"),
         (
             SegmentsInfo((NEAR, replace(FAR, heard=False))),
-            "rack2: its bridge web4 can't be heard; let 10.0.2.4:5557 through firewalls",
+            "rack2: its bridge web4 can't be heard; if it runs, let 10.0.2.4:5557 through firewalls",
         ),
         (SegmentsInfo((replace(NEAR, bridge=""),), problem="no quorum: l2sync quorum start"), "no quorum: l2sync"),
     ],

@@ -65,7 +65,8 @@ class Dialer:
         if any(call.connection is not None for call in calls):
             return True
         self.problem = self.problem or (
-            f"{address} has not answered: see whether a gate listens there, and has the key of this cluster"
+            f"{address} has not answered: see whether a gate listens there, and has the key of this cluster, "
+            "and whether firewalls let it through"
         )
         return False
 
