@@ -120,6 +120,8 @@ def _remove_folder(folder: Path) -> None:
     # A second Ctrl-C must not stop the removal halfway.
     former = signal.signal(signal.SIGINT, signal.SIG_IGN)
     try:
+        with contextlib.suppress(OSError):  # nobody may be reading any more
+            say(f"removing {folder}", err=True)
         shutil.rmtree(folder, ignore_errors=True)
     finally:
         signal.signal(signal.SIGINT, former)
