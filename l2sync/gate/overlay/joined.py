@@ -13,11 +13,12 @@ from l2sync.gate.http.settings import SettingsError
 from l2sync.gate.workloads.runner import boot_time
 from l2sync.overlay import Role
 from l2sync.overlay.segment_port import PortFrame
-from l2sync.schema.overlay import BridgeInfo, TellSegmentsQuery
+from l2sync.schema.overlay import BridgeInfo, SegmentsInfo, TellSegmentsQuery
 
 from .bridge.agent_port import AgentPort
 from .bridge.bridge import Bridge
 from .bridge.neighbours import wanted
+from .bridge.news import log_changes
 from .bridge.overview import overview
 from .coordinator.base import Place, View
 from .coordinator.choice import COORDINATE, ForOthers, make_coordinator
@@ -106,9 +107,11 @@ class Joined:
 
     async def _tell(self, here: Place, bridge: Bridge) -> None:
         """Tell the agent what is joined, at each change, and again and again."""
+        told = SegmentsInfo()
         while True:
-            self._news = trio.Event()
+            self._news, before = trio.Event(), told
             told = overview(here, self.view, bridge.role() is Role.BRIDGE, self.links, self._settings)
+            log_changes(before, told)
             with contextlib.suppress(NoAgent, RequestFailed):
                 await self._agent.request(TellSegmentsQuery(told), _TELL_S)
             with trio.move_on_after(_TELL_S):
