@@ -127,6 +127,7 @@ _SAYINGS = {
     "mtu_changed": "the interface's MTU is {now} now, not {before}",
     "hearing_changed": "{reason}",
     "another_version": "the host at {address} uses protocol version {version}, this one uses {ours}; {remedy}",
+    "segment_not_named": "the host at {address} brings frames of other segments; {remedy}",
     "interface_fails": "{interface} does not work: {reason}",
     "interface_works": "{interface} works again",
     "link_down": "the interface is down: {reason}",

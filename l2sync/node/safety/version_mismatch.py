@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from l2sync.frames import VERSION
+from l2sync.frames import CROSSED, VERSION
 from l2sync.node.base.context import Context
 
 _TOLD = 60_000_000_000
@@ -27,8 +27,12 @@ class VersionMismatches:
         address = source.hex(":") if source else "an unknown address"
         self._heard = (now, version, address)
         logged = self._logged.get(version)
-        if logged is None or now - logged >= _LOGGED:
-            self._logged[version] = now
+        if logged is not None and now - logged < _LOGGED:
+            return
+        self._logged[version] = now
+        if version == VERSION | CROSSED:
+            self.ctx.notify("segment_not_named", "warning", address=address, remedy=_NAME_SEGMENT)
+        else:
             self.ctx.notify(
                 "another_version", "warning", version=version, ours=VERSION, address=address, remedy=_REMEDY
             )
@@ -38,7 +42,10 @@ class VersionMismatches:
         if self._heard is None or now - self._heard[0] > _TOLD:
             return ()
         _, version, address = self._heard
+        if version == VERSION | CROSSED:
+            return (f"the host at {address} brings frames of other segments; {_NAME_SEGMENT}",)
         return (f"the host at {address} uses protocol version {version}, this one uses {VERSION}; {_REMEDY}",)
 
 
 _REMEDY = "nodes join only nodes of the same version: install the same release of l2sync on all hosts"
+_NAME_SEGMENT = "if the cluster has several, set `segment` under [cluster] on this host, too"
