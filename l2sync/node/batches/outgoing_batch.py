@@ -235,6 +235,10 @@ class OutgoingBatch:
             self._progress(peer, Progress.LATE)
         return len(late)
 
+    def _silent_since(self, peer: int) -> int:
+        """In ns. Content is pushed unasked, so a receiver may be served that was never heard."""
+        return self.heard.get(peer, self.started)
+
     def _late_far(self) -> list[int]:
         """The far receivers that the commit does not wait for, but the data does."""
         return sorted(p for p in self.far & self.batch_sender.active_peers if self.audience.get(p) is Progress.LATE)
@@ -248,7 +252,7 @@ class OutgoingBatch:
 
     def give_up_far(self, now: int, timeout: int) -> list[int]:
         """Stop serving late far receivers that were silent for ``timeout`` ns, until they ask again. Returns them."""
-        gone = [peer for peer in self._late_far() if now - self.heard[peer] >= timeout] if self.far else []
+        gone = [peer for peer in self._late_far() if now - self._silent_since(peer) >= timeout] if self.far else []
         for peer in gone:
             self.batch_sender.forget(peer)
         return gone
@@ -259,7 +263,7 @@ class OutgoingBatch:
             peer
             for peer, progress in self.audience.items()
             if progress in _AWAITED and not self.waits_for_its_pass(peer)
-            if now - self.heard.get(peer, self.started) >= timeout
+            if now - self._silent_since(peer) >= timeout
         ]
 
     def ready(self) -> bool:
@@ -282,7 +286,7 @@ class OutgoingBatch:
     def next_deadline(self, timeout: int, late_timeout: int, remote_wait: int) -> int | None:
         """When a receiver is left behind, or `over` is true because time is up (ns); None if neither will be."""
         times = [
-            self.heard.get(peer, self.started) + timeout
+            self._silent_since(peer) + timeout
             for peer, progress in self.audience.items()
             if progress in _AWAITED and not self.waits_for_its_pass(peer)
         ]
