@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 import os
 import signal
+import subprocess
+import sys
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -143,3 +145,11 @@ def test_changes_cross_while_zookeeper_is_away(place: Path) -> None:
         finally:
             for number in list(servers.processes):
                 servers.kill(number)
+
+
+def test_the_demo_shows_two_segments(place: Path) -> None:
+    for number in range(100):
+        (place / f"file{number}").write_text(f"{number}")
+    command = [sys.executable, "-m", "l2sync.cli", "demo", "--segments", "2", "--tree", str(place)]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert done.returncode == 0 and "has taken over" in done.stdout and "EQUAL" in done.stdout, done
