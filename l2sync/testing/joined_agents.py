@@ -114,6 +114,9 @@ class JoinedCluster(Group[JoinedHost]):
         self.settle(seconds)
         for other in others:
             _succeed(first.ask("quorum", "add", other.name, timeout=120))
+        # A new member gets the state a moment after it was added.
+        whole = f"{len(members)} of {len(members)}"
+        assert wait(lambda: all(whole in other.ask("quorum", "status").stdout for other in others))
 
     def bridge(self, segment: int, seconds: float = PATIENCE_S) -> JoinedHost:
         """The bridge of a segment, as a running host of it sees it. Waits until there is one."""
