@@ -28,7 +28,7 @@ _TURN = 10 * MS
 """An agent reads all frames that wait before it looks at its timers. Here it does so once in this time."""
 _GLANCE = 100 * MS
 _PATIENCE = 60 * SECOND
-_PARSED_ONCE = classmethod(lru_cache(maxsize=8192)(vars(Message)["parse"].__func__))
+_PARSED_ONCE: object = classmethod(lru_cache(maxsize=8192)(vars(Message)["parse"].__func__))
 """All nodes get the same bodies, and messages are frozen. So they can share what one of them has parsed."""
 
 
