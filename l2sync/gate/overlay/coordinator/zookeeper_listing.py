@@ -10,6 +10,7 @@ import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from hashlib import sha1
+from operator import methodcaller
 from typing import Any
 
 import msgspec
@@ -50,7 +51,7 @@ class Listing:
                 wanted = {}
             for path in self._shown.keys() - wanted.keys():
                 with suppress(NoNodeError):
-                    await self._client.ask(lambda client, path=path: client.delete_async(path))  # type: ignore[misc]
+                    await self._client.ask(methodcaller("delete_async", path))
             for path, value in wanted.items():
                 await self._make(path, value)
             self._shown = wanted
@@ -67,7 +68,7 @@ class Listing:
         with suppress(NoNodeError):
             for name in await self._client.ask(lambda client: client.get_children_async(place)):
                 with suppress(NoNodeError):
-                    value, _ = await self._client.ask(lambda client, name=name: client.get_async(f"{place}/{name}"))  # type: ignore[misc]
+                    value, _ = await self._client.ask(methodcaller("get_async", f"{place}/{name}"))
                     if not _is_ours(value):
                         return True
         return False

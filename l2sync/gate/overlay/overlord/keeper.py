@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import math
 from collections.abc import Callable, Sequence
+from functools import partial
 
 import structlog
 import trio
@@ -103,7 +104,7 @@ class Keeper:
         for kind in ("nominate_master", "change_master"):
             owed = [one for one in nodes if one.owed == kind]
             if done := await self._reach(owed, lambda node: (b"", encode(command_for(nodes, node)))):
-                await self._table.change(lambda now, done=done: told(now, done))  # type: ignore[misc]
+                await self._table.change(partial(told, done=done))
 
     async def _reach(
         self, nodes: Sequence[ForeignNode], message: Callable[[ForeignNode], Message | None]
