@@ -232,11 +232,7 @@ async def build(
         return [one.name for one in control_service.status().attendance.away]
 
     key_rotation = KeyRotation(node, keys, steps, partial(save_steps, state_dir), away, driver.coalesced_timers)
-    tunnel = _tunnel(config, node, driver, key_rotation) if config.cluster.segment else None
-    carrier = GateCarrier(tunnel or driver)
-    quorum = _quorum_member(config, node, driver, carrier, outdated)
-    if tunnel is not None:
-        tunnel.member, driver.effect_runner.quorum_peer_lost = quorum, tunnel.peer_lost
+    quorum, gate_requests = _quorum_member(config, node, driver, key_rotation, outdated)
     obedience = Obedience(node, driver, rate_limit, key_rotation)
     quorum.common_settings.obey, quorum.common_settings.ban = obedience.obey, obedience.ban
     client = QuorumClient(quorum)
@@ -245,12 +241,7 @@ async def build(
     events = control_service.events
     feeds = None if events is None else QueueFeeds(config.feeds, config.node.name, events, queues)
     control_service.quorum = QuorumRequests(
-        client,
-        config.cluster.name,
-        control_service.naming,
-        away,
-        GateRequests(carrier, config.cluster.name, tunnel),
-        obedience.prepare,
+        client, config.cluster.name, control_service.naming, away, gate_requests, obedience.prepare
     )
     return NodeRuntime(node, driver, watches, control_service, quorum, rate_limit, key_rotation, feeds)
 
@@ -315,8 +306,15 @@ def _tunnel(config: Config, node: Node, driver: Driver, key_rotation: KeyRotatio
     )
 
 
-def _quorum_member(config: Config, node: Node, driver: Driver, carrier: GateCarrier, outdated: bool) -> QuorumMember:
-    """This host's member of the quorum. ``outdated``: the state directory was restored from a backup."""
+def _quorum_member(
+    config: Config, node: Node, driver: Driver, key_rotation: KeyRotation, outdated: bool
+) -> tuple[QuorumMember, GateRequests]:
+    """This host's member of the quorum, and its ways through the gate.
+
+    ``outdated``: the state directory was restored from a backup.
+    """
+    tunnel = _tunnel(config, node, driver, key_rotation) if config.cluster.segment else None
+    carrier = GateCarrier(tunnel or driver)
     rng = random.Random(secrets.randbits(128))
     member = QuorumMember(
         config.node.name,
@@ -326,11 +324,13 @@ def _quorum_member(config: Config, node: Node, driver: Driver, carrier: GateCarr
         rng,
     )
     carrier.member = member
+    if tunnel is not None:
+        tunnel.member = member
     if outdated:
         member.distrusted = "the state directory is older than a tree, as after a restore from a backup"
     driver.effect_runner.quorum_message = member.receive
-    driver.effect_runner.quorum_peer_lost = member.peer_lost
-    return member
+    driver.effect_runner.quorum_peer_lost = (tunnel or member).peer_lost
+    return member, GateRequests(carrier, config.cluster.name, tunnel)
 
 
 _APPROVE = "see why (memory, the kernel's log), then l2sync approve TREE"
