@@ -21,6 +21,7 @@ from l2sync.agent.log.logging import set_up_logs
 from l2sync.gate.agent_link import AgentLink
 from l2sync.gate.workloads.runner import adopt_orphans
 from l2sync.schema.requests import HooksQuery
+from l2sync.schema.status import HookInfo
 from l2sync.schema.wording import count
 
 from .launch import Launcher
@@ -69,8 +70,8 @@ class HookService:
         self._changed = trio.Event()
         self._fault = ""
         """Why the configuration can't be used now."""
-        self._outdated = False
-        """Whether the agent may have another configuration than this process."""
+        self._revision = ""
+        """The last revision of the agent's configuration after which the file was read here, or will be."""
         self._notifier = Notifier()
         self._log = structlog.get_logger()
 
@@ -158,24 +159,20 @@ class HookService:
             failing = [hook.name for hook in hooks if hook.failures]
             self._notifier.status(f"{count(len(hooks), 'hook')}, {len(failing) or 'none'} failing")
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(self._hold, HooksQuery(hooks, self._fault))
+                nursery.start_soon(self._hold, hooks, self._fault)
                 await trio.sleep(_TELL_S)
                 await self._changed.wait()
                 nursery.cancel_scope.cancel()
 
-    async def _hold(self, report: HooksQuery) -> None:
-        """Let the agent know this for as long as the connection lasts."""
+    async def _hold(self, hooks: tuple[HookInfo, ...], fault: str) -> None:
+        """Let the agent know this until cancelled, and reload whenever it has."""
         while True:
             try:
-                async with self._agent.connected() as connection:
-                    if self._outdated:
-                        self._outdated = False
-                        signal.raise_signal(signal.SIGHUP)
-                    await connection.request(report)
-                    self._outdated = True  # that is what the answer means
+                self._revision = await self._agent.ask(HooksQuery(hooks, fault, self._revision), str)
             except (NoAgent, RequestFailed):
-                self._outdated = True
                 await trio.sleep(_TELL_AGAIN_S)
+            else:
+                signal.raise_signal(signal.SIGHUP)
 
 
 async def _next_end(signals: AsyncIterator[int], patience: trio.CancelScope) -> None:

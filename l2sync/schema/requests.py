@@ -160,12 +160,14 @@ class LogQuery(msgspec.Struct, frozen=True, tag="log", tag_field="request"):
 class HooksQuery(msgspec.Struct, frozen=True, tag="hooks", tag_field="request"):
     """What the hooks of this host do, for the status. Only root may tell it.
 
-    It is answered when the configuration may have changed. Until then, the agent knows that somebody runs the hooks.
-    ``fault``: why the hooks in the configuration can't be used, so that the former ones go on.
+    It is answered with the revision of the agent's configuration, a text, as soon as that is not ``revision``. Until
+    then, the agent knows that somebody runs the hooks. ``fault``: why the hooks in the configuration can't be used, so
+    that the former ones go on.
     """
 
     hooks: tuple[HookInfo, ...]
     fault: str = ""
+    revision: str = ""
 
 
 Query: TypeAlias = (

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import secrets
 from collections.abc import Callable, Iterable
 
 import trio
@@ -27,19 +28,23 @@ class HookReports:
         self._clock = clock
         self._absent_since = clock()
         self._reloaded = trio.Event()
+        self.revision = secrets.token_hex(8)
+        """Is another one after each reload and each start, so that a client can't miss one between two reports."""
 
     def configure(self, configured: int) -> None:
         """The configuration was reloaded. Whoever runs the hooks gets to know it."""
-        self.configured = configured
+        self.configured, self.revision = configured, secrets.token_hex(8)
         self._reloaded.set()
         self._reloaded = trio.Event()
 
-    async def take(self, report: HooksQuery) -> None:
-        """Take a report. It holds until the client has gone, or the configuration is reloaded."""
+    async def take(self, report: HooksQuery) -> str:
+        """Take a report. It holds until the client has gone, or there is a revision that it lacks. Returns this."""
         self._last = report
         self._clients += 1
         try:
-            await self._reloaded.wait()
+            if report.revision == self.revision:
+                await self._reloaded.wait()
+            return self.revision
         finally:
             self._clients -= 1
             self._absent_since = self._clock()

@@ -158,7 +158,7 @@ class ControlService:
             case RestoreQuery():
                 return await self._restore(query)
             case HooksQuery():
-                await self.hook_reports.take(query)
+                return success(await self.hook_reports.take(query))
             case LogQuery():
                 return success(await self._changes(query))
             case SubscribeQuery():

@@ -28,7 +28,7 @@ async def test_hooks_that_nobody_runs_are_told_after_a_while() -> None:
     (problem,) = reports.problems()
     assert "2 hooks configured, but nothing runs them" in problem.text and "systemctl start" in problem.text
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(reports.take, HooksQuery(()))
+        nursery.start_soon(reports.take, HooksQuery((), revision=reports.revision))
         await trio.testing.wait_all_tasks_blocked()
         assert not list(reports.problems())
         nursery.cancel_scope.cancel()
@@ -45,7 +45,7 @@ async def test_hooks_are_as_the_runner_says_only_while_there_is_one() -> None:
     reports = HookReports(0, lambda: now)
     told = HookInfo("nginx", "failing", 7, 1, "status 1", 9)
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(reports.take, HooksQuery((told,)))
+        nursery.start_soon(reports.take, HooksQuery((told,), revision=reports.revision))
         await trio.testing.wait_all_tasks_blocked()
         assert reports.hooks() == (told,) and [one.code for one in reports.problems()] == ["hook"]
         nursery.cancel_scope.cancel()
@@ -60,7 +60,8 @@ async def test_a_reload_answers_whoever_runs_the_hooks(tmp_path: Path) -> None:
     async with agent(tmp_path) as bench:
         reports = bench.control_service.hook_reports
         reports.configure(1)
-        told = HooksQuery((HookInfo("nginx", "failing", failures=3, reason="status 1: no"),), fault="f: run: none")
+        failing = HookInfo("nginx", "failing", failures=3, reason="status 1: no")
+        told = HooksQuery((failing,), "f: run: none", reports.revision)
         with Client(bench.path) as client:
             client.send(told)
             await until(lambda: bool(reports.hooks()))
@@ -73,6 +74,14 @@ async def test_a_reload_answers_whoever_runs_the_hooks(tmp_path: Path) -> None:
             ]
             reports.configure(1)
             assert (await trio.to_thread.run_sync(client.receive)).ok
+
+
+async def test_a_reload_between_two_reports_is_not_missed() -> None:
+    reports = HookReports(1, int)
+    known = await reports.take(HooksQuery(()))
+    reports.configure(1)
+    with trio.fail_after(10):
+        assert await reports.take(HooksQuery((), revision=known)) == reports.revision != known
 
 
 async def test_only_root_tells_what_hooks_do(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
