@@ -336,6 +336,8 @@ class Agent:
         anew = not goes_on(old, self.config)
         self._log.info("reloaded", begins_anew=anew, keys=list(keys) if renewed else None)
         if anew:
+            if self._running is not None:
+                self._running.enrol(self.config)  # it may still commit something
             self._wait_for("beginning anew")
             self._scope.cancel()
         elif self._running is not None:

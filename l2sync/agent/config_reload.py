@@ -50,7 +50,8 @@ def take_up(running: NodeRuntime, old: Config, new: Config) -> None:
     running.rate_limit.set_own(parse_rate(new.cluster.max_rate))
     attendance = running.control_service.agent_status.attendance
     attendance.expect, attendance.min_nodes = frozenset(new.cluster.expect), new.cluster.min_nodes
-    running.control_service.hook_reports.configure(new.hooks)
+    running.enrol(new)
+    running.control_service.hook_reports.configure(len(new.hooks))
     for before, tree in zip(old.trees, new.trees, strict=True):
         if tree == before:
             continue

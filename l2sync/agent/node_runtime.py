@@ -129,6 +129,11 @@ class NodeRuntime:
         with contextlib.suppress(OSError):  # it stays in memory, and is saved again in a minute
             await trio.to_thread.run_sync(self.control_service.agent_status.attendance.save)
 
+    def enrol(self, config: Config) -> None:
+        """Let the feeds and hooks of a reloaded configuration have all events from now on."""
+        if self.control_service.events is not None:
+            self.control_service.events.enrol(config.feeds, config.hooks)
+
     def describe(self) -> str:
         """The status in one line. Every user of the host may read it, so it gives no reasons: these may name paths."""
         status = self.control_service.status()
@@ -288,11 +293,14 @@ def _control_service(
     attendance = Attendance(state_dir, config.cluster.expect, config.cluster.min_nodes)
     driver.effect_runner.departed = attendance.forget
     roots = {tree.name: Path(tree.path) for tree in config.trees}
-    service = ControlService(driver, watches, roots, attendance=attendance, change_log=change_log, hooks=config.hooks)
+    service = ControlService(
+        driver, watches, roots, attendance=attendance, change_log=change_log, hooks=len(config.hooks)
+    )
     journal = EventJournal(state_dir)
     service.events = EventSource(
         journal, driver.tree_executors, service.look, service.agent_status.glance, driver.coalesced_timers
     )
+    service.events.enrol(config.feeds, config.hooks)
     return service
 
 

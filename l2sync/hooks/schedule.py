@@ -87,7 +87,7 @@ class Step(Enum):
 class Schedule:
     """One hook. ``wanted``: whether it is about this path. ``position``: everything up to this event is done.
 
-    Without a position, the hook begins with the events to come. All times are in s, of any clock.
+    Without a position, the hook begins where the agent says. All times are in s, of any clock.
     """
 
     def __init__(
@@ -136,9 +136,9 @@ class Schedule:
         self.fetched = told.last
         self._looked = True
         self._current = not told.events
-        if before is None:
+        if before is None and not told.missed:
             self.position = told.events[0].number - 1 if told.events else told.last
-        elif told.missed:
+        if told.missed:
             self.work = self.work or Work()
             self.work.miss()
             self.due = max(self.due, now)

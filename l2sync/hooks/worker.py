@@ -90,7 +90,8 @@ class HookWorker:
             await trio.sleep(seconds)
 
     async def _fetch(self, seconds: float) -> None:
-        query = SubscribeQuery(self._schedule.fetched, kinds=self.hook.on, tree=self.hook.tree, wait_s=seconds)
+        hook = self.hook
+        query = SubscribeQuery(self._schedule.fetched, kinds=hook.on, tree=hook.tree, wait_s=seconds, hook=hook.name)
         try:
             told = await self._agent.ask(query, EventsTold, seconds + _LATE_S)
         except (NoAgent, RequestFailed) as error:

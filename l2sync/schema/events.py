@@ -63,6 +63,8 @@ class SubscribeQuery(msgspec.Struct, frozen=True, tag="subscribe", tag_field="re
     kinds: tuple[EventKind, ...] = ()
     tree: str = ""
     wait_s: Annotated[float, msgspec.Meta(ge=0, le=3600)] = 0
+    hook: str = ""
+    """Without ``after``: begin where the agent has found a hook of this name in its configuration, if it has."""
 
 
 class EventsTold(msgspec.Struct, frozen=True):

@@ -52,7 +52,13 @@ class WebHost:
         files = ["-p", f"{self.place}/", "-c", str(self.agent.tree / "nginx.conf")]
         self.agent.host.popen(["nginx", *files, "-g", "daemon off;"], stderr=subprocess.DEVNULL)
         assert wait(lambda: (self.place / "nginx.pid").exists())
+        self.add_hook(HOOK)
         self.start_hooks()
+
+    def add_hook(self, hook: str) -> None:
+        with open(self.agent.config, "a") as file:
+            file.write(hook)
+        assert self.agent.ask("reload").returncode == 0
 
     def start_hooks(self) -> None:
         command = [sys.executable, "-m", "l2sync.cli", "hooks", "--config", str(self.agent.config)]
@@ -85,7 +91,7 @@ class WebHost:
 
 @pytest.fixture
 def hosts(place: Path) -> Iterator[list[WebHost]]:
-    with Cluster(3, place, more=HOOK) as cluster:
+    with Cluster(3, place) as cluster:
         (cluster.agents[0].tree / "nginx.conf").write_text(SITE.format(text="0"))
         cluster.start()
         cluster.flush()
@@ -116,6 +122,22 @@ def test_a_batch_is_one_reload_on_each_host(hosts: list[WebHost]) -> None:
         assert wait(lambda: {one.serves() for one in hosts} == {str(number)})  # noqa: B023
     time.sleep(1)
     assert [one.reloads() for one in hosts] == [4, 4, 4], "none for the page, and none twice"
+
+
+def test_a_new_hook_misses_nothing_after_the_reload(hosts: list[WebHost]) -> None:
+    # given `l2sync hooks`, which gets no processor for a while
+    slow, other, _ = hosts
+    assert slow.hooks is not None
+    slow.hooks.send_signal(signal.SIGSTOP)
+    # when a hook is added, and a change follows the reload
+    told = slow.agent.place / "told"
+    slow.add_hook(f'[[hook]]\nrun = ["sh", "-c", "cat >>{told}"]\n')
+    (other.agent.tree / "page.html").write_text("new")
+    assert other.agent.ask("flush").returncode == 0
+    slow.hooks.send_signal(signal.SIGCONT)
+    # then
+    assert wait(lambda: told.exists() and b"page.html\0" in told.read_bytes()), logs(hosts)
+    assert b"nginx.conf" not in told.read_bytes()
 
 
 def test_no_reload_is_lost_whatever_is_killed(hosts: list[WebHost]) -> None:

@@ -138,8 +138,8 @@ class Config(msgspec.Struct, frozen=True):
     node: NodeSection
     log: LogSection
     trees: tuple[TreeSection, ...]
-    hooks: int = 0
-    """The number of hooks. `l2sync.agent.config.hooks` reads them."""
+    hooks: tuple[str, ...] = ()
+    """The names of the hooks, also of those with faults. `l2sync.agent.config.hooks` reads and checks them."""
     feeds: tuple[FeedSection, ...] = ()
 
 
@@ -196,6 +196,8 @@ _TABLES: Mapping[str, type[msgspec.Struct]] = {
     _FEED: FeedSection,
 }
 
+MOST_HOOK_NAME = 200
+"""The most characters in a hook's name."""
 _GATE = ("gate", "overlay")
 _HOOK = "hook"
 """The tables that only `l2sync gate` and `l2sync hooks` read, so that no fault in them can stop the agent."""
@@ -209,6 +211,18 @@ def load_config(path: Path) -> Config:
 def parse_config(text: str, file: str) -> Config:
     """Check the text of a configuration. ``file``: its name for messages. Raises ConfigError with all faults."""
     return _Reader(file, _TABLES, _REMEDIES).read(parse_toml(text, file))
+
+
+def hook_name(table: object) -> str:
+    """The name of the hook in this table of TOML: its own, or else its tree and its command. It checks nothing."""
+    if not isinstance(table, dict):
+        return ""
+    if name := table.get("name"):
+        return str(name)
+    run, tree = table.get("run"), table.get("tree")
+    command = " ".join(map(str, run)) if isinstance(run, list) else ""
+    name = f"{tree}: {command}" if tree else command
+    return "".join(c if c.isprintable() else " " for c in name)[:MOST_HOOK_NAME]
 
 
 class _Reader(TableReader):
@@ -229,9 +243,9 @@ class _Reader(TableReader):
         feeds = self._feeds(document.get("queue", {}), [tree.name for _, tree in trees])
         if self.faults or cluster is None or node is None or log is None:
             raise ConfigError(self.faults)
-        hooks = document.get(_HOOK)
-        count = len(hooks) if isinstance(hooks, list) else int(hooks is not None)
-        return Config(self._file, cluster, node, log, tuple(tree for _, tree in trees), count, feeds)
+        hooks = document.get(_HOOK, [])
+        names = tuple(map(hook_name, hooks if isinstance(hooks, list) else [hooks]))
+        return Config(self._file, cluster, node, log, tuple(tree for _, tree in trees), names, feeds)
 
     def _feeds(self, table: object, trees: list[str]) -> tuple[FeedSection, ...]:
         if not isinstance(table, dict) or not isinstance(tables := table.get("feed", []), list):

@@ -16,11 +16,9 @@ import msgspec
 from l2sync.schema.events import EventKind
 
 from .errors import ConfigError
-from .file import pattern_faults
+from .file import MOST_HOOK_NAME, hook_name, pattern_faults
 from .table_reader import TableReader, parse_toml
 
-MOST_NAME = 200
-"""The most characters in a hook's name."""
 MOST_HOOKS = 500
 """Each has a connection to the agent, which takes a thousand."""
 _OF_TREES = frozenset({"batch", "in_sync", "out_of_sync", "conflict", "held", "trouble"})
@@ -49,7 +47,7 @@ class HookSection(msgspec.Struct, frozen=True):
 _REMEDIES = {
     "hook": 'add a [[hook]] table with tree and run, such as run = ["systemctl", "reload", "nginx"]',
     "hook.run": 'give a list of words, such as run = ["systemctl", "reload", "nginx"]',
-    "hook.name": f'give each hook a name of its own with at most {MOST_NAME} characters, such as name = "nginx"',
+    "hook.name": f'give each hook a name of its own with up to {MOST_HOOK_NAME} characters, such as name = "nginx"',
     "hook.tree": "remove it, or give the name of a [[tree]]",
     "hook.paths": 'give a list of gitignore patterns, such as paths = ["*.conf", "sites/"]',
     "hook.on": f"give a list of these: {', '.join(get_args(EventKind))}",
@@ -81,7 +79,7 @@ class _Reader(TableReader):
                 continue
             hook = self.section(HookSection, where, table)
             if hook is not None:
-                hook = msgspec.structs.replace(hook, name=hook.name or _usual_name(hook))
+                hook = msgspec.structs.replace(hook, name=hook_name(table))
                 self.check(hook, where, lambda hook: _faults(hook, trees))
                 found.append((where, hook))
         names = Counter(hook.name for _, hook in found)
@@ -108,17 +106,11 @@ def _as_list(line: str) -> str:
     return f"write run = {json.dumps(words if plain else ['sh', '-c', line], ensure_ascii=False)}"
 
 
-def _usual_name(hook: HookSection) -> str:
-    command = " ".join(hook.run)
-    name = f"{hook.tree}: {command}" if hook.tree else command
-    return "".join(c if c.isprintable() else " " for c in name)[:MOST_NAME]
-
-
 def _faults(hook: HookSection, trees: Sequence[object]) -> Iterator[tuple[str, str]]:
     if not hook.run or not hook.run[0]:
         yield "run", "there is no command"
         return  # its name comes from that
-    if not hook.name.strip() or not hook.name.isprintable() or len(hook.name) > MOST_NAME:
+    if not hook.name.strip() or not hook.name.isprintable() or len(hook.name) > MOST_HOOK_NAME:
         yield "name", f"{hook.name!r} is no name for a hook"
     if "/" in hook.run[0] and not hook.run[0].startswith("/"):
         yield "run", f"{hook.run[0]!r} is neither a program's name nor an absolute path"

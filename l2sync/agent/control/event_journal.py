@@ -14,6 +14,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Collection, Sequence
 from pathlib import Path
+from typing import NamedTuple
 
 import msgspec
 import structlog
@@ -70,6 +71,13 @@ class _Waiting:
             self.paths = None
 
 
+class _Enrolment(NamedTuple):
+    """All readers that there are from this turn on."""
+
+    turn: int
+    readers: frozenset[str]
+
+
 class EventJournal:
     """The journal. `write`, `read` and `end` may wait for the disk; all else is quick, and may run in any thread."""
 
@@ -88,6 +96,7 @@ class EventJournal:
         self._turn = 0
         """Counts what happens, because the order of the events must not depend on the clock."""
         self._known: bytes | None = None
+        self._enrolments = list[_Enrolment]()
         self.last = 0
         """The number of the last event that is durable."""
         self.latest: tuple[Event, ...] = ()
@@ -136,10 +145,18 @@ class EventJournal:
             self._events += [(self._turn, event) for event in events]
             self._known = known
 
+    def enrol(self, readers: Collection[str]) -> None:
+        """Name all readers of this host. A new one gets the `position` of this moment, and all others are forgotten.
+
+        This is written with the next events, so no event after it is durable before it.
+        """
+        with self._guard:
+            self._enrolments.append(_Enrolment(self._turn, frozenset(_READER + reader for reader in readers)))
+
     @property
     def due(self) -> bool:
-        """Whether events wait to be written."""
-        return bool(self._waiting or self._known is not None)
+        """Whether anything waits to be written."""
+        return bool(self._waiting or self._enrolments or self._known is not None)
 
     # --- the file ---------------------------------------------------------------------------------
 
@@ -160,7 +177,7 @@ class EventJournal:
         return None if found is None else bytes(found[0])
 
     def position(self, reader: str) -> int | None:
-        """How far a reader of this host has come; None: it is new. Raises OSError and sqlite3.Error."""
+        """How far a reader of this host has come; None: it is unknown. Raises OSError and sqlite3.Error."""
         with self._lock:
             found = self._opened().execute("SELECT value FROM known WHERE name=?", (_READER + reader,)).fetchone()
         return None if found is None else int(found[0])
@@ -170,14 +187,6 @@ class EventJournal:
         with self._lock:
             self._opened().execute("INSERT OR REPLACE INTO known VALUES(?, ?)", (_READER + reader, number))
 
-    def forget_others(self, readers: Collection[str]) -> None:
-        """Forget all readers but these. One that comes back is new. Raises OSError and sqlite3.Error."""
-        names = [_READER + reader for reader in readers]
-        with self._lock:
-            db = self._opened()
-            known = [name for (name,) in db.execute("SELECT name FROM known") if name.startswith(_READER)]
-            db.executemany("DELETE FROM known WHERE name=?", [(name,) for name in known if name not in names])
-
     def write(self) -> None:
         """Write what waits. If that fails, it waits on, and ``failed`` says why."""
         with self._lock:
@@ -185,8 +194,9 @@ class EventJournal:
                 batches, self._waiting = self._waiting, {}
                 events, self._events = self._events, []
                 known, self._known = self._known, None
+                enrolments = self._enrolments.copy()
             try:
-                self._write(batches, events, known)
+                self._write(batches, events, known, enrolments)
             except Exception as error:  # no error of the journal may end the session
                 self._put_back(batches, events, known)
                 self.fail(error)
@@ -195,6 +205,8 @@ class EventJournal:
                         self._put_aside(error)
                 return
             self.failed = None
+            with self._guard:
+                del self._enrolments[: len(enrolments)]
             for one in batches.values():
                 one.outbox.taken = one.number
 
@@ -215,11 +227,17 @@ class EventJournal:
             self._events = events + self._events
             self._known = known if self._known is None else self._known
 
-    def _write(self, batches: dict[str, _Waiting], events: list[tuple[int, Event]], known: bytes | None) -> None:
+    def _write(
+        self,
+        batches: dict[str, _Waiting],
+        events: list[tuple[int, Event]],
+        known: bytes | None,
+        enrolments: list[_Enrolment],
+    ) -> None:
         db, number, size = self._opened(), self.last, 0
-        told = [(one.turn, event) for tree, one in batches.items() for event in _events_of(tree, one)]
+        told = [(one.turn, event) for tree, one in batches.items() for event in _events_of(tree, one)] + events
         rows = []
-        for _, event in sorted(told + events, key=lambda one: one[0]):
+        for _, event in sorted(told, key=lambda one: one[0]):
             number += 1
             packed = _pack(msgspec.structs.replace(event, number=number))
             rows.append((number, event.at_ms, event.kind, event.tree, _EVENT + len(packed), packed))
@@ -231,6 +249,8 @@ class EventJournal:
             db.executemany("INSERT OR REPLACE INTO position VALUES(?, ?, ?)", positions)
             if known is not None:
                 db.execute("INSERT OR REPLACE INTO known VALUES('status', ?)", (known,))
+            for enrolment in enrolments:
+                _enrol(db, enrolment.readers, self.last + sum(turn <= enrolment.turn for turn, _ in told))
             size, dropped = self._drop(db, self._bytes + size)
             db.execute("COMMIT")
         except BaseException:
@@ -326,6 +346,13 @@ class EventJournal:
             db.close()
             raise
         return db
+
+
+def _enrol(db: sqlite3.Connection, readers: frozenset[str], position: int) -> None:
+    """Forget all readers but these, and give new ones this position."""
+    known = {name for (name,) in db.execute("SELECT name FROM known") if name.startswith(_READER)}
+    db.executemany("DELETE FROM known WHERE name=?", [(name,) for name in known - readers])
+    db.executemany("INSERT INTO known VALUES(?, ?)", [(name, position) for name in readers - known])
 
 
 def _events_of(tree: str, batch: _Waiting) -> list[Event]:

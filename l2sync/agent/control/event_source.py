@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import sqlite3
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from functools import partial
+from typing import TypeVar
 
 import msgspec
 import structlog
 import trio
 
+from l2sync.agent.config.file import FeedSection
 from l2sync.agent.host.coalesced_timers import CoalescedTimers
 from l2sync.agent.runtime.tree_executor import TreeExecutor
 from l2sync.schema.events import EventsTold, SubscribeQuery
@@ -28,6 +30,7 @@ LOOK_S = 5.0
 AGAIN_S = 5.0
 """After a failure, the journal is tried again so much later (s)."""
 _READERS = 2
+_T = TypeVar("_T")
 
 _KNOWN: msgspec.msgpack.Decoder[list[tuple[Key, str]]] = msgspec.msgpack.Decoder(list[tuple[Key, str]])
 
@@ -134,13 +137,31 @@ class EventSource:
             await self.write()
         return self.journal.last
 
+    def enrol(self, feeds: Iterable[FeedSection], hooks: Iterable[str]) -> None:
+        """Name the feeds and hooks of the configuration. New ones miss no event from now on, whenever they ask."""
+        self.journal.enrol([*map(feed_reader, feeds), *map(_hook_reader, hooks)])
+
+    async def position(self, reader: str) -> int | None:
+        """The number after which the events for a reader begin; None: it is not enrolled. Raises Refusal."""
+        await self.now()
+        if self.journal.due and self.journal.failed is not None:
+            raise Refusal("failed", f"the journal of events cannot be written: {self.journal.failed}")
+        return await self._ask(partial(self.journal.position, reader))
+
+    async def start(self, query: SubscribeQuery) -> int:
+        """The number after which the events begin that a client wants. Raises Refusal."""
+        after = query.after
+        if after is None and query.hook:
+            after = await self.position(_hook_reader(query.hook))
+        return await self.now() if after is None else after
+
     async def answer(self, query: SubscribeQuery) -> EventsTold:
         """Return the events that a client wants, or wait for them. Raises Refusal."""
-        after = await self.now() if query.after is None else query.after
+        after = await self.start(query)
         end = trio.current_time() + query.wait_s
         while True:
             if not after or after != self.journal.last:
-                told = await self._read(query, after)
+                told = await self._ask(partial(self.journal.read, after, query.since, query.kinds, query.tree))
                 if told.events or told.missed:
                     return told
                 after = told.last
@@ -151,12 +172,21 @@ class EventSource:
                 with trio.move_on_at(end):
                     await news.wait()
 
-    async def _read(self, query: SubscribeQuery, after: int) -> EventsTold:
-        read = partial(self.journal.read, after, query.since, query.kinds, query.tree)
+    async def _ask(self, read: Callable[[], _T]) -> _T:
         try:
             return await trio.to_thread.run_sync(read, limiter=self._readers, abandon_on_cancel=True)
         except (OSError, sqlite3.Error) as error:
             raise Refusal("failed", f"the journal of events cannot be read: {error}") from None
+
+
+def feed_reader(feed: FeedSection) -> str:
+    """The feed's name in the journal."""
+    return f"{feed.queue}\n{feed.tree}"
+
+
+def _hook_reader(name: str) -> str:
+    """The hook's name in the journal. No feed has it, since no queue's name is empty."""
+    return f"\n{name}"
 
 
 def _packed(told: Told) -> bytes:

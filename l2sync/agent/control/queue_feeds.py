@@ -5,7 +5,6 @@ from __future__ import annotations
 import sqlite3
 import time
 from collections.abc import Sequence
-from contextlib import suppress
 from functools import partial
 
 import msgspec
@@ -21,7 +20,7 @@ from l2sync.replicated.queue_commands import SendMessage
 from l2sync.schema.events import Event, SubscribeQuery
 from l2sync.schema.shown import shown_event
 
-from .event_source import EventSource
+from .event_source import EventSource, feed_reader
 from .path_names import Refusal
 
 AGAIN_S = 5.0
@@ -37,8 +36,8 @@ _MOST_TEXT = 1000
 class QueueFeeds:
     """The feeds of this host. Each event is sent at least once, in order, whatever is killed.
 
-    The journal of events notes how far each feed has come. A new feed begins with the events to come, also if there was
-    such a feed before.
+    The journal of events notes how far each feed has come. A new feed begins when it is enrolled there, also if there
+    was such a feed before.
     """
 
     def __init__(self, feeds: Sequence[FeedSection], node: str, events: EventSource, queues: QueueClient) -> None:
@@ -47,8 +46,6 @@ class QueueFeeds:
 
     async def run(self) -> None:
         """Feed until cancelled."""
-        with suppress(OSError, sqlite3.Error):  # then an old position may be left
-            await trio.to_thread.run_sync(self._events.journal.forget_others, [_reader(feed) for feed in self._feeds])
         async with trio.open_nursery() as nursery:
             for feed in self._feeds:
                 nursery.start_soon(self._run, feed)
@@ -69,9 +66,9 @@ class QueueFeeds:
 
     async def _feed(self, feed: FeedSection) -> None:
         """Send the next events. Raises QuorumError, Refusal, OSError and sqlite3.Error."""
-        journal, reader = self._events.journal, _reader(feed)
-        after = await trio.to_thread.run_sync(journal.position, reader)
-        if after is None:
+        journal, reader = self._events.journal, feed_reader(feed)
+        after = await self._events.position(reader)
+        if after is None:  # the journal was damaged, and is a new one
             # Noted before the first event, so that none is lost if the agent is killed meanwhile.
             after = await self._events.now()
             await trio.to_thread.run_sync(partial(journal.note_position, reader, after))
@@ -87,11 +84,6 @@ class QueueFeeds:
             await trio.to_thread.run_sync(partial(journal.note_position, reader, event.number))
         if told.last != after:
             await trio.to_thread.run_sync(partial(journal.note_position, reader, told.last))
-
-
-def _reader(feed: FeedSection) -> str:
-    """The feed's name in the journal."""
-    return f"{feed.queue}\n{feed.tree}"
 
 
 def encode_message(node: str, event: Event, missed: bool = False) -> bytes:

@@ -278,7 +278,8 @@ class ControlService:
     async def repeatable(self, query: Query) -> Query:
         """The same request as it can be repeated in the agent's next session: no event in between may be missed."""
         if isinstance(query, SubscribeQuery) and query.after is None and self.events is not None:
-            return replace(query, after=await self.events.now() or None)
+            with contextlib.suppress(Refusal):  # the answer says so, if it lasts
+                return replace(query, after=await self.events.start(query) or None)
         return query
 
     def look(self) -> Look:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 import pytest
 
 from .machine import Machine
@@ -10,6 +12,15 @@ pytestmark = [pytest.mark.root, pytest.mark.slow, pytest.mark.booted]
 CONFIG = "/etc/l2sync/l2sync.toml"
 SITE = r"[Service]\nExecStart=sleep infinity\nExecReload=sh -c 'echo x >>/root/reloads'\n"
 STATE = "systemctl show l2sync-hooks --property=ActiveState,Result,StatusText"
+
+
+@pytest.fixture(autouse=True)
+def configuration_is_put_back(pair: tuple[Machine, Machine]) -> Iterator[None]:
+    """Other tests use the same hosts."""
+    web, _ = pair
+    web.do(f"cp {CONFIG} /root/without-hooks")
+    yield
+    web.do(f"cp /root/without-hooks {CONFIG} && systemctl reload l2sync")
 
 
 def test_three_lines_reload_a_service_when_a_tree_has_changed(pair: tuple[Machine, Machine]) -> None:

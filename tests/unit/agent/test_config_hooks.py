@@ -53,7 +53,7 @@ def test_a_fault_says_what_to_write(lines: str, told: str) -> None:
     with pytest.raises(ConfigError) as found:
         parse_hooks(text, "f")
     assert told in str(found.value)
-    assert parse_config(text, "f").hooks == text.count("[[hook]]"), "the agent runs all the same"
+    assert len(parse_config(text, "f").hooks) == text.count("[[hook]]"), "the agent runs all the same"
 
 
 def test_a_missing_command_is_one_fault() -> None:
@@ -72,4 +72,4 @@ def test_the_number_of_hooks_has_a_limit() -> None:
 def test_a_table_with_one_bracket_is_a_fault_of_the_hooks_alone() -> None:
     with pytest.raises(ConfigError, match="write \\[\\[hook\\]\\], with two brackets"):
         parse_hooks(f'{REST}[hook]\nrun = ["x"]\n', "f")
-    assert parse_config(f'{REST}[hook]\nrun = ["x"]\n', "f").hooks == 1
+    assert parse_config(f'{REST}[hook]\nrun = ["x"]\n', "f").hooks == ("x",)

@@ -105,6 +105,21 @@ async def test_a_journal_that_cannot_be_read_is_named(bench: Bench, tmp_path: Pa
     assert await bench.ask(0) == ["web2 is online"]
 
 
+async def test_a_hook_begins_where_the_agent_has_found_it(bench: Bench) -> None:
+    bench.journal.note([Event(0, 1, "peer", "before, and not written yet")], b"")
+    bench.source.enrol((), ["old"])
+    bench.journal.note([Event(0, 1, "peer", "one")], b"")
+    bench.source.enrol((), ["old", "new"])
+    await bench.happen("two")
+    assert await bench.ask(hook="old") == ["one", "two"]
+    assert await bench.ask(hook="new") == ["two"]
+    assert await bench.ask(hook="unknown") == []
+    bench.source.enrol((), ["new"])
+    bench.source.enrol((), ["old", "new"])
+    await bench.happen("three")
+    assert await bench.ask(hook="old") == ["three"], "it was gone, and begins anew"
+
+
 async def test_a_tree_whose_index_fails_holds_up_no_other(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Given a status that changes as well."""
     monkeypatch.setattr(event_source, "WRITE_S", 0.01)

@@ -57,6 +57,7 @@ class Host:
 
     @asynccontextmanager
     async def running(self, *feeds: FeedSection) -> AsyncIterator[None]:
+        self.source.enrol(feeds, ())
         async with trio.open_nursery() as nursery:
             nursery.start_soon(QueueFeeds(feeds, "web1", self.source, self.queues).run)
             await trio.sleep(0.05)
@@ -92,6 +93,15 @@ async def test_a_queue_gets_the_events_that_it_is_for(tmp_path: Path) -> None:
     told = msgspec.json.decode(host.queues.sent[0].payload)
     assert (told["node"], told["kind"], told["tree"]) == ("web1", "in_sync", "www")
     assert host.queues.sent[0].queue == "ready"
+
+
+async def test_a_new_feed_gets_what_has_happened_since_the_reload(tmp_path: Path) -> None:
+    host = Host(tmp_path)
+    host.source.enrol([READY], ())
+    await host.happen("before the feed runs")
+    async with host.running(READY):
+        pass
+    assert host.queues.texts() == ["before the feed runs"]
 
 
 async def test_events_wait_for_the_quorum_and_the_agent(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
