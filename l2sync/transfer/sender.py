@@ -202,8 +202,6 @@ class BatchSender:
             self._current = current
             count = min(current.k - current.next_symbol, max(1, budget // len(current.source[0])))
             budget -= self._emit(current, count, frames, first_serial)
-            if not current.first_pass:
-                self._current = None
         if not frames and self._probe_due(now):
             generation = next(reversed(self._open.values()))
             self._probe_after = min(self._probe_after * 2, _PROBE_MOST)
@@ -217,6 +215,8 @@ class BatchSender:
         frames += pack_symbols(self.batch, generation.number, generation.k, symbols)
         generation.last_serial = first_serial + len(frames) - 1
         generation.confirmed.clear()
+        if generation is self._current and not generation.first_pass:  # a probe may be its last symbol, too
+            self._current = None
         return sum(len(symbol) for _, symbol in symbols)
 
     def _new_generation(self) -> Generation | None:

@@ -465,3 +465,18 @@ def test_a_receiver_reports_sooner_when_much_comes() -> None:
     receiver.feed([single(serial, 0, 192, serial, bytes(8000)) for serial in range(90, 100)], SECOND + MS)
     report = receiver.report(SECOND + MS)
     assert report is not None and report.symbols == 100
+
+
+def test_probes_may_complete_a_generation_while_another_batch_has_the_turn() -> None:
+    # given a generation of which only the last symbol is still to be sent
+    table, data = batch(Random(1).randbytes(3 * ROOM // 2))
+    origin = BatchSender(1, table, ROOM)
+    origin.want(0, [(0, 0)], SECOND)
+    for index in origin.needed(1 << 20):
+        origin.supply(index, data[index])
+    assert len(origin.next_frames(SECOND, 1, 0)) == 1
+    # when that goes out as a probe
+    assert len(origin.next_frames(2 * SECOND, 60_000, 1, new_data=False)) == 1
+    # then
+    assert not origin.unsent
+    assert origin.next_frames(2 * SECOND, 60_000, 2) == []
