@@ -187,3 +187,26 @@ def test_a_copy_of_what_stands_again_outlasts_a_newer_version_that_had_beaten_it
     settled(world)
     assert [contents(host)[b"report"] for host in world.hosts] == [b"three" * 100] * 6
     assert all(b"one" * 100 in some for some in copies(world)), "nobody has replaced it"
+
+
+def test_a_deleted_directory_goes_with_the_last_copy_in_it() -> None:
+    # given a directory that a host deletes, while the others make a conflict copy in it
+    world = world_of(3)
+    one, other, third = world.hosts
+    in_conflict(world, PID, b"0\n")
+    apart(world, [one, other], [third])
+    world.run(10 * SECOND)
+    world.write(one, PID, b"1\n")
+    world.write(other, PID, b"2\n")
+    world.delete(third, b"run")
+    world.run(10 * SECOND)
+    world.segment.heal()
+    settled(world)
+    # when the file is deleted, and each host removes the copy by itself
+    world.delete(one, PID)
+    settled(world)
+    apart(world, [one], [other], [third])
+    assert all(copies(world))
+    assert world.run(15 * MINUTE, lambda: copies(world) == [[]] * 3)
+    # then
+    assert not any(b"run" in host.disk.files for host in world.hosts)

@@ -15,10 +15,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 
-from l2sync.modtree import Entry, Target, TreePath, cleared, copy_of, is_copy
+from l2sync.modtree import Entry, TreePath, cleared, copy_of, is_copy
 from l2sync.node.api import Commit
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context
+from l2sync.node.batches.merge_plan import make_plan
 from l2sync.node.tree.conflict_copies import is_orphan, standing_beside
 from l2sync.node.tree.shared_tree import SharedTree
 
@@ -64,7 +65,8 @@ class CopyCleanup(Component):
             for path in [path for path in seen if path not in copies]:
                 del seen[path]
         if going:
-            targets = tuple(Target(cleared(copy), copy) for copy in sorted(going, key=lambda one: one.path))
+            # As a merge, so that a deleted directory goes with the last copy in it.
+            targets = tuple(make_plan(shared.tree, map(cleared, going)).as_targets())
             self.ctx.emit(Commit(shared.name, (self.ctx.cluster.session, 0), targets))
             self.ctx.notify("copies_cleared", tree=shared.name, count=len(going))
 
