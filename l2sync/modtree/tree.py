@@ -220,7 +220,8 @@ class ModTree:
                 found.ask.append((path, True))
                 continue
             if self.entry_digest(path)[:_SHORT] != entry and not self._settles_below(path, entry, subtree):
-                found.ask.append((path, False))
+                if any(entry):  # otherwise the peer has entries below the path only
+                    found.ask.append((path, False))
                 if path in self:
                     found.offer.append(path)
             below = child and (subtree != entry or bool(self._directories.get(path)))

@@ -59,7 +59,7 @@ def _decline(shared: SharedTree, news: list[Entry], now: int) -> None:
 
 def _news(shared: SharedTree, entry: Entry) -> bool:
     if shared.stale_rejoin is not None:
-        shared.stale_rejoin.hear(entry)
+        shared.stale_rejoin.hear(entry, shared.replica)
     mine = shared.tree.get(entry.path)
     if not is_news(mine, entry):
         return False

@@ -30,6 +30,8 @@ class StaleRejoin:
     """Conflict copies made since the rejoin. No node can have deleted them."""
     missed: set[TreePath] = field(default_factory=set)
     """Paths that other nodes have lost and want back. No node has deleted them."""
+    own_only: set[TreePath] = field(default_factory=set)
+    """Paths of which a peer knows only what this node has sent since it lost its state. No other version will come."""
     fellows: set[int] = field(default_factory=set)
     """Sessions that had lost their state as well when they were met. They may recover before this node does."""
     deleted: set[TreePath] = field(default_factory=set)
@@ -53,7 +55,7 @@ class StaleRejoin:
             entry = tree.get(path)
             if entry is None or entry.deleted or path == ROOT or path in self.made or path in self.missed:
                 free.append(path)
-            elif path in lacking:
+            elif path in lacking or (path in self.own_only and _own_alone(entry, replica)):
                 self.extras.add(path)
             elif not (self.lost and _own_alone(entry, replica)):
                 free.append(path)
@@ -70,8 +72,10 @@ class StaleRejoin:
         self.extras.clear()
         self.deleted.clear()
 
-    def hear(self, theirs: Entry) -> None:
+    def hear(self, theirs: Entry, replica: int) -> None:
         """A peer has sent an entry. If it has no version, the peer has lost the file and wants it back."""
+        if self.lost and _own_alone(theirs, replica):
+            self.own_only.add(theirs.path)
         if not theirs.version.dots and theirs.path not in self.deleted:
             self.missed.add(theirs.path)
             self.extras.discard(theirs.path)

@@ -25,7 +25,7 @@ def offered(*told: Entry) -> list[TreePath]:
     """What is offered of a file after peers have told of these entries for its path."""
     tree, probation = ModTree([file(HERE)]), StaleRejoin("this node has lost its state", lost=True)
     for theirs in told:
-        probation.hear(theirs)
+        probation.hear(theirs, HERE)
         probation.beats(tree.get(PATH), theirs)
     return probation.sift(tree, [PATH], set(), HERE)
 
