@@ -23,8 +23,10 @@ from typing import Any
 
 _TUNSETIFF = 0x400454CA
 _TUN, _NO_HEADER = 0x0001, 0x1000
-_SHORTEST_SLEEP = 0.0003
+_SHORTEST_SLEEP, _LONGEST_SLEEP = 0.0003, 0.002
 """Seconds. Packets that come meanwhile are carried together, so that a fast line costs little."""
+_SLEEP_OF_DELAY = 0.1
+"""Within these bounds, the sleep is this part of the shortest delay. It may add twice to a packet's delay."""
 _LONGEST = 65535
 
 
@@ -72,6 +74,10 @@ class _Direction:
 
     def set(self, delay: float, loss: float) -> None:
         self._delay, self._loss = delay, loss
+
+    @property
+    def sleep(self) -> float:
+        return min(max(self._delay * _SLEEP_OF_DELAY, _SHORTEST_SLEEP), _LONGEST_SLEEP)
 
     @property
     def due(self) -> float:
@@ -140,7 +146,7 @@ def _carry(lines: Sequence[Sequence[Sequence[str]]], seed: int) -> None:
         now = time.monotonic()
         for way in sources.values():
             way.give(now)
-        time.sleep(_SHORTEST_SLEEP)
+        time.sleep(min(way.sleep for way in sources.values()))
 
 
 if __name__ == "__main__":
