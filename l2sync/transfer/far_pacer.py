@@ -16,7 +16,7 @@ from l2sync.frames import Repair
 from .feedback import report_interval
 from .pacer import MS, SECOND, Pacer
 
-QUEUE = 400 * MS
+QUEUE = 600 * MS
 """How long data is to wait for a wide link (ns). So a sender or receiver may be busy for a moment."""
 _LEAST_WINDOW = 128 << 10
 _SAMPLES = 256
@@ -30,14 +30,19 @@ class _Arrivals:
     awaited_since: int | None = None
     """Since when its window is closed, without progress (ns)."""
 
-    @property
-    def size(self) -> int:
-        return self.samples[-1][1] - self.samples[0][1] if self.samples else 0
+    def within(self, span: int) -> int:
+        """The bytes that have arrived in this time (ns). A report after a long silence tells of a longer one."""
+        if not self.samples:
+            return 0
+        (begin, before), (end, after) = self.samples[0], self.samples[-1]
+        return (after - before) * span // max(end - begin, span)
 
 
 @dataclass
 class FarPacer(Pacer):
     """The third limit follows the receiver in the middle. Slower ones are left behind, as on one segment."""
+
+    look_again = 50 * MS  # the window is closed most of the time, and a queue keeps the link busy meanwhile
 
     delivered: float = 0
     """Bytes per second that arrived when the wide links were last in full use; 0: not known."""
@@ -60,7 +65,7 @@ class FarPacer(Pacer):
         while len(samples) > 2 and now - samples[1][0] >= self._span(peer):
             samples.popleft()
         if (elapsed := now - samples[0][0]) >= QUEUE:
-            self.delivered = arrivals.size * SECOND / elapsed
+            self.delivered = arrivals.within(elapsed) * SECOND / elapsed
 
     def carries(self, time: int) -> float:
         """The bytes that can be sent within this time (ns), as far as is known."""
@@ -78,7 +83,7 @@ class FarPacer(Pacer):
     def _room(self, peer: int, now: int) -> int | None:
         """The bytes that may be sent to a receiver. None: it needs none of the data, or the last of it was lost."""
         arrivals = self._arrivals.get(peer) or self._arrivals.setdefault(peer, _Arrivals())
-        room = max(arrivals.size, _LEAST_WINDOW) - (self.sent_bytes - self._receivers[peer].seen)
+        room = max(arrivals.within(self._span(peer)), _LEAST_WINDOW) - (self.sent_bytes - self._receivers[peer].seen)
         if room > 0:
             return room
         if arrivals.awaited_since is None:

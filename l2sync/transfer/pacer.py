@@ -13,13 +13,13 @@ from bisect import bisect_left, bisect_right
 from collections import deque
 from dataclasses import dataclass, field, replace
 from statistics import median
+from typing import ClassVar
 
 from l2sync.base.bounded_dict import BoundedDict
 from l2sync.frames import Repair
 
 MS = 1_000_000
 SECOND = 1_000_000_000
-_LOOK_AGAIN = 5 * MS
 _LEAST_SPENT = 4096
 _LEAST_WAIT = 100_000
 """The fewest bytes that are sent at a time, and the shortest time between two bursts (ns).
@@ -120,6 +120,9 @@ class Pacer:
     ``rate``: bytes per second. ``starting``: the rate doubles each round until the first loss. ``cuts``: how often
     losses have lowered the rate. Receivers in ``_lagging`` count neither for the window nor for the rate.
     """
+
+    look_again: ClassVar[int] = 5 * MS
+    """How often a closed window is looked at without a report (ns)."""
 
     settings: PacerSettings = field(default_factory=PacerSettings)
     rate: float = 0.0
@@ -278,7 +281,7 @@ class Pacer:
         left = self._window_left(now)
         if left <= 0:
             # A report opens the window. Look again even without one, since a lagging receiver may be what closes it.
-            self._ready_at = now + _LOOK_AGAIN
+            self._ready_at = now + self.look_again
         else:
             self._ready_at = self._refilled()
         return max(0, min(int(self._tokens), left))

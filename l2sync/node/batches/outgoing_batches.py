@@ -318,6 +318,9 @@ class OutgoingBatches(Component):
             self.pacing.forget(peer)
 
     def _send(self, batch: OutgoingBatch, now: int, new_data: bool) -> None:
+        due = _send_at(batch, new_data)
+        if due is None or due > now:
+            return
         pacers = self.pacing.pacers(batch)
         budget = min(_BURST, *(pacer.budget(now) for pacer in pacers))
         if budget <= 0:
@@ -346,8 +349,7 @@ class OutgoingBatches(Component):
         """When data may be sent, or a receiver's time is over (ns)."""
         times: list[int] = []
         for batch, turn in self.pacing.in_turn():
-            at = 0 if turn and batch.batch_sender.sendable() else batch.batch_sender.next_deadline()
-            if at is not None:
+            if (at := _send_at(batch, turn)) is not None:
                 times.append(max(at, *(pacer.next_deadline() for pacer in self.pacing.pacers(batch))))
             settings = self.ctx.settings
             over = batch.next_deadline(settings.stage_timeout, settings.late_timeout, settings.remote_wait)
@@ -355,6 +357,11 @@ class OutgoingBatches(Component):
                 times.append(max(over, self.ctx.timed_at + _LOOK_AGAIN))
         times += self._composer.deadlines()
         return min(times, default=None)
+
+
+def _send_at(batch: OutgoingBatch, turn: bool) -> int | None:
+    """When the batch has something to send, if the pacers allow it (ns). ``turn``: it may send new data."""
+    return 0 if turn and batch.batch_sender.sendable() else batch.batch_sender.next_deadline()
 
 
 def _announcing(data_follows: bool) -> Urgency:

@@ -22,6 +22,8 @@ class Way:
 
     rate: int
     trip: int = 40 * MS
+    silent: range = range(0)
+    """When the receiver does not report."""
     arrived: int = 0
     busy_until: int = 0
     longest_wait: int = 0
@@ -33,6 +35,8 @@ class Way:
         self.reports_at.append(self.busy_until + self.trip)
 
     def report(self, now: int) -> Repair | None:
+        if now in self.silent:
+            return None
         before = self.arrived
         while self.reports_at and self.reports_at[0] <= now:
             self.reports_at.popleft()
@@ -79,3 +83,10 @@ def test_a_rate_of_few_frames_in_a_round_grows_again(fallen: int) -> None:
 
 def test_a_window_that_no_report_opens_does_not_stay_closed() -> None:
     assert send(Way(1), seconds=3).sent_bytes > send(Way(1), seconds=1).sent_bytes
+
+
+@pytest.mark.parametrize("busy", [300 * MS, 700 * MS, SECOND])
+def test_the_queue_does_not_overflow_after_a_receiver_was_busy(busy: int) -> None:
+    way = Way(2_000_000, silent=range(5 * SECOND, 5 * SECOND + busy))
+    send(way)
+    assert way.longest_wait < LONGEST_WAIT
