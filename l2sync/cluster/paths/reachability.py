@@ -21,6 +21,8 @@ from l2sync.frames import NOID, OVERHEAD, Asking, Header, Kind, Message, Probe, 
 _ASK_AFTER = 32
 _ASK_EVERY, _ASK_SELDOM = 100 * MS, 400 * MS
 """The longer interval is used while nearly all frames arrive, because each question wakes both hosts."""
+_ASK_FAR = 2 * SECOND
+"""A far peer is asked this often at most. The question overtakes content, which waits up to 1 s for a wide link."""
 _FINE = 0.9
 _ASKED = 8
 _JUDGED_FROM = 48
@@ -66,6 +68,9 @@ class _ReceptionStats:
     sent: int = 0
     rate: float = 0.0
     """Bits per second that arrived."""
+    last_share: float = 1.0
+    """As it was counted. For a far peer, ``share`` is the better one of the last two: what was late has come then."""
+    asked_at: int = -(1 << 60)
     judged_at: int = -(1 << 60)
     alarms: int = 0
     alarm_at: int = -(1 << 60)
@@ -172,7 +177,8 @@ class Reachability(Component):
         sent = question.frames - stats.frames
         heard = tally.heard - stats.heard
         if sent >= _JUDGED_FROM:
-            stats.share, stats.sent, stats.judged_at = heard / sent, sent, now
+            stats.share = max(heard / sent, stats.last_share) if peer.far else heard / sent
+            stats.last_share, stats.sent, stats.judged_at = heard / sent, sent, now
             size = (question.bytes - stats.bytes) / sent
             stats.rate = max(heard, 0) * size * 8 * SECOND / max(question.at - stats.at, 1)
             stats.frames, stats.bytes, stats.heard, stats.at = question.frames, question.bytes, tally.heard, question.at
@@ -203,19 +209,25 @@ class Reachability(Component):
         return [peer for peer in self.cluster_state.online() if peer.relay.reached and peer.address is not None]
 
     def _fine(self, now: int) -> bool:
-        """Whether all peers have lately received nearly all frames to all."""
-        return all(
-            stats.share >= _FINE and now - stats.judged_at <= 2 * _ASK_SELDOM for stats in self._reception.values()
-        )
+        """Whether all near peers have lately received nearly all frames to all."""
+        far = {peer.session for peer in self.cluster_state.online() if peer.far}
+        near = (stats for session, stats in self._reception.items() if session not in far)
+        return all(stats.share >= _FINE and now - stats.judged_at <= 2 * _ASK_SELDOM for stats in near)
+
+    def _may_ask(self, peer: Peer, now: int) -> bool:
+        stats = self._reception.get(peer.session)
+        return not peer.far or stats is None or now - stats.asked_at >= _ASK_FAR
 
     def _ask(self, now: int) -> None:
-        online = sorted(self._reached(), key=lambda peer: peer.id)
+        online = sorted((peer for peer in self._reached() if self._may_ask(peer, now)), key=lambda peer: peer.id)
         self._asked_frames, self._ask_at = self._told(), now + (_ASK_SELDOM if self._fine(now) else _ASK_EVERY)
         for place in range(min(_ASKED, len(online))):
             peer = online[(self._turn + place) % len(online)]
             number = self.cluster_state.next_trial()
             question = _Question(peer.session, *self.cluster_state.sent_to_all.towards(peer), now)
             self._questions[number] = question
+            if (stats := self._reception.get(peer.session)) is not None:
+                stats.asked_at = now
             self.cluster_state.emit(Kind.PROBE, Probe(number, ProbePath.UNICAST, Asking.TALLY).pack(), peer)
         self._turn += _ASKED
 
