@@ -49,6 +49,8 @@ class FeedbackSchedule:
     group: int = 1
     round_trip: int = 0
     rng: Random = field(default_factory=Random)
+    far: bool = False
+    """Whether the sender is on another segment. Then it sends no more until it hears what has arrived."""
 
     @property
     def shared(self) -> bool:

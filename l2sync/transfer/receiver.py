@@ -153,6 +153,9 @@ class BatchReceiver:
             # The sender's window is a few times _REPORT_BYTES: a fast sender would have to wait for a later report.
             # After a long silence, too, the report goes out now, since the host is awake anyway.
             self._report_at = now
+        elif self._awaited:
+            if self._report_at is None or self._report_at > now + self.cadence.every:
+                self._report_at = now + self.cadence.progress_wait()
         elif self._report_at is None or self._report_at > now + self._latest:
             self._report_at = now + self.cadence.report_wait()
             self._reported_at = self._reported_at or now
@@ -162,9 +165,17 @@ class BatchReceiver:
         """Whether something is missing from a generation that newer ones have followed."""
         return self._floor < self._highest
 
+    @property
+    def _awaited(self) -> bool:
+        """Whether a far sender waits for news of progress, which no other receiver can give for this one.
+
+        Its window mostly ends within a generation. The rest of that is not lost: it has not been sent.
+        """
+        return self.cadence.far and self._unreported > 0 and not self._lost
+
     def for_all(self, now: int) -> bool:
-        """Whether a report made now goes to all receivers: it must tell of losses, not only of progress."""
-        return self.cadence.shared and (self._lost or now > self.last_data)
+        """Whether the next `report`, made now, goes to all receivers: it must tell of losses, not only of progress."""
+        return self.cadence.shared and not self._awaited and (self._lost or now > self.last_data)
 
     def _opened(self, generation: int, k: int) -> dict[int, bytes] | None:
         """The symbols of a generation so far; None if it needs no more."""
@@ -254,7 +265,7 @@ class BatchReceiver:
 
     def overhear(self, report: Repair, now: int) -> None:
         """Another receiver has reported its losses to all: keep silent if that covers the losses here (RFC 5401)."""
-        if self._report_at is None or now - self._reported_at > MUST_REPORT:
+        if self._report_at is None or self._awaited or now - self._reported_at > MUST_REPORT:
             return
         told = dict(report.lacks)
         lacks = self._lacks()

@@ -1,7 +1,8 @@
-"""One cluster on two segments that a wide link joins. Hosts 0 and 2 are on one of them, 1 and 3 on the other."""
+"""One cluster on segments that wide links join. Mostly, hosts 0 and 2 are on one of two, and 1 and 3 on the other."""
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from itertools import count
 from random import Random
 
@@ -13,13 +14,13 @@ from l2sync.testing.simulated_segment import Rules
 from l2sync.testing.world import MS, SECOND, Host, World
 
 
-class TwoSegments(World):
-    """Four hosts that are in sync."""
+class Segments(World):
+    """Hosts that are in sync. ``places``: the segment of each."""
 
-    def __init__(self, **wide: int) -> None:
+    def __init__(self, places: Sequence[int] = (0, 1, 0, 1), **wide: int) -> None:
         super().__init__(0)
-        self.segment = self.joined_segments = JoinedSegments(Random(1), Rules(), WideRules(**wide), (0, 1, 0, 1))
-        for _ in range(4):
+        self.segment = self.joined_segments = JoinedSegments(Random(1), Rules(), WideRules(**wide), places)
+        for _ in places:
             self.add()
         self.run(SECOND)
         self.start()
@@ -35,7 +36,7 @@ def arrival(world: World, host: Host, path: bytes) -> int:
 
 @pytest.mark.slow
 def test_a_commit_does_not_wait_for_a_slow_segment() -> None:
-    world = TwoSegments(delay=20 * MS, rate=1_000_000)
+    world = Segments(delay=20 * MS, rate=1_000_000)
     world.write(world.hosts[0], b"file", Random(1).randbytes(400_000))
     assert arrival(world, world.hosts[2], b"file") < 1300 * MS
     assert arrival(world, world.hosts[1], b"file") > SECOND
@@ -44,7 +45,7 @@ def test_a_commit_does_not_wait_for_a_slow_segment() -> None:
 
 @pytest.mark.slow
 def test_a_standby_takes_over_before_anybody_counts_as_offline_for_long() -> None:
-    world = TwoSegments(delay=5 * MS)
+    world = Segments(delay=5 * MS)
     world.joined_segments.kill(0)
     world.run(5 * SECOND)
     world.write(world.hosts[0], b"file", b"text")
@@ -54,7 +55,7 @@ def test_a_standby_takes_over_before_anybody_counts_as_offline_for_long() -> Non
 
 @pytest.mark.slow
 def test_a_large_file_reaches_near_hosts_at_their_own_rate_and_crosses_once() -> None:
-    world = TwoSegments(delay=20 * MS, rate=4_000_000)
+    world = Segments(delay=20 * MS, rate=4_000_000)
     world.write(world.hosts[0], b"file", Random(1).randbytes(8_000_000))
     assert arrival(world, world.hosts[2], b"file") < 2 * SECOND
     assert arrival(world, world.hosts[1], b"file") < 18 * SECOND
@@ -64,8 +65,37 @@ def test_a_large_file_reaches_near_hosts_at_their_own_rate_and_crosses_once() ->
 
 
 @pytest.mark.slow
+def test_nine_receivers_keep_the_wide_links_busy() -> None:
+    # given so many receivers that they space their reports of losses
+    world = Segments((0, 0, 0, 0, 1, 1, 1, 2, 2, 2), delay=100 * MS, rate=20_000_000)
+    world.run(5 * SECOND)
+    # when there is content that a link carries in 2.4 s
+    world.write(world.hosts[0], b"file", Random(1).randbytes(6_000_000))
+    # then
+    assert sum(arrival(world, host, b"file") for host in world.hosts[1:]) < 4 * SECOND
+    assert world.joined_segments.bytes_between[0, 1] < 6_600_000
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("lasting", [False, True])
+def test_a_far_host_that_lacks_frames_begins_a_test_of_the_route_only_if_that_lasts(lasting: bool) -> None:
+    """A question overtakes the content that waits for a wide link. So one count may be low without any loss."""
+    world = Segments(delay=20 * MS, rate=4_000_000)
+    sender, far = world.hosts[0].node, world.hosts[3].node
+    assert sender is not None and far is not None
+    world.run(5 * SECOND)
+    world.write(world.hosts[0], b"file", Random(1).randbytes(5_000_000))
+    world.run(3 * SECOND)
+    for _ in range(60 if lasting else 1):
+        world.run(100 * MS)
+        far.cluster.peers[sender.cluster.id].heard -= 30 if lasting else 500
+    world.run(4 * SECOND)
+    assert bool(sender.cluster.cluster_state.counters["trials"]) == lasting
+
+
+@pytest.mark.slow
 def test_a_small_change_overtakes_what_a_slow_segment_still_lacks() -> None:
-    world = TwoSegments(delay=20 * MS, rate=4_000_000)
+    world = Segments(delay=20 * MS, rate=4_000_000)
     world.write(world.hosts[0], b"large", Random(1).randbytes(8_000_000))
     world.run(3 * SECOND)
     world.write(world.hosts[0], b"small", b"text")
@@ -75,7 +105,7 @@ def test_a_small_change_overtakes_what_a_slow_segment_still_lacks() -> None:
 @pytest.mark.slow
 def test_far_hosts_wait_for_their_turn_however_long_the_near_ones_take() -> None:
     # given a rate at which each pass takes longer than a lock may be without progress
-    world = TwoSegments(delay=20 * MS)
+    world = Segments(delay=20 * MS)
     sender, far = world.hosts[:2]
     assert sender.node is not None and far.node is not None
     sender.node.outgoing_batches.pacing.limit(50_000)
@@ -90,7 +120,7 @@ def test_far_hosts_wait_for_their_turn_however_long_the_near_ones_take() -> None
 @pytest.mark.slow
 def test_nothing_crosses_for_a_near_host_that_was_left_behind() -> None:
     # given a near host that gets the first half of a file, and then no content for a while
-    world = TwoSegments(delay=20 * MS)
+    world = Segments(delay=20 * MS)
     until, frames = world.now + 3 * SECOND, count()
     world.segment.drop_when = lambda _, port, frame: (
         port == 2 and has_content(frame) and next(frames) > 500 and world.now < until
@@ -113,7 +143,7 @@ def test_nothing_crosses_for_a_near_host_that_was_left_behind() -> None:
 def test_a_far_host_that_has_dropped_a_batch_does_not_stop_it(monkeypatch: pytest.MonkeyPatch) -> None:
     # given a batch with more generations than the sender keeps open, which near hosts have committed
     monkeypatch.setattr("l2sync.transfer.sender._MOST_OPEN", 2)
-    world = TwoSegments(delay=20 * MS, rate=2_000_000)
+    world = Segments(delay=20 * MS, rate=2_000_000)
     sender, far = world.hosts[0].node, world.hosts[3].node
     assert sender is not None and far is not None
     world.write(world.hosts[0], b"file", Random(1).randbytes(1_500_000))
@@ -128,7 +158,7 @@ def test_a_far_host_that_has_dropped_a_batch_does_not_stop_it(monkeypatch: pytes
 @pytest.mark.slow
 @pytest.mark.parametrize("origin", range(4))
 def test_a_difference_that_returns_with_a_link_is_not_compared_without_a_pause(origin: int) -> None:
-    world = TwoSegments(delay=20 * MS, rate=1_000_000)
+    world = Segments(delay=20 * MS, rate=1_000_000)
     world.write(world.hosts[origin], b"file", Random(1).randbytes(400_000))
     world.run(2 * SECOND)
     world.joined_segments.cut_links.add(frozenset((0, 1)))

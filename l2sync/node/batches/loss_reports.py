@@ -32,7 +32,8 @@ class LossReports:
         """
         sharing = [peer for peer, _ in self.ctx.sharing(batch.shared)]
         greatest = max((peer.rtt_ns or 0 for peer in sharing if not peer.far or peer.id == batch.peer), default=0)
-        return FeedbackSchedule(len(sharing), greatest, self.ctx.rng)
+        far = any(peer.far for peer in sharing if peer.id == batch.peer)
+        return FeedbackSchedule(len(sharing), greatest, self.ctx.rng, far)
 
     def begin(self, batch: IncomingBatch, now: int) -> None:
         """The disk has named the missing chunks: ask for them, unless they are about to come unasked."""
@@ -63,14 +64,11 @@ class LossReports:
         It goes to all nodes if other receivers may lack the same symbols (decision 40), else to the origin alone.
         """
         assert batch.batch_receiver is not None
+        for_all = batch.batch_receiver.for_all(now)
         report = batch.batch_receiver.report(now)
         if report is None:
             return
-        if (
-            report.lacks
-            and batch.batch_receiver.for_all(now)
-            and self.ctx.cluster.cluster_state.way is not FanOut.CHAIN
-        ):
+        if report.lacks and for_all and self.ctx.cluster.cluster_state.way is not FanOut.CHAIN:
             self.ctx.cluster.send_now(Kind.REPAIR, replace(report, origin=batch.peer).pack())
         else:
             self.ctx.cluster.send_now(Kind.REPAIR, report.pack(), batch.peer)

@@ -65,6 +65,16 @@ def test_a_receiver_keeps_silent_when_anothers_report_covers_its_own() -> None:
     assert report is not None and report.lacks == ((0, 1),)
 
 
+def test_a_far_sender_soon_hears_how_far_a_receiver_is_whatever_others_report() -> None:
+    receiver = lacking_one(FeedbackSchedule(100, 200 * MS, Random(1), far=True))
+    due = receiver.next_deadline()
+    assert due is not None and due <= receiver.cadence.every
+    receiver.overhear(Repair(1, 40, 40, ((0, 1),)), due - 1)
+    assert not receiver.for_all(due) and receiver.report(due) is not None
+    again = receiver.next_deadline()
+    assert again is not None and receiver.for_all(again), "the rest has not come, so it may be lost"
+
+
 def test_a_report_of_less_covers_nothing() -> None:
     receiver = lacking_one(FeedbackSchedule(100, 5 * MS, Random(1)))
     due = receiver.next_deadline()
