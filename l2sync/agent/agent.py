@@ -337,7 +337,7 @@ class Agent:
         self._log.info("reloaded", begins_anew=anew, keys=list(keys) if renewed else None)
         if anew:
             if self._running is not None:
-                self._running.enrol(self.config)  # it may still commit something
+                self._running.enrol(self.config)  # its last commits have to reach new hooks and feeds
             self._wait_for("beginning anew")
             self._scope.cancel()
         elif self._running is not None:

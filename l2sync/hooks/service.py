@@ -71,7 +71,7 @@ class HookService:
         self._fault = ""
         """Why the configuration can't be used now."""
         self._revision = ""
-        """The last revision of the agent's configuration after which the file was read here, or will be."""
+        """The revision of the agent's configuration for which a reload was last begun."""
         self._notifier = Notifier()
         self._log = structlog.get_logger()
 

@@ -43,7 +43,7 @@ class HookStates:
         await self._write()
 
     async def keep(self, names: set[str]) -> None:
-        """Forget all other hooks: one with the same name begins anew. Raises OSError."""
+        """Forget all other hooks: one with the same name begins where the agent says. Raises OSError."""
         if gone := self._states.keys() - names:
             for name in gone:
                 del self._states[name]

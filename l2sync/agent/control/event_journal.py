@@ -2,6 +2,8 @@
 
 Batches of changes come from the outboxes of the trees' indexes. The journal notes with each batch how far it has read
 that outbox, in one transaction. So every batch is told once, whenever the agent is killed.
+
+It also has a position for each reader of this host: how far a feed has come, or where a hook begins.
 """
 
 from __future__ import annotations
@@ -152,6 +154,11 @@ class EventJournal:
         """
         with self._guard:
             self._enrolments.append(_Enrolment(self._turn, frozenset(_READER + reader for reader in readers)))
+
+    @property
+    def enrolling(self) -> bool:
+        """Whether an enrolment waits to be written."""
+        return bool(self._enrolments)
 
     @property
     def due(self) -> bool:

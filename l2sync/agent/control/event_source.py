@@ -142,14 +142,18 @@ class EventSource:
         self.journal.enrol([*map(feed_reader, feeds), *map(_hook_reader, hooks)])
 
     async def position(self, reader: str) -> int | None:
-        """The number after which the events for a reader begin; None: it is not enrolled. Raises Refusal."""
-        await self.now()
-        if self.journal.due and self.journal.failed is not None:
-            raise Refusal("failed", f"the journal of events cannot be written: {self.journal.failed}")
+        """The number after which the events for a reader begin; None: it is not enrolled. Raises Refusal.
+
+        An enrolment that waits is written first. Other events are not, or each feed would defeat `WRITE_S`.
+        """
+        if self.journal.enrolling:
+            await self.write()
+            if self.journal.failed is not None:
+                raise Refusal("failed", f"the journal of events cannot be written: {self.journal.failed}")
         return await self._ask(partial(self.journal.position, reader))
 
     async def start(self, query: SubscribeQuery) -> int:
-        """The number after which the events begin that a client wants. Raises Refusal."""
+        """The number after which the events begin that a client wants. It may write them first. Raises Refusal."""
         after = query.after
         if after is None and query.hook:
             after = await self.position(_hook_reader(query.hook))

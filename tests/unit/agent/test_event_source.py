@@ -120,6 +120,13 @@ async def test_a_hook_begins_where_the_agent_has_found_it(bench: Bench) -> None:
     assert await bench.ask(hook="old") == ["three"], "it was gone, and begins anew"
 
 
+async def test_a_reader_that_asks_for_its_position_hurries_no_write(bench: Bench) -> None:
+    bench.source.enrol((), ["hook"])
+    await bench.happen("one")
+    bench.journal.note([Event(0, 1, "peer", "two")], b"")
+    assert await bench.ask(hook="hook") == ["one"]
+
+
 async def test_a_tree_whose_index_fails_holds_up_no_other(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Given a status that changes as well."""
     monkeypatch.setattr(event_source, "WRITE_S", 0.01)
