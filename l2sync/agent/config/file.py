@@ -200,7 +200,7 @@ MOST_HOOK_NAME = 200
 """The most characters in a hook's name."""
 _GATE = ("gate", "overlay")
 _HOOK = "hook"
-"""The tables that only `l2sync gate` and `l2sync hooks` read, so that no fault in them can stop the agent."""
+"""The tables that only `l2sync gate` and `l2sync hooks` check, so that no fault in them can stop the agent."""
 
 
 def load_config(path: Path) -> Config:
@@ -217,11 +217,11 @@ def hook_name(table: object) -> str:
     """The name of the hook in this table of TOML: its own, or else its tree and its command. It checks nothing."""
     if not isinstance(table, dict):
         return ""
-    if name := table.get("name"):
-        return str(name)
-    run, tree = table.get("run"), table.get("tree")
-    command = " ".join(map(str, run)) if isinstance(run, list) else ""
-    name = f"{tree}: {command}" if tree else command
+    name, run, tree = table.get("name"), table.get("run"), table.get("tree")
+    if name and isinstance(name, str):
+        return name
+    command = " ".join(word for word in run if isinstance(word, str)) if isinstance(run, list) else ""
+    name = f"{tree}: {command}" if tree and isinstance(tree, str) else command
     return "".join(c if c.isprintable() else " " for c in name)[:MOST_HOOK_NAME]
 
 

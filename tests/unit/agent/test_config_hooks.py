@@ -56,6 +56,11 @@ def test_a_fault_says_what_to_write(lines: str, told: str) -> None:
     assert len(parse_config(text, "f").hooks) == text.count("[[hook]]"), "the agent runs all the same"
 
 
+@pytest.mark.parametrize("line", ["name = {}", "run = [{}]", "tree = {}"])
+def test_a_number_that_python_does_not_print_does_not_stop_the_agent(line: str) -> None:
+    assert parse_config(f"{REST}[[hook]]\n{line.format('0x' + 'f' * 4000)}\n", "f").hooks == ("",)
+
+
 def test_a_missing_command_is_one_fault() -> None:
     with pytest.raises(ConfigError) as found:
         parse_hooks(f"{REST}[[hook]]\nrun = []\n", "f")
