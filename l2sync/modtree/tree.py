@@ -220,7 +220,8 @@ class ModTree:
                 found.ask.append((path, True))
                 continue
             if self.entry_digest(path)[:_SHORT] != entry and not self._settles_below(path, entry, subtree):
-                if any(entry):  # otherwise the peer has entries below the path only
+                # Zeros: the peer has entries below the path only. What is offered and not asked for, it lacks.
+                if any(entry):
                     found.ask.append((path, False))
                 if path in self:
                     found.offer.append(path)

@@ -58,9 +58,9 @@ def _decline(shared: SharedTree, news: list[Entry], now: int) -> None:
 
 
 def _news(shared: SharedTree, entry: Entry) -> bool:
-    if shared.stale_rejoin is not None:
-        shared.stale_rejoin.hear(entry, shared.replica)
     mine = shared.tree.get(entry.path)
+    if shared.stale_rejoin is not None:
+        shared.stale_rejoin.hear(mine, entry, shared.replica)
     if not is_news(mine, entry):
         return False
     return shared.stale_rejoin is None or not shared.stale_rejoin.beats(mine, entry)

@@ -31,7 +31,7 @@ class StaleRejoin:
     missed: set[TreePath] = field(default_factory=set)
     """Paths that other nodes have lost and want back. No node has deleted them."""
     own_only: set[TreePath] = field(default_factory=set)
-    """Paths of which a peer knows only what this node has sent since it lost its state. No other version will come."""
+    """Paths here of which peers know only what this node has sent since it lost its state, as far as they have said."""
     fellows: set[int] = field(default_factory=set)
     """Sessions that had lost their state as well when they were met. They may recover before this node does."""
     deleted: set[TreePath] = field(default_factory=set)
@@ -72,10 +72,14 @@ class StaleRejoin:
         self.extras.clear()
         self.deleted.clear()
 
-    def hear(self, theirs: Entry, replica: int) -> None:
+    def hear(self, mine: Entry | None, theirs: Entry, replica: int) -> None:
         """A peer has sent an entry. If it has no version, the peer has lost the file and wants it back."""
-        if self.lost and _own_alone(theirs, replica):
-            self.own_only.add(theirs.path)
+        if _own_alone(theirs, replica):
+            if self.lost and mine is not None:
+                self.own_only.add(theirs.path)
+        elif theirs.path in self.own_only and not theirs.deleted and theirs.path not in self.deleted:
+            self.own_only.remove(theirs.path)  # another peer has the file, so there is nothing to ask
+            self.extras.discard(theirs.path)
         if not theirs.version.dots and theirs.path not in self.deleted:
             self.missed.add(theirs.path)
             self.extras.discard(theirs.path)

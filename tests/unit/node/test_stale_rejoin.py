@@ -25,7 +25,7 @@ def offered(*told: Entry) -> list[TreePath]:
     """What is offered of a file after peers have told of these entries for its path."""
     tree, probation = ModTree([file(HERE)]), StaleRejoin("this node has lost its state", lost=True)
     for theirs in told:
-        probation.hear(theirs, HERE)
+        probation.hear(tree.get(PATH), theirs, HERE)
         probation.beats(tree.get(PATH), theirs)
     return probation.sift(tree, [PATH], set(), HERE)
 
@@ -47,3 +47,17 @@ def test_what_stays_after_a_user_has_set_the_extras_aside_is_sent_again() -> Non
     assert rejoin.free([PATH]) == []
     rejoin.settle()
     assert rejoin.free([PATH]) == [PATH]
+
+
+def test_a_user_is_asked_about_what_peers_know_from_this_node_alone_until_another_has_it() -> None:
+    tree, rejoin = ModTree([file(HERE)]), StaleRejoin("this node has lost its state", lost=True)
+    rejoin.hear(file(HERE), file(HERE), HERE)
+    assert rejoin.sift(tree, [PATH], set(), HERE) == [] and rejoin.reason is not None
+    rejoin.hear(file(HERE), file(THERE), HERE)
+    assert rejoin.reason is None
+
+
+def test_a_member_cannot_fill_the_memory_with_paths_that_are_not_here() -> None:
+    rejoin = StaleRejoin("this node has lost its state", lost=True)
+    rejoin.hear(None, file(HERE), HERE)
+    assert not rejoin.own_only
