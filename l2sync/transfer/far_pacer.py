@@ -31,7 +31,7 @@ class _Arrivals:
     """Since when its window is closed, without progress (ns)."""
 
     def within(self, span: int) -> int:
-        """The bytes that have arrived in this time (ns). A report after a long silence tells of a longer one."""
+        """The bytes that arrive in this time (ns). Samples that cover more, as after a silence, are scaled down."""
         if not self.samples:
             return 0
         (begin, before), (end, after) = self.samples[0], self.samples[-1]
@@ -65,7 +65,7 @@ class FarPacer(Pacer):
         while len(samples) > 2 and now - samples[1][0] >= self._span(peer):
             samples.popleft()
         if (elapsed := now - samples[0][0]) >= QUEUE:
-            self.delivered = arrivals.within(elapsed) * SECOND / elapsed
+            self.delivered = (seen - samples[0][1]) * SECOND / elapsed
 
     def carries(self, time: int) -> float:
         """The bytes that can be sent within this time (ns), as far as is known."""

@@ -50,7 +50,7 @@ class FeedbackSchedule:
     round_trip: int = 0
     rng: Random = field(default_factory=Random)
     far: bool = False
-    """Whether the sender is on another segment. Then it sends no more until it hears what has arrived."""
+    """Whether the sender is on another segment. Then its window is mostly closed, and only reports open it."""
 
     @property
     def shared(self) -> bool:

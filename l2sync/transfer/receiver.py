@@ -169,9 +169,9 @@ class BatchReceiver:
     def _awaited(self) -> bool:
         """Whether a far sender waits for news of progress, which no other receiver can give for this one.
 
-        Its window mostly ends within a generation. The rest of that is not lost: it has not been sent.
+        Losses go with that report, to the sender alone. Mostly they are none: its window ends within a generation.
         """
-        return self.cadence.far and self._unreported > 0 and not self._lost
+        return self.cadence.far and self._unreported > 0
 
     def for_all(self, now: int) -> bool:
         """Whether the next `report`, made now, goes to all receivers: it must tell of losses, not only of progress."""

@@ -17,7 +17,7 @@ from l2sync.testing.world import MS, SECOND, Host, World
 class Segments(World):
     """Hosts that are in sync. ``places``: the segment of each."""
 
-    def __init__(self, places: Sequence[int] = (0, 1, 0, 1), **wide: int) -> None:
+    def __init__(self, places: Sequence[int] = (0, 1, 0, 1), **wide: float) -> None:
         super().__init__(0)
         self.segment = self.joined_segments = JoinedSegments(Random(1), Rules(), WideRules(**wide), places)
         for _ in places:
@@ -65,15 +65,16 @@ def test_a_large_file_reaches_near_hosts_at_their_own_rate_and_crosses_once() ->
 
 
 @pytest.mark.slow
-def test_nine_receivers_keep_the_wide_links_busy() -> None:
+@pytest.mark.parametrize("loss", [0, 0.005])
+def test_nine_receivers_keep_the_wide_links_busy(loss: float) -> None:
     # given so many receivers that they space their reports of losses
-    world = Segments((0, 0, 0, 0, 1, 1, 1, 2, 2, 2), delay=100 * MS, rate=20_000_000)
+    world = Segments((0, 0, 0, 0, 1, 1, 1, 2, 2, 2), delay=100 * MS, rate=20_000_000, loss=loss)
     world.run(5 * SECOND)
     # when there is content that a link carries in 2.4 s
     world.write(world.hosts[0], b"file", Random(1).randbytes(6_000_000))
     # then
     assert sum(arrival(world, host, b"file") for host in world.hosts[1:]) < 4 * SECOND
-    assert world.joined_segments.bytes_between[0, 1] < 6_600_000
+    assert world.joined_segments.bytes_between[0, 1] < 6_750_000
 
 
 @pytest.mark.slow

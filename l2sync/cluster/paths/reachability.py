@@ -57,7 +57,8 @@ class _ReceptionStats:
     """How well one peer receives our frames to all.
 
     ``frames`` and ``bytes``: what had been sent at the last count. ``heard``: what had arrived. ``at``: when (ns).
-    ``share``: the part of ``sent`` frames that arrived between the last two counts.
+    ``last_share``: the part of ``sent`` frames that arrived between the last two counts. ``share``: the same, but for a
+    far peer the better one of the last two. What was only late for one count has come by the next.
     """
 
     frames: int
@@ -69,7 +70,6 @@ class _ReceptionStats:
     rate: float = 0.0
     """Bits per second that arrived."""
     last_share: float = 1.0
-    """As it was counted. For a far peer, ``share`` is the better one of the last two: what was late has come then."""
     asked_at: int = -(1 << 60)
     judged_at: int = -(1 << 60)
     alarms: int = 0

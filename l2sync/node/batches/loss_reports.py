@@ -64,7 +64,7 @@ class LossReports:
         It goes to all nodes if other receivers may lack the same symbols (decision 40), else to the origin alone.
         """
         assert batch.batch_receiver is not None
-        for_all = batch.batch_receiver.for_all(now)
+        for_all = batch.batch_receiver.for_all(now)  # first, since it depends on what is not reported yet
         report = batch.batch_receiver.report(now)
         if report is None:
             return
