@@ -82,6 +82,8 @@ class BatchReceiver:
         self._symbols = 0
         self._report_at: int | None = None
         self.last_data = 0
+        self.last_news = 0
+        """When a symbol of an unfinished generation last arrived (ns). Probes, and repairs for others, are no news."""
         self.refused = 0
         self.held = 0
         """Bytes of the symbols, and parts of chunks, that wait for the rest."""
@@ -137,6 +139,7 @@ class BatchReceiver:
             symbols = self._opened(generation, k)
             if symbols is None:
                 continue
+            self.last_news = now
             new = [payload for number, payload in came.items() if number not in symbols]
             self.held += sum(map(len, new))
             self.pieces += len(new)

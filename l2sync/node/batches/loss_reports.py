@@ -52,11 +52,14 @@ class LossReports:
         self.ctx.cluster.send(Kind.WANT, Want(batch.number, ranges).pack(), now, batch.peer)
 
     def want_due(self, batch: IncomingBatch) -> int:
-        """When to ask for missing chunks, or to ask again (ns). Data that arrives postpones it."""
+        """When to ask for missing chunks, or to ask again (ns).
+
+        Only data that may bring them postpones it. The origin probes for as long as a receiver lacks anything.
+        """
         assert batch.batch_receiver is not None
         if batch.wanted_at is None:
-            return max(batch.ask_at, batch.batch_receiver.last_data + Wake.REQUEST.delay + batch.backoff_ns)
-        return max(batch.wanted_at, batch.batch_receiver.last_data) + max(batch.want_again, _WANT_AGAIN)
+            return max(batch.ask_at, batch.batch_receiver.last_news + Wake.REQUEST.delay + batch.backoff_ns)
+        return max(batch.wanted_at, batch.batch_receiver.last_news) + max(batch.want_again, _WANT_AGAIN)
 
     def report(self, batch: IncomingBatch, now: int) -> None:
         """Send a loss report if one is due.

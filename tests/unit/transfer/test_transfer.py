@@ -467,6 +467,15 @@ def test_a_receiver_reports_sooner_when_much_comes() -> None:
     assert report is not None and report.symbols == 100
 
 
+def test_a_symbol_of_a_finished_generation_is_no_news() -> None:
+    table, data = batch(b"pushed", b"never sent")
+    receiver = BatchReceiver(1, table, range(2))
+    (symbol,) = cut(pack_records([(0, 0, data[0])], False), ROOM)
+    receiver.feed([single(0, 0, 1, 0, symbol)], SECOND)
+    receiver.feed([single(1, 0, 1, 1, symbol)], 2 * SECOND)
+    assert not receiver.complete and receiver.last_news == SECOND
+
+
 def test_probes_may_complete_a_generation_while_another_batch_has_the_turn() -> None:
     # given a generation of which only the last symbol is still to be sent
     table, data = batch(Random(1).randbytes(3 * ROOM // 2))
