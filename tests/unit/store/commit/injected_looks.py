@@ -46,6 +46,14 @@ def untrue(root: Path, told: Iterable[Observation]) -> list[str]:
 
 
 def _is_true(root: Path, seen: Observation) -> bool:
+    """A look may make fewer calls than were counted. Then the one call that fails is ours, so we compare twice."""
+    with contextlib.suppress(OSError):
+        if _matches(root, seen):
+            return True
+    return _matches(root, seen)
+
+
+def _matches(root: Path, seen: Observation) -> bool:
     path = root / os.fsdecode(seen.path)
     if seen.deleted or not os.path.lexists(path):
         return seen.deleted and not os.path.lexists(path)
