@@ -83,7 +83,7 @@ class BatchReceiver:
         self._report_at: int | None = None
         self.last_data = 0
         self.last_news = 0
-        """When a symbol of an unfinished generation last arrived (ns). Probes, and repairs for others, are no news."""
+        """When a symbol of an unfinished generation last arrived (ns). Those of finished ones are no news."""
         self.refused = 0
         self.held = 0
         """Bytes of the symbols, and parts of chunks, that wait for the rest."""
