@@ -54,7 +54,7 @@ class LossReports:
     def want_due(self, batch: IncomingBatch) -> int:
         """When to ask for missing chunks, or to ask again (ns).
 
-        Only data that may bring them postpones it. The origin probes for as long as a receiver lacks anything.
+        Only symbols of unfinished generations postpone it. The origin probes for as long as a receiver lacks anything.
         """
         assert batch.batch_receiver is not None
         if batch.wanted_at is None:
@@ -65,6 +65,7 @@ class LossReports:
         """Send a loss report if one is due.
 
         It goes to all nodes if other receivers may lack the same symbols (decision 40), else to the origin alone.
+        A far origin alone gets each report that has news of progress (decision 117).
         """
         assert batch.batch_receiver is not None
         for_all = batch.batch_receiver.for_all(now)  # first, since it depends on what is not reported yet
