@@ -46,11 +46,12 @@ def untrue(root: Path, told: Iterable[Observation]) -> list[str]:
 
 
 def _is_true(root: Path, seen: Observation) -> bool:
-    """A look may make fewer calls than were counted. Then the one call that fails is ours, so we compare twice."""
-    with contextlib.suppress(OSError):
-        if _matches(root, seen):
-            return True
-    return _matches(root, seen)
+    """A look may make fewer calls than were counted. Then the one call that fails is ours, so two of three count."""
+    matched = 0
+    for _ in range(3):
+        with contextlib.suppress(OSError):
+            matched += _matches(root, seen)
+    return matched >= 2
 
 
 def _matches(root: Path, seen: Observation) -> bool:
