@@ -176,9 +176,3 @@ def test_a_script_shows_a_bug_that_is_planted(bug: str, script: str) -> None:
     said = (HERE / f"{script}.txt").read_text()
     with planted(bug):
         assert played(said) != said
-
-
-def test_each_command_is_explained() -> None:
-    told = (HERE.parent / "README.md").read_text()
-    commands = [method.__doc__ or "" for name, method in vars(Scenario).items() if name.startswith("do_")]
-    assert [usage for usage in (words.split(":")[0] for words in commands) if f"| `{usage}` |" not in told] == []

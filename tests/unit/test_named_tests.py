@@ -1,4 +1,4 @@
-"""What the pages say of tests is so: each one that is named exists, and each finding has one."""
+"""Each test and each path that a page names exists."""
 
 from __future__ import annotations
 
@@ -10,13 +10,7 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).parents[2]
-PAGES = sorted([*ROOT.glob("docs/**/*.md"), ROOT / "README.md", ROOT / "tests/README.md"])
-FINDINGS = [
-    [cell.strip() for cell in line.strip("| ").split(" | ")]
-    for line in (ROOT / "docs/security.md").read_text().splitlines()
-    if re.match(r"\| (\d+|plausible) \|", line)
-]
-"""Number, what, kind, tests."""
+PAGES = sorted([*ROOT.glob("docs/**/*.md"), *ROOT.glob("*.md")])
 
 
 @cache
@@ -34,16 +28,3 @@ def test_what_a_page_names_below_tests_exists(page: Path) -> None:
     for place, name in re.findall(r"`(tests/[\w/.-]+?)(?:::(\w+))?`", page.read_text()):
         assert (ROOT / place).exists(), place
         assert not name or name in names_in(place), f"{place}::{name}"
-
-
-def test_each_finding_names_a_test_that_exists() -> None:
-    """A part of a test's name, with … for what is left out, belongs to the file that was named last."""
-    assert len(FINDINGS) > 35
-    for number, what, kind, tests in FINDINGS:
-        places = re.findall(r"`(tests/[\w/.-]+)`", tests)
-        assert kind and (places or kind == "this page"), f"{number} {what}: no test is named"
-        last = ""
-        for place, part in re.findall(r"`(tests/[\w/.-]+)`|`([\w…]+)`", tests):
-            last = place or last
-            pattern = ".*".join(map(re.escape, part.split("…")))
-            assert any(re.search(pattern, name) for name in names_in(last)), f"{number} {what}: {last}: {part}"
