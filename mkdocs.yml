@@ -78,7 +78,7 @@ nav:
       - Attacking it: attacking.md
   - How it works:
       - Architecture: architecture.md
-      - States: states.md
+      - States: reference/states.md
       - Latency: latency.md
       - Map of the code: map.md
       - Protocol: protocol.md

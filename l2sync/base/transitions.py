@@ -20,7 +20,7 @@ class UnlistedTransition(Exception):
 
 
 class Transitions(Generic[S]):
-    """The table of one kind of state. ``name`` is its heading in docs/states.md, which shows it as a diagram.
+    """The table of one kind of state. ``name`` is its heading in docs/reference/states.md, which draws it.
 
     The first member of the enum is the state in which everything begins. A state that nothing follows is an end.
 

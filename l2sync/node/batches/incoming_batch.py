@@ -45,7 +45,7 @@ class IncomingBatch:
     """One incoming batch. ``relevant`` are the entries that say something new to this node.
 
     Its life has two sides, which go on side by side: its content arrives (``content``), and its origin has it committed
-    (``commit``). The commit begins when the content is complete. docs/states.md has the diagrams.
+    (``commit``). The commit begins when the content is complete. See docs/reference/states.md.
     """
 
     key: BatchKey

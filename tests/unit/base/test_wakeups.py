@@ -1,23 +1,13 @@
-"""The wake-up policy: its page shows all rows, and the code uses each of them."""
+"""The wake-up policy: the code uses each row."""
 
 from __future__ import annotations
 
 import re
 from pathlib import Path
 
-from l2sync.base.wakeups import MS, Urgency, Wake
+from l2sync.base.wakeups import Urgency, Wake
 
 ROOT = Path(__file__).resolve().parents[3]
-
-
-def line(wake: Wake) -> str:
-    delay = f"{wake.delay / MS:g} ms" if wake.delay else ""
-    return f"| `{wake.name}` | {wake.what} | {wake.urgency.name.lower().replace('_', ' ')} | {delay} |"
-
-
-def test_the_page_on_latency_shows_the_rows_of_the_policy() -> None:
-    shown = re.findall(r"^\| `[A-Z_]+` .*$", (ROOT / "docs" / "latency.md").read_text(), re.MULTILINE)
-    assert shown == [line(wake) for wake in Wake]
 
 
 def test_each_row_decides_something() -> None:

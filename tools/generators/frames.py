@@ -1,10 +1,9 @@
-"""Makes the second part of docs/protocol.md from the declarations, the docstrings and the golden vectors.
+"""Generates docs/reference/frames.md from the frames' declarations, their docstrings and the example frames."""
 
-python -m tests.unit.frames.document
-"""
+from __future__ import annotations
 
-from pathlib import Path
 from textwrap import dedent
+from typing import cast
 
 from construct import BytesInteger, Const, Construct, FormatField, GreedyBytes, Renamed, Struct, Subconstruct
 
@@ -12,18 +11,17 @@ from l2sync import frames
 from l2sync.frames import schema
 from l2sync.testing.frame_examples import CLUSTER, KEY, KEY_ID, SESSION, examples
 
-from . import golden
+from . import notice
 
-FILE = Path(__file__).resolve().parents[3] / "docs" / "protocol.md"
-MARK = "made by `python -m tests.unit.frames.document` from the declarations in l2sync/frames. -->\n\n"
 PAYLOADS: dict[str, type[schema.Message]] = {"digests": frames.Digests, "ask": frames.Ask, "entries": frames.Entries}
 
 INTRODUCTION = """\
-# The frames
+# Frame formats
 
-A frame is the payload of an Ethernet frame with EtherType 0x88B5. It has a header in clear, a sealed body, and a
-tag of
-{tag} bytes. All integers are big-endian.
+The byte layout of each frame, with test vectors. [The protocol](../protocol.md) says when they are sent.
+
+A frame is the payload of an Ethernet frame with EtherType 0x88B5. It has a cleartext header, a body that is sealed
+(encrypted and authenticated), and a tag of {tag} bytes. All integers are big-endian.
 
 | notation | meaning |
 | --- | --- |
@@ -137,7 +135,7 @@ def nested(layout: Struct) -> list[type[schema.Message]]:
             inner = inner.subcon
         inner = getattr(inner, "element", getattr(inner, "thing", inner))
         if type(inner) is schema.Record:
-            found += [inner.of, *nested(inner)]
+            found += [cast("type[schema.Message]", inner.of), *nested(inner)]
     return found
 
 
@@ -154,8 +152,8 @@ def hexadecimal(name: str, digits: str) -> str:
     return f"{name}, {len(digits) // 2} bytes:\n\n```text\n{digits}\n```"
 
 
-def section(kind: frames.Kind, vectors: dict[str, dict[str, str]]) -> list[str]:
-    """All that is told of a kind."""
+def section(kind: frames.Kind) -> list[str]:
+    """The section of one frame kind: purpose, fields and examples."""
     cls = frames.FRAME_KINDS[kind].message
     parts = described(cls, f"## {kind.name.lower()} ({kind.value})")
     if kind in frames.STREAMED:
@@ -168,14 +166,12 @@ def section(kind: frames.Kind, vectors: dict[str, dict[str, str]]) -> list[str]:
         src, dst = (f"0x{place:04X}" if place == frames.NOID else str(place) for place in (example.src, example.dst))
         place = f", place {example.stream[0]}" if example.stream else ""
         parts.append(f"Example: from {src} to {dst}, serial {example.serial}{place}.")
-        parts += [hexadecimal(name.capitalize(), vectors[example.title][name]) for name in ("plaintext", "frame")]
+        parts += [hexadecimal("Plaintext", example.sealed_body.hex()), hexadecimal("Frame", example.frame.hex())]
     return parts
 
 
-def document() -> str:
-    """The whole document: what is written by hand above the mark, and the frames."""
-    by_hand = FILE.read_text().split(MARK)[0]
-    vectors = golden.load()
+def pages() -> dict[str, str]:
+    """The page of frame formats."""
     introduction = INTRODUCTION.format(
         tag=frames.TAG_SIZE,
         header=table(frames.HEADER),
@@ -188,11 +184,7 @@ def document() -> str:
         max_message=frames.MAX_MESSAGE >> 20,
         prefix=table(frames.StreamPrefix.FORMAT),
     )
-    parts = [introduction.rstrip()]
+    parts = [notice("l2sync/frames"), introduction.rstrip()]
     for kind in frames.Kind:
-        parts += section(kind, vectors)
-    return by_hand + MARK + "\n\n".join(parts) + "\n"
-
-
-if __name__ == "__main__":
-    FILE.write_text(document())
+        parts += section(kind)
+    return {"docs/reference/frames.md": "\n\n".join(parts) + "\n"}

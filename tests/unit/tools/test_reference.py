@@ -1,0 +1,43 @@
+"""The generated reference is up to date and complete."""
+
+from __future__ import annotations
+
+import sys
+from pathlib import Path
+
+import pytest
+
+from l2sync import frames
+from tests.unit.frames import golden
+
+ROOT = Path(__file__).resolve().parents[3]
+sys.path.insert(0, str(ROOT / "tools"))
+
+import generators  # noqa: E402 - found by the line above
+from generators.frames import PAYLOADS, nested  # noqa: E402
+
+
+@pytest.mark.parametrize("name", generators.names())
+def test_no_generated_page_is_stale(name: str) -> None:
+    assert list(generators.stale(name)) == [], "run tools/reference"
+
+
+def test_a_missing_or_edited_page_is_stale(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(generators, "ROOT", tmp_path)
+    ((path, text),) = generators.stale("frames").items()
+    (tmp_path / path).parent.mkdir(parents=True)
+    (tmp_path / path).write_text(text + "edited\n")
+    assert generators.stale("frames") == {path: text}
+
+
+def test_the_frame_reference_has_the_golden_vectors() -> None:
+    lines = set((ROOT / "docs/reference/frames.md").read_text().splitlines())
+    for vector in golden.load().values():
+        assert {vector["plaintext"], vector["frame"]} <= lines
+
+
+def test_each_field_of_each_frame_is_described() -> None:
+    layouts = [row.message.FORMAT for row in frames.FRAME_KINDS.values()]
+    layouts += [frames.HEADER, frames.StreamPrefix.FORMAT, *(payload.FORMAT for payload in PAYLOADS.values())]
+    inner = [cls.FORMAT for layout in layouts for cls in nested(layout)]
+    assert all(field.docs for layout in layouts + inner for field in layout.subcons)
