@@ -15,7 +15,7 @@ from l2sync import __version__
 from .base.exit_codes import Code, Failure
 from .base.output import say
 
-_SECTIONS = {
+SECTIONS = {
     "Status": {
         "status": ("commands.status", "show whether all nodes are in sync, and if not, why"),
         "why": ("commands.why", "show what each node has at a path, and why"),
@@ -66,7 +66,7 @@ _SECTIONS = {
 
 Only the chosen command's module is imported, since `run` loads much.
 """
-_COMMANDS = {name: row for section in _SECTIONS.values() for name, row in section.items()}
+_COMMANDS = {name: row for section in SECTIONS.values() for name, row in section.items()}
 _PLAIN = {
     r"is not a valid float( range)?": "is not a number",
     r"is not a valid integer( range)?": "is not a whole number",
@@ -99,7 +99,7 @@ class _Lazy(click.Group):
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         width = max(map(len, _COMMANDS))  # the same in all sections
-        for title, section in _SECTIONS.items():
+        for title, section in SECTIONS.items():
             with formatter.section(title):
                 formatter.write_dl([(name.ljust(width), purpose) for name, (_, purpose) in section.items()])
 

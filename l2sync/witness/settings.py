@@ -29,8 +29,9 @@ class WitnessSettings(HttpSettings, frozen=True, kw_only=True, forbid_unknown_fi
     cluster: str
     """The name of the cluster, as its hosts have it."""
     listen: tuple[str, ...] = ("0.0.0.0:10000",)
+    """The IP addresses and ports to listen on."""
     state_dir: str = "/var/lib/l2sync-witness"
-    """Where the witness keeps what it has promised."""
+    """The absolute path of the directory for the witness's log."""
 
     def faults(self) -> Iterator[tuple[str, str]]:
         """What can't work, each with its key."""

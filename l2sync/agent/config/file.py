@@ -41,22 +41,49 @@ class ClusterSection(msgspec.Struct, frozen=True):
     """[cluster]: the cluster, and how this node reaches it."""
 
     name: str
+    """The cluster's name, the same on all nodes, up to 255 bytes. Other clusters on the segment are ignored."""
     key_file: str
+    """The absolute path of the cluster key, which is the same on all nodes. The file must belong to root and have mode
+    0600. `l2sync keygen` creates one.
+    """
     interface: str | tuple[str, ...]
-    """The Ethernet interfaces to the other hosts. Read `interfaces` instead."""
+    """The Ethernet interface to the other nodes, or up to 8, such as `["eth0", "eth1"]`. It needs no IP address.
+
+    Several interfaces may lead to one segment or to different ones. If one fails, the others take over. The agent
+    chooses the interfaces for each frame, and prefers the first. The list may be empty if `segment` is set.
+    """
     ethertype: Annotated[int, msgspec.Meta(ge=0x0600, le=0xFFFF)] = DEFAULT_ETHERTYPE
+    """The EtherType of all frames, the same on all nodes. IEEE 802 reserves the default, 0x88B5, for experiments."""
     destination: Literal["broadcast", "multicast"] = "broadcast"
-    """The first route mode for frames to all nodes. The agent changes to another if it doesn't work."""
+    """How frames to all nodes are sent first: by broadcast, or to the cluster's multicast address (03:4c and four more
+    bytes). All nodes listen to both.
+
+    Many switches limit broadcast, and some switches and network cards drop multicast. The agent measures what arrives,
+    and changes the route mode if necessary.
+    """
     max_rate: str = ""
-    """The highest rate at which this node sends data, such as "200Mbit". By default there is no limit."""
+    """The highest rate at which this node sends data, in `kbit`, `Mbit` or `Gbit` per second, such as `"200Mbit"`; at
+    least 1Mbit.
+
+    Without a limit, the agent sends as fast as the receivers can take, and yields to other traffic. With a quorum, the
+    setting `l2sync/max_rate` limits all nodes at once; the lower limit applies.
+    """
     expect: tuple[str, ...] = ()
-    """The names of all nodes; this one may be among them. By default, all nodes that were ever online."""
+    """The names of all nodes. The list may contain this node, so it can be the same on all hosts.
+
+    `l2sync status` reports those that are away, even if they were never online. If the list is empty, all nodes are
+    expected that were online within 30 days and are not banned; `l2sync forget` removes one.
+    """
     min_nodes: Annotated[int, msgspec.Meta(ge=0, le=1000)] = 0
-    """With fewer nodes online, this one included, the status reports a problem."""
+    """`l2sync status --check` warns if fewer nodes are online, this one included."""
     segment: str = ""
-    """The name of this host's Ethernet segment, if the cluster spans several. By default, it is one segment."""
+    """The name of this node's Ethernet segment, up to 255 bytes, if the cluster spans several. Nodes that share a
+    segment use the same name. `l2sync gate` joins the segments.
+    """
     remote_wait_s: Annotated[float, msgspec.Meta(ge=0, le=60)] = 1
-    """How much longer a change waits for hosts on other segments than for those on its own (s)."""
+    """How many seconds longer a change waits for nodes on other segments than for those on this one. After that they
+    are left behind, and catch up.
+    """
 
     @property
     def interfaces(self) -> tuple[str, ...]:
@@ -68,56 +95,148 @@ class NodeSection(msgspec.Struct, frozen=True):
     """[node]: this host. ``name`` is the host's name by default."""
 
     name: str = ""
+    """The node's name, unique in the cluster, up to 255 bytes. Empty: the host name."""
     state_dir: str = DEFAULT_STATE_DIR
+    """The absolute path for persistent state. It holds the node's identity: never copy it to another host."""
     control_socket: str = DEFAULT_SOCKET
+    """The absolute path of the Unix socket over which commands reach the agent, up to 107 bytes."""
     control_group: str = ""
-    """The group that may use the control socket, besides root. By default there is none."""
+    """A group that may use the control socket besides root. Its members can do all that root can do with it, such as
+    lock, ban, approve and restore.
+    """
 
 
 class LogSection(msgspec.Struct, frozen=True):
     """[log]: the level and the format of the log."""
 
     level: Literal["debug", "info", "warning", "error"] = "info"
+    """The lowest level that is logged."""
     format: Literal["auto", "text", "console", "json"] = "auto"
+    """`text` is for the systemd journal: one sentence a line, with a priority. `console` has colours, and `json` is for
+    programs. `auto` chooses `text` for the journal, `console` for a terminal, and `json` otherwise.
+
+    Of a burst of similar events, only the first are logged, and then the number of the others.
+    """
 
 
 class TreeSection(msgspec.Struct, frozen=True):
     """[[tree]]: one directory tree. Nodes keep trees with the same name identical."""
 
     name: str
+    """The tree's name: up to 64 letters, digits, `_`, `-` and `.`. Nodes keep trees with the same name identical."""
     path: str
+    """The absolute path of the tree's root on this node. It must exist. Trees must not contain each other, or the state
+    directory.
+    """
     ignore: tuple[str, ...] = ()
-    ignore_file: Literal["root", "any", "none"] = "root"
-    """Which .l2syncignore files count: those that only root may write to, all, or none."""
-    devices: bool = False
-    """Whether FIFOs and device nodes are synchronised, too."""
-    direction: Literal["both", "receive", "send"] = "both"
-    """Whether local changes are sent ("send"), changes of other nodes accepted ("receive"), or both."""
-    privileged: bool | None = None
-    """Whether other hosts may bring set-id bits, device nodes, privileged attributes and files of root.
+    """gitignore(5) patterns for files that are not synced (docs/ignoring.md). `.l2syncignore` files in the tree can add
+    patterns for their directory, but cannot cancel these.
 
-    None: if only root may write to the tree's root directory."""
+    Patterns after the line `# l2sync: expendable` name ignored files that are deleted with their directory when another
+    node deletes it. `# l2sync: precious` ends that list.
+    """
+    ignore_file: Literal["root", "any", "none"] = "root"
+    """Which `.l2syncignore` files count. `root` means those that belong to root (or the agent's user) and that nobody
+    else can write to.
+
+    `l2sync status` names files that do not count; the last valid patterns stay in force. A line is skipped and reported
+    if it is no pattern, has more than 256 bytes, or follows 1,000 others.
+    """
+    devices: bool = False
+    """Whether FIFOs and device nodes are synced. Sockets never are."""
+    direction: Literal["both", "receive", "send"] = "both"
+    """The direction in which changes travel between this node and the others.
+
+    `receive`: local changes are not sent. `l2sync local` lists them, and `l2sync restore` undoes them. While there are
+    any, this node is not in sync, and `l2sync flush` fails. If another node changes the same path, its version wins,
+    and the local one moves to `.l2sync/aside/`. Local mass deletions are not held, since they are not sent. The node
+    still passes on the content of other nodes.
+
+    `send`: changes of other nodes are not applied, except times of directories. `l2sync status` lists them on all
+    nodes, and no node is in sync until they are undone there. To accept such a change, set another direction. To
+    override it everywhere, change the file here.
+
+    Changes that were sent before the setting changed stay. After a change from `receive` to `both`, the node sends all
+    local changes at its next start.
+    """
+    privileged: bool | None = None
+    """Whether other nodes may bring files that can give root's rights: setuid and setgid files, device nodes,
+    `security.*` and `trusted.*` attributes (such as file capabilities), and anything that root owns. By default they
+    may if the tree's root belongs to root and nobody else can write to it. `l2sync check` shows what applies.
+
+    If they may not, such a path keeps its local version, `l2sync status` names it on both nodes, and neither is in
+    sync. All other paths are synced. Always accepted are changes that only remove rights, times of root's directories,
+    setgid directories, and files of group 0. The setting concerns incoming changes only, so it may differ between
+    nodes.
+
+    Where the default allows such files, two changes still need an explicit `true`: the setgid bit on a file that does
+    not belong to root, whose owner may be in that group only on the other host; and an owner or mode of the tree's root
+    that lets other users write there. If other users could ever write to the root, the tree stays unprivileged until
+    the setting is `true`.
+    """
     allow_identity: bool = False
-    """Whether the tree may hold files of this host's identity: its name, users and keys."""
+    """Whether the tree may contain this host's identity, which would then be the same on all hosts: `/etc/machine-id`,
+    `/etc/hostname`, `/etc/fstab`, the user and group databases, SSH host keys, and the agent's own configuration, key
+    and state. Otherwise the agent refuses such a tree, unless these files are ignored.
+    """
     cross_mounts: bool = False
-    """Whether file systems that are mounted inside the tree belong to it."""
+    """Whether file systems that are mounted inside the tree belong to it. If so, each gets its own `.l2sync`, and the
+    tree is watched with inotify. If not, they are ignored.
+
+    If such a file system is unmounted, or one is mounted over synced files, the files do not count as deleted. The path
+    is not synced, and `l2sync status` shows it, until the mount is as before or `l2sync approve TREE:PATH` confirms the
+    change.
+
+    FUSE file systems never belong to a tree. The agent trusts the content of all others, so do not mount users' media
+    inside a tree. Hard links do not cross file systems.
+    """
     settle_ms: Annotated[int, msgspec.Meta(ge=0, le=2000)] = 50
+    """Milliseconds for which a file must be unchanged before it is sent.
+
+    A file that changes continuously is sent every two seconds; above 64 MiB less often (every 32 s for 1 GiB), because
+    receivers copy all of it each time. It is sent at once after a second without a change, and for `l2sync flush`.
+    """
     max_delete_percent: Annotated[int, msgspec.Meta(ge=0, le=100)] = 50
-    """The deletion guard holds back a deletion of a larger part of the tree until a user decides. 100: never."""
+    """The percentage of the tree that may be deleted within a minute; 100 turns the guard off.
+
+    If more is deleted, and at least 20 entries, the deletion is held: the other nodes keep the files until `l2sync
+    approve` or `l2sync restore` decides, on any node. All other changes are synced meanwhile. Moved and changed files
+    do not count. Files that `git checkout` removes do, so run `l2sync approve --for` before a switch to a very
+    different branch.
+
+    Other nodes keep deleted files for at least ten minutes, within `keep_versions_size`, for `l2sync restore TREE`.
+    """
     brake_grace_s: Annotated[int, msgspec.Meta(ge=0, le=86400)] = 60
-    """How long the deletion guard waits for the files to come back before it asks a user (s)."""
+    """Seconds in which the files of a mass deletion may come back without a decision, as when `npm ci` removes and
+    recreates a directory. After that the tree's state is `held`, and the log has an error.
+    """
     brake_ignore: tuple[str, ...] = ()
-    """Patterns, as for ignored paths, of files that the deletion guard doesn't count."""
+    """Patterns, as in `ignore`, for files whose deletion is never held, such as `["node_modules/", "build/"]`."""
     tombstone_days: Annotated[int, msgspec.Meta(ge=1, le=36500)] = 90
-    """How long tombstones are kept. It should be the same on all nodes."""
+    """Days for which deletions are remembered, the same on all nodes. If a node is away for longer, files that only it
+    has are held until a user decides.
+    """
     rescan_s: Annotated[int, msgspec.Meta(ge=10)] = 3600
-    """The time between two scans of the whole tree (s). They find changes that the kernel did not report."""
+    """Seconds between two full scans of the tree, which find changes that the kernel did not report."""
     watch: Literal["auto", "fanotify", "inotify"] = "auto"
-    """How changes are detected: by a watch on each directory (inotify), or on the whole file system (fanotify)."""
+    """How the kernel reports changes. inotify(7) watches each directory, which costs kernel memory and start-up time
+    for each. fanotify(7) watches the whole file system, which costs a little for changes outside the tree. It needs
+    CAP_SYS_ADMIN on the host, and Linux 5.9 or later, better 6.0.
+
+    `auto` uses inotify for up to 10,000 directories, and fanotify for more. Where fanotify is not allowed, as in many
+    containers and on Btrfs subvolumes, inotify is used, and the log says why. `l2sync status --verbose` shows which.
+    """
     keep_versions_days: Annotated[int, msgspec.Meta(ge=0, le=36500)] = 0
-    """How long files that other nodes replace or delete are kept in .l2sync/versions. 0: not at all."""
+    """Days for which files and symbolic links that other nodes replace or delete are kept in `.l2sync/versions/`. With
+    0, only deleted files are kept, for some minutes (see `max_delete_percent`).
+
+    `l2sync versions` lists them, and `l2sync restore PATH` restores one. A deleted name of a file that has other hard
+    links is not kept.
+    """
     keep_versions_size: str = "1G"
-    """The most space that kept versions may take, in bytes, with K, M, G or T."""
+    """The space for all kept versions of the tree, in bytes or with K, M, G or T (powers of 1024). The oldest are
+    removed first. A larger file is not kept.
+    """
 
 
 class FeedSection(msgspec.Struct, frozen=True):
@@ -126,8 +245,9 @@ class FeedSection(msgspec.Struct, frozen=True):
     queue: int | str
     """The queue's number or name."""
     on: tuple[EventKind, ...] = ("in_sync",)
+    """The events to send, as for `[[hook]]`."""
     tree: str = ""
-    """Only events of this tree. By default, of all."""
+    """Only events of this tree. Empty: of all."""
 
 
 class Config(msgspec.Struct, frozen=True):

@@ -29,19 +29,30 @@ class HookSection(msgspec.Struct, frozen=True):
     """[[hook]]: a command, and the events after which it runs."""
 
     run: tuple[str, ...]
-    """The command and its arguments. No shell reads them."""
+    """The command and its arguments, run without a shell. It starts in `/`, with only the usual environment of its
+    user. Background processes end with it.
+    """
     name: str = ""
-    """By default, the tree and the command."""
+    """The hook's name in `l2sync status` and in the log. Empty: the tree and the command."""
     tree: str = ""
-    """Only events of this tree. By default, of all."""
+    """Only events of this tree. Empty: of all."""
     paths: tuple[str, ...] = ()
-    """Only batches that have changed a path that these patterns match, which are written as in `ignore`."""
+    """Only batches that change a path that matches one of these patterns, written as in `ignore`. Empty: all."""
     on: tuple[EventKind, ...] = ("batch",)
+    """The events after which the hook runs.
+
+    `batch`: changes were committed on this host, or made here. `in_sync`, `out_of_sync`: the tree is equal, or no
+    longer equal, on all online hosts. `conflict`: a file has a new conflict copy. `held`: a mass deletion or a tree
+    waits for a decision. `trouble`: a path, a tree or the agent has a new problem. `peer`: a host has come or gone.
+    `master`: the quorum has another master, or none. `workload`: a workload was started or stopped, or has failed.
+    `agent`: the agent was started.
+    """
     user: str = "root"
+    """The user who runs the command, with all of that user's groups."""
     timeout: Annotated[float, msgspec.Meta(gt=0, le=86400)] = 60
-    """After so many seconds, the command is ended with all that it has started."""
+    """Seconds after which the command and all its descendants are ended. The run counts as failed."""
     delay: Annotated[float, msgspec.Meta(ge=0, le=86400)] = 0
-    """How long the hook waits after an event for more of them (s). They share one run."""
+    """Seconds for which the hook waits after an event, so that further events share the run."""
 
 
 _REMEDIES = {

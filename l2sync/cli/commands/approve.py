@@ -38,6 +38,24 @@ def approve(tree: str, span: int | None, yes: bool, socket: Path | None) -> None
     deleted.
 
     Exit status 1: nothing is held.
+    \f
+    Mass deletions: if more than `max_delete_percent` of a tree, and at least 20 entries, are deleted within a minute,
+    all other nodes keep the files. `approve` deletes them everywhere, and `restore` brings them back; both work on any
+    node. If another node edits a file below a deleted directory, that file returns. The hold ends by itself when enough
+    files are back.
+
+    Whole trees: a tree is held and paused on all nodes if its root has lost its marker (its disk may not be mounted),
+    or if it is in an older state (a snapshot was restored). `approve` makes all nodes equal to this tree: WHAT IS
+    MISSING IN IT IS DELETED EVERYWHERE.
+
+    Long absence means longer than `tombstone_days`. If all online nodes have lost their state, all files are merged as
+    at the first start.
+
+    `--for` takes up to 7d. The latest command counts, so `--for 1s` ends the permission. A restart of an agent ends it
+    for that node. Older states of a tree are held in any case.
+
+    `approve` also retries at once a tree that is paused after an internal error, or because the agent was killed three
+    times while it worked on that tree.
     """
     with agent(socket) as client:
         if not yes and on_terminal():

@@ -20,6 +20,9 @@ def ban(node: str, socket: Path | None) -> None:
     The ban lasts until `l2sync unban`. Nodes that are away learn of it when they return.
 
     A host that has the cluster key can return under another name. If the node may be hostile, replace the key too.
+    \f
+    The banned node's frames are dropped, its locks end, and its own agent reports the ban. If no node has had this
+    name, the command suggests similar ones, and exits with 1.
     """
     with agent(socket) as client:
         client.request(BanQuery(node, True))

@@ -26,6 +26,8 @@ def conflicts(tree: str | None, null: bool, long: bool, as_json: bool, socket: P
     """List the conflict copies in TREE, or in all trees.
 
     Special characters in paths are escaped. Programs should use -0 or --json. `l2sync resolve` resolves conflicts.
+    \f
+    `-0` refuses to write to a terminal.
     """
     if null + as_json + long > 1:
         raise click.UsageError("use only one of -0, -l and --json")

@@ -61,6 +61,10 @@ def events(
     """Show what has happened on this host, oldest first: changed trees, problems, hosts that came or went, and more.
 
     Each line has the time and a sentence. `l2sync log` tells who made a change.
+    \f
+    `--json` shows the numbers for `--since N`. Without `--since`, `--follow` begins with the last ten events. The agent
+    keeps up to 32 MiB of events in `events.db` in the state directory. No change of a tree is missing there, even after
+    a crash: if the paths are no longer known, an event says that any path may have changed.
     """
     after, begin = (None if follow else 0), 0.0
     if since is not None:

@@ -22,6 +22,16 @@ def flush(tree: str | None, timeout: float, everybody: bool, socket: Path | None
     """Wait until all online nodes have everything that is on this node's disk now.
 
     Exit status 3: the time is over. The command then names the nodes that lack something.
+    \f
+    The answer names the nodes that are away. After three seconds, the command says what it waits for, such as a lock
+    and its holder. Files that cannot be read here stop a flush; later changes do not.
+
+    The kernel does not report writes through mmap(2), or through a hard link outside the tree. In a tree of up to
+    10,000 entries, flush finds them. In a larger one, the next full scan does (`rescan_s`, or `l2sync rescan`).
+
+    Flush works under a lock of the same node:
+
+        l2sync lock /srv/www -- sh -c 'deploy && l2sync flush'
     """
     with agent(socket) as client:
         reply = ask_patiently(client, FlushQuery(tree, timeout, everybody), lambda status: status.reasons)

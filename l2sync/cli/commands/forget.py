@@ -19,6 +19,9 @@ def forget(nodes: tuple[str, ...], socket: Path | None) -> None:
 
     Otherwise every node expects them for 30 days, and reports them as away. If a removed node returns, it is a member
     as before.
+    \f
+    The command applies to all nodes, also to those that are away. Until then `l2sync status --check` warns of the node,
+    and `l2sync flush --all` waits for it. A node that `expect` names has to be removed from the configuration.
     """
     with agent(socket) as client:
         for node in nodes:

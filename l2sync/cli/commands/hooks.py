@@ -51,6 +51,8 @@ def hooks(config: Path, listed: bool, once: str | None, socket: Path | None) -> 
 
     SIGTERM or Ctrl-C ends it. Runs have 20 s to end then, or until the second Ctrl-C. SIGHUP reloads the
     hooks. To run them in the background: systemctl enable --now l2sync-hooks
+    \f
+    Exit status 78: the configuration has an error, or users other than root can change it. See docs/hooks.md.
     """
     # Imported here, since no other command needs the event loop.
     from l2sync.hooks.service import run_hooks

@@ -24,6 +24,8 @@ def local(tree: str | None, null: bool, as_json: bool, socket: Path | None) -> N
 
     Such a tree has direction = "receive" in the configuration. Changes made here are not sent to other nodes. To undo
     them, use `l2sync restore` with the tree's name or a path.
+    \f
+    Directories of which only the time has changed are left out.
     """
     if null and as_json:
         raise click.UsageError("use -0 or --json, not both")

@@ -69,6 +69,23 @@ def lock(
     If the segment splits, hosts on both sides can get the same lock. With --quorum only a host that reaches a majority
     of the quorum's members gets it (see l2sync quorum). COMMAND has the lock's fencing token in L2SYNC_TOKEN. If the
     lock can't be renewed, COMMAND is ended before another host can get it.
+    \f
+    A lock stops the sync, not the users. Users of other nodes can still write to the paths. Their changes are merged
+    when the lock ends, with a conflict copy if both sides changed a file. Another `l2sync lock` for the same paths
+    waits.
+
+    COMMAND runs in its own process group, and the lock lasts as long as any process of that group. A process that
+    should outlive the lock must leave the group, as by setsid(1). SIGTERM, SIGHUP and SIGINT are passed to the whole
+    group; processes that remain five seconds after one of them has ended COMMAND are killed. If `l2sync lock` itself is
+    killed, the group is ended.
+
+    Without `--quorum`, the lock is lost when the agent ends or restarts. Other nodes can get it ten seconds after they
+    have noticed that. `--on-loss end` sends SIGTERM, and SIGKILL five seconds later.
+
+    With `--quorum`, names can be locked besides paths, or instead of them. A later holder has a larger fencing token,
+    so a service that COMMAND writes to can refuse smaller ones. If renewal fails, the group gets SIGTERM, and SIGKILL
+    when `--ttl` is over; the exit status is then 3, as it is without a majority. A process that has left the group is
+    not ended. A restart of the agent does not end the lock if it takes less than half of `--ttl`.
     """
     command = wrapped(ctx)
     if not paths and not names:

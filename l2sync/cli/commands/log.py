@@ -35,6 +35,10 @@ def log(tree: str | None, follow: bool, since: int | None, as_json: bool, socket
 
     Each line has the time, the kind of change, the node, and the path. Files that moved with their directory share one
     line, except with --json. The log holds about the last 50,000 changes.
+    \f
+    The kinds are added, changed, deleted and moved. The agent keeps the last 8 MB or more in `changes.jsonl` in the
+    state directory. Users who can write to a tree can push older changes out. Files that existed before a tree's first
+    scan are not in the log.
     """
     begin = 0.0 if since is None else time.time() - since
     with contextlib.suppress(KeyboardInterrupt):

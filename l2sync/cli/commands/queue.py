@@ -70,6 +70,8 @@ def queue() -> None:
 
     They need a quorum (see l2sync quorum). A message that was sent outlives the loss of a host. QUEUE is a name, or a
     number. It need not be made before.
+    \f
+    A message has up to 64 KiB. See docs/queues.md.
     """
 
 
@@ -131,6 +133,9 @@ def recv(
 
     The exit status is that of COMMAND. It is 3, and nothing is printed, if there is no message. It is 1 if no majority
     of the quorum answers.
+    \f
+    If COMMAND fails, others get the message at once. If the lease cannot be renewed, COMMAND is ended before others get
+    it. The sender chooses the message id; `send` picks a random one. The fencing token grows with each delivery.
     """
     command = given_command(ctx)
     if command and as_json:

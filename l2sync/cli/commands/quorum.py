@@ -81,6 +81,8 @@ def status(ctx: click.Context, as_json: bool, group: str | None, config: Path, s
     """Show the members, the master, and who holds or waits for a lock.
 
     Exit status: 0 there is a majority, 3 there is none, 1 this host is no member. With --group: 3 there is no master.
+    \f
+    A host that is no member shows only the master and the locks.
     """
     if group is not None:
         found = GroupClient(group, config).info()

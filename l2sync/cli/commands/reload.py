@@ -20,6 +20,8 @@ def reload(socket: Path | None) -> None:
     cut off a node that is online.
 
     The gate reads [gate] and [overlay] again at SIGHUP. `systemctl reload l2sync` reloads both.
+    \f
+    The command returns when the new settings are in force, or exits with 1.
     """
     with agent(socket) as client:
         client.request(ReloadQuery())

@@ -44,6 +44,11 @@ def resolve(
     gives the conflict copies ordinary names.
 
     Exit status 1: some conflicts could not be resolved, or PATH has none.
+    \f
+    Except with `--keep this`, the path of a conflict copy means that copy alone. A copy that was edited or renamed is
+    an ordinary file, and is not removed. A file that has changed since the last scan is left alone. In a sticky
+    directory, only a version of the same user, of root or of the directory's owner can replace a file; otherwise use
+    `--keep both`, or move the file yourself.
     """
     if bool(paths) == everything:
         raise click.UsageError("name paths or trees, or use --all")

@@ -32,6 +32,12 @@ def restore(what: str, version: str | None, socket: Path | None) -> None:
     meanwhile to .l2sync/aside. In a receive-only tree, it undoes local changes.
 
     Exit status 1: some files could not be restored, or there was nothing to restore.
+    \f
+    `restore TREE` waits until the files are back, and names those that no online node has. Without a held deletion, it
+    restores the last one of 20 entries or more. If the whole tree is held, it takes the content of the other nodes.
+
+    In a receive-only tree, PATH limits the undo to that path and what is below it. What was written here moves to
+    `.l2sync/aside/`. Another node with the tree must be online.
     """
     with agent(socket) as client:
         reply = client.request(RestoreQuery(named(what), version))

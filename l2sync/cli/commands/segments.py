@@ -26,6 +26,9 @@ def segments(ctx: click.Context, as_json: bool, keys: bool, socket: Path | None)
     If segments are not joined, it says why, and what to do.
 
     Exit status: 0 all are joined, 3 some are not, 1 this host names no segment, or has no gate.
+    \f
+    For each link it shows the round-trip time, the current rate and the traffic, and for each segment the standby
+    hosts.
     """
     if keys:
         _say_keys(socket)

@@ -40,6 +40,13 @@ def setting(ctx: click.Context, group: str | None, config: Path) -> None:
 
     They need a quorum (see l2sync quorum). What is read is never older than what anybody was told before. Each change
     gives a setting a larger version; with --if, a change is made only if nobody else has made one since.
+    \f
+    A mixed group (`--group`) has no versions, and cannot be watched (docs/compat/clusterconsensus.md).
+
+    All agents obey the settings below `l2sync/`. `l2sync/max_rate` is the highest rate at which any node sends data,
+    such as 200Mbit. `l2sync/ban/NODE` excludes that node until the setting is deleted; its value is the reason, and a
+    quorum member must be removed from the quorum first. `l2sync/key/use` and `l2sync/key/drop` are steps 2 and 3 of a
+    key rotation: see `l2sync keygen`.
     """
     ctx.obj = None if group is None else GroupClient(group, config)
 

@@ -46,6 +46,15 @@ def status(
     """Show whether all online nodes are in sync, and if not, why.
 
     Below that are the trees, running transfers, problems with their remedies, and the other nodes.
+    \f
+    The first line is the result, such as "IN SYNC with 1 of 2 nodes (web3 away for 3 h)". It counts the expected nodes:
+    those that `expect` names, or else those that were online within 30 days and are not banned. "ALONE" means that no
+    other node is online, so new changes exist only on this host.
+
+    A path that cannot be read or updated here is listed with the reason and its next retry, and delays no other path.
+    It is retried after 5 seconds, then less often, but at least every 5 minutes. Network problems are shown too: a
+    switch that limits broadcast or multicast, a host with a smaller MTU, and nodes that do not hear each other.
+    `--watch` continues across a restart of the agent.
     """
     if check and (as_json or watch):
         raise click.UsageError("--check cannot be combined with --json or --watch")

@@ -20,6 +20,8 @@ def unban(node: str | None, every: bool, socket: Path | None) -> None:
 
     --all lifts all bans. Use it on each node if a hostile member has banned the others. Before that, replace the key.
     Then ban the hostile member.
+    \f
+    A ban by a quorum setting is lifted with `l2sync setting unset l2sync/ban/NODE`.
     """
     if (node is None) != every:
         raise click.UsageError("name a node, or use --all")

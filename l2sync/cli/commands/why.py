@@ -35,6 +35,10 @@ def why(path: str, as_json: bool, timeout: float, socket: Path | None) -> None:
 
     Exit status 0: all online nodes have the same version, and nothing fails; 1: they do not, or something fails; 3: a
     node did not answer in time; 64: the path is in no tree.
+    \f
+    The answer names the newest version, who wrote it, and which nodes have it, an older one or a concurrent one. It
+    also says whether the path is being sent, ignored, locked, failing or paused. For a directory it lists the failing
+    paths below it, so `l2sync why TREE:` lists all of a tree. A relative PATH is resolved from the working directory.
     """
     query = WhyQuery(named(path), timeout)
     with agent(socket) as client:

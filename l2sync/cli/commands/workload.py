@@ -58,6 +58,9 @@ def workload() -> None:
     """Have programs run on one host of the cluster at a time, also when a host fails.
 
     They need a quorum (see l2sync quorum), and hosts that run l2sync gate with workloads in its configuration.
+    \f
+    A workload is restarted when it ends. Commands with `--no-wait` otherwise wait up to 30 s, and exit with 3 if the
+    change is not done by then. `logs` prints the last 256 KiB. See docs/workloads.md.
     """
 
 

@@ -25,6 +25,10 @@ def check(config: Path, as_json: bool) -> None:
     """Check the configuration, the key, the network interface, capabilities and trees.
 
     The command names all faults, and what to do about them.
+    \f
+    It warns if users other than root can rename entries of a tree's root, or of a directory above it. It also warns if
+    the systemd service cannot write to a tree: trees in `/usr`, `/boot` and `/efi` need `l2sync harden`, and trees in
+    `/tmp` and `/var/tmp` cannot be used, because the service has private ones.
     """
     if as_json:
         _check_for_programs(config)

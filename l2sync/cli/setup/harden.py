@@ -55,6 +55,8 @@ def harden(config: Path, output: Path) -> None:
 
     Run this command again after trees are added or moved. `l2sync check` reminds you of it. The drop-in takes effect
     when the agent is restarted: systemctl daemon-reload && systemctl restart l2sync
+    \f
+    With the drop-in, the service starts after the trees' file systems are mounted, and stops before they are unmounted.
     """
     try:
         loaded = load_config(config)

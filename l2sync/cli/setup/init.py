@@ -54,6 +54,8 @@ def init(
     """Write a commented configuration file, and a key if there is none. Then list the next steps.
 
     On a terminal, the command asks for missing options.
+    \f
+    Without a terminal, it chooses the interface if there is only one.
     """
     if os.path.exists(config):
         raise Failure(f"{config} exists already: edit it, or choose another file with --config")

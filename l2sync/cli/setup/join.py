@@ -50,6 +50,9 @@ def join(preview: bool, tree: str, config: Path, everything: bool, as_json: bool
     nothing on any host.
 
     Exit status 1: the trees could not be compared.
+    \f
+    It names the first 20 paths of each kind, or all with `--all` or `--json`. The trees cannot be compared if no node
+    answers, if none has this key or this tree, or if the agent runs already.
     """
     if not preview:
         raise click.UsageError("--preview is missing; to join, start the agent: systemctl enable --now l2sync")

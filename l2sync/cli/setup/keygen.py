@@ -27,6 +27,15 @@ def keygen(file: Path, add: bool, use: int | None, drop: int | None) -> None:
 
     To replace the key of a running cluster, take three steps: --add, --use, --drop. After each step, copy the file to
     all hosts and run `l2sync reload` there. Begin the next step when all hosts have done so.
+    \f
+    After step 1 all nodes can read frames under the new key, and after step 2 the old key still works. `l2sync status`
+    shows which node has which keys. The agent refuses a reload that would cut off an online node; a restart does not
+    check that. A node that was away during all three steps needs the new file before it can join.
+
+    With a quorum, the file is copied after step 1 only. Steps 2 and 3 are then `l2sync setting set l2sync/key/use 2`
+    and `l2sync setting set l2sync/key/drop 1`. These settings store the key's check value, so they do not affect a
+    later key with the same id. A dropped key stays dropped although the files still have it: remove it from them before
+    you add a host.
     """
     if add + (use is not None) + (drop is not None) > 1:
         raise click.UsageError("--add, --use and --drop are separate steps: use one at a time")

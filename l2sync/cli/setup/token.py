@@ -38,6 +38,8 @@ def token() -> None:
     """Make and remove tokens, with which people and programs reach this host's gate from elsewhere.
 
     On this host, nobody needs one: who may use the agent's control socket may use the gate.
+    \f
+    A token is valid on the host where it was made. For other hosts, copy `/etc/l2sync/tokens`.
     """
 
 

@@ -17,7 +17,10 @@ from l2sync.cli.base.output import say
 @click.command()
 @socket_option
 def version(socket: Path | None) -> None:
-    """Show the installed version, and the version of the running agent if it is another."""
+    """Show the installed version, and the version of the running agent if it is another.
+    \f
+    If they differ, restart the agent. If l2sync was installed from a checkout, the version names the commit.
+    """
     say(f"l2sync {__version__}")
     with contextlib.suppress(Failure), agent(socket) as client:
         runs = ask_status(client).node.version

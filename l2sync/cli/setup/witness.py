@@ -25,6 +25,8 @@ def witness(config: Path) -> None:
 
     With a witness, two hosts have a majority as long as one of them and the witness are up. The witness never leads,
     and sends nothing by itself: the hosts ask it over HTTP. On one of them, run `l2sync quorum add http://WITNESS:10000`.
+    \f
+    It needs no cluster key. l2sync.toml(5) describes its configuration. Exit status 78: it cannot run with it.
     """
     # Imported here, since no other command needs these packages.
     try:

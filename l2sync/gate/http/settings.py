@@ -31,26 +31,33 @@ class HttpSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
     """The keys of the file. All are optional."""
 
     listen: tuple[str, ...] = ("127.0.0.1:10000",)
-    """IP addresses and ports."""
+    """The IP addresses and ports to listen on."""
     token_file: str = ""
-    """The file with the token that our own hosts share."""
+    """The file with the token that all hosts of the cluster share. It authenticates quorum members over HTTP."""
     certificate: str = ""
-    """The certificate of this host (PEM). With it, the service speaks HTTPS only."""
+    """This host's TLS certificate (PEM). With it, the service speaks HTTPS only."""
     key: str = ""
+    """The private key of that certificate (PEM)."""
     ca: str = ""
-    """The CA of our own hosts' certificates (PEM). Every client then needs one."""
+    """The CA of client certificates (PEM). With it, every client needs a certificate, also on this host. A client that
+    has one counts as a host of the cluster, unless `certificates` names it.
+    """
     foreign: tuple[str, ...] = ()
-    """The URLs of quorum members that run another program. They can neither have a token nor a certificate of ours."""
+    """The URLs of members that run clusterconsensus (docs/compat/clusterconsensus.md). They are authenticated by IP
+    address only.
+    """
     tokens: str = "/etc/l2sync/tokens"
     """The file with the tokens of people and programs, which `l2sync token` writes."""
     certificates: dict[str, RoleName] = {}
-    """The roles of people and programs with a certificate of the CA, by its common name."""
+    """The roles of people and programs with a client certificate, by common name: `read`, `operate` or `admin`."""
     others: Literal["none", "read"] = "none"
-    """What users of this host may do who may not use the agent's control socket."""
+    """The role of local users who may not use the control socket. Those who may use it have the role `admin`."""
     names: tuple[str, ...] = ()
-    """The names, beside its addresses, under which browsers may reach this host without a token."""
+    """The host names, besides this host's addresses and localhost, that a request without a token or certificate may
+    use. This check prevents DNS rebinding.
+    """
     origins: tuple[str, ...] = ()
-    """Other sites whose pages may send requests, such as https://admin.example. They need a token."""
+    """Other origins whose web pages may use the API (CORS), such as `https://admin.example`. They need a token."""
 
     def faults(self) -> Iterator[tuple[str, str]]:
         """What can't work, each with its key."""
@@ -126,13 +133,21 @@ class GateSettings(HttpSettings, frozen=True, kw_only=True, forbid_unknown_field
     members: dict[str, str] = {}
     """The URLs at which foreign members find the gates of members on the segment, by node name."""
     groups: tuple[str, ...] = ()
-    """The names of groups in which this host takes part, and whose master may be another program."""
+    """The mixed groups in which this host takes part, whose master may be a clusterconsensus member."""
     workloads: tuple[Engine, ...] = ()
-    """The engines of the workloads that this host runs. Whoever may change the quorum's settings declares workloads."""
+    """The engines of the workloads that this host runs: `process`, `systemd` or `libvirt`.
+
+    Whoever may use the control socket of any host of the cluster can declare workloads, and so run commands here with
+    the gate's rights.
+    """
     allow_commands: tuple[str, ...] = ()
-    """Command lines that clients of the management API may run on this host, beside the actions on workloads."""
+    """Command lines that clients of the management API (docs/compat/batu.md) may run here, as the gate's user."""
     broker: tuple[str, ...] = ("127.0.0.1:8080",)
-    """IP addresses and ports for clients of a message broker; empty: none. The gate also runs if one is in use."""
+    """The IP addresses and ports for clients of the message broker protocol (docs/compat/aizumi.md). Empty: none.
+
+    If one of the ports is in use, the gate runs without all of them. On loopback addresses they speak plain HTTP, even
+    if `certificate` is set.
+    """
 
     def own_names(self) -> frozenset[str]:
         """The names that requests may give this host. Foreign members have some from ``members``."""

@@ -20,28 +20,35 @@ class OverlaySettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
     """
 
     listen: tuple[str, ...] = ("0.0.0.0:5557",)
-    """Where the gates of other hosts reach this one. Without any, this one connects to them."""
+    """Where the gates of other hosts reach this one. For `0.0.0.0` or `[::]`, they are told the address from which this
+    host reaches the overlords. Empty: this gate only connects to others.
+    """
     overlords: tuple[str, ...] = ()
-    """Hosts to which this one connects at first. This host may be among them."""
+    """Seed hosts: this gate connects to them first, and learns of all others. This host may be among them."""
     clients: tuple[str, ...] = _CLIENTS
-    """Where clients with the cluster's keys reach this host."""
+    """Where ZeroMQ clients reach this host, with encryption (docs/compat/dimint.md). `l2sync segments --client-keys`
+    prints their keys. The default is dropped if another setting needs its port.
+    """
     foreign_nodes: tuple[str, ...] = ()
-    """Where nodes of another system reach this host, without encryption. They get a role, and nothing of ours."""
+    """Where DiMint nodes reach this host, without encryption. They get a role, but neither files nor frames."""
     foreign_clients: tuple[str, ...] = ()
-    """Where clients of another system reach this host, without encryption."""
+    """Where DiMint clients reach this host, without encryption."""
     coordinator: Literal["quorum", "zookeeper"] = "quorum"
+    """What elects the bridge of each segment."""
     zookeeper: tuple[str, ...] = ()
-    """The servers of ZooKeeper."""
+    """The ZooKeeper servers."""
     zookeeper_root: str = "/dimint"
-    """The path under which ZooKeeper keeps what concerns this cluster."""
+    """The ZooKeeper path of this cluster."""
     zookeeper_user: str = ""
+    """The user name for ZooKeeper."""
     zookeeper_password_file: str = ""
+    """The file with that user's password."""
     zookeeper_sasl: bool = False
-    """Whether this user logs in by SASL (DIGEST-MD5), instead of ZooKeeper's scheme `digest`."""
+    """Log in by SASL (DIGEST-MD5) instead of ZooKeeper's scheme `digest`. Needs the Python package pure-sasl."""
     session_s: Annotated[int, msgspec.Meta(ge=2, le=600)] = 10
-    """How long a bridge may be silent before another host takes over."""
+    """Seconds for which a bridge may be silent before another host takes over."""
     max_rate: str = ""
-    """The highest rate of each wide link, such as "50Mbit". By default there is no limit."""
+    """The highest rate of each link to another segment, such as `"50Mbit"`. Empty: no limit."""
 
     def faults(self) -> Iterator[tuple[str, str]]:
         """What can't work, each with its key."""

@@ -3,17 +3,22 @@
 from __future__ import annotations
 
 import sys
+import textwrap
 from pathlib import Path
 
 import pytest
 
 from l2sync import frames
+from l2sync.agent.config.file import Config, parse_config
+from l2sync.agent.config.hooks import parse_hooks
 from tests.unit.frames import golden
 
 ROOT = Path(__file__).resolve().parents[3]
 sys.path.insert(0, str(ROOT / "tools"))
 
 import generators  # noqa: E402 - found by the line above
+from generators import configuration  # noqa: E402
+from generators._manual import man, markdown  # noqa: E402
 from generators.frames import PAYLOADS, nested  # noqa: E402
 
 
@@ -41,3 +46,21 @@ def test_each_field_of_each_frame_is_described() -> None:
     layouts += [frames.HEADER, frames.StreamPrefix.FORMAT, *(payload.FORMAT for payload in PAYLOADS.values())]
     inner = [cls.FORMAT for layout in layouts for cls in nested(layout)]
     assert all(field.docs for layout in layouts + inner for field in layout.subcons)
+
+
+def test_the_example_of_the_configuration_reference_is_valid() -> None:
+    example = textwrap.dedent(configuration.DESCRIPTION.partition("## Example\n")[2])
+    assert parse_config(example, "example").hooks == (parse_hooks(example, "example")[0].name,)
+
+
+def test_a_setting_without_a_description_fails_the_generator() -> None:
+    with pytest.raises(LookupError, match=r"Config\.file needs a docstring"):
+        list(configuration.keys(Config, ""))
+
+
+def test_text_is_never_taken_for_markup() -> None:
+    text = ".profile has `a|b` and *.swp, see docs/gate.md\n\n| a | b |\n| --- | --- |\n| `-x [a|b]` | 0<=x |"
+    assert r"\&.profile has \fBa|b\fR" in man("x", 1, "y", "z", text)
+    page = markdown("x", "z", text)
+    assert r"`a|b` and \*.swp, see [gate.md](../gate.md)" in page
+    assert r"| `-x [a\|b]` | 0\<=x |" in page
