@@ -2,8 +2,8 @@
 
 An idle agent sleeps until a frame comes, a disk thread has a result, the kernel reports a change in a tree, or a
 deadline of its node is reached. Each wake-up costs 0.3 to 0.6 ms of processor time, whatever it is for. So whatever can
-wait has a row in `Wake`: how urgent it is, and how long it may be put off. All other code looks there. docs/latency.md
-shows the rows.
+wait has a row in `Wake`: how urgent it is, and how long it may be put off. All other code looks there.
+docs/reference/wake-ups.md shows the rows.
 """
 
 from __future__ import annotations

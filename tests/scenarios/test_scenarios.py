@@ -1,4 +1,4 @@
-"""Each script beside this file says what follows from its commands: see tests/README.md."""
+"""Each script beside this file says what follows from its commands: see docs/testing.md."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """A large cluster on many segments: it starts, spreads a file, and rests. Each step's traffic is counted.
 
-`python -m tests.simulation.many_segments` prints the tables of docs/performance/many-segments.md.
+`python -m tests.simulation.many_segments` prints figures for docs/performance.md.
 """
 
 from __future__ import annotations

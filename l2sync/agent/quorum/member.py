@@ -102,7 +102,7 @@ class QuorumMember:
         self.stuck: str | None = None
         """Why the log can't be written now. The member is silent meanwhile."""
         self.counters = Counter[str]()
-        """See docs/architecture.md."""
+        """See "Counters" in docs/reference/commands.md."""
         self._store = LogStore(state_dir)
         self._carrier = carrier
         self._peers = peers
