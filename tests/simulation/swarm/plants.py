@@ -132,6 +132,12 @@ PLANTS: dict[str, Plant] = {
     ),
     "adopt-nothing": Plant("what a crash cut short is not adopted", store.Store, "_adopt", _none_of_them),
 }
+"""Seed 0 finds each, except: overwrite 1, names-not-synced 4, count-any-ack 10, less-for-less-or-equal 12 and
+copies-share-dots 26. A change of the protocol may need other seeds.
+
+Recorded cases find copies-too-late, trust-old-state and no-graves (tests/simulation/test_swarm.py). None of 208 seeds
+finds show-unfinished: it needs a second fault, because nodes commit nothing that is incomplete.
+"""
 
 
 @contextmanager
