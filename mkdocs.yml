@@ -22,7 +22,6 @@ theme:
       toggle: {icon: material/weather-sunny, name: Light}
   features:
     - content.code.copy
-    - content.tooltips
     - navigation.footer
     - navigation.tabs
     - navigation.top
@@ -36,7 +35,6 @@ extra_css: [assets/site.css]
 extra_javascript: [assets/mermaid.min.js]
 
 markdown_extensions:
-  - abbr
   - tables
   - toc: {permalink: true, toc_depth: 3}
   - pymdownx.highlight
@@ -53,43 +51,41 @@ validation:
 nav:
   - Home: index.md
   - Use:
-      - What status shows: status.md
-      - Events: events.md
-      - Conflicts: conflicts.md
-      - Ignoring files: ignoring.md
-      - Locks, leaders and settings by majority: quorum.md
-      - "The gate: HTTP for an agent": gate.md
-      - Several segments: segments.md
-      - The page for browsers: page.md
-      - The HTTP API: api.md
-      - Monitoring: monitoring/README.md
-      - "Workloads: programs that run on one host": workloads.md
-      - "Queues: messages for one host each": queues.md
-      - "Hooks: run a command when a tree has changed": hooks.md
-      - Compatibility with other programs: compatibility.md
-      - What is kept identical: attributes.md
-      - Performance: performance.md
-      - The command, l2sync(1): manual/l2sync.1.md
-      - The configuration, l2sync.toml(5): manual/l2sync.toml.5.md
-      - Changelog: changelog.md
-  - Glossary: glossary.md
-  - Security:
-      - Security: security.md
-      - Attacking it: attacking.md
-  - How it works:
-      - Architecture: architecture.md
-      - States: reference/states.md
-      - Latency: latency.md
-      - Map of the code: map.md
-      - Protocol: protocol.md
-      - Wide links: wide-links.md
-      - The modtree: modtree.md
-      - Models: model/README.md
-      - Measurements: performance/
+      - getting-started.md
+      - install.md
+      - operations.md
+      - troubleshooting.md
+      - limits.md
+      - status.md
+      - conflicts.md
+      - ignoring.md
+      - attributes.md
+      - hooks.md
+      - security.md
+      - performance.md
+      - changelog.md
+  - Cluster services:
+      - quorum.md
+      - workloads.md
+      - queues.md
+      - segments.md
+      - gate.md
+      - api.md
+      - monitoring/README.md
+      - Foreign protocols: compat/
+  - Reference:
+      - reference/
+      - glossary.md
+  - Internals:
+      - architecture.md
+      - protocol.md
+      - modtree.md
+      - consensus.md
+      - wide-links.md
+      - model/README.md
   - Contribute:
-      - Contributing: contributing.md
-      - Tests: tests.md
-      - Testing beyond the suite: testing.md
+      - contributing.md
+      - testing.md
   - Decisions:
       - By area: decisions/README.md
       - decisions/
