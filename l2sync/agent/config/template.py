@@ -76,7 +76,7 @@ interface = {interface}
 #workloads = ["process"]
 # Command lines that clients of the management API may run here, as the gate's user.
 #allow_commands = ["/usr/local/bin/backup now"]
-# Where clients of a message broker find the queues; []: nowhere. See docs/compatibility.md.
+# Where clients of the broker aizumi find the queues; []: nowhere. See docs/compat/aizumi.md.
 #broker = ["127.0.0.1:8080"]
 
 [overlay]
@@ -95,7 +95,7 @@ interface = {interface}
 #zookeeper_user = "l2sync"
 #zookeeper_password_file = "/etc/l2sync/zookeeper"
 #zookeeper_sasl = true
-# Where clients with the cluster's keys ask, and nodes and clients of another system: see docs/compatibility.md.
+# Where clients with the cluster's keys ask, and nodes and clients of DiMint: see docs/compat/dimint.md.
 #clients = ["127.0.0.1:5556"]
 #foreign_nodes = ["10.0.1.5:5559"]
 #foreign_clients = ["10.0.1.5:5560"]

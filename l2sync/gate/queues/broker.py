@@ -1,4 +1,4 @@
-"""The JSON protocol of an existing message broker: each address has a queue of its own (docs/compatibility.md)."""
+"""The JSON protocol of the message broker aizumi: each address has a queue of its own (docs/compat/aizumi.md)."""
 
 from __future__ import annotations
 

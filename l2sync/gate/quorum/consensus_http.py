@@ -14,7 +14,7 @@ refused      ``Accepted``     ``fail`` (its opposite)
 
 Requests are written as the program does. Answers have both spellings. Our own members add fields, which the program
 ignores: ``Group``, ``Sender``, ``Incarnation`` and others. A peer without them is **foreign**: its incarnation is 0.
-See docs/compatibility.md.
+See docs/compat/clusterconsensus.md.
 """
 
 from __future__ import annotations

@@ -37,7 +37,7 @@ class UnknownCluster(Exception):
 def consensus_routes(answer: AnswerFunction, groups: Mapping[str, GroupFunction] | None = None) -> list[Route]:
     """The routes for a member behind ``answer``, and for groups by their names.
 
-    The statuses are those of the program (docs/compatibility.md).
+    The statuses are those of the program (docs/compat/clusterconsensus.md).
     """
 
     async def take(request: Request) -> Response:
