@@ -1,24 +1,17 @@
-"""Pairs of changes made at once on two nodes, and what every node ends with; shown by the tables of docs/conflicts.md.
+"""Pairs of concurrent changes on two nodes, and their outcomes: docs/reference/conflict-outcomes.md.
 
-``python -m tests.simulation.conflicts`` writes these, ``... seen`` prints what the simulated nodes do, to be judged.
+``python -m tests.simulation.conflicts`` prints what the simulated nodes do, as lines for expected.py.
 """
 
 from __future__ import annotations
 
-import re
-import sys
 from collections.abc import Callable
 from dataclasses import dataclass, replace
-from pathlib import Path
 
 from l2sync.modtree import Kind, TreePath, tree_path
 from l2sync.testing.simulated_disk import Node, SimDisk
 from l2sync.testing.world import SECOND, World
 
-from .expected import OUTCOMES
-from .expected_links import LINKED
-
-PAGE = Path(__file__).parents[2] / "docs" / "conflicts.md"
 OLD = 1_000_000_000
 FILE, LINK, NEW = b"d/f", b"d/l", b"d/n"
 Change = Callable[[SimDisk, bytes, int], None]
@@ -149,31 +142,7 @@ def outcome(world: World) -> str:
     return "; ".join(words) or "nothing"
 
 
-_HEAD = "| first | second | every node ends with |\n| --- | --- | --- |\n"
-
-
-def document() -> str:
-    """The page: its words are its own, its tables say what the outcomes are. Raises ValueError where one is missing."""
-    tables = {f"## Changes to {group}": "" for group in GROUPS} | {"## Changes to hard links": ""}
-    for one in CELLS:
-        ends = OUTCOMES[one.group, one.first, one.second]
-        tables[f"## Changes to {one.group}"] += f"| {one.first} | {one.second} | {ends} |\n"
-    for (a, b), ends in LINKED.items():
-        tables["## Changes to hard links"] += f"| {a} | {b} | {ends} |\n"
-    page = PAGE.read_text()
-    for heading, rows in tables.items():
-        pattern = rf"^{re.escape(heading)}\n(?:(?!## ).*\n)*?{re.escape(_HEAD)}((?:\|.*\n)*)"
-        place = re.search(pattern, page, re.MULTILINE)
-        if place is None:
-            raise ValueError(f"{PAGE} has no table under {heading!r}")
-        page = page[: place.start(1)] + rows + page[place.end(1) :]
-    return page
-
-
 if __name__ == "__main__":
-    if sys.argv[1:] == ["seen"]:
-        for one in CELLS:
-            key = (one.group, one.first, one.second)
-            print(f"    {key}: {outcome(play(one))!r},".replace("'", '"'), flush=True)
-    else:
-        PAGE.write_text(document())
+    for one in CELLS:
+        key = (one.group, one.first, one.second)
+        print(f"    {key}: {outcome(play(one))!r},".replace("'", '"'), flush=True)

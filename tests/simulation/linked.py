@@ -1,4 +1,4 @@
-"""Hard links and changes made at once: nodes on real file systems; the second half of docs/conflicts.md.
+"""Hard links and changes made at once: nodes on real file systems; see docs/reference/conflict-outcomes.md.
 
 ``python -m tests.simulation.linked`` prints what every pair of changes leaves, to be judged.
 """

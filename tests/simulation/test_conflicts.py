@@ -1,4 +1,4 @@
-"""Given two changes at once, when all have heard of both, then every node ends with what docs/conflicts.md says."""
+"""After two concurrent changes, every node ends with what docs/reference/conflict-outcomes.md lists."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from .conflicts import CELLS, GROUPS, PAGE, Cell, document, outcome, play
+from .conflicts import CELLS, GROUPS, Cell, outcome, play
 from .expected import OUTCOMES
 from .expected_links import LINKED
 from .linked import LINK_CHANGES, play_linked
@@ -37,10 +37,6 @@ def test_names_of_one_file_end_as_the_table_says_and_nothing_written_is_lost(
     assert ends == LINKED[first, second]
     for who, change in (("first", first), ("second", second)):
         assert change not in LINK_WRITES or f": {who}" in ends
-
-
-def test_the_page_is_what_the_table_says() -> None:
-    assert PAGE.read_text() == document(), "run python -m tests.simulation.conflicts"
 
 
 def test_each_pair_has_an_outcome() -> None:

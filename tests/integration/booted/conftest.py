@@ -1,4 +1,4 @@
-"""Machines with l2sync installed as README says."""
+"""Machines with l2sync installed as the manual says."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import pytest
 
 from .debian import fresh_root, set_up_sources
 from .machine import Machine, Room
-from .readme import ROOT, lines
+from .pages import INSTALL, ROOT, lines, readme_lines
 
 CHECKOUT = "/root/l2sync"
 
@@ -27,8 +27,8 @@ class Hosts:
         self._copy_checkout(first)
         first.boot(*self.lent)
         first.do("systemctl enable systemd-networkd")  # a host's interface is up; which way is its own affair
-        for line in lines("Install", "pip install"):
-            first.do(line, network=True, cwd=CHECKOUT)
+        assert readme_lines("pip install") == lines(INSTALL, "The agent"), "one run must cover both pages"
+        first.type(lines(INSTALL, "The agent"), cwd=CHECKOUT)
         first.remove()
         self._under = [first.own, base]
 
@@ -49,6 +49,12 @@ class Hosts:
         return machine
 
 
+def scp(line: str, source: Machine, target: Machine) -> None:
+    """Do what `scp -p root@HOST:FILE FILE` does. The machines have no ssh."""
+    there, here = line.partition(":")[2].split()
+    shutil.copy(source.root / there[1:], target.root / here[1:])
+
+
 @pytest.fixture(scope="package")
 def hosts() -> Iterator[Hosts]:
     """Fresh Debian systems with l2sync on them."""
@@ -60,14 +66,12 @@ def hosts() -> Iterator[Hosts]:
 def pair(hosts: Hosts) -> tuple[Machine, Machine]:
     """Two hosts that keep /srv/www identical, set up by README and by what `init` says comes next."""
     one, other = hosts.add("web1"), hosts.add("web2")
-    (init,) = lines("Install", "l2sync init")
-    here, there = re.findall(r":\n((?:    .*\n)+)", one.do(init))
+    here, there = re.findall(r":\n((?:    .*\n)+)", one.type(readme_lines("l2sync init")))
     for line in here.splitlines():
         one.do(line)
     for line in there.splitlines():
         if "scp -p root@web1:" in line:
-            source, target = line.partition(":")[2].split()
-            shutil.copy(one.root / source[1:], other.root / target[1:])  # there is no ssh
+            scp(line, one, other)
         else:
             other.do(line)
     one.until("l2sync status", "IN SYNC with 1")  # a flush before they have met says that nobody is here

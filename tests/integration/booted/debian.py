@@ -13,9 +13,9 @@ import tempfile
 from pathlib import Path
 
 SUITE = os.environ.get("L2SYNC_SUITE", "bookworm")
-"""The Debian that README's Install is tried on."""
+"""The Debian that docs/install.md is tried on."""
 _PACKAGES = "systemd-sysv,iproute2"
-"""What a host has that boots and has an interface; all else is for README to name."""
+"""What a host has that boots and has an interface; all else is for the manual to name."""
 _FRUGAL = ('APT::Get::Assume-Yes "true";', 'APT::Keep-Downloaded-Packages "false";', 'Acquire::GzipIndexes "true";')
 _LISTED = "deb $(REPO_URI) $(RELEASE) $(COMPONENT)"
 _LENT = "/mnt"

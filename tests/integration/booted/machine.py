@@ -22,6 +22,7 @@ _PLACE = Path("/dev/shm")
 """Where the machines' files are (200 MB): to remove them from a disk may take longer than all else."""
 _MACHINES = re.compile(r"l2s-(\d+)-\d+-machines")
 """The directory of one run: the process that made it."""
+_DOWNLOADS = re.compile(r"\b(apt|apt-get|pip) install\b")
 _CGROUPS = ("/sys/fs/cgroup/unified", "/sys/fs/cgroup/systemd", "/sys/fs/cgroup")
 _ENVIRONMENT = {
     "HOME": "/root",
@@ -97,6 +98,10 @@ class Machine:
         done = self.run(line, network=network, cwd=cwd)
         assert done.returncode == 0, f"{self.name}: {line}\nexit {done.returncode}\n{done.stdout}{done.stderr}"
         return done.stdout
+
+    def type(self, lines: Sequence[str], *, cwd: str = "/root") -> str:
+        """Run lines of the manual, with this host's network for those that install packages; returns their output."""
+        return "".join(self.do(line, network=bool(_DOWNLOADS.search(line)), cwd=cwd) for line in lines)
 
     def until(self, line: str, text: str, seconds: float = PATIENCE_S) -> None:
         """Wait until what a line prints has this in it."""

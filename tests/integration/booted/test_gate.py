@@ -1,4 +1,4 @@
-"""The gate as systemd's service, installed as docs/gate.md says."""
+"""The gate as systemd's service, installed as docs/install.md says."""
 
 from __future__ import annotations
 
@@ -11,24 +11,19 @@ import pytest
 from .conftest import CHECKOUT, Hosts
 from .intruder import ATTEMPTS
 from .machine import Machine
-from .readme import lines
+from .pages import INSTALL, lines, readme_lines
 
 pytestmark = [pytest.mark.root, pytest.mark.slow, pytest.mark.booted]
-PAGE = "docs/gate.md"
 ASK = "/usr/bin/python3 -c \"import urllib.request as u; print(u.urlopen('http://127.0.0.1:10000/l2sync/v1/status').status)\""
 
 
 def test_the_gate_reaches_its_agent_as_a_user_without_rights(hosts: Hosts) -> None:
     web = hosts.add("web4")
-    web.do("mkdir /srv/www")
-    web.do(lines("Install", "l2sync init")[0])
-    web.do("""sed -i 's/^\\[node\\]$/[node]\\ncontrol_group = "l2sync"/' /etc/l2sync/l2sync.toml""")
-    assert web.do("grep -c '^control_group' /etc/l2sync/l2sync.toml") == "1\n"
+    web.type(readme_lines("l2sync init"))
     web.do("""sed -i 's|^#token_file = .*|token_file = "/etc/l2sync/gate.token"|' /etc/l2sync/l2sync.toml""")
-    install = lines("Install", "l2sync-gate.service", PAGE)
-    token = lines("Members that are not on the segment", "openssl rand", "docs/quorum.md")
-    for line in [*install[:-1], *token, install[-1]]:  # the token needs the group
-        web.do(line, network="pip install" in line, cwd=CHECKOUT)
+    install = lines(INSTALL, "The gate")
+    token = lines("docs/quorum.md", "Members over HTTP")
+    web.type([*install[:-1], *token, install[-1]], cwd=CHECKOUT)  # the token needs the group
     web.until("journalctl -u l2sync-gate", "the gate listens at http://127.0.0.1:10000")
     assert web.do("stat -c %U /proc/$(systemctl show l2sync-gate --property=MainPID --value)") != "root\n"
     # It knows who calls, although the service sees no other process

@@ -1,4 +1,4 @@
-"""README's Install, line by line, on fresh Debian systems: two hosts, an upgrade, and the way back."""
+"""The commands of README and docs/install.md, on fresh Debian systems: two hosts, an upgrade, and removal."""
 
 from __future__ import annotations
 
@@ -6,9 +6,10 @@ import pytest
 
 from .conftest import CHECKOUT, Hosts
 from .machine import Machine
-from .readme import lines
+from .pages import INSTALL, blocks, lines, readme_lines
 
 pytestmark = [pytest.mark.root, pytest.mark.slow, pytest.mark.booted]
+GATE_PID = "systemctl show l2sync-gate --property=MainPID --value"
 
 
 def test_what_readme_and_init_say_makes_two_hosts_keep_a_tree_identical(pair: tuple[Machine, Machine]) -> None:
@@ -20,23 +21,27 @@ def test_what_readme_and_init_say_makes_two_hosts_keep_a_tree_identical(pair: tu
         assert host.run("systemctl --failed --plain --no-legend").stdout == ""
 
 
-def test_the_same_lines_upgrade_it_and_others_remove_it(hosts: Hosts) -> None:
+def test_optional_steps_upgrade_and_removal(hosts: Hosts) -> None:
     web = hosts.add("web3")
-    web.do("mkdir /srv/www && echo mine >/srv/www/file")
-    web.do(lines("Install", "l2sync init")[0])
-    web.do("systemctl enable --now l2sync && l2sync flush && l2sync harden")
-    web.do("mkdir -p /etc/bash_completion.d && _L2SYNC_COMPLETE=bash_source l2sync >/etc/bash_completion.d/l2sync")
+    web.type(readme_lines("l2sync init"))
+    web.do("echo mine >/srv/www/file && systemctl enable --now l2sync && l2sync flush")
+    for block in [lines(INSTALL, "The gate"), *blocks(INSTALL, "Optional steps")]:
+        web.type(block, cwd=CHECKOUT)
+    assert "cap_sys_admin" in web.do("systemctl show l2sync --property=CapabilityBoundingSet")
+    web.until("journalctl -u l2sync-gate", "the gate listens at http://127.0.0.1:10000")
+    old_gate = web.do(GATE_PID)
 
     web.do("sed -i 's/^__version__ = .*/__version__ = \"0.9.9\"/' l2sync/__init__.py", cwd=CHECKOUT)
-    for line in lines("Install", "pip install"):
-        web.do(line, network=True, cwd=CHECKOUT)
+    web.type([*lines(INSTALL, "The agent"), *lines(INSTALL, "The gate")], cwd=CHECKOUT)
     assert web.do("l2sync flush && l2sync version") == "no other node is online\nl2sync 0.9.9\n", (
         "the agent is new, too"
     )
+    assert web.do(GATE_PID) not in (old_gate, "0\n")
+    web.type(lines(INSTALL, "Upgrade"))
 
-    for line in lines("Install", "disable --now"):
-        web.do(line)
+    for block in blocks(INSTALL, "Removal"):
+        web.type(block)
     assert web.do(f"find / -xdev -name '*l2sync*' -not -path '{CHECKOUT}*' -not -path '/proc/*'") == ""
     assert web.do("ls -A /srv/www") == "file\n"
-    assert "l2sync" not in web.do("systemctl list-units --all")
+    assert "l2sync" not in web.do("systemctl list-units --all && cat /etc/passwd /etc/group")
     web.halt()

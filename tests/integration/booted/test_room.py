@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from .machine import Room
-from .readme import ROOT
+from .pages import ROOT
 
 pytestmark = [pytest.mark.root, pytest.mark.slow, pytest.mark.booted]
 _KILLED = """

@@ -7,7 +7,7 @@ import re
 import pytest
 
 from .conftest import CHECKOUT, Hosts
-from .readme import ROOT
+from .pages import ROOT
 
 pytestmark = [pytest.mark.root, pytest.mark.slow, pytest.mark.booted]
 STATUS = "systemctl show l2sync-witness --property=ActiveState,StatusText,NRestarts"
@@ -15,8 +15,8 @@ STATUS = "systemctl show l2sync-witness --property=ActiveState,StatusText,NResta
 
 def test_a_witness_runs_as_the_page_says(hosts: Hosts) -> None:
     page = (ROOT / "docs" / "quorum.md").read_text()
-    gate_page = (ROOT / "docs" / "gate.md").read_text()
-    (packages,) = re.findall(r"^\S+ install .* -r requirements-gate\.lock", gate_page, re.MULTILINE)
+    install = (ROOT / "docs" / "install.md").read_text()
+    (packages,) = re.findall(r"^\S+ install .* -r requirements-gate\.lock", install, re.MULTILINE)
     (block,) = re.findall(r"^   ```sh\n(   cat >/etc/l2sync/witness.*?)^   ```$", page, re.MULTILINE | re.DOTALL)
     witness = hosts.add("witness")
     witness.do(packages, network=True, cwd=CHECKOUT)

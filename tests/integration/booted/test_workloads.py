@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from .conftest import CHECKOUT, Hosts
-from .readme import lines
+from .pages import INSTALL, lines, readme_lines
 
 pytestmark = [pytest.mark.root, pytest.mark.slow, pytest.mark.booted]
 PAGE = "docs/workloads.md"
@@ -19,12 +19,9 @@ exec sleep 1000
 def test_a_unit_runs_as_its_own_user_while_the_gate_has_the_lock(hosts: Hosts) -> None:
     web = hosts.add("web5")
     web.do("mkdir /srv/www && chown games /srv/www")
-    web.do(lines("Install", "l2sync init")[0])
-    web.do("""sed -i 's/^\\[node\\]$/[node]\\ncontrol_group = "l2sync"/' /etc/l2sync/l2sync.toml""")
+    web.type(readme_lines("l2sync init"))
     web.do("""sed -i 's|^#workloads = .*|workloads = ["systemd"]|' /etc/l2sync/l2sync.toml""")
-    gate = lines("Install", "l2sync-gate.service", "docs/gate.md")
-    for line in [*gate, *lines("Limits and engines", "polkitd", PAGE)]:
-        web.do(line, network="install " in line and "-m" not in line, cwd=CHECKOUT)
+    web.type([*lines(INSTALL, "The gate"), *lines(PAGE, "Engines", "polkitd")], cwd=CHECKOUT)
     web.do("systemctl start dbus.socket")  # as after a boot
     script = web.root / "usr/local/lib/l2sync/workloads/shop"
     script.parent.mkdir(parents=True)
@@ -54,4 +51,8 @@ def test_a_unit_runs_as_its_own_user_while_the_gate_has_the_lock(hosts: Hosts) -
     web.do("systemctl reload l2sync-gate")
     web.do("l2sync workload add small --cpu 1 --memory 100M -- sh -c 'ulimit -d; nproc; id -un; exec sleep 1000'")
     web.until("l2sync workload logs small", "102400\n1\nl2sync-gate\n")
+    # Removal also takes the workloads' unit, rule and user
+    web.type(lines(INSTALL, "Removal", "groupdel"))
+    assert "l2sync" not in web.do("cat /etc/passwd /etc/group && ls /etc/polkit-1/rules.d")
+    assert "workload" not in web.do("ls /etc/systemd/system")
     web.halt()

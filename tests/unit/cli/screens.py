@@ -1,4 +1,4 @@
-"""What `l2sync status` shows, written out in docs/status.md: `python -m tests.unit.cli.screens` renews it."""
+"""Sample states and their rendering, for tests and for docs/reference/status-screens.md."""
 
 from __future__ import annotations
 
@@ -7,7 +7,6 @@ import os
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
-from pathlib import Path
 from unittest.mock import patch
 
 import msgspec
@@ -37,7 +36,6 @@ from l2sync.schema.status import (
     WorkloadState,
 )
 
-PAGE = Path(__file__).parents[3] / "docs" / "status.md"
 NOW = 1_800_007_200
 """At ten o'clock, UTC."""
 HOUR = 3600
@@ -134,17 +132,6 @@ JOINED = SegmentsInfo(
 )
 APART = replace(JOINED, segments=(*JOINED.segments[:2], replace(JOINED.segments[2], heard=False, link=None)))
 
-_HEAD = """\
-# What `l2sync status` shows
-
-The first line says with which nodes this node is in sync. It counts all nodes that were online within 30 days and are
-not banned, or those that `expect` in `[cluster]` names. `l2sync forget NODE` removes one that will not return. Below
-that are the trees, running transfers, problems and what to do about them, and the other nodes.
-
-`--verbose` adds free space, digests, traffic and counters. `--watch` updates the display. `--json` is for programs,
-`--check` for monitoring: see `man l2sync`. The code makes these screens (`python -m tests.unit.cli.screens`).
-"""
-
 
 @contextmanager
 def at_ten() -> Iterator[None]:
@@ -170,19 +157,3 @@ def segments_screen(told: SegmentsInfo, width: int) -> list[str]:
     console = Console(file=out, width=width, highlight=False, color_system=None)
     console.print(render_segments(shown_segments(told)))
     return [line.rstrip() for line in out.getvalue().splitlines()]
-
-
-def document() -> str:
-    """The page."""
-    parts = [_HEAD]
-    for title, (width, told) in SCREENS.items():
-        parts.append("\n".join([f"## {title}", "", "```text", *screen(told, width), "```", ""]))
-    for title, joined in (("Segments that are joined", JOINED), ("A segment that can't be reached", APART)):
-        parts.append(
-            "\n".join([f"## {title}", "", "```text", "$ l2sync segments", *segments_screen(joined, 80), "```", ""])
-        )
-    return "\n".join(parts)
-
-
-if __name__ == "__main__":
-    PAGE.write_text(document())

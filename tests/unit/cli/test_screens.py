@@ -1,4 +1,4 @@
-"""The status as people see it: it fits, says each thing once, and is what the page in docs/ shows."""
+"""The status as people see it: it fits, and says each thing once."""
 
 from __future__ import annotations
 
@@ -13,11 +13,7 @@ from l2sync.schema.queues import QueueInfo
 from l2sync.schema.status import FailureInfo, HeldInfo, PeerInfo, Status
 from l2sync.schema.wording import amount, count, date_time, headway
 
-from .screens import GONE, HELD, LOSS, NOW, PAGE, SCREENS, WEB2, WWW, document, screen, status
-
-
-def test_the_page_is_what_the_code_shows() -> None:
-    assert PAGE.read_text() == document(), "run python -m tests.unit.cli.screens"
+from .screens import GONE, HELD, LOSS, NOW, SCREENS, WEB2, WWW, screen, status
 
 
 @pytest.mark.parametrize("width", [80, 120])

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import sys
 from pathlib import Path
 
 import msgspec
@@ -11,17 +12,15 @@ from schemathesis.core.result import Ok
 
 from l2sync.gate.api.openapi import document as openapi
 
-from . import document
 from .bench import gate
 
+sys.path.insert(0, str(Path(__file__).resolve().parents[4] / "tools"))
 
-def test_the_page_lists_all_operations() -> None:
-    told = document.FILE.read_text().partition(document.MARK)[2]
-    assert told == document.rows(), "run python -m tests.unit.gate.api.document"
+from generators import api
 
 
 def test_the_description_can_be_loaded_and_has_each_operation() -> None:
-    operations = document.operations()
+    operations = api.operations()
     described = json.loads(msgspec.json.encode(openapi(operations, "/l2sync/v1")))
     found = [one.ok() for one in schemathesis.openapi.from_dict(described).get_all_operations() if isinstance(one, Ok)]
     assert {(one.method.upper(), one.path) for one in found} == {(one.method, one.path) for one in operations}

@@ -6,7 +6,6 @@ The texts of refusals are for people. Only their statuses have to be the same.
 from __future__ import annotations
 
 import json
-from pathlib import Path
 
 import httpx2
 import pytest
@@ -18,8 +17,6 @@ from l2sync.schema.quorum import QuorumInfo, SetSettingQuery, SettingInfo
 from .agent import FakeAgent
 from .clients import Site
 from .recordings import Case, Exchange, includes, load
-
-DOCUMENT = Path(__file__).parents[4] / "docs/compatibility.md"
 
 DIFFERENCES: dict[str, set[tuple[str, int, int]]] = {
     "has other routes and fields in each version": {
@@ -118,9 +115,6 @@ async def test_it_answers_as_the_server_but_for_known_differences(name: str) -> 
 
 
 @pytest.mark.slow
-async def test_each_difference_is_in_the_document() -> None:
-    """And none is there that is no more."""
+async def test_each_listed_difference_still_occurs() -> None:
     seen = set.union(*[await differences(name) for name in load()])
     assert seen == {PAGES, *DIFFERENCES, *OTHER_CONTENT.values()}
-    document = DOCUMENT.read_text()
-    assert not [one for one in seen if f"\n| {one} | " not in document]

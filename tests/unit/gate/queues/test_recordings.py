@@ -13,7 +13,6 @@ from tests.unit.gate.management.recordings import includes
 from .bench import BrokerBench, broker
 from .recordings import load
 
-DOCUMENT = Path(__file__).parents[4] / "docs/compatibility.md"
 DIFFERENCES = {
     ("code-order", 3): "hands out the message first that was sent last",
     ("code-order", 4): "hands out the message first that was sent last",
@@ -42,8 +41,3 @@ async def differences(name: str, bench: BrokerBench) -> set[tuple[str, int]]:
 async def test_it_answers_as_the_broker_but_for_known_differences(name: str, tmp_path: Path) -> None:
     async with broker(tmp_path) as bench:
         assert await differences(name, bench) == {place for place in DIFFERENCES if place[0] == name}
-
-
-def test_each_difference_is_in_the_document() -> None:
-    document = DOCUMENT.read_text()
-    assert not [one for one in DIFFERENCES.values() if f"\n| {one} | " not in document]

@@ -98,7 +98,7 @@ def test_a_foreign_member_cannot_tell_us_what_is_decided() -> None:
 
 
 def test_the_example_in_the_documentation_is_what_is_sent() -> None:
-    page = (Path(__file__).parents[4] / "docs/compatibility.md").read_text()
+    page = (Path(__file__).parents[4] / "docs/compat/clusterconsensus.md").read_text()
     asked = Envelope(77, Member("web1", 5), Accept(3, 58, Changes((b"a change",)), (), 412, ("web1",)))
     answer = Accepted(3, 58, True, 412, 3, 57, may_lead=False, version=1)
     assert f"\n{write_request(asked).body.decode()}\n" in page

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from pathlib import Path
-
 import pytest
 import trio
 
@@ -11,7 +9,6 @@ from .player import Player
 from .recordings import load
 from .site import overlords
 
-DOCUMENT = Path(__file__).parents[5] / "docs/compatibility.md"
 ONE_SLAVE = ("masters", "lonely", "stop-lonely", "connect-slaves-1")
 """Runs in which a master had one slave at the most."""
 
@@ -41,11 +38,3 @@ async def differences(run: str) -> dict[str, str]:
 @pytest.mark.parametrize("run", load())
 async def test_it_answers_as_the_program_but_for_known_differences(run: str) -> None:
     assert "unknown" not in await differences(run)
-
-
-@pytest.mark.slow
-async def test_each_difference_is_in_the_document() -> None:
-    """And none is there that is no more."""
-    seen = {how for run in load() for how in await differences(run)}
-    document = DOCUMENT.read_text().partition("## Clients and nodes of a key-value store")[2]
-    assert {how for how in seen if f"\n| {how} | " in document} == seen

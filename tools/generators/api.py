@@ -1,7 +1,4 @@
-"""Makes the table of operations in docs/api.md from their types and docstrings.
-
-python -m tests.unit.gate.api.document
-"""
+"""Generates docs/reference/api.md from the types and docstrings of the gate's operations."""
 
 from __future__ import annotations
 
@@ -15,8 +12,13 @@ from l2sync.gate.queues.receiving import Receiving
 from l2sync.gate.workloads.operations import Workloads
 from l2sync.gate.workloads.supervisor import Supervisor
 
-FILE = Path(__file__).parents[4] / "docs/api.md"
-MARK = "<!-- The rest is made by `python -m tests.unit.gate.api.document`. -->\n"
+from . import notice
+
+INTRODUCTION = """\
+# API operations
+
+All paths are below `/l2sync/v1`. [HTTP API](../api.md) has the conventions, and
+[Access control](../gate.md#access-control) the roles. `GET /l2sync/v1/openapi.json` describes every field."""
 
 
 def operations() -> list[Operation]:
@@ -29,7 +31,7 @@ def operations() -> list[Operation]:
 
 def rows() -> str:
     """The table."""
-    lines = ["", "| operation | role | takes | does |", "| --- | --- | --- | --- |"]
+    lines = ["| operation | role | takes | does |", "| --- | --- | --- | --- |"]
     for one in sorted(operations(), key=lambda one: one.path):
         takes = ", ".join(f"`{field}`" for field in one.takes.__struct_fields__ if field not in one.in_path)
         text = " ".join(one.text.partition("\n\n")[0].split()).rstrip(".")
@@ -37,5 +39,6 @@ def rows() -> str:
     return "\n".join(lines) + "\n"
 
 
-if __name__ == "__main__":
-    FILE.write_text(FILE.read_text().partition(MARK)[0] + MARK + rows())
+def pages() -> dict[str, str]:
+    """The page, by its path."""
+    return {"docs/reference/api.md": "\n\n".join([notice("the operations in l2sync/gate"), INTRODUCTION, rows()])}
