@@ -81,6 +81,7 @@ and node concerned:
 | `segments` | this segment is not joined to the others of the cluster |
 | `hook` | a hook has failed, and is retried |
 | `hooks` | nothing runs the configured hooks, or their configuration has an error |
+| `no_agent` | no agent answers (only with `--watch`) |
 
 ## Counters
 
