@@ -49,7 +49,7 @@ class PendingScans:
     """The pending scans of one tree. Invariant: each of them is running, or has a time at which it is due."""
 
     def __init__(self, settler: Debouncer | None = None) -> None:
-        self.settler = settler or Debouncer()
+        self.settler = Debouncer() if settler is None else settler
         self._paths: dict[TreePath, int] = {}
         """For each pending path whose scan has not begun: since when it has been pending (ns)."""
         self._whole: int | None = None

@@ -148,3 +148,10 @@ def test_where_everything_fails_it_is_the_tree_and_not_each_path() -> None:
             pending.fail(pending.begin(paths, now), "a bug", now)
             scans += 1
     assert scans < 60
+
+
+@pytest.mark.parametrize("settle", [0, 20 * MS, 500 * MS])
+def test_a_path_is_due_after_the_configured_time(settle: int) -> None:
+    pending = PendingScans(Debouncer(settle))
+    pending.report(PATHS[:1], SECOND)
+    assert pending.next_deadline() == SECOND + settle
