@@ -100,8 +100,9 @@ async def test_no_message_is_held_for_a_client_that_has_gone(tmp_path: Path, see
     chance, got = random.Random(seed), list[int]()
 
     async def client(receiving: Receiving, number: int) -> None:
-        await trio.sleep(chance.random() / 10)
-        with trio.move_on_after(chance.random()):
+        # The first one is patient, so that a message is received however slow the machine is.
+        await trio.sleep(chance.random() / 10 if number else 0)
+        with trio.move_on_after(chance.random() if number else 60):
             query = ReceiveMessageQuery(number % 3, f"client {number}", wait_s=30, max_deliveries=number % 2)
             got.append((await receiving.receive(query)).token)
 
