@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import select
 import shutil
 import signal
 import subprocess
@@ -12,6 +13,9 @@ import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any, Generic, TypeVar
+
+from l2sync.agent.control.client import Client, NoAgent, RequestFailed
+from l2sync.schema.requests import StatusQuery
 
 from .lab import Host, Lab
 
@@ -92,8 +96,16 @@ class Agent:
 
     def status(self) -> dict[str, Any] | None:
         """The output of `l2sync status --json`; None if no agent answers."""
-        told = self.ask("status", "--json", timeout=180)
-        return json.loads(told.stdout) if told.stdout.startswith("{") else None
+        # Not by the command: tests poll this, and each start of an interpreter takes a tenth of a second.
+        try:
+            with Client(self.socket) as client:
+                client.send(StatusQuery())
+                if not select.select([client], (), (), PATIENCE_S)[0]:
+                    raise TimeoutError(f"the agent at {self.socket} doesn't answer")
+                status: dict[str, Any] = json.loads(bytes(client.receive().data))
+        except (NoAgent, RequestFailed):
+            return None
+        return status
 
     def answers(self) -> bool:
         """Whether the agent answers commands."""
