@@ -18,7 +18,7 @@ repos:
         name: types
         entry: tools/check types
         language: system
-        files: ^((l2sync|stubs|tests)/.*\.pyi?|pyproject\.toml)$
+        files: ^((l2sync|stubs)/.*\.pyi?|pyproject\.toml)$
         pass_filenames: false
       - id: contracts
         name: import contracts

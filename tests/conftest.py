@@ -11,6 +11,7 @@ from hypothesis import settings
 
 from l2sync.base.transitions import insist, observed
 
+pytest_plugins = ["tests.tiers"]
 TESTS = Path(__file__).parent
 
 settings.register_profile("l2sync", derandomize=True, deadline=None)

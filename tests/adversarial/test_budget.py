@@ -108,6 +108,7 @@ def check(world: World, before: list[int]) -> None:
         assert held(node(host)) - size < 1.5 * BUDGET
 
 
+@pytest.mark.system
 @pytest.mark.slow
 @pytest.mark.parametrize("count", [16, 48])
 def test_unfinished_messages_of_many_names_are_bounded_together_and_end_by_time(count: int) -> None:
@@ -149,6 +150,7 @@ def test_fragments_before_which_something_lacks_are_bounded_together_and_end_by_
     assert all(owed(node(host)) < 1 << 16 for host in honest(world))
 
 
+@pytest.mark.system
 @pytest.mark.slow
 def test_claims_of_many_names_are_bounded_together() -> None:
     world, names = many_names(24)
@@ -188,6 +190,7 @@ def tiny_part(chunk: int, offset: int) -> bytes:
     return chunk.to_bytes(4, "big") + offset.to_bytes(4, "big") + (1).to_bytes(4, "big") + b"x"
 
 
+@pytest.mark.system
 @pytest.mark.slow
 def test_who_sends_much_and_finishes_it_is_neither_dropped_nor_accused() -> None:
     """Given names that leave messages unfinished, when an honest node sends more than the whole budget, then it is the
@@ -246,6 +249,7 @@ def test_new_names_come_at_a_time_as_a_cluster_does_and_then_so_many_a_minute() 
     assert not accused(world) or work_goes_on(world, b"after")
 
 
+@pytest.mark.system
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_all_tables_at_once_are_bounded_against_one_member_under_many_names(seed: int) -> None:

@@ -32,6 +32,7 @@ def bodies(kind: Kind) -> Iterator[tuple[str, bytes]]:
             yield f"{title}.{field}", Updtree(WWW, 7, payload.FORM, Codec.RAW, wire).pack()
 
 
+@pytest.mark.system
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", list(Kind), ids=lambda kind: kind.name.lower())
 def test_no_field_of_any_frame_beyond_its_bounds_harms_anybody(kind: Kind) -> None:

@@ -81,6 +81,7 @@ def gate(tmp_path: Path) -> Iterator[Gate]:
             process.send_signal(signal.SIGKILL)
 
 
+@pytest.mark.system
 @pytest.mark.parametrize(
     "sent",
     [

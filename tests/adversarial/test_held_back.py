@@ -132,6 +132,7 @@ def test_its_own_old_registers_make_a_node_say_and_log_nothing_much() -> None:
     assert not [note for note in world.hosts[1].notes[notes:] if note.level != "info"]
 
 
+@pytest.mark.system
 @pytest.mark.slow
 @pytest.mark.parametrize(("hosts", "late"), [(3, 0), (20, 2 * MS)], ids=["three", "twenty, 2 ms late"])
 def test_recorded_refusals_keep_nobody_out(hosts: int, late: int) -> None:

@@ -47,6 +47,7 @@ def harm_of(name: str, data: bytes) -> str:
     return ""
 
 
+@pytest.mark.system
 @pytest.mark.slow
 @pytest.mark.parametrize("name", TARGETS)
 def test_the_seeds_and_some_mutations_of_them_do_no_harm(name: str) -> None:

@@ -130,6 +130,7 @@ def changed(one: Entry, step: int) -> Entry:
     return replace(one, chunks=digit + one.chunks[1:] if one.chunks else b"", target=digit * len(one.target), mode=step)
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("kind", _WITHIN)
 def test_what_was_taken_is_merged_touched_and_told_on(kind: str, pytestconfig: pytest.Config) -> None:
     """Given versions at the bounds, when nodes merge them, change them and tell them on, then all are taken."""

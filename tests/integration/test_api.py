@@ -12,7 +12,7 @@ import pytest
 from l2sync.testing.agents import Cluster, wait
 from l2sync.testing.gates import Gate
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.root, pytest.mark.slow]
 CONFIG = Path(__file__).with_name("schemathesis.toml")
 ENDLESS = ("/events", "/locks", "/settings/changed")
 """They answer when something happens, so they have tests of their own."""

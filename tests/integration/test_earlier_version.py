@@ -4,8 +4,7 @@
 
     git archive COMMIT l2sync | xz -9e >tests/integration/released/COMMIT.tar.xz
 
-The commit is 528442d7, the last one before the modules moved into rooms. The file is here because a clone may lack the
-commit. To test against a later version too, add its file.
+The files are here because a clone may lack the commits. Add one for each release.
 """
 
 from __future__ import annotations
@@ -67,6 +66,7 @@ def write_all_kinds(tree: Path) -> None:
     (tree / "large").write_bytes(bytes(range(256)) * 12_000)
 
 
+@pytest.mark.quick
 @pytest.mark.root
 @pytest.mark.slow
 def test_old_and_new_agents_keep_a_tree_identical(cluster: Make, earlier: Path) -> None:
@@ -98,7 +98,7 @@ def test_old_and_new_agents_keep_a_tree_identical(cluster: Make, earlier: Path) 
 @pytest.mark.root
 @pytest.mark.slow
 def test_hosts_are_upgraded_one_by_one(cluster: Make, earlier: Path) -> None:
-    """As README says. A new agent takes up what the old one knew: what changed meanwhile is no conflict."""
+    """As docs/install.md says. A new agent takes up what the old one knew: what changed meanwhile is no conflict."""
     made = cluster(2)
     for agent in made.agents:
         agent.code = earlier
@@ -128,6 +128,7 @@ def test_hosts_are_upgraded_one_by_one(cluster: Make, earlier: Path) -> None:
     assert conflicts(made) == []
 
 
+@pytest.mark.quick
 @pytest.mark.parametrize("archive", RELEASED, ids=COMMITS)
 def test_the_package_is_the_commit_s(archive: Path) -> None:
     """Nobody can review a packed file, so it is compared with the history where that has the commit."""

@@ -21,7 +21,7 @@ from l2sync.testing.quorum.faults import found_quorum, run
 
 from . import written_protocol
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.root, pytest.mark.slow]
 PORT = 10000
 
 

@@ -56,6 +56,7 @@ def test_a_growing_log_arrives_and_flush_answers(cluster: Make) -> None:
     made.judge()
 
 
+@pytest.mark.quick
 def test_a_conflict_is_settled_from_one_node_for_all(cluster: Make) -> None:
     made = cluster(2)
     for agent in made.agents:

@@ -15,7 +15,7 @@ import pytest
 
 from l2sync.testing.agents import Agent, Cluster, wait
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.root, pytest.mark.slow]
 GROUP, USER = "daemon", 5
 """The control group, and a user that is in no other."""
 

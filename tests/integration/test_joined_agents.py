@@ -35,6 +35,7 @@ def says(host: JoinedHost, *words: str) -> bool:
     return wait(printed)
 
 
+@pytest.mark.quick
 def test_content_crosses_once_and_each_host_tells_what_is_joined(place: Path) -> None:
     # given a segment with more hosts than keep links
     with JoinedCluster([1, 4], place) as cluster:

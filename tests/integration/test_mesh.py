@@ -9,7 +9,7 @@ import pytest
 
 from l2sync.testing.agents import Cluster, wait
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.root, pytest.mark.slow]
 
 
 def test_two_that_are_isolated_from_each_other_have_the_same_tree_and_one_lock_at_a_time(tmp_path: Path) -> None:

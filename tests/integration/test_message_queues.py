@@ -8,7 +8,7 @@ import pytest
 
 from l2sync.testing.quorum.queue_faults import hand_out
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.root, pytest.mark.slow]
 
 
 def test_no_message_is_lost_or_has_two_receivers_when_masters_fail(place: Path) -> None:

@@ -17,7 +17,7 @@ from l2sync.testing.lab import Host
 
 from . import written_protocol
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.root, pytest.mark.slow]
 PORT = 10000
 
 

@@ -15,7 +15,7 @@ import pytest
 from l2sync.testing.agents import Agent, Cluster, wait
 from l2sync.testing.quorum.faults import environment, found_quorum, full_disk, hold, run, small_disks
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.root, pytest.mark.slow]
 
 
 def test_settings_are_linearizable_and_one_host_leads_at_a_time_through_faults(place: Path) -> None:

@@ -58,6 +58,7 @@ def test_disjoint_trees_become_one_in_both_directions(cluster: Make) -> None:
     assert sorted(p.name for p in made.agents[0].tree.iterdir() if p.name != ".l2sync") == ["of0", "of1", "of2"]
 
 
+@pytest.mark.quick
 def test_edits_renames_and_deletions_on_three_nodes_at_once(cluster: Make) -> None:
     made = started(cluster, 3)
     a, b, c = (agent.tree / "base" for agent in made.agents)
@@ -74,6 +75,7 @@ def test_edits_renames_and_deletions_on_three_nodes_at_once(cluster: Make) -> No
     assert not list(a.rglob("*conflict*"))
 
 
+@pytest.mark.quick
 def test_an_agent_killed_in_the_middle_converges_after_its_return(cluster: Make) -> None:
     made = started(cluster, 3)
     data = os.urandom(12 << 20)

@@ -18,7 +18,7 @@ from l2sync.gate.workloads import domain, runner
 from l2sync.gate.workloads.runner import END_TIMES, boot_time
 from l2sync.testing.agents import wait
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.root, pytest.mark.slow]
 SECOND = 1_000_000_000
 URI = "qemu:///session"
 MACHINE = """\

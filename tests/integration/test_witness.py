@@ -18,7 +18,7 @@ from l2sync.testing.lab import Host
 from l2sync.testing.quorum.faults import environment, found_quorum, run
 from l2sync.testing.quorum.witnessed import add_witness, hold_with_witness, start_witness, witnessed_cluster
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.root, pytest.mark.slow]
 _LEADER = 'trap "exit 0" TERM; while :; do echo "$L2SYNC_TOKEN {name}" >>{log}; sleep 0.1; done'
 
 

@@ -21,7 +21,7 @@ from l2sync.testing.quorum.faults import found_quorum, run
 
 from . import shop
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.root, pytest.mark.slow]
 
 
 class Site:
@@ -105,6 +105,7 @@ def _name(agent: Agent) -> str:
     return f"web{agent.number}"
 
 
+@pytest.mark.quick
 def test_a_shop_opens_elsewhere_when_its_host_is_killed(place: Path) -> None:
     with site(place) as here:
         first = here.add()

@@ -8,7 +8,7 @@ import pytest
 
 from .spin import check
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.deep
 
 WORLDS = {
     "three members, of which one crashes": "-DCRASHES=1",

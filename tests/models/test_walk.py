@@ -99,6 +99,7 @@ JOINS = {
 }
 
 
+@pytest.mark.system
 @pytest.mark.slow
 @pytest.mark.parametrize("world", JOINS)
 def test_nodes_that_join_have_the_ids_that_the_model_has_after_every_move(

@@ -13,6 +13,7 @@ from .many_segments import FILE_SIZE, ManySegments
 pytestmark = pytest.mark.slow
 
 
+@pytest.mark.deep
 def test_200_nodes_on_10_segments_join_and_get_a_file() -> None:
     world = ManySegments(200, 10)
     start, _, change, idle = world.steps()

@@ -121,6 +121,7 @@ def _same(world: World) -> bool:
     )
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("point", POINTS, ids=lambda point: f"{point[0].__name__}.{point[1]}")
 def test_a_tree_heals_wherever_the_work_on_it_fails(point: tuple[Any, str], monkeypatch: pytest.MonkeyPatch) -> None:
     """Given changes on all hosts, when one node fails at one point, then all arrives, and nobody was ever offline."""

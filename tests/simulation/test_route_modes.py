@@ -76,6 +76,7 @@ def suspects(host: Host) -> tuple[str, ...]:
     return host.node.status(0).segment.suspects
 
 
+@pytest.mark.system
 @pytest.mark.slow
 def test_a_sender_leaves_broadcast_where_a_switch_throttles_it_and_says_what_it_suspects() -> None:
     plain = copied(stormy())
@@ -88,6 +89,7 @@ def test_a_sender_leaves_broadcast_where_a_switch_throttles_it_and_says_what_it_
     settled(world)
 
 
+@pytest.mark.system
 @pytest.mark.slow
 def test_where_neither_gets_through_blocks_are_handed_on_from_node_to_node() -> None:
     world = stormy(broadcast_limit=100, multicast_limit=100)

@@ -53,6 +53,7 @@ def test_a_standby_takes_over_before_anybody_counts_as_offline_for_long() -> Non
     assert world.run(60 * SECOND, world.in_sync) and world.same()
 
 
+@pytest.mark.system
 @pytest.mark.slow
 def test_a_large_file_reaches_near_hosts_at_their_own_rate_and_crosses_once() -> None:
     world = Segments(delay=20 * MS, rate=4_000_000)
@@ -64,6 +65,7 @@ def test_a_large_file_reaches_near_hosts_at_their_own_rate_and_crosses_once() ->
     assert not world.joined_segments.counters["dropped"]
 
 
+@pytest.mark.system
 @pytest.mark.slow
 @pytest.mark.parametrize("loss", [0, 0.005])
 def test_nine_receivers_keep_the_wide_links_busy(loss: float) -> None:
@@ -77,6 +79,7 @@ def test_nine_receivers_keep_the_wide_links_busy(loss: float) -> None:
     assert world.joined_segments.bytes_between[0, 1] < 6_750_000
 
 
+@pytest.mark.system
 @pytest.mark.slow
 @pytest.mark.parametrize("lasting", [False, True])
 def test_a_far_host_that_lacks_frames_begins_a_test_of_the_route_only_if_that_lasts(lasting: bool) -> None:
@@ -156,6 +159,7 @@ def test_a_far_host_that_has_dropped_a_batch_does_not_stop_it(monkeypatch: pytes
     assert arrival(world, world.hosts[1], b"file") < 25 * SECOND
 
 
+@pytest.mark.system
 @pytest.mark.slow
 @pytest.mark.parametrize("origin", range(4))
 def test_a_difference_that_returns_with_a_link_is_not_compared_without_a_pause(origin: int) -> None:

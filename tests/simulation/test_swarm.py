@@ -1,4 +1,4 @@
-"""The swarm keeps all promises: in every case that ever broke one, and on some hundred seeds."""
+"""The swarm keeps all promises: in every case that ever broke one, and on seeds."""
 
 from __future__ import annotations
 
@@ -53,21 +53,19 @@ def test_no_host_is_cut_off_farther_than_frames_are_handed_on(seed: int) -> None
         assert reached | 1 << host == everybody
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("first", range(0, 200, 10))
-def test_ten_seeds_break_no_promise(first: int) -> None:
-    for seed in range(first, first + 10):
-        assert told(make(seed)) is None, f"tools/swarm --from {seed} --seeds 1 tells it in short"
+@pytest.mark.seeds(quick=8, deep=200)
+def test_a_seed_breaks_no_promise(seed: int) -> None:
+    assert told(make(seed)) is None, f"tools/swarm --from {seed} --seeds 1 tells it in short"
 
 
+@pytest.mark.system
 @pytest.mark.slow
 @pytest.mark.parametrize(("seed", "segments"), [(0, 2), (2, 2), (8, 2), (508, 3), (523, 3)])
 def test_hosts_on_several_segments_break_no_promise(seed: int, segments: int) -> None:
     assert told(widen(make(seed, 2 * segments), segments)) is None
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.seeds(quick=1, deep=12)
 def test_segments_that_the_seed_chooses_break_no_promise(seed: int) -> None:
     assert told(make_wide(seed)) is None, f"tools/swarm --segments any --from {seed} --seeds 1 tells it in short"
 

@@ -232,6 +232,7 @@ def test_a_returning_node_gets_its_old_id() -> None:
     assert host.node is not None and host.node.cluster.id == ids[host.name]
 
 
+@pytest.mark.system
 @pytest.mark.slow
 def test_fifty_nodes_join_at_once_under_different_ids() -> None:
     world = World(50, seed=3)
@@ -240,6 +241,7 @@ def test_fifty_nodes_join_at_once_under_different_ids() -> None:
     assert {h.node.cluster.id for h in world.hosts if h.node} == set(range(50))
 
 
+@pytest.mark.system
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 def test_everything_arrives_in_spite_of_loss_doubling_and_disorder(seed: int) -> None:
@@ -254,6 +256,7 @@ def test_everything_arrives_in_spite_of_loss_doubling_and_disorder(seed: int) ->
     assert len(contents(world.hosts[3])) == 5
 
 
+@pytest.mark.system
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "victim"),
@@ -403,6 +406,7 @@ def test_a_large_file_that_changes_all_the_time_is_told_of_so_that_all_can_read_
     assert contents(world.hosts[2]) == {b"log": bytes(data)}
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("forgotten", [False, True])
 def test_who_lacks_what_an_entry_is_told_as_a_change_of_gets_it_in_full(forgotten: bool) -> None:
     """Given a node that cannot put a file in place, when the file is changed, then it gets it once it can.

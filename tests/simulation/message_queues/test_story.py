@@ -14,13 +14,9 @@ from .story import QueueStory
 pytestmark = pytest.mark.slow
 
 
-@pytest.mark.parametrize("first", range(0, 100, 10))
-def test_no_message_is_lost_or_has_two_receivers(first: int) -> None:
-    for seed in range(first, first + 10):
-        try:
-            QueueStory(seed).tell()
-        except Broken as broken:
-            pytest.fail(f"seed {seed}: {broken}")
+@pytest.mark.seeds(quick=5, deep=100)
+def test_no_message_is_lost_or_has_two_receivers(seed: int) -> None:
+    QueueStory(seed).tell()
 
 
 _apply = MessageQueues.apply

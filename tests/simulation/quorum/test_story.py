@@ -11,22 +11,14 @@ from .story import Story, WitnessStory
 pytestmark = pytest.mark.slow
 
 
-@pytest.mark.parametrize("first", range(0, 300, 10))
-def test_ten_seeds_keep_all_promises(first: int) -> None:
-    for seed in range(first, first + 10):
-        try:
-            Story(seed).tell()
-        except Broken as broken:
-            pytest.fail(f"seed {seed}: {broken}")
+@pytest.mark.seeds(quick=20, deep=300)
+def test_a_seed_keeps_all_promises(seed: int) -> None:
+    Story(seed).tell()
 
 
-@pytest.mark.parametrize("first", range(0, 100, 10))
-def test_one_host_and_a_witness_go_on(first: int) -> None:
-    for seed in range(first, first + 10):
-        try:
-            WitnessStory(seed).tell()
-        except Broken as broken:
-            pytest.fail(f"seed {seed}: {broken}")
+@pytest.mark.seeds(quick=10, deep=100)
+def test_one_host_and_a_witness_go_on(seed: int) -> None:
+    WitnessStory(seed).tell()
 
 
 def test_a_witness_that_withholds_its_state_is_found() -> None:

@@ -61,7 +61,7 @@ def test_all_links_on_the_way_count(place: Path, file: Path) -> None:
         who_changes(place / "circle")
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="gives files away")
+@pytest.mark.root
 def test_an_owner_other_than_root_is_refused(place: Path, file: Path) -> None:
     (place / "link").symlink_to(file)
     for changed in (file, file.parent, place / "link"):

@@ -56,6 +56,7 @@ def test_once_runs_a_hook_as_the_service_would(l2sync: Run, config: Path) -> Non
     assert (status, err) == (1, "l2sync: the hook has failed: it has ended with status 1\n")
 
 
+@pytest.mark.system
 @pytest.mark.slow
 @pytest.mark.parametrize("how", ["Ctrl-C", "head -1"])
 def test_who_has_seen_enough_of_a_run_gets_no_traceback(config: Path, how: str) -> None:

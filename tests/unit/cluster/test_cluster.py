@@ -219,6 +219,7 @@ def test_the_death_of_a_holder_frees_its_locks_and_newcomers_hear_of_those_that_
     assert any(isinstance(e, Granted) for e in segment.told["web1"]) and len(segment.nodes["late"].locks) == 1
 
 
+@pytest.mark.system
 @pytest.mark.slow
 def test_sixty_nodes_join_at_once_under_different_ids_with_few_frames_each() -> None:
     segment = Segment(60)

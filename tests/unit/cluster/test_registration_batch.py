@@ -37,6 +37,7 @@ def read_once(monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setattr(message, "parse", lru_cache(1024)(message.parse))
 
 
+@pytest.mark.deep
 @pytest.mark.slow
 def test_two_hundred_nodes_join_and_lock_with_twenty_frames_each_in_three_seconds() -> None:
     segment = Crowd(200)
@@ -51,6 +52,7 @@ def test_two_hundred_nodes_join_and_lock_with_twenty_frames_each_in_three_second
     assert {node.id for node in segment.nodes.values()} == set(range(200))
 
 
+@pytest.mark.system
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
 def test_a_crowd_gathers_on_a_segment_that_loses_doubles_and_delays(seed: int) -> None:
@@ -59,6 +61,7 @@ def test_a_crowd_gathers_on_a_segment_that_loses_doubles_and_delays(seed: int) -
     assert len({node.id for node in segment.nodes.values()}) == 24
 
 
+@pytest.mark.system
 @pytest.mark.slow
 def test_a_crowd_meets_again_after_it_was_parted() -> None:
     segment = Crowd(40)

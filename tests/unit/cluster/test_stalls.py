@@ -53,6 +53,7 @@ class StallingSegment(Segment):
             self.nodes[name].receive(header, body, self.now)
 
 
+@pytest.mark.system
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", [63, 64, 65])
 def test_nodes_that_stalled_while_joining_all_see_each_other_afterwards(seed: int) -> None:

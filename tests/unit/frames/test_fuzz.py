@@ -48,9 +48,9 @@ def read_plaintext(kind: Kind, plaintext: bytes, reassembler: frames.Reassembler
         frames.unpack_updtree(message)
 
 
-def fuzz_unsealed(example: Example, rounds: int) -> Counter[str]:
+def fuzz_unsealed(example: Example, rounds: int, seed: int = 0) -> Counter[str]:
     """Mangled plaintexts, straight into the parser."""
-    rng = random.Random(f"unsealed {example.title}")
+    rng = random.Random(f"unsealed {example.title} {seed}")
     reassembler = frames.Reassembler()
     outcomes: Counter[str] = Counter()
     plaintexts = [example.sealed_body]
@@ -68,9 +68,9 @@ def fuzz_unsealed(example: Example, rounds: int) -> Counter[str]:
     return outcomes
 
 
-def fuzz_sealed(example: Example, rounds: int) -> Counter[str]:
+def fuzz_sealed(example: Example, rounds: int, seed: int = 0) -> Counter[str]:
     """By turns: a sealed frame that was mangled on its way, and a mangled plaintext that a member sealed."""
-    rng = random.Random(f"sealed {example.title}")
+    rng = random.Random(f"sealed {example.title} {seed}")
     member = Keyring(CLUSTER, {KEY_ID: KEY}, KEY_ID, lambda: bytes(16))
     reassembler = frames.Reassembler()
     outcomes: Counter[str] = Counter()
@@ -103,15 +103,15 @@ def test_some_garbage_of_each_kind_parses_or_raises_remote_error(title):
     assert fuzz_sealed(BY_TITLE[title], 500).total() == 500
 
 
-@pytest.mark.slow
+@pytest.mark.seeds(quick=0, deep=1)
 @pytest.mark.parametrize("title", BY_TITLE)
-def test_much_garbage_unsealed_parses_or_raises_remote_error(title):
-    outcomes = fuzz_unsealed(BY_TITLE[title], ROUNDS)
+def test_much_garbage_unsealed_parses_or_raises_remote_error(title, seed):
+    outcomes = fuzz_unsealed(BY_TITLE[title], ROUNDS, seed)
     assert outcomes["parsed"] and outcomes["malformed"]
 
 
-@pytest.mark.slow
+@pytest.mark.seeds(quick=0, deep=1)
 @pytest.mark.parametrize("title", BY_TITLE)
-def test_much_garbage_sealed_parses_or_raises_remote_error(title):
-    outcomes = fuzz_sealed(BY_TITLE[title], ROUNDS)
+def test_much_garbage_sealed_parses_or_raises_remote_error(title, seed):
+    outcomes = fuzz_sealed(BY_TITLE[title], ROUNDS, seed)
     assert outcomes["parsed"] and outcomes["malformed"] and outcomes["forged"]

@@ -23,7 +23,7 @@ from l2sync.testing.agents import wait
 
 pytestmark = pytest.mark.slow
 ME = pwd.getpwuid(os.geteuid()).pw_name
-needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="becomes other users")
+needs_root = pytest.mark.root
 
 
 @pytest.fixture
@@ -141,6 +141,7 @@ int main(void) {
 """
 
 
+@pytest.mark.system
 @pytest.mark.skipif(shutil.which("gcc") is None, reason="gcc is not installed")
 async def test_a_hook_that_runs_away_is_caught(place: Path) -> None:
     (place / "rabbit.c").write_text(RABBIT)

@@ -181,6 +181,7 @@ def test_a_second_runner_is_refused(host: Host) -> None:
     assert "; end that one, or set another directory" in done.stderr
 
 
+@pytest.mark.system
 def test_nothing_is_lost_whatever_is_killed(host: Host) -> None:
     """Each run notes when it begins and ends, so that two at a time would be seen."""
     script = f"{{ echo begin; tr '\\0' '\\n'; sleep 0.0$(date +%N | cut -c1); echo end; }} >>{host.place}/runs"

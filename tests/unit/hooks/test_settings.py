@@ -84,7 +84,7 @@ def test_a_program_that_others_can_change_is_named(place: Path) -> None:
     assert f"every user can change {program}, by {program}, and so act as {ME}" in told
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="a tree of root")
+@pytest.mark.root
 def test_a_configuration_in_a_synced_tree_is_named(place: Path) -> None:
     (told,) = faults(place, file="tree/l2sync.toml")
     assert "is in the tree conf: root on any other host can change what every hook does here" in told
@@ -93,7 +93,7 @@ def test_a_configuration_in_a_synced_tree_is_named(place: Path) -> None:
     assert faults(place, file="tree/l2sync.toml", tree="privileged = false") == []
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="a tree of root")
+@pytest.mark.root
 def test_a_program_in_a_synced_tree_is_named(place: Path) -> None:
     program = place / "tree" / "deploy"
     program.write_text("#!/bin/sh\n")

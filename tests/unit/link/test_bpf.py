@@ -69,6 +69,7 @@ SIEVES = st.builds(
 )
 
 
+@pytest.mark.system
 @pytest.mark.slow
 @given(SIEVES, FRAMES, st.integers(0, 4))
 @settings(max_examples=1500, deadline=None)
@@ -77,6 +78,7 @@ def test_the_program_decides_as_the_rule_does(sieve: Sieve, payload: bytes, pack
     assert said is (accepts(payload, TAG, sieve) if packet_type < 3 else None)
 
 
+@pytest.mark.system
 @pytest.mark.slow
 @given(st.frozensets(SESSIONS, min_size=1, max_size=30), KINDS, st.data())
 @settings(max_examples=500, deadline=None)

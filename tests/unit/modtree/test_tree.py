@@ -128,6 +128,7 @@ def test_an_entry_is_held_as_it_was_put(entry: Entry) -> None:
         assert ModTree.of_packed([pack_entry(one)]).get(one.path) == one
 
 
+@pytest.mark.system
 @pytest.mark.slow
 @pytest.mark.parametrize("beside", (100, 300, 3000))
 def test_an_entry_that_several_wrote_takes_a_sixth_of_a_kilobyte(beside: int) -> None:
@@ -172,6 +173,7 @@ def descend(a: ModTree, b: ModTree) -> tuple[int, set[TreePath]]:
     return size, found
 
 
+@pytest.mark.system
 @pytest.mark.slow
 @given(st.lists(entries(), max_size=10), st.lists(entries(), max_size=10), st.lists(entries(), max_size=10))
 def test_the_way_down_finds_exactly_what_differs(both: list[Entry], left: list[Entry], right: list[Entry]) -> None:
@@ -190,6 +192,7 @@ def _large(flat: bool, count: int) -> ModTree:
     return tree
 
 
+@pytest.mark.system
 @pytest.mark.slow
 @pytest.mark.parametrize("flat", [True, False])
 def test_ten_differences_among_a_hundred_thousand_entries_cost_a_few_dozen_kilobytes(flat: bool) -> None:

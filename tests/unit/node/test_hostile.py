@@ -32,6 +32,7 @@ def _updtrees(node: Node) -> list[bytes]:
     return [pack_updtree(shared.tag, number, payload) for number, payload in enumerate(payloads, 1)]
 
 
+@pytest.mark.system
 @pytest.mark.slow
 def test_a_hundred_thousand_random_and_mutated_unsealed_frames_change_nothing() -> None:
     world = synced()
@@ -56,19 +57,19 @@ def test_a_hundred_thousand_random_and_mutated_unsealed_frames_change_nothing() 
     assert known(world) == before
 
 
-@pytest.mark.slow
+@pytest.mark.seeds(quick=1, deep=50)
 @pytest.mark.parametrize("kind", list(Kind), ids=lambda kind: kind.name.lower())
-def test_sealed_frames_of_a_member_gone_mad_end_in_counters(kind: Kind) -> None:
-    """A hundred thousand bodies of each kind, under the key and in a member's own session; none raises."""
+def test_sealed_frames_of_a_member_gone_mad_end_in_counters(kind: Kind, seed: int) -> None:
+    """Two thousand bodies of each kind, under the key and in a member's own session; none raises."""
     world = synced()
-    rng = Random(int(kind))
+    rng = Random(seed << 8 | kind)
     a, b = world.hosts
     assert a.node is not None and b.node is not None
     keyring = Keyring("sim", {1: KEY}, 1, lambda: bytes(16))
     tree = a.disk.tree()
     bodies = [MESSAGES[kind].pack()] if kind in MESSAGES else _updtrees(a.node)
     sequence = b.node.cluster.cluster_state.broadcast_next
-    for number in range(100_000):
+    for number in range(2000):
         body = bytearray(rng.choice(bodies) if rng.random() < 0.8 else rng.randbytes(rng.randrange(0, 100)))
         for _ in range(rng.randrange(0, 3)):
             if body:

@@ -54,6 +54,7 @@ def test_each_frame_reaches_each_segment_once(topology, seed):
     check_each_once(settled(segments, joined, seed=seed, repeats=0.1), 0, segments)
 
 
+@pytest.mark.system
 @pytest.mark.slow
 @settings(max_examples=25, deadline=None)
 @given(topologies(), st.integers(0, 1 << 20))

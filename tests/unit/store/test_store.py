@@ -306,6 +306,7 @@ _names = st.binary(min_size=1, max_size=12).map(lambda raw: raw.replace(b"/", b"
 _paths = st.lists(_names.filter(lambda name: name not in (b".", b"..", b".l2sync")), min_size=1, max_size=4)
 
 
+@pytest.mark.system
 @pytest.mark.slow
 @settings(suppress_health_check=[HealthCheck.function_scoped_fixture], max_examples=40, deadline=None)
 @given(

@@ -378,6 +378,7 @@ def test_when_only_the_slow_are_left_the_rate_is_theirs() -> None:
     assert segment.pacer.rate < 3 * 1_250_000
 
 
+@pytest.mark.system
 @pytest.mark.slow
 def test_who_is_set_aside_holds_up_no_generation_and_is_served_when_the_others_have_all() -> None:
     table, data = batch(Random(1).randbytes(600_000))

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import re
-import shutil
 import subprocess
 from pathlib import Path
 
@@ -18,7 +17,6 @@ from .test_monitoring import QUORUM, STATUS
 
 PLACE = Path(__file__).parents[4] / "docs/monitoring"
 RULES = PLACE / "l2sync.rules.yml"
-needs_promtool = pytest.mark.skipif(not shutil.which("promtool"), reason="tools/test installs it")
 TESTED = """\
 rule_files: [{rules}]
 evaluation_interval: 1m
@@ -56,14 +54,14 @@ def promtool(*words: str | Path, given: bytes | None = None) -> str:
     return told
 
 
-@needs_promtool
+@pytest.mark.system
 def test_prometheus_takes_the_metrics_and_the_rules() -> None:
     metrics = re.sub(rb"(?m)^(# (HELP|TYPE) )?process_.*\n", b"", generate_latest(Metrics(STATUS, QUORUM, JOINED)))
     assert promtool("check", "metrics", given=metrics) == ""
     assert "rules found" in promtool("check", "rules", RULES)
 
 
-@needs_promtool
+@pytest.mark.system
 def test_an_alert_comes_when_a_state_lasts(tmp_path: Path) -> None:
     file = tmp_path / "test.yml"
     file.write_text(TESTED.format(rules=RULES))

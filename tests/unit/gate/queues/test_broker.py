@@ -127,6 +127,7 @@ REQUESTS = st.fixed_dictionaries(
 )
 
 
+@pytest.mark.system
 @pytest.mark.slow
 @settings(max_examples=200, deadline=None, suppress_health_check=list(HealthCheck))
 @given(body=REQUESTS.map(json.dumps).map(str.encode) | st.binary())

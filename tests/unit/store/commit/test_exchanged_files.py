@@ -164,6 +164,7 @@ def attack(pairs: list[tuple[Path, Path]], seed: int) -> int:
         os._exit(code)
 
 
+@pytest.mark.system
 @pytest.mark.slow
 def test_a_user_of_his_own_number_wins_no_race(pair: Pair) -> None:
     a, b = pair

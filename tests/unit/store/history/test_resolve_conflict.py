@@ -123,7 +123,7 @@ def test_all_versions_stay_under_names_of_their_own(replica: Make) -> None:
     assert not any(b".conflict-" in path for path, entry in a.entries.items() if not entry.deleted)
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="gives files to others")
+@pytest.mark.root
 def test_in_a_sticky_directory_nobody_gets_anothers_file_replaced(replica: Make) -> None:
     a = in_conflict(replica)
     os.chown(a.root / ONE.decode(), 1000, 1000)
@@ -135,7 +135,7 @@ def test_in_a_sticky_directory_nobody_gets_anothers_file_replaced(replica: Make)
     assert contents(a) == before
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="gives files to others")
+@pytest.mark.root
 def test_what_goes_for_another_users_version_is_kept_for_some_minutes(replica: Make) -> None:
     a = in_conflict(replica, keep_deleted_ns=600 * 10**9)
     os.chown(a.root / ONE.decode(), 1000, 1000)

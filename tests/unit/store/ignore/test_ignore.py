@@ -20,7 +20,7 @@ Make = Callable[..., Replica]
 IGNORE = ".l2syncignore"
 STRANGER = 12345
 
-as_root = pytest.mark.skipif(os.geteuid() != 0, reason="gives files away")
+as_root = pytest.mark.root
 
 
 def seen(replica: Replica) -> set[bytes]:

@@ -118,7 +118,7 @@ def test_after_a_restart_it_holds_before_its_directory_is_looked_at(a: Replica) 
     assert "d/deep/new.o" not in standing(a)
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="gives files away")
+@pytest.mark.root
 def test_a_users_own_is_not_obeyed_and_named(a: Replica) -> None:
     (a.root / IGNORE).write_text("*.o\n")
     os.chown(a.root / IGNORE, 12345, 12345)
@@ -130,7 +130,7 @@ def test_a_users_own_is_not_obeyed_and_named(a: Replica) -> None:
     )
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="gives files away")
+@pytest.mark.root
 def test_what_was_obeyed_stays_in_force_when_a_user_puts_another_directory_there(a: Replica) -> None:
     (a.root / IGNORE).write_text("*.o\n")
     a.scan()

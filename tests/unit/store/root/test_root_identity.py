@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import os
 import shutil
-import subprocess
 from collections.abc import Callable
 
 import pytest
 
-from l2sync.modtree import ROOT, ModTree, TreePath
+from l2sync.modtree import ModTree, TreePath
 from l2sync.store import Paused
 from l2sync.store.root import root_guard
 from l2sync.testing.replica import Replica
@@ -106,20 +105,6 @@ def test_a_path_that_got_another_entry_meanwhile_is_not_set_aside(replica: Make)
     assert sorted(os.listdir(made.root)) == [".l2sync", "d"] and os.listdir(made.root / "d") == ["g"]
     made.reopen()
     assert b"d/g" in made.entries and all(not seen.deleted for seen in made.store.scan(None))
-
-
-@pytest.mark.root
-def test_what_cannot_be_set_aside_stays_alone(replica: Make) -> None:
-    """A user has mounted something over his file: that is no reason to leave the others, or to pause the tree."""
-    made = filled(replica)
-    subprocess.run(["mount", "--bind", made.root / "f", made.root / "f"], check=True)
-    try:
-        (place,), left = made.set_aside(*made.entries.keys() - {ROOT})
-        assert left.keys() == {b"f"} and (place / "d/g").exists() and (made.root / "f").exists()
-        assert made.store.health() is None
-    finally:
-        subprocess.run(["umount", made.root / "f"], check=True)
-    assert [seen.path for seen in made.store.scan(None)] == [b"", b"f"]
 
 
 def test_forgotten_paths_are_unknown(replica: Make) -> None:

@@ -290,6 +290,7 @@ def play(root: Path, rng: random.Random) -> list[bytes]:
     return [one.encode(), other.encode()]
 
 
+@pytest.mark.system
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 def test_whatever_is_done_to_links_arrives(pair: Pair, seed: int) -> None:

@@ -7,7 +7,7 @@ import itertools
 import os
 import shutil
 import subprocess
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -122,24 +122,6 @@ def test_a_file_system_that_refuses_noatime_is_read_too(tmp_path: Path, monkeypa
     directory = real(tmp_path, os.O_RDONLY)
     assert hash_file(b"f", directory, Xattrs.probe(directory)).status.st_size == 1
     os.close(directory)
-
-
-@pytest.fixture
-def mounted(a: Replica) -> Iterator[Replica]:
-    place = a.root / "d"
-    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=1m", "none", place], check=True)
-    yield a
-    subprocess.run(["umount", "-l", place], check=False)
-
-
-@pytest.mark.root
-def test_another_file_system_in_the_tree_is_not_entered(mounted: Replica) -> None:
-    (mounted.root / "d" / "other").write_text("not ours")
-    for paths in (None, [path("d")], [path("d/f")], [path("d/other")]):
-        assert all(seen.path == b"d" for seen in mounted.store.scan(paths)), paths
-        assert mounted.store.unsettled == set() and mounted.store.unreadable == {}
-    subprocess.run(["umount", mounted.root / "d"], check=True)
-    assert mounted.store.scan(None) == []
 
 
 def test_a_vanished_directory_takes_all_that_is_known_below_with_it(a: Replica) -> None:

@@ -10,8 +10,10 @@ from pathlib import Path
 
 import pytest
 
+from l2sync.modtree import ROOT, TreePath
 from l2sync.store import Paused
 from l2sync.testing.replica import Replica, differences
+from tests.unit.store.root.test_root_identity import filled
 
 pytestmark = pytest.mark.root
 Pair = tuple[Replica, Replica]
@@ -176,3 +178,32 @@ def test_a_tree_on_an_overlay_is_kept_as_any_other(replica: Callable[..., Replic
             while os.path.ismount(place):
                 subprocess.run(["umount", "-l", place], check=True)
     b.open()
+
+
+def test_what_cannot_be_set_aside_stays_alone(replica: Callable[..., Replica]) -> None:
+    """A user has mounted something over his file: that is no reason to leave the others, or to pause the tree."""
+    made = filled(replica)
+    subprocess.run(["mount", "--bind", made.root / "f", made.root / "f"], check=True)
+    try:
+        (place,), left = made.set_aside(*made.entries.keys() - {ROOT})
+        assert left.keys() == {b"f"} and (place / "d/g").exists() and (made.root / "f").exists()
+        assert made.store.health() is None
+    finally:
+        subprocess.run(["umount", made.root / "f"], check=True)
+    assert [seen.path for seen in made.store.scan(None)] == [b"", b"f"]
+
+
+def test_another_file_system_in_the_tree_is_not_entered(replica: Callable[..., Replica]) -> None:
+    made = replica("a")
+    (made.root / "d").mkdir()
+    (made.root / "d/f").write_text("hidden by the mount")
+    made.scan()
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=1m", "none", made.root / "d"], check=True)
+    try:
+        (made.root / "d/other").write_text("not ours")
+        for paths in (None, [TreePath(b"d")], [TreePath(b"d/f")], [TreePath(b"d/other")]):
+            assert all(seen.path == b"d" for seen in made.store.scan(paths)), paths
+            assert made.store.unsettled == set() and made.store.unreadable == {}
+    finally:
+        subprocess.run(["umount", made.root / "d"], check=True)
+    assert made.store.scan(None) == []

@@ -189,7 +189,7 @@ def test_a_tree_that_is_read_only_for_the_service_is_told(tmp_path: Path, l2sync
 _CONNECT = "import socket, sys; socket.socket(socket.AF_UNIX).connect(sys.argv[1])"
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="becomes other users")
+@pytest.mark.root
 @pytest.mark.parametrize(("groups", "passes"), [([4242], True), ([], False)])
 async def test_the_control_group_gets_through_to_the_socket_and_nobody_else(groups: list[int], passes: bool) -> None:
     # As systemd makes the runtime directory: root's, with the unit's mode. Not in tmp_path, which is root's alone.

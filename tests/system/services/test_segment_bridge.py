@@ -22,8 +22,7 @@ from l2sync.overlay.sealed_frame import mark_crossed
 from l2sync.overlay.segment_port import PortFrame, Want
 from l2sync.testing.frames_client import FramesClient
 from l2sync.testing.lab import INTERFACE, Lab
-
-from .fakes import until
+from tests.unit.agent.fakes import until
 
 pytestmark = [pytest.mark.root, pytest.mark.slow]
 ETHERTYPE = 0x88B5

@@ -1,6 +1,6 @@
 """An application killed before a system call, or refused one: each file is old or new, whole, and a restart converges.
 
-A share of the calls; ``python -m tests.unit.store.commit.injection`` tries every one.
+A share of the calls; ``python -m tests.system.store.injection`` tries every one.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Schedules of a user between the agent's system calls: ``python -m tests.unit.store.commit.usercalls``, as root."""
+"""Schedules of a user between the agent's system calls: ``python -m tests.system.store.usercalls``, as root."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def tell(run: Run, chosen: argparse.Namespace) -> None:
     for one in run.wrong:
         print(f"  WRONG: {one}")
     plant = f" --plant {chosen.plant}" if chosen.plant else ""
-    print(f"again: python -m tests.unit.store.commit.usercalls --replay {run.seed}{plant}", flush=True)
+    print(f"again: python -m tests.system.store.usercalls --replay {run.seed}{plant}", flush=True)
 
 
 def share(chosen: argparse.Namespace, seeds: range) -> int:
@@ -67,7 +67,7 @@ def share(chosen: argparse.Namespace, seeds: range) -> int:
 
 def main() -> int:
     """Run what was asked for; 1 if there were faults."""
-    parser = argparse.ArgumentParser(prog="python -m tests.unit.store.commit.usercalls", description=__doc__)
+    parser = argparse.ArgumentParser(prog="python -m tests.system.store.usercalls", description=__doc__)
     parser.add_argument("--seeds", type=int, default=1000, help="how many schedules")
     parser.add_argument("--from", type=int, default=0, dest="first", help="the first seed")
     parser.add_argument("--jobs", type=int, default=1, help="processes that share the seeds")
@@ -82,7 +82,7 @@ def main() -> int:
         return 0
     if os.environ.get("PYTHONHASHSEED") != "0":  # or the agent's calls come in another order each time
         os.environ["PYTHONHASHSEED"] = "0"
-        os.execv(sys.executable, [sys.executable, "-m", "tests.unit.store.commit.usercalls", *sys.argv[1:]])
+        os.execv(sys.executable, [sys.executable, "-m", "tests.system.store.usercalls", *sys.argv[1:]])
     if chosen.replay is not None:
         chosen.first, chosen.seeds, chosen.jobs = chosen.replay, 1, 1
     if chosen.jobs > 1:
@@ -101,7 +101,7 @@ def _together(chosen: argparse.Namespace) -> int:
     for first in range(chosen.first, chosen.first + chosen.seeds, each):
         seeds = min(each, chosen.first + chosen.seeds - first)
         words = ["--from", str(first), "--seeds", str(seeds), "--most", str(chosen.most), *plant]
-        parts.append(subprocess.Popen([sys.executable, "-m", "tests.unit.store.commit.usercalls", *words]))
+        parts.append(subprocess.Popen([sys.executable, "-m", "tests.system.store.usercalls", *words]))
     return max([part.wait() for part in parts])
 
 

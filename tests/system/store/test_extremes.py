@@ -155,6 +155,7 @@ def test_a_path_that_is_too_long_to_be_told_is_named_and_holds_up_nothing(pair: 
     assert named[0].count(b"/") == MAX_DEPTH and named[1] == TOO_LONG
 
 
+@pytest.mark.deep
 @pytest.mark.slow
 def test_a_directory_of_a_hundred_thousand_entries(pair: Pair, record_property: Callable[[str, object], None]) -> None:
     a, b = pair

@@ -1,6 +1,6 @@
 """A user between any two system calls of the agent: a share of the schedules, and what they have found, told plainly.
 
-``python -m tests.unit.store.commit.usercalls`` runs as many as one likes.
+``python -m tests.system.store.usercalls`` runs as many as one likes.
 """
 
 from __future__ import annotations
@@ -28,18 +28,26 @@ pytestmark = pytest.mark.root
 
 
 def schedules(*words: str) -> subprocess.CompletedProcess[str]:
-    command = [sys.executable, "-m", "tests.unit.store.commit.usercalls", *words]
+    command = [sys.executable, "-m", "tests.system.store.usercalls", *words]
     return subprocess.run(command, capture_output=True, text=True, check=False)
 
 
-@pytest.mark.slow
-def test_nothing_that_a_user_does_between_two_calls_gains_him_anything() -> None:
-    found = schedules("--seeds", "2000", "--jobs", "2")
+@pytest.mark.seeds(quick=1, deep=20, step=100)
+def test_nothing_that_a_user_does_between_two_calls_gains_him_anything(seed: int) -> None:
+    found = schedules("--from", str(seed), "--seeds", "100")
     assert found.returncode == 0, found.stdout + found.stderr
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("plant", ["attributes-by-name", "links-not-counted", "listed-unseen", "replaced-unseen"])
+@pytest.mark.parametrize(
+    "plant",
+    [
+        pytest.param("attributes-by-name", marks=pytest.mark.quick),
+        "links-not-counted",
+        "listed-unseen",
+        "replaced-unseen",
+    ],
+)
 def test_the_schedules_find_what_is_broken_on_purpose(plant: str) -> None:
     found = schedules("--seeds", "200", "--most", "1", "--plant", plant)
     assert found.returncode == 1 and "WRONG" in found.stdout, found.stdout + found.stderr
@@ -47,7 +55,7 @@ def test_the_schedules_find_what_is_broken_on_purpose(plant: str) -> None:
 
 def test_the_plants_find_what_they_break() -> None:
     """What a plant replaces is still there, though no schedule is run."""
-    code = "from tests.unit.store.commit.usercalls.plants import PLANTS\nfor plant in PLANTS.values(): plant()"
+    code = "from tests.system.store.usercalls.plants import PLANTS\nfor plant in PLANTS.values(): plant()"
     subprocess.run([sys.executable, "-c", code], check=True)
 
 

@@ -1,6 +1,6 @@
 """Applying a batch while strace kills the process at a chosen system call, or fails the call.
 
-As a program it tries every call of an application: ``python -m tests.unit.store.commit.injection [--stride N]``;
+As a program it tries every call of an application: ``python -m tests.system.store.injection [--stride N]``;
 with ``--looks`` every call of looks at a tree.
 """
 

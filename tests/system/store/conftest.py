@@ -1,0 +1,5 @@
+"""The fixtures of the store's unit tests."""
+
+from tests.unit.store.conftest import pair, replica
+
+__all__ = ["pair", "replica"]
