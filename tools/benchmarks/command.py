@@ -16,21 +16,25 @@ from pathlib import Path
 from types import FrameType
 
 from benchmarks import machine, plot, queues, quorum, report, segments, table
-from benchmarks.measure import Result
+from benchmarks.builds import BuildError
 from benchmarks.options import parse
-from benchmarks.peers import L2sync
-from benchmarks.run import run
+from benchmarks.peers import PEERS, Peer, set_up_builds
+from benchmarks.run import run, turns
 from benchmarks.scenarios import SCENARIOS
-from benchmarks.stage import Bench
+from benchmarks.stage import WORKDIR_PREFIX, Bench
 from l2sync.testing.lab import LabError
-
-_ROOT = Path(__file__).resolve().parents[2]
-_PREFIX = "l2sync-bench-"
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run what was asked for; 0 if every peer did its work and left equal trees."""
-    words = sys.argv[1:] if arguments is None else list(arguments)
+    try:
+        return _dispatch(sys.argv[1:] if arguments is None else list(arguments))
+    except (BuildError, LabError) as error:
+        print(f"tools/bench: {error}", file=sys.stderr)
+        return 2
+
+
+def _dispatch(words: list[str]) -> int:
     if words[:1] == ["quorum"]:
         return quorum.main(words[1:])
     if words[:1] == ["queues"]:
@@ -40,7 +44,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
     options = parse(words)
     if options.install:
         return machine.install(options.peers, options.plot is not None or not options.scenarios)
-    L2sync.command = options.command or _find_command()
+    peers = [*(PEERS[name] for name in options.peers), *set_up_builds(options.command, options.against)]
+    if unknown := set(options.once).difference(kind.name for kind in peers):
+        print(f"tools/bench: --once: {min(unknown)!r} is not among the peers", file=sys.stderr)
+        return 2
     bench = _bench(options)
 
     def unwind(number: int, frame: FrameType | None) -> None:
@@ -50,10 +57,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     signal.signal(signal.SIGTERM, unwind)
     signal.signal(signal.SIGHUP, unwind)
     try:
-        return _table(bench, options) if options.table else _measure(bench, options)
-    except LabError as error:
-        print(f"tools/bench: {error}", file=sys.stderr)
-        return 2
+        return _table(bench, peers, options) if options.table else _measure(bench, peers, options)
     except KeyboardInterrupt:
         print(f"tools/bench: interrupted while {bench.step}", file=sys.stderr)
         return 130
@@ -61,11 +65,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
         _clear(bench)
 
 
-def _measure(bench: Bench, options: Namespace) -> int:
-    results: list[Result] = []
-    for _ in range(options.runs):
-        results += run(bench, options.peers, options.scenarios)
-    told = machine.versions(options.peers)
+def _measure(bench: Bench, peers: Sequence[type[Peer]], options: Namespace) -> int:
+    results = run(bench, turns(peers, options.runs, options.once), options.scenarios)
+    told = machine.versions(peers)
     if options.plot is not None:
         plot.draw(results, options.plot)
     if options.json:
@@ -78,15 +80,16 @@ def _measure(bench: Bench, options: Namespace) -> int:
     return 0 if all(result.good for result in results) else 1
 
 
-def _table(bench: Bench, options: Namespace) -> int:
-    """The whole table of what must hold, as Markdown."""
-    rows, results = table.fill(bench, options.runs)
+def _table(bench: Bench, peers: Sequence[type[Peer]], options: Namespace) -> int:
+    """The table of what must hold, as Markdown."""
+    rows, results = table.fill(bench, options.rounds, turns(peers, options.runs, options.once), options.runs)
+    told = machine.versions([kind for kind in peers if any(result.peer == kind.name for result in results)])
     if options.json:
         settings = {"machine": machine.description(), "scale": options.scale, "rows": [asdict(row) for row in rows]}
+        settings |= {"versions": told, "runs": options.runs, "once": options.once}
         print(json.dumps(report.as_json(results, settings), indent=2, default=str))
     else:
-        peers = list(dict.fromkeys(result.peer for result in results))
-        print(table.as_markdown(rows, machine.description(), machine.versions(peers), options.scale, options.runs))
+        print(table.as_markdown(rows, machine.description(), told, options.scale, options.runs, options.once))
     return 0 if all(row.ok for row in rows) else 1
 
 
@@ -116,13 +119,14 @@ def _workdir(options: Namespace) -> Path:
     if options.workdir is not None:
         options.workdir.mkdir(parents=True, exist_ok=True)
         return Path(tempfile.mkdtemp(prefix="bench-", dir=options.workdir))
-    names = table.SCENARIOS_USED if options.table else options.scenarios
+    names = table.scenarios_of(options.rounds) if options.table else options.scenarios
     needed = max(SCENARIOS[name].space(options.sizes, options.receivers) for name in names) + (64 << 20)
-    for place in (Path("/dev/shm"), Path("/var/tmp")):
-        if place.is_dir():
-            _sweep(place)
-            if _room(place) > needed:
-                return Path(tempfile.mkdtemp(prefix=f"{_PREFIX}{os.getpid()}-", dir=place))
+    places = [place for place in (Path("/dev/shm"), Path("/var/tmp")) if place.is_dir()]
+    for place in places:
+        _sweep(place)
+    for place in places:
+        if _room(place) > needed:
+            return Path(tempfile.mkdtemp(prefix=f"{WORKDIR_PREFIX}{os.getpid()}-", dir=place))
     sys.exit(f"tools/bench: {needed >> 20} MiB are needed in /dev/shm or /var/tmp; or name a --workdir")
 
 
@@ -137,8 +141,8 @@ def _room(place: Path) -> int:
 
 def _sweep(place: Path) -> None:
     """Remove what a run that was killed has left."""
-    for left in place.glob(f"{_PREFIX}*"):
-        number = left.name.removeprefix(_PREFIX).partition("-")[0]
+    for left in place.glob(f"{WORKDIR_PREFIX}*"):
+        number = left.name.removeprefix(WORKDIR_PREFIX).partition("-")[0]
         if number.isdigit() and not Path(f"/proc/{number}").exists():
             shutil.rmtree(left, ignore_errors=True)
 
@@ -153,10 +157,3 @@ def _clear(bench: Bench) -> None:
         shutil.rmtree(bench.workdir, ignore_errors=True)
     finally:
         signal.signal(signal.SIGINT, before)
-
-
-def _find_command() -> Path:
-    for place in (Path(sys.executable).parent / "l2sync", _ROOT / ".venv" / "bin" / "l2sync"):
-        if place.exists():
-            return place
-    return Path(shutil.which("l2sync") or "l2sync")

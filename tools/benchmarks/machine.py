@@ -10,18 +10,17 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-from benchmarks.peers import PEERS
+from benchmarks.peers import PEERS, Peer
 
 _POLICY = Path("/usr/sbin/policy-rc.d")
 
 
-def versions(peers: Sequence[str]) -> dict[str, str]:
+def versions(peers: Sequence[type[Peer]]) -> dict[str, str]:
     """What each peer says of itself; those that are missing are said to be."""
     told = {}
-    for name in peers:
-        kind = PEERS[name]
+    for kind in peers:
         missing = kind.missing()
-        told[name] = f"not installed: {' '.join(sorted(set(missing.values())))}" if missing else kind.version()
+        told[kind.name] = f"not installed: {' '.join(sorted(set(missing.values())))}" if missing else kind.version()
     return told
 
 

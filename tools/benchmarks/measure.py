@@ -13,6 +13,7 @@ class Sizes:
 
     big: int = 256 * MIB
     huge: int = 1024 * MIB
+    written: int = 60_000_000
     files: int = 10_000
     folders: int = 800
     mean: int = 10_000
@@ -23,12 +24,18 @@ class Sizes:
     entries: int = 1_000_000
     nodes: int = 200
 
+    @property
+    def tree_in_memory(self) -> int:
+        """Bytes that the tree of small files takes at the most; each file takes whole pages."""
+        return self.files * (self.mean + 4096)
+
     def scaled(self, factor: float) -> Sizes:
         """The same, all counts and sizes times a factor."""
         return replace(
             self,
             big=max(1, round(self.big * factor)),
             huge=max(64 * 1024, round(self.huge * factor)),
+            written=max(1, round(self.written * factor)),
             files=max(10, round(self.files * factor)),
             folders=max(5, round(self.folders * factor)),
             edits=max(1, round(self.edits * factor)),

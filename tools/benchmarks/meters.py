@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import resource
+import select
 import signal
 import subprocess
 import threading
@@ -42,21 +43,26 @@ class Metered:
         return self.process.returncode
 
     def wait(self, deadline: float) -> int:
-        """The exit status. Raises TimeoutError."""
-        while (status := self.poll()) is None:
-            self.sample()
-            if time.monotonic() > deadline:
-                raise TimeoutError(f"{self.process.args!r} did not end")
-            time.sleep(0.005)
+        """The exit status. It sleeps on a pidfd, since polling would take CPU time from it. Raises TimeoutError."""
+        if self.poll() is None:
+            descriptor = os.pidfd_open(self.pid)
+            try:
+                select.select([descriptor], [], [], max(0.0, deadline - time.monotonic()))
+            finally:
+                os.close(descriptor)
+        if (status := self.poll()) is None:
+            raise TimeoutError(f"{self.process.args!r} did not end")
         return status
+
+    def send_signal(self, number: int) -> None:
+        """Send it a signal, if it still runs."""
+        if self.poll() is None:
+            os.kill(self.pid, number)
 
     def stop(self, patience: float = 10.0) -> int:
         """Ask it to end, and after a while make it; the exit status."""
         for number, seconds in ((signal.SIGTERM, patience), (signal.SIGKILL, 10.0)):
-            if self.poll() is not None:
-                break
-            with contextlib.suppress(ProcessLookupError):
-                os.kill(self.pid, number)
+            self.send_signal(number)
             with contextlib.suppress(TimeoutError):
                 self.wait(time.monotonic() + seconds)
         return self.poll() or 0
@@ -89,7 +95,7 @@ class Metered:
 
 
 @contextlib.contextmanager
-def sampling(processes: Sequence[Metered], pause: float = 0.1) -> Iterator[None]:
+def sampling(processes: Sequence[Metered], pause: float) -> Iterator[None]:
     """Sample all of them in a thread meanwhile; more may be added to the list."""
     ended = threading.Event()
 

@@ -8,10 +8,12 @@ from dataclasses import asdict
 from typing import Any
 
 from benchmarks.measure import Result
+from benchmarks.peers import PEERS
 from benchmarks.scenarios import SCENARIOS
 
-_HEADINGS = ("peer", "seconds", "x link", "x rsync", "x udpcast", "sent/byte", "wire/byte", "cpu s", "peak MB", "equal")
-_RATIOS = ("rsync", "udpcast")
+_COSTS = ("sent/byte", "wire/byte", "cpu s", "sender", "receiver", "peak MB", "equal")
+_RIVALS = ("bare-loop", "rsync", "rsync-ssh", "udpcast")
+"""The peers whose times divide those of all others. Earlier commits do too."""
 _BARE_FIGURES = frozenset({"latency", "settle0", "idle", "million", "crowd", "replay", "ideal"})
 """Scenarios whose time is no time of a transfer."""
 _UNTOLD = frozenset({"flushed_after"})
@@ -23,7 +25,10 @@ def table(results: Sequence[Result]) -> str:
     for scenario in SCENARIOS:
         here = [result for result in results if result.scenario == scenario]
         if here:
-            blocks.append(_align(scenario, _lines(here)))
+            peers = dict.fromkeys(result.peer for result in here)
+            rivals = [peer for peer in peers if peer in _RIVALS or peer not in PEERS]
+            headings = ("peer", "seconds", "x link", *(f"x {rival}" for rival in rivals), *_COSTS)
+            blocks.append(_align(scenario, headings, _lines(here, rivals)))
     return "\n\n".join(blocks)
 
 
@@ -44,7 +49,7 @@ def median(runs: Iterable[Result], figure: Callable[[Result], float | None]) -> 
     return statistics.median(values) if values else None
 
 
-def _lines(results: Sequence[Result]) -> list[Sequence[str]]:
+def _lines(results: Sequence[Result], rivals: Sequence[str]) -> list[Sequence[str]]:
     runs: dict[tuple[str, str], list[Result]] = {}
     for result in results:
         runs.setdefault((result.peer, result.label), []).append(result)
@@ -55,10 +60,10 @@ def _lines(results: Sequence[Result]) -> list[Sequence[str]]:
         good = [run for run in same if not run.failure]
         if not good:
             continue
+        others = {rival: runs.get((rival, label), []) for rival in rivals}
         if good[0].scenario not in _BARE_FIGURES:
-            others = [runs.get((other, label), []) for other in _RATIOS]
-            lines.append(_figures(name, good, others))
-        if figures := _special(good):
+            lines.append(_figures(name, good, list(others.values())))
+        if figures := _special(good, {rival: other for rival, other in others.items() if rival != peer}):
             equal = [_equal(good)] if good[0].scenario in _BARE_FIGURES else []
             lines.append([name, figures, *equal])
     return lines
@@ -75,16 +80,27 @@ def _figures(name: str, runs: Sequence[Result], others: Sequence[Sequence[Result
         f"{statistics.median(run.sender_bytes / max(1, run.payload) for run in runs):.3f}",
         f"{statistics.median(run.segment_bytes / max(1, run.payload) for run in runs):.3f}",
         f"{statistics.median(run.cpu for run in runs):.2f}",
+        f"{statistics.median(run.cpu_sender for run in runs):.2f}",
+        f"{statistics.median(run.cpu_worst_receiver for run in runs):.2f}",
         f"{max(run.peak for run in runs) / 1e6:.0f}",
         _equal(runs),
     ]
 
 
-def _special(runs: Sequence[Result]) -> str:
-    """What only this scenario measures, in one line."""
-    keys = [key for key in runs[0].figures if key not in _UNTOLD]
-    middles = {key: median(runs, lambda run, key=key: run.figures.get(key)) for key in keys}
-    return "  ".join(f"{key} {value:.2f}" for key, value in middles.items() if value is not None)
+def _special(runs: Sequence[Result], rivals: Mapping[str, Sequence[Result]]) -> str:
+    """What only this scenario measures, in one line, each figure with its ratios to the rivals'."""
+
+    def middle(of: Sequence[Result], key: str) -> float | None:
+        return median(of, lambda run: run.figures.get(key))
+
+    parts = []
+    for key in runs[0].figures:
+        if key not in _UNTOLD and (value := middle(runs, key)) is not None:
+            ratios = [
+                f"{ratio} x {name}" for name, other in rivals.items() if (ratio := _ratio(value, middle(other, key)))
+            ]
+            parts.append(f"{key} {value:.2f}" + (f" ({', '.join(ratios)})" if ratios else ""))
+    return "  ".join(parts)
 
 
 def _equal(runs: Sequence[Result]) -> str:
@@ -93,13 +109,13 @@ def _equal(runs: Sequence[Result]) -> str:
     return f"yes, {runs[0].leniency}" if runs[0].leniency else "yes"
 
 
-def _align(scenario: str, lines: Iterable[Sequence[str]]) -> str:
-    rows = [row for row in lines if len(row) == len(_HEADINGS)]
-    others = [row for row in lines if len(row) != len(_HEADINGS)]
+def _align(scenario: str, headings: Sequence[str], lines: Sequence[Sequence[str]]) -> str:
+    rows = [row for row in lines if len(row) == len(headings)]
+    others = [row for row in lines if len(row) != len(headings)]
     text = [f"== {scenario}: {SCENARIOS[scenario].about}"]
     if rows:
-        rows.insert(0, _HEADINGS)
-        widths = [max(len(row[column]) for row in rows) for column in range(len(_HEADINGS))]
+        rows.insert(0, headings)
+        widths = [max(len(row[column]) for row in rows) for column in range(len(headings))]
         text += ["  ".join(cell.rjust(width) for cell, width in zip(row, widths, strict=True)) for row in rows]
     text += ["  ".join(row) for row in others]
     return "\n".join(text)

@@ -26,6 +26,11 @@ class Reserve:
             for _ in range((self._size - file.tell()) // _BLOCK):
                 file.write(zeros)
 
+    def touch(self) -> None:
+        """Hold and free at once, right before a single change."""
+        self.hold()
+        self.free()
+
     def free(self) -> None:
         """Let go of all."""
         self._place.unlink(missing_ok=True)
@@ -34,5 +39,5 @@ class Reserve:
 def is_tmpfs(path: Path) -> bool:
     """Whether a path lies in memory."""
     mounts = [line.split() for line in Path("/proc/self/mounts").read_text().splitlines()]
-    hold_manager = [mount for mount in mounts if path.resolve().is_relative_to(mount[1])]
-    return max(hold_manager, key=lambda mount: len(mount[1]))[2] == "tmpfs"
+    above = [mount for mount in mounts if path.resolve().is_relative_to(mount[1])]
+    return max(above, key=lambda mount: len(mount[1]))[2] == "tmpfs"

@@ -4,21 +4,26 @@ from __future__ import annotations
 
 import subprocess
 import sys
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 
 from benchmarks.measure import Result
-from benchmarks.peers import PEERS, Peer, Unable
+from benchmarks.peers import Peer, Unable
 from benchmarks.scenarios import SCENARIOS, Scenario
 from benchmarks.stage import Bench, Stage
 
-_FAILURES = (Unable, TimeoutError, subprocess.SubprocessError)
+FAILURES = (Unable, TimeoutError, subprocess.SubprocessError)
 
 
-def run(bench: Bench, peers: Sequence[str], scenarios: Sequence[str]) -> list[Result]:
+def turns(peers: Sequence[type[Peer]], runs: int, once: Collection[str] = ()) -> list[type[Peer]]:
+    """The peers in turn, so many times. Those named in ``once`` take part in the first run only."""
+    return [kind for number in range(runs) for kind in peers if number == 0 or kind.name not in once]
+
+
+def run(bench: Bench, peers: Sequence[type[Peer]], scenarios: Sequence[str]) -> list[Result]:
     """Every scenario with every peer that knows it. Raises LabError where no lab can be had at all."""
     results = []
-    for name in peers:
-        for result in _run_peer(bench, PEERS[name], [SCENARIOS[scenario] for scenario in scenarios]):
+    for kind in peers:
+        for result in _run_peer(bench, kind, [SCENARIOS[scenario] for scenario in scenarios]):
             results.append(result)
             _tell(result)
     return results
@@ -51,7 +56,7 @@ def _run_group(bench: Bench, kind: type[Peer], scenarios: Sequence[Scenario]) ->
                 yield from results
                 if any(result.failure for result in results):
                     break
-    except _FAILURES as error:
+    except FAILURES as error:
         yield Result(scenarios[min(done, len(scenarios) - 1)].name, kind.name, _describe(error))
         done += 1
     for scenario in scenarios[done:]:
@@ -66,7 +71,7 @@ def _act(scenario: Scenario, stage: Stage) -> Iterable[Result]:
 def _guarded(scenario: Scenario, kind: type[Peer], play: Callable[[], Iterable[Result]]) -> Iterator[Result]:
     try:
         yield from play()
-    except _FAILURES as error:
+    except FAILURES as error:
         yield Result(scenario.name, kind.name, _describe(error))
 
 

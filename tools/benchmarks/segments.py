@@ -9,7 +9,6 @@ import argparse
 import os
 import shutil
 import statistics
-import subprocess
 import sys
 import tempfile
 import time
@@ -17,91 +16,66 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from benchmarks import machine
-from benchmarks.peers import L2sync, Peer, Syncthing, Unable
-from benchmarks.peers.rsync_ssh import RsyncSsh
-from benchmarks.trees import difference, make_tree, marks
+from benchmarks.measure import Result, Sizes
+from benchmarks.options import add_against
+from benchmarks.peers import PEERS, Peer, set_up_builds
+from benchmarks.report import median
+from benchmarks.run import FAILURES, turns
+from benchmarks.scenarios.wide import DELAY_S, HOSTS, RATE, copy_wide
+from benchmarks.stage import WORKDIR_PREFIX, Bench
 from l2sync.testing.agents import wait
-from l2sync.testing.joined_agents import PORT, JoinedCluster
-from l2sync.testing.joined_lab import JoinedLab
-from l2sync.testing.lab import Host
+from l2sync.testing.joined_agents import JoinedCluster
 
-HOSTS = (4, 3, 3)
-DELAY_S = 0.02
-RATE = 50.0
+_PEERS = "l2sync,rsync-ssh,syncthing"
 _PATIENCE_S = 900.0
-_TIDYING_S = 15.0
 _KILLS = 20
 _STREAM = 8 << 20
+_HEADINGS = (
+    "",
+    "time",
+    "x one copy",
+    "l2sync's time / this",
+    "sent to each segment, x payload",
+    "on all links, x payload",
+    "CPUs busy",
+)
 
 
-class Joined(L2sync):
-    """Agents and gates."""
-
-    lab: JoinedLab
-
-    def configuration(self, host: Host, key: Path) -> str:
-        """With the segment, and the first host of each as overlord."""
-        segment = next(number for number, lab in enumerate(self.lab.segments) if host in lab.hosts)
-        text = super().configuration(host, key).replace("[cluster]", f'[cluster]\nsegment = "rack{segment}"', 1)
-        overlords = ", ".join(f'"{lab.hosts[0].address}:{PORT}"' for lab in self.lab.segments)
-        return f'{text}\n[overlay]\nlisten = ["{host.address}:{PORT}"]\noverlords = [{overlords}]\n'
-
-    def join(self, deadline: float) -> None:
-        self.await_all(lambda host: bool(self.status(host.number)), self.hosts, deadline, "an answer")
-        subprocess.run([self.command, "quorum", "start", "--socket", self.socket(0)], check=True, capture_output=True)
-        for host in self.hosts:
-            place = ["--config", self.home(host) / "l2sync.toml", "--socket", self.socket(host.number)]
-            self.launch(host, [self.command, "gate", *place])
+def _copy(bench: Bench, kind: type[Peer], hosts: Sequence[int]) -> Result:
+    """One run of a peer. A failure is a result too."""
+    try:
+        result = copy_wide(bench, kind, hosts)
+    except FAILURES as error:
+        result = Result("wide", kind.name, str(error) or type(error).__name__)
+    if result.differences:
+        result.failure = f"the trees differ in {len(result.differences)} entries, such as {result.differences[0]}"
+    print(f"{kind.name}: {result.failure or f'{result.seconds:.1f} s'}", file=sys.stderr, flush=True)
+    return result
 
 
-def copy(kind: type[Peer], tree: Path, size: int, place: Path, hosts: Sequence[int], rate: float) -> str:
-    """Let a peer copy the tree. Returns cells: time, times one copy at ``rate``, bytes on the links, load."""
-    with JoinedLab(hosts, delay=DELAY_S, rate=rate) as lab:
-        peer = kind(lab, place)
-        try:
-            peer.start(time.monotonic() + 180)
-            peer.prepare()
-            wanted = marks(tree, None, peer.strictness)
-            before = [link.sent_from(0) for link in lab.links if 0 in link.ends]
-            total = _on_all(lab)
-            begin, idle = time.monotonic(), _idle_s()
-            for entry in tree.iterdir():
-                entry.rename(peer.source / entry.name)
-            try:
-                peer.transfer(wanted, begin + _PATIENCE_S)
-                seconds = time.monotonic() - begin
-                busy = 1 - (_idle_s() - idle) / seconds
-                sent = [link.sent_from(0) for link in lab.links if 0 in link.ends]
-                total = _on_all(lab) - total
-                _judge(peer)
-            finally:
-                for entry in peer.source.iterdir():
-                    if entry.name not in peer.strictness.own:
-                        entry.rename(tree / entry.name)
-        finally:
-            peer.stop()
-    each = " and ".join(f"{(now - then) / size:.2f}" for now, then in zip(sent, before, strict=True))
-    one_copy = size * 8 / rate / 1e6
-    return f"{seconds:.1f} s | {seconds / one_copy:.2f} | {each} | {total / size:.2f} | {100 * busy:.0f} %"
+def _table(results: Sequence[Result]) -> str:
+    """The medians of each peer, as Markdown."""
+    ours = median([result for result in results if result.peer == "l2sync"], lambda run: run.seconds)
+    rows: list[Sequence[str]] = [_HEADINGS, ["---"] * len(_HEADINGS)]
+    for peer in dict.fromkeys(result.peer for result in results):
+        cells = [peer, *_cells([result for result in results if result.peer == peer], ours)]
+        rows.append(cells + [""] * (len(_HEADINGS) - len(cells)))
+    return "\n".join(f"| {' | '.join(row)} |" for row in rows)
 
 
-def _idle_s() -> float:
-    """For how long a processor has had nothing to do, on average."""
-    return float(Path("/proc/uptime").read_text().split()[1]) / (os.cpu_count() or 1)
-
-
-def _on_all(lab: JoinedLab) -> int:
-    return sum(link.sent_from(end) for link in lab.links for end in link.ends)
-
-
-def _judge(peer: Peer) -> None:
-    """Raises Unable if the trees differ."""
-    end = time.monotonic() + _TIDYING_S
-    for tree in peer.trees[1:]:
-        while found := difference(peer.source, tree, peer.strictness):
-            if not peer.live or time.monotonic() > end:
-                raise Unable(f"{peer.name}: {tree} differs in {len(found)} entries, such as {found[0]}")
-            time.sleep(0.2)
+def _cells(runs: Sequence[Result], ours: float | None) -> list[str]:
+    if failures := [run.failure for run in runs if run.failure]:
+        return [failures[0].splitlines()[0]]
+    seconds = statistics.median(run.seconds for run in runs)
+    figures = {key: statistics.median(run.figures[key] for run in runs) for key in runs[0].figures}
+    return [
+        f"{seconds:.1f} s",
+        f"{median(runs, lambda run: run.link_ratio):.2f}",
+        f"{ours / seconds:.2f}" if ours else "",
+        " and ".join(f"{value:.2f}" for key, value in figures.items() if key.startswith("to_segment")),
+        f"{median(runs, lambda run: run.segment_bytes / run.payload):.2f}",
+        f"{figures['busy_percent']:.0f} %",
+    ]
 
 
 def gaps(place: Path, session_s: int, kills: int) -> list[float]:
@@ -148,35 +122,29 @@ def main(arguments: Sequence[str]) -> int:
     parser.add_argument("--rate", type=float, default=RATE, help="of the links for the tree, in Mbit/s (50)")
     parser.add_argument("--kills", type=int, default=_KILLS, help=f"how often a bridge is killed ({_KILLS})")
     parser.add_argument("--session", type=int, default=10, help="session_s in [overlay] (10)")
-    parser.add_argument("--only", default="", help="names of peers, with commas between them; by default, all")
+    parser.add_argument("--only", default=_PEERS, help="names of peers, with commas between them (%(default)s)")
+    parser.add_argument("--runs", type=int, default=1, help="how often; the median is shown (1)")
+    add_against(parser)
     parser.add_argument("--workdir", type=Path, default=Path("/dev/shm"), help="for the trees (/dev/shm)")
     options = parser.parse_args(arguments)
-    kinds: list[type[Peer]] = [Joined, RsyncSsh, Syncthing]
+    able = {name: kind for name, kind in PEERS.items() if "wide" in kind.scenarios}
+    for unknown in set(options.only.split(",")).difference(able):
+        parser.error(f"{unknown!r} is none of {', '.join(able)}")
+    kinds = [able[name] for name in options.only.split(",")]
     if options.install:
         missing = {package for kind in kinds for package in kind.missing().values()}
         return machine.apt(sorted(missing)) if missing else 0
-    L2sync.command = Path(sys.executable).parent / "l2sync"
-    place = Path(tempfile.mkdtemp(prefix=f"l2sync-bench-{os.getpid()}-", dir=options.workdir))
-    good = True
+    kinds = [*(kind for kind in kinds if not kind.missing()), *set_up_builds(None, options.against)]
+    place = Path(tempfile.mkdtemp(prefix=f"{WORKDIR_PREFIX}{os.getpid()}-", dir=options.workdir))
+    bench = Bench(Sizes(files=options.files, mean=options.mean), place, rate=options.rate, timeout=_PATIENCE_S)
     try:
-        size = make_tree(place / "tree", options.files, options.files // 12, options.mean, seed=1)
-        print(f"{machine.description()}\n{options.files:,} files, {size / 1e6:.1f} MB\n")
-        print("| | time | x one copy | sent to each segment, x payload | on all links, x payload | processors busy |")
-        print("| --- | --- | --- | --- | --- | --- |", flush=True)
-        for kind in kinds:
-            if (options.only and kind.name not in options.only.split(",")) or kind.missing():
-                continue
-            try:
-                cells = copy(kind, place / "tree", size, place / kind.name.split()[-1], options.hosts, options.rate)
-                print(f"| {kind.name} | {cells} |", flush=True)
-            except (Unable, TimeoutError) as error:
-                good = False
-                print(f"| {kind.name} | {str(error).splitlines()[0]} | | | | |", flush=True)
-                print(error, file=sys.stderr)
+        results = [_copy(bench, kind, options.hosts) for kind in turns(kinds, options.runs)]
+        size = max((result.payload for result in results), default=0)
+        print(f"{machine.description()}\n{options.files:,} files, {size / 1e6:.1f} MB\n\n{_table(results)}", flush=True)
         if options.kills:
             times = gaps(place / "gaps", options.session, options.kills)
             told = f"median {statistics.median(times):.2f} s, longest {max(times):.2f} s, of {len(times)}"
             print(f"\nwithout service after a bridge's death, with session_s = {options.session}: {told}")
     finally:
         shutil.rmtree(place, ignore_errors=True)
-    return 0 if good else 1
+    return 0 if all(result.good for result in results) else 1

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import os
 import shutil
 import subprocess
 import tempfile
 import threading
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -20,7 +22,13 @@ from benchmarks.reserve import Reserve, is_tmpfs
 from benchmarks.trees import Mark, difference, marks
 from l2sync.testing.lab import Host, Lab
 
+WORKDIR_PREFIX = "l2sync-bench-"
 _START_PATIENCE = 60.0
+_SAMPLING_S = 0.25
+"""Seconds between samples of the memory of processes that end with a transfer. Each sample takes CPU time from it."""
+_LIVE_SAMPLING_S = 2.0
+"""The same for tools that run all the time, whose peaks the kernel still knows afterwards."""
+_RESOLUTION_S = 0.001
 _TIDYING = 15.0
 """Seconds that a tool which runs all the time may take after the last file, for times of folders and the like."""
 
@@ -74,20 +82,25 @@ class Bench:
         patience: float = _START_PATIENCE,
     ) -> Iterator[Stage]:
         """A lab with the peer running on fresh trees; `before` may fill them first. All of it ends with the block."""
-        place = Path(tempfile.mkdtemp(prefix=f"{kind.name}-", dir=self.workdir))
         hosts = conditions.receivers + 1
+        with self.place(kind) as place, Lab(hosts, rate=conditions.rate, mtu=conditions.mtu, addresses=True) as lab:
+            peer = kind(lab, place, eager)
+            try:
+                if before is not None:
+                    before(peer)
+                if conditions.loss:
+                    lab.lose(conditions.loss)
+                peer.start(time.monotonic() + patience)
+                yield Stage(self, peer, lab, conditions)
+            finally:
+                peer.stop()
+
+    @contextmanager
+    def place(self, kind: type[Peer]) -> Iterator[Path]:
+        """A new directory for a peer's trees and logs. It is cleared away after the block."""
+        place = Path(tempfile.mkdtemp(prefix=f"{kind.name}-", dir=self.workdir))
         try:
-            with Lab(hosts, rate=conditions.rate, mtu=conditions.mtu, addresses=True) as lab:
-                peer = kind(lab, place, eager)
-                try:
-                    if before is not None:
-                        before(peer)
-                    if conditions.loss:
-                        lab.lose(conditions.loss)
-                    peer.start(time.monotonic() + patience)
-                    yield Stage(self, peer, lab, conditions)
-                finally:
-                    peer.stop()
+            yield place
         finally:
             if not self.keep:
                 _retire(place, self.workdir / "old")
@@ -128,27 +141,30 @@ class Stage:
         looked at beforehand, since that takes time. arrivals: gets the seconds that each receiver took by itself.
         """
         peer, deadline = self.peer, time.monotonic() + self.bench.timeout
+        wanted = marks(prepared, None, peer.strictness) if prepared is not None else []
         peer.prepare()
         ended = {id(metered) for metered in peer.metered if metered.poll() is not None}
         for metered in peer.metered:
             metered.forget_peak()
         cpu = {id(metered): metered.cpu() for metered in peer.metered}
         wire = self.traffic()
-        wanted = marks(prepared, None, peer.strictness) if prepared is not None else []
         if self.reserve is not None:
             self.reserve.free()
         change()
         begin = result.began = time.monotonic()
         wanted = wanted or marks(peer.source, paths, peer.strictness)
-        with sampling(peer.metered), _arriving(peer, wanted, begin, deadline, arrivals):
+        pause = _LIVE_SAMPLING_S if peer.live else _SAMPLING_S
+        with sampling(peer.metered, pause), _arriving(peer, wanted, begin, deadline, arrivals):
             with self.bench.during(f"waiting for {result.title}"):
                 peer.transfer(wanted, deadline)
-            result.seconds = time.monotonic() - begin
+            result.seconds = max(_RESOLUTION_S, peer.completed() - begin)
         result.sender_bytes, result.segment_bytes = self.sent_since(wire)
         if isinstance(peer, L2sync):
             with self.bench.during(f"waiting for the agent's word on {result.title}"):
                 peer.flush(deadline - time.monotonic())
             result.figures["flushed_after"] = time.monotonic() - begin
+        for metered in peer.metered:
+            metered.sample()
         peer.conclude()
         self._bill(result, cpu, ended)
         if self.reserve is not None:
@@ -165,6 +181,11 @@ class Stage:
         sent = [now - then for now, then in zip(self.traffic(), before, strict=True)]
         return sent[0], sum(sent)
 
+    def touch_memory(self, size: int) -> None:
+        """Have the pages at hand that so many bytes at each receiver will take, where trees lie in memory."""
+        with self.bench.during("filling memory"):
+            Reserve(self.bench.workdir, size * self.conditions.receivers).touch()
+
     @contextmanager
     def reserving(self, size: int) -> Iterator[None]:
         """Between measured changes hold as much memory as each will take, where trees lie in memory."""
@@ -179,14 +200,8 @@ class Stage:
 
     def judge(self, result: Result) -> None:
         """Compare all trees with the source, as strictly as the peer claims."""
-        peer, deadline = self.peer, time.monotonic() + _TIDYING
-        for number, tree in enumerate(peer.trees[1:], 1):
-            with self.bench.during(f"comparing host{number}'s tree with the source after {result.title}"):
-                while found := difference(peer.source, tree, peer.strictness):
-                    if not peer.live or time.monotonic() > deadline:
-                        break
-                    time.sleep(0.2)
-            result.differences += found
+        with self.bench.during(f"comparing the trees with the source after {result.title}"):
+            result.differences += compare_trees(self.peer)
 
     @contextmanager
     def unshaped(self) -> Iterator[None]:
@@ -213,6 +228,19 @@ class Stage:
         result.cpu_sender = result.cpu - sum(others)
         result.cpu_worst_receiver = max(others, default=0.0)
         result.peak = max((metered.peak() for metered in active), default=0)
+
+
+def compare_trees(peer: Peer) -> list[str]:
+    """The differences between the source and the receivers' trees. A tool that runs all the time may tidy up first."""
+    deadline = time.monotonic() + _TIDYING
+
+    def compare(tree: Path) -> list[str]:
+        while (found := difference(peer.source, tree, peer.strictness)) and peer.live and time.monotonic() < deadline:
+            time.sleep(0.2)
+        return found
+
+    with ThreadPoolExecutor(os.cpu_count()) as pool:
+        return [line for found in pool.map(compare, peer.trees[1:]) for line in found]
 
 
 @contextmanager

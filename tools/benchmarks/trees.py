@@ -11,8 +11,12 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from random import Random
 
+from blake3 import blake3
+
 MIB = 1 << 20
-_BLOCK = 4 * MIB
+BIG_FILE = "big.bin"
+_BLOCK = MIB
+_PROBES = 32
 _SECOND = 1_000_000_000
 
 
@@ -62,18 +66,27 @@ class Mark:
         return cls(path, kind, size, 0 if kind == stat.S_IFLNK else found.st_mtime_ns)
 
     def shown_by(self, root: Path) -> bool:
-        """Whether the path looks so below this root; time 0 stands for any, one without fraction for its second."""
-        there = Mark.of(root, self.path)
-        return there is not None and (there == self or replace(there, mtime_ns=_rounded(there, self.mtime_ns)) == self)
+        """Whether the path looks so below this root."""
+        return self.shown_since(root) is not None
+
+    def shown_since(self, root: Path) -> int | None:
+        """The ctime of the path below this root, if it looks so there."""
+        try:
+            found = os.lstat(f"{root}/{self.path}")
+        except OSError:
+            return None
+        if stat.S_IFMT(found.st_mode) != self.kind or (self.kind != stat.S_IFDIR and found.st_size != self.size):
+            return None
+        return found.st_ctime_ns if _rounded(found.st_mtime_ns, self.mtime_ns) == self.mtime_ns else None
 
 
 def make_big(root: Path, size: int, seed: int) -> int:
     """One file of incompressible bytes; its size."""
-    random = Random(seed)
+    stream = blake3(str(seed).encode())  # several times as fast as Random
     root.mkdir(parents=True)
-    with open(root / "big.bin", "wb") as file:
+    with open(root / BIG_FILE, "wb") as file:
         for start in range(0, size, _BLOCK):
-            file.write(random.randbytes(min(_BLOCK, size - start)))
+            file.write(stream.digest(min(_BLOCK, size - start), seek=start))
     return size
 
 
@@ -154,23 +167,30 @@ def _asked(mark: Mark, strictness: Strictness) -> int:
     return mark.mtime_ns if strictness.fractions else mark.mtime_ns // _SECOND * _SECOND
 
 
-def _rounded(mark: Mark, wanted: int) -> int:
+def _rounded(mtime_ns: int, wanted: int) -> int:
+    """A time as exact as the wanted one: 0 stands for any, and one without a fraction for its second."""
     if wanted % _SECOND:
-        return mark.mtime_ns
-    return mark.mtime_ns // _SECOND * _SECOND if wanted else 0
+        return mtime_ns
+    return mtime_ns // _SECOND * _SECOND if wanted else 0
 
 
-def wait_for(wanted: list[Mark], roots: Iterable[Path], deadline: float, pause: float = 0.01) -> None:
-    """Return when every root shows every mark. Raises TimeoutError, which names the first one missing.
+def wait_for(wanted: list[Mark], roots: Iterable[Path], deadline: float, pause: float = 0.02) -> float:
+    """Wait until every root shows every mark; returns when the last one changed, by the monotonic clock.
 
-    Each root is looked at from its first missing mark on, so that waiting costs next to no processor time.
+    A few marks are polled, and all are checked only when these have arrived everywhere. The moment comes from the
+    ctimes. So the check takes no CPU time from the transfer, and is not part of its duration.
+    Raises TimeoutError, which names the first mark that is missing.
     """
-    for root in roots:
-        for mark in wanted:
-            while not mark.shown_by(root):
-                if time.monotonic() > deadline:
-                    raise TimeoutError(f"{root}: there is {Mark.of(root, mark.path)}, not yet {mark}")
-                time.sleep(pause)
+    roots, latest = list(roots), 0
+    for chosen in (wanted[:: -max(1, len(wanted) // _PROBES)][::-1], wanted):
+        for root in roots:
+            for mark in chosen:
+                while (changed := mark.shown_since(root)) is None:
+                    if time.monotonic() > deadline:
+                        raise TimeoutError(f"{root}: there is {Mark.of(root, mark.path)}, not yet {mark}")
+                    time.sleep(pause)
+                latest = max(latest, changed)
+    return time.monotonic() - (time.time_ns() - latest) / _SECOND
 
 
 def difference(one: Path, other: Path, strictness: Strictness = STRICT) -> list[str]:

@@ -8,18 +8,22 @@ import subprocess
 import sys
 import tempfile
 import time
+from dataclasses import replace
+from importlib.metadata import version
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
 ROOT = Path(__file__).resolve().parents[3]
 sys.path.insert(0, str(ROOT / "tools"))
 
-from benchmarks import stream  # noqa: E402
+from benchmarks import builds, stream  # noqa: E402
 from benchmarks.measure import Sizes  # noqa: E402
-from benchmarks.meters import Metered  # noqa: E402
+from benchmarks.meters import Metered, sampling  # noqa: E402
 from benchmarks.peers import PEERS  # noqa: E402
 from benchmarks.reserve import Reserve  # noqa: E402
+from benchmarks.run import turns  # noqa: E402
 from benchmarks.scenarios import SCENARIOS  # noqa: E402
 from benchmarks.stage import Bench  # noqa: E402
 from benchmarks.trees import (  # noqa: E402
@@ -60,6 +64,30 @@ def test_waiting_names_what_has_not_arrived(tmp_path: Path) -> None:
     with pytest.raises(TimeoutError, match="part00"):
         wait_for(marks(tmp_path / "source"), [tmp_path / "target"], time.monotonic())
     wait_for(marks(tmp_path / "source"), [tmp_path / "source"], time.monotonic())
+
+
+def test_waiting_checks_every_mark_and_tells_when_the_last_one_changed(tmp_path: Path) -> None:
+    make_tree(tmp_path, 200, 5, 10, seed=3)
+    wanted = marks(tmp_path)
+    last = max(os.lstat(tmp_path / mark.path).st_ctime for mark in wanted)
+    with mock.patch("time.monotonic", return_value=500.0), mock.patch("time.time_ns", return_value=(last + 60) * 1e9):
+        assert wait_for(wanted, [tmp_path], 0.0) == pytest.approx(440.0)
+    for mark in wanted[:2]:  # they can't both be among the few that are polled
+        with pytest.raises(TimeoutError, match=mark.path):
+            wait_for([replace(one, size=-1) if one is mark else one for one in wanted], [tmp_path], 0.0)
+
+
+def test_peers_take_turns_and_some_only_the_first() -> None:
+    peers = [PEERS["l2sync"], PEERS["l2sync-python"], PEERS["rsync"]]
+    assert turns(peers, 2, once=["l2sync-python"]) == [*peers, peers[0], peers[2]]
+
+
+def test_an_earlier_commit_gets_what_our_environment_lacks(tmp_path: Path) -> None:
+    (tmp_path / "setup.cfg").write_text("[options]\ninstall_requires =\n    click>=8.1\n    long-gone>=1\n")
+    assert builds.missing_requirements(tmp_path) == ["long-gone>=1"]
+    pins = [f"{pin} \\\n    --hash=sha256:0" for pin in (f"trio=={version('trio')}", "click==0.1", "long-gone==1")]
+    (tmp_path / "requirements.lock").write_text("\n    # via l2sync\n".join(pins))
+    assert builds.missing_requirements(tmp_path) == pins[1:]
 
 
 @pytest.mark.skipif(not Path("/dev/shm").is_dir(), reason="needs a file system in memory")
@@ -108,7 +136,8 @@ def test_a_process_bill_has_its_children_in_it() -> None:
         "import subprocess, sys; subprocess.run([sys.executable, '-c', 'x = bytearray(50 << 20); sum(range(10**6))'])"
     )
     metered = Metered(subprocess.Popen([sys.executable, "-c", burn]), "sender")
-    assert metered.wait(time.monotonic() + 30) == 0
+    with sampling([metered], 0.005):
+        assert metered.wait(time.monotonic() + 30) == 0
     assert metered.cpu() > 0
     assert metered.peak() > 50 << 20
 

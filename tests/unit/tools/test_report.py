@@ -31,7 +31,7 @@ def test_the_report_shows_ratios_failures_and_differences() -> None:
     results = [good, unequal, Result("tree", "l2sync", failure="it broke")]
     results.append(Result("idle", "l2sync", seconds=20.0, figures={"cpu_percent_worst": 0.5}))
     lines = report.table(results).splitlines()
-    assert lines[2].split() == ["l2sync", "10.00", "1.25", "0.12", "1.030", "1.040", "0.00", "0", "yes"]
+    assert lines[2].split() == ["l2sync", "10.00", "1.25", "0.12", "1.030", "1.040", *["0.00"] * 3, "0", "yes"]
     assert "DIFFERENT" in lines[3]
     assert "FAILED: it broke" in report.table(results)
     assert "cpu_percent_worst 0.50" in report.table(results)
@@ -60,15 +60,44 @@ def test_a_line_does_not_hold_after_a_failure_unequal_trees_or_no_measurement() 
 def test_a_line_over_several_labels_is_judged_by_the_worst() -> None:
     line = table.Line("fan-out", "time", "round", "receivers", lambda result: result.seconds, most=11.0)
     results = [big("l2sync", 10.0, "1 receivers"), big("l2sync", 12.0, "16 receivers")]
-    assert (table.judge(line, results).got, table.judge(line, results).ok) == ("12", False)
+    assert (table.judge(line, results).got, table.judge(line, results).ok) == ("12.0", False)
 
 
 def test_every_line_draws_on_a_round_that_measures_it() -> None:
     for line in table.LINES:
         one = table.ROUNDS[line.round]
         assert line.scenario in one.scenarios
-        assert {"l2sync", line.against or "l2sync"} <= set(one.peers)
-        assert all(line.scenario in PEERS[peer].scenarios for peer in one.peers if peer in ("l2sync", line.against))
+        for peer in (line.peer, line.against or line.peer):
+            assert one.admits(peer)
+            assert line.scenario in PEERS.get(peer, PEERS["l2sync-python"]).scenarios
+    assert {line.round for line in table.LINES} == set(table.ROUNDS)
+
+
+def test_the_python_path_and_earlier_commits_stand_beside_a_line() -> None:
+    results = [big("l2sync", 4.0), big("l2sync-python", 20.0), big("rsync", 10.0), big("0123abcd", 16.0)]
+    row = table.fill_line(LINE, results, {result.peer for result in results})
+    assert (row.got, row.ok) == ("0.400", True)
+    assert row.beside["l2sync-python"] == "2.000"
+    assert row.beside["0123abcd"].startswith("1.600")
+    assert row.beside["0123abcd"].endswith("0.25)")
+    assert "| ok | l2sync-python | 0123abcd |" in table.as_markdown([row], "two cores", {}, scale=1.0, runs=1)
+
+
+def test_a_line_against_a_commit_is_judged_only_if_that_commit_was_chosen() -> None:
+    line = table.Line("big", "time", "round", "big", lambda result: result.seconds, most=0.8, against="0123abcd")
+    row = table.fill_line(line, [big("l2sync", 9.0)], {"l2sync"})
+    assert (row.got, row.judged) == ("needs --against 0123abcd", False)
+    assert not table.fill_line(line, [big("l2sync", 9.0)], {"l2sync", "0123abcd"}).ok
+    assert not table.fill_line(line, [big("l2sync", 9.0), big("0123abcd", 10.0)], {"l2sync", "0123abcd"}).ok
+
+
+def test_the_report_divides_by_an_earlier_commit() -> None:
+    results = [big("l2sync", 4.0), big("0123abcd", 16.0)]
+    results += [Result("settle0", peer, figures={"median_ms": ms}) for peer, ms in (("l2sync", 20), ("0123abcd", 40))]
+    lines = report.table(results).splitlines()
+    assert "x 0123abcd" in lines[1]
+    assert lines[2].split()[3] == "0.25"
+    assert "median_ms 20.00 (0.50 x 0123abcd)" in lines[-2]
 
 
 def test_the_table_is_markdown_and_says_when_it_was_only_tried() -> None:
@@ -87,6 +116,8 @@ def test_the_table_is_markdown_and_says_when_it_was_only_tried() -> None:
         (["slow", "--receivers", "1"], "--receivers 2"),
         (["big", "--plot", "x.png"], "receivers and loss"),
         (["big", "--table"], "name no scenarios"),
+        (["--rounds", "one"], "rounds of --table"),
+        (["--table", "--rounds", "none"], "'none' is none of"),
         (["--losses", "2"], "below 1"),
         (["--rate", "-1"], "0 or more"),
     ],

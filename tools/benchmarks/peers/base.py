@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import shutil
+import signal
 import subprocess
 import time
 from abc import ABC, abstractmethod
@@ -17,7 +18,7 @@ from l2sync.testing.joined_lab import JoinedLab
 from l2sync.testing.lab import Host, Lab
 
 SENDER, RECEIVER = "sender", "receiver"
-COPYING = frozenset({"big", "tree", "edits", "delta", "rename", "slow", "loss", "receivers", "bare", "fair"})
+COPYING = frozenset({"big", "tree", "edits", "delta", "rename", "slow", "loss", "receivers", "fair", "cp", "wide"})
 """What a tool can do that is started for each copy."""
 WATCHING = COPYING | {"latency", "settle0"}
 """What a tool can do that waits for changes by itself."""
@@ -109,10 +110,16 @@ class Peer(ABC):
     def transfer(self, wanted: list[Mark], deadline: float) -> None:
         """Return when all hosts have what the source has. Raises Unable, TimeoutError."""
 
+    def completed(self) -> float:
+        """When the transfer that has just returned was complete, by the monotonic clock."""
+        return time.monotonic()
+
     def conclude(self) -> None:  # noqa: B027
         """After a transfer's time: end what `prepare` set up."""
 
     def stop(self) -> None:
+        for metered in self.metered:
+            metered.send_signal(signal.SIGTERM)  # so that they end side by side
         for metered in self.metered:
             metered.stop()
 
@@ -131,10 +138,13 @@ class Watcher(Peer):
 
     def transfer(self, wanted: list[Mark], deadline: float) -> None:
         try:
-            wait_for(wanted, self.trees[1:], deadline)
+            self._completed = wait_for(wanted, self.trees[1:], deadline)
         except TimeoutError as error:
             self.check_alive()
             raise self.complain(str(error)) from error
+
+    def completed(self) -> float:
+        return self._completed
 
     def check_alive(self) -> None:
         """Raise Unable if a process that should run all the time has ended."""
@@ -153,9 +163,9 @@ class Watcher(Peer):
 
 
 def _name(metered: Metered) -> str:
-    """The program, behind `ip netns exec NAMESPACE`."""
+    """The command's first words, behind `ip netns exec NAMESPACE`."""
     arguments = metered.process.args
-    return " ".join(map(str, arguments[4:6])) if isinstance(arguments, list) else str(arguments)
+    return " ".join(map(str, arguments[4:9])) if isinstance(arguments, list) else str(arguments)
 
 
 def find(tool: str) -> str | None:

@@ -5,12 +5,18 @@ from __future__ import annotations
 import json
 import subprocess
 import time
+from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, ClassVar
 
+from benchmarks import builds
+from benchmarks.builds import Build
 from benchmarks.meters import Metered
 from benchmarks.peers.base import Unable, Watcher
 from benchmarks.trees import Mark
+from l2sync.agent.control.client import Client, NoAgent, RequestFailed
+from l2sync.schema.requests import FlushQuery, StatusQuery
 from l2sync.testing.lab import Host, Lab
 
 _CONFIGURATION = """\
@@ -31,21 +37,21 @@ path = "{tree}"
 settle_ms = {settle}
 """
 _SETTLE = 50
+_IN_PROCESS = frozenset({"crowd", "replay", "ideal"})
+"""Scenarios that import l2sync and start no agent. They can measure only this checkout."""
 
 
 class L2sync(Watcher):
     """Agents that run all the time; a transfer is what they do by themselves when the tree changes."""
 
     name = "l2sync"
-    scenarios = Watcher.scenarios | {"idle", "million", "crowd", "replay", "ideal", "storm"}
-    command: ClassVar[Path] = Path("l2sync")
-    """The program; set from the command line."""
+    scenarios = Watcher.scenarios | {"idle", "million", "storm"} | _IN_PROCESS
+    build: ClassVar[Build] = Build(paths=(builds.ROOT,))
     destination: ClassVar[str] = "broadcast"
 
     @classmethod
     def version(cls) -> str:
-        done = subprocess.run([cls.command, "--version"], capture_output=True, text=True, check=False)
-        return done.stdout.strip() or "of unknown version"
+        return cls.build.describe()
 
     def __init__(self, lab: Lab, folder: Path, eager: bool = False) -> None:
         super().__init__(lab, folder, eager)
@@ -55,7 +61,8 @@ class L2sync(Watcher):
     def start(self, deadline: float) -> None:
         """Start all agents, and return when each sees all others online and all trees equal."""
         key = self.folder / "cluster.key"
-        done = subprocess.run([self.command, "keygen", key], capture_output=True, text=True, check=False)
+        command = [*self.build.command, "keygen", str(key)]
+        done = subprocess.run(command, env=self.build.environment, capture_output=True, text=True, check=False)
         if done.returncode != 0:
             raise Unable(f"l2sync keygen: {(done.stderr or done.stdout).strip()}")
         for host in self.hosts:
@@ -83,7 +90,8 @@ class L2sync(Watcher):
 
     def start_agent(self, host: Host) -> None:
         """Start one host's agent, again if it was stopped."""
-        self.agents[host.number] = self.launch(host, [self.command, "run", "--config", self.home(host) / "l2sync.toml"])
+        command = [*self.build.command, "run", "--config", str(self.home(host) / "l2sync.toml")]
+        self.agents[host.number] = self.launch(host, command, env=self.build.environment)
 
     def stop_agent(self, host: Host) -> None:
         """End one host's agent in order, as systemd would."""
@@ -99,19 +107,18 @@ class L2sync(Watcher):
 
     def flush(self, seconds: float) -> None:
         """Ask the agent whether all is everywhere; not in the time, but it has to be true."""
-        limit = str(max(1, int(seconds)))
-        command: list[str | Path] = [self.command, "flush", "--socket", self.socket(0), "--timeout", limit]
-        done = subprocess.run(command, capture_output=True, text=True, check=False)
-        if done.returncode != 0:
-            raise self.complain(f"flush: exit status {done.returncode}: {(done.stdout + done.stderr).strip()}")
+        try:
+            with Client(self.socket(0)) as client:
+                client.request(FlushQuery(timeout_s=max(1.0, seconds)))
+        except (NoAgent, RequestFailed) as error:
+            raise self.complain(f"flush: {error}") from error
 
     def status(self, number: int) -> dict[str, Any]:
         """What the agent of a host says of itself, {} while it does not answer."""
-        command: list[str | Path] = [self.command, "status", "--json", "--socket", self.socket(number)]
-        done = subprocess.run(command, capture_output=True, text=True, check=False)
         try:
-            answer = json.loads(done.stdout)
-        except ValueError:
+            with Client(self.socket(number)) as client:
+                answer = json.loads(bytes(client.request(StatusQuery()).data))
+        except (NoAgent, RequestFailed):
             return {}
         return answer if isinstance(answer, dict) else {}
 
@@ -132,3 +139,21 @@ class L2sync(Watcher):
                     online = states.count("online")
                     raise self.complain(f"host{number}: {online} of {others} online; {status.get('reasons')}")
                 time.sleep(pause)
+
+
+class PythonPath(L2sync):
+    """The same agents, with the Python twins in place of the compiled module."""
+
+    name = "l2sync-python"
+    scenarios = L2sync.scenarios - _IN_PROCESS
+
+
+def set_up_builds(command: Path | None, revisions: Sequence[str]) -> list[type[L2sync]]:
+    """Make this checkout (or ``command``) ready to run; returns a peer for each revision. Raises BuildError."""
+    L2sync.build = builds.of_checkout() if command is None else Build(command=(str(command),))
+    PythonPath.build = replace(L2sync.build, variables={"L2SYNC_DATA_PATH": "python"})
+    earlier = {build.commit: build for build in map(builds.of_commit, revisions)}
+    return [
+        type("Earlier", (L2sync,), {"name": commit, "build": build, "scenarios": PythonPath.scenarios})
+        for commit, build in earlier.items()
+    ]

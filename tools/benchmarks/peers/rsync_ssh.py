@@ -16,14 +16,18 @@ AuthorizedKeysFile {folder}/user_key.pub
 PidFile none
 StrictModes no
 UsePAM no
+# The login shell would read root's .bashrc, whose CPU time is not that of rsync.
+SetEnv HOME={folder}
 """
+_CIPHER = "aes256-gcm@openssh.com"
+"""The fastest one on a CPU with AES instructions, and the one that l2sync uses."""
 _RUNTIME = Path("/run/sshd")
 
 
 class RsyncSsh(Peer):
     """As administrators copy over links that they don't trust."""
 
-    name = "rsync over ssh"
+    name = "rsync-ssh"
     needs = (("rsync", "rsync"), ("ssh", "openssh-client"), ("sshd", "openssh-server"), ("ss", "iproute2"))
     about = ("rsync", "--version")
     scenarios = COPYING
@@ -41,7 +45,7 @@ class RsyncSsh(Peer):
             wait_for_port(host, 22, time.monotonic() + 10.0)
 
     def transfer(self, wanted: list[Mark], deadline: float) -> None:
-        shell = f"ssh -F none -i {self.folder}/user_key -o BatchMode=yes -o StrictHostKeyChecking=no"
+        shell = f"ssh -F none -c {_CIPHER} -i {self.folder}/user_key -o BatchMode=yes -o StrictHostKeyChecking=no"
         command = ["rsync", *OPTIONS, "-e", f"{shell} -o UserKnownHostsFile=/dev/null", f"{self.source}/"]
         copies = [
             self.launch(self.hosts[0], [*command, f"root@{host.address}:{tree}/"]) for host, tree in self.receivers

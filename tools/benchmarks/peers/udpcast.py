@@ -15,7 +15,7 @@ class Udpcast(Peer):
     needs = (("udp-sender", "udpcast"), ("udp-receiver", "udpcast"), ("tar", "tar"))
     about = ("dpkg-query", "-W", "udpcast")
     # It copies everything each time, so what asks for a difference would only measure the same again.
-    scenarios = frozenset({"big", "tree", "slow", "loss", "receivers", "bare", "fair"})
+    scenarios = frozenset({"big", "tree", "slow", "loss", "receivers", "fair"})
 
     def prepare(self) -> None:
         receive = "udp-receiver --interface eth0 --nokbd --no-progress --ttl 1 2>/dev/null"

@@ -23,7 +23,7 @@ class Uftp(Peer):
     needs = (("uftp", "uftp"), ("uftpd", "uftp"), ("ss", "iproute2"))
     about = ("dpkg-query", "-W", "uftp")
     # It copies everything each time, so what asks for a difference would only measure the same again.
-    scenarios = frozenset({"big", "tree", "slow", "loss", "receivers", "bare", "fair"})
+    scenarios = frozenset({"big", "tree", "slow", "loss", "receivers", "fair"})
     strictness = Strictness(attributes=False, folder_times=False)
 
     def prepare(self) -> None:

@@ -5,14 +5,16 @@ from __future__ import annotations
 from benchmarks.scenarios.base import Scenario
 from benchmarks.scenarios.copies import BIG, EDITS, TREE
 from benchmarks.scenarios.crowd import CROWD
+from benchmarks.scenarios.fairness import FAIR
 from benchmarks.scenarios.huge import DELTA, RENAME
 from benchmarks.scenarios.ideal import IDEAL
 from benchmarks.scenarios.idle import IDLE, MILLION
 from benchmarks.scenarios.latency import LATENCY, SETTLE0
-from benchmarks.scenarios.limits import BARE, FAIR
 from benchmarks.scenarios.replay import REPLAY
 from benchmarks.scenarios.storm import STORM
 from benchmarks.scenarios.sweeps import LOSS, RECEIVERS, SLOW
+from benchmarks.scenarios.wide import WIDE
+from benchmarks.scenarios.written import CP
 
 _ALL = (
     BIG,
@@ -26,7 +28,8 @@ _ALL = (
     SLOW,
     LOSS,
     RECEIVERS,
-    BARE,
+    CP,
+    WIDE,
     FAIR,
     MILLION,
     CROWD,

@@ -17,6 +17,7 @@ def copy_big(stage: Stage, result: Result, arrivals: dict[int, float] | None = N
     """One file of incompressible bytes turns up."""
     prepared = stage.peer.folder / "prepared-big"
     result.payload = make_big(prepared, stage.sizes.big, _SEED)
+    stage.touch_memory(result.payload)
     stage.measure(result, lambda: move_into(prepared, stage.peer.source), prepared=prepared, arrivals=arrivals)
 
 
@@ -25,6 +26,7 @@ def copy_tree(stage: Stage, result: Result) -> None:
     sizes = stage.sizes
     prepared = stage.peer.folder / "prepared-tree"
     result.payload = make_tree(prepared, sizes.files, sizes.folders, sizes.mean, _SEED)
+    stage.touch_memory(sizes.tree_in_memory)
     stage.measure(result, lambda: move_into(prepared, stage.peer.source), prepared=prepared)
     if not result.differences:
         stage.filled = "tree"
@@ -70,8 +72,8 @@ def space_of_big(sizes: Sizes, receivers: int) -> int:
 
 
 def space_of_tree(sizes: Sizes, receivers: int) -> int:
-    """Bytes; small files take whole pages."""
-    return sizes.files * (sizes.mean + 4096) * (2 * receivers + 2)
+    """Bytes; twice at each receiver, who may write aside."""
+    return sizes.tree_in_memory * (2 * receivers + 2)
 
 
 BIG = Scenario("big", "one incompressible file of 256 MiB", space_of_big, "big", _big)

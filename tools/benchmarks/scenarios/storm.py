@@ -15,24 +15,18 @@ _LIMIT = 64
 """kbit/s, what some switches come with."""
 
 
-class Multicasting(L2sync):
-    """Agents that begin with the group's address."""
-
-    destination = "multicast"
-
-
 @dataclass(frozen=True, slots=True)
 class _Weather:
     label: str
-    kind: type[L2sync]
+    destination: str = "broadcast"
     broadcast: int | None = None
     multicast: int | None = None
 
 
 _WEATHERS = (
-    _Weather("multicast", Multicasting),
-    _Weather("broadcast throttled", L2sync, broadcast=_LIMIT),
-    _Weather("both throttled", L2sync, broadcast=_LIMIT, multicast=_LIMIT),
+    _Weather("multicast", "multicast"),
+    _Weather("broadcast throttled", broadcast=_LIMIT),
+    _Weather("both throttled", broadcast=_LIMIT, multicast=_LIMIT),
 )
 
 
@@ -40,7 +34,8 @@ def _storm(bench: Bench, kind: type[Peer]) -> Iterator[Result]:
     """Plain multicast first, which the others are compared with."""
     calm: Result | None = None
     for weather in _WEATHERS:
-        with bench.stage(weather.kind, bench.conditions()) as stage:
+        addressed = type(kind.__name__, (kind,), {"destination": weather.destination})
+        with bench.stage(addressed, bench.conditions()) as stage:
             stage.lab.throttle(weather.broadcast, weather.multicast)
             result = stage.result("storm", weather.label)
             copy_tree(stage, result)

@@ -1,8 +1,7 @@
-"""One big file beside something else: the bare loop that is the limit here, and a stranger's TCP stream."""
+"""One big file beside a stranger's TCP stream."""
 
 from __future__ import annotations
 
-import json
 import subprocess
 import sys
 import time
@@ -10,7 +9,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from benchmarks import bareloop, stream
+from benchmarks import stream
 from benchmarks.measure import Result, Sizes
 from benchmarks.peers import Peer, Unable
 from benchmarks.peers.base import wait_for_port
@@ -23,36 +22,6 @@ _ALONE = 3.0
 _STREAM = 500.0
 _LINK = 1000.0
 _PORT = 5201
-
-
-def _bare(bench: Bench, kind: type[Peer]) -> Iterator[Result]:
-    limits: list[float] = []
-
-    def loop(peer: Peer) -> None:
-        limits.append(bare_rate(peer, bench.mtu, bench.sizes.big))
-
-    conditions = bench.conditions(receivers=1)
-    unshaped = type(conditions)(conditions.receivers, 0.0, conditions.mtu, conditions.loss)
-    with bench.stage(kind, unshaped, before=loop) as stage:
-        result = stage.result("bare")
-        copy_big(stage, result)
-    rate = result.payload / result.seconds
-    result.figures |= {"mb_s": rate / 1e6, "bare_mb_s": limits[0] / 1e6, "of_bare": rate / limits[0]}
-    yield result
-
-
-def bare_rate(peer: Peer, mtu: int, size: int) -> float:
-    """Bytes a second of sealed frames' bodies that a bare loop brings to every receiver."""
-    script = [sys.executable, bareloop.__file__]
-    processes = []
-    for host, _ in peer.receivers:
-        ready = peer.home(host) / "bare.ready"
-        process = host.popen([*script, "receive", str(ready), str(mtu)], stdout=subprocess.PIPE, text=True)
-        processes.append((process, ready))
-    _await_files([ready for _, ready in processes])
-    peer.hosts[0].run([*script, "send", str(mtu), str(size)], check=True)
-    answers = [json.loads(process.communicate(timeout=60.0)[0]) for process, _ in processes]
-    return min(float(answer["bytes"]) / max(float(answer["seconds"]), 1e-9) for answer in answers)
 
 
 def _fair(bench: Bench, kind: type[Peer]) -> Iterator[Result]:
@@ -105,5 +74,4 @@ def _space(sizes: Sizes, receivers: int) -> int:
     return space_of_big(sizes, 1)
 
 
-BARE = Scenario("bare", "the big file to one receiver, not shaped, beside a bare loop of frames", _space, play=_bare)
 FAIR = Scenario("fair", "the big file beside a stranger's TCP stream of half of a shared gigabit", _space, play=_fair)
