@@ -58,13 +58,31 @@ def test_sweeps_show_each_step_and_what_became_of_it(tmp_path: Path) -> None:
     assert results[3]["figures"]["slow_s"] > results[3]["figures"]["others_s"]
 
 
-def test_a_delta_costs_little_and_a_bare_loop_gives_the_limit(tmp_path: Path) -> None:
-    status, results = bench(tmp_path, "delta", "bare", "--peers", "rsync")
+def test_a_delta_costs_little(tmp_path: Path) -> None:
+    status, results = bench(tmp_path, "delta", "--peers", "rsync")
     assert status == 0
-    overwritten, inserted, bare = results
+    overwritten, inserted = results
     assert 1000 < overwritten["sender_bytes"] < 200_000
     assert 1000 < inserted["sender_bytes"] < 200_000
-    assert bare["figures"]["bare_mb_s"] > 0
+
+
+@pytest.mark.skipif(not shutil.which("cc") or not Path("/usr/include/openssl").exists(), reason="needs cc, libssl-dev")
+def test_the_bare_loop_sends_a_right_copy_once_through_a_shaper(tmp_path: Path) -> None:
+    status, (result,) = bench(tmp_path, "big", "--peers", "bare-loop", "--rate", "100")
+    assert status == 0
+    assert result["payload"] < result["sender_bytes"] < 1.06 * result["payload"]
+
+
+@pytest.mark.skipif(not (ROOT / ".git").exists(), reason="needs the repository")
+def test_a_commit_runs_in_turn_with_the_checkout(
+    tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path_factory.mktemp("cache")))
+    head = subprocess.run(["git", "rev-parse", "HEAD"], cwd=ROOT, capture_output=True, text=True, check=True).stdout
+    short = tmp_path_factory.mktemp("w")  # the path of a socket has at most 107 bytes
+    status, results = bench(short, "big", "--peers", "l2sync", "--against", "HEAD")
+    assert status == 0
+    assert [result["peer"] for result in results] == ["l2sync", head[:8]]
 
 
 def test_a_tool_that_is_not_installed_or_fails_is_a_result_and_ends_nothing_else(tmp_path: Path) -> None:
