@@ -119,3 +119,7 @@ PLANTS: dict[str, Callable[[], None]] = {
         replaced_unseen,
     )
 }
+"""The seeds that find them: links-not-counted 3, attributes-by-name 9, listed-unseen 16, replaced-unseen 27,
+directories-given-away 27, put-into-what-stays-open 118, closed-too-late 124, inode-not-compared 207,
+directories-by-path 208, always-in-place 377 and any-link-will-do 526.
+"""
