@@ -305,7 +305,7 @@ class TreeStore:
         """
         with self._access.trusted() as beneath:
             self._batches.interrupted.adopt(beneath)
-            return self._scans.at(beneath, paths, at_once)
+            return self._scans.at(beneath, paths, at_once, self.options.settle_ns)
 
     def look_on(self, anew: bool) -> tuple[list[Observation], bool]:
         """Scan the whole tree, in portions where the index knows nothing yet.

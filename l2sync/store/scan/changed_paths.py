@@ -14,7 +14,7 @@ from l2sync.store.index.index import Index, Row
 from .conclusions import Conclusions
 from .file_reader import FileReader
 from .hard_links import LinkedNames, Sighting
-from .rewrite_limit import too_soon
+from .rewrite_limit import being_copied, too_soon
 from .scan_options import ScanOptions
 from .scan_result import ScanResult
 
@@ -62,6 +62,8 @@ class ChangedPaths:
                 sig, seen = told  # a receive-only tree makes no version of it, so it isn't read again
             else:
                 may = May.CHANGE if path in self._options.restless else May.GROW
+                if may is May.GROW and being_copied(before, status, self._options.settle_ns):
+                    raise Unsettled
                 seen, sig = self._reader.read(path, kind, status, directory, before, may)
                 if before is not None and kind is Kind.DIR and lets_in_others(before, seen):
                     self._conclusions.opened.add(path)

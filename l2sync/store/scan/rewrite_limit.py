@@ -10,12 +10,14 @@ import os
 import time
 from collections.abc import Iterable
 
-from l2sync.modtree import TreePath
+from l2sync.modtree import Entry, TreePath
 from l2sync.store.fs.stat import signed_ctime, signed_inode
 
 _SECOND = 1_000_000_000
 LARGE = 64 << 20
 """Bytes that a receiver may have to copy every two seconds."""
+BULK = 1 << 20
+"""Size (bytes) from which on a half-written file is worth holding back."""
 REST = _SECOND
 """Time (ns) after the last write from which on a file is at rest."""
 PATIENCE = 3 * _SECOND // 2
@@ -34,6 +36,18 @@ def too_soon(told: bytes, status: os.stat_result) -> bool:
         return False
     since = status.st_ctime_ns - changed
     return 0 <= since < 2 * _SECOND * status.st_size // LARGE and 0 <= time.time_ns() - status.st_ctime_ns < REST
+
+
+def being_copied(before: Entry | None, status: os.stat_result, settle_ns: int) -> bool:
+    """Whether a file must wait: most of it is new, and it was written less than ``settle_ns`` ago.
+
+    The watcher can't tell: the kernel reports a write when it ends, and `cp` writes a whole file with one call. A file
+    that grows by little, as a log does, doesn't wait.
+    """
+    if status.st_size < BULK or status.st_nlink > 1:
+        return False
+    grew_by_little = before is not None and before.size <= status.st_size <= 2 * before.size
+    return not grew_by_little and 0 <= time.time_ns() - status.st_ctime_ns < settle_ns
 
 
 class RewriteLimit:

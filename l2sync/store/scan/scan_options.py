@@ -28,3 +28,5 @@ class ScanOptions:
     """Opened directories that are reported now, although something in them could not be scanned for long."""
     at_once: bool = False
     """Whether somebody waits for the result. Then large files that are being written are reported, too."""
+    settle_ns: int = 0
+    """For how long a large file with new content must not have been written."""

@@ -100,11 +100,13 @@ class ScanSession:
             self._index.set_blind(blind)
         return noted
 
-    def at(self, beneath: Beneath, paths: Iterable[TreePath], at_once: bool = False) -> tuple[list[Observation], bool]:
+    def at(
+        self, beneath: Beneath, paths: Iterable[TreePath], at_once: bool = False, settle_ns: int = 0
+    ) -> tuple[list[Observation], bool]:
         """As `scan`, but return only the first portion of what new directories hold, and whether there is more: see
         `on`.
 
-        ``at_once``: somebody waits for the result, so nothing is put off.
+        ``at_once``: somebody waits for the result, so nothing is put off. ``settle_ns``: see `ScanOptions`.
         """
         paths = set(paths)
         if self._look is not None:
@@ -115,7 +117,7 @@ class ScanSession:
         known = self.placed.unchanged(paths, beneath)
         wanted = (paths | known.inside) - known.paths
         self.placed.looked_at(wanted - known.inside)
-        look = PathScan(beneath, self._index, self._ignore, self._options(at_once), wanted, known.inside)
+        look = PathScan(beneath, self._index, self._ignore, self._options(at_once, settle_ns), wanted, known.inside)
         found, more = look.portion(beneath) if wanted else (ScanResult(), False)
         if found.too_little:
             return self.scan(beneath, None), False
@@ -170,7 +172,7 @@ class ScanSession:
             self.unreadable[path] = error.strerror or str(error)
             self._index.set_signatures([(path, b"")])
 
-    def _options(self, at_once: bool = False) -> ScanOptions:
+    def _options(self, at_once: bool = False, settle_ns: int = 0) -> ScanOptions:
         return ScanOptions(
             self.devices,
             told=self.seen if self.receive else {},
@@ -178,6 +180,7 @@ class ScanSession:
             restless=self._rewrite_limit.long(),
             overdue=self._rewrite_limit.long(WITHHELD),
             at_once=at_once,
+            settle_ns=0 if at_once else settle_ns,
         )
 
     def _note_errors(self, paths: set[TreePath], found: ScanResult) -> None:

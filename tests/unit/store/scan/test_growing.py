@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -128,3 +129,40 @@ def test_a_large_file_that_is_being_written_is_told_of_less_often_but_at_once_to
     append(a.root / "log")
     monkeypatch.setattr(rewrite_limit, "REST", 0)
     assert len(a.scan(LOG)) == 1, "it is not being written any more"
+
+
+@pytest.fixture
+def slow_to_settle(a: Replica) -> Replica:
+    """Every file was written less than the settle time ago."""
+    a.store.take_up(replace(a.store.options, settle_ns=3600 * 10**9))
+    return a
+
+
+def test_a_large_file_waits_while_its_ctime_shows_that_it_is_being_copied(slow_to_settle: Replica) -> None:
+    """One call of copy_file_range may write for seconds, and the kernel reports it only at its end."""
+    a = slow_to_settle
+    assert LOG not in {one.path for one in a.store.look_at([LOG])[0]}
+    assert a.store.unsettled == {LOG}
+    a.store.take_up(replace(a.store.options, settle_ns=0))
+    assert LOG in {one.path for one in a.store.look_at([LOG])[0]}
+
+
+def test_a_file_that_is_being_copied_is_reported_to_a_flush(slow_to_settle: Replica) -> None:
+    assert LOG in {one.path for one in slow_to_settle.store.look_at([LOG], at_once=True)[0]}
+
+
+def test_a_file_that_never_settles_is_reported_at_last(
+    slow_to_settle: Replica, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(rewrite_limit, "PATIENCE", 0)
+    slow_to_settle.store.look_at([LOG])
+    assert LOG in {one.path for one in slow_to_settle.store.look_at([LOG])[0]}
+
+
+def test_a_log_that_has_grown_does_not_wait_but_one_that_is_written_anew_does(slow_to_settle: Replica) -> None:
+    a = slow_to_settle
+    a.take(a.store.look_at([LOG], at_once=True)[0])
+    append(a.root / "log")
+    assert [one.size for one in a.take(a.store.look_at([LOG])[0])] == [SIZE + len(LINE)]
+    (a.root / "log").write_bytes(os.urandom(SIZE // 2))
+    assert a.store.look_at([LOG])[0] == []
