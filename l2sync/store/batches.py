@@ -70,7 +70,8 @@ class Batches:
         entries = [entry for entry in entries if entry.path not in refused]
         batch.journaled = self._index.journal.write(batch.label, entries)
         with Directories(beneath) as directories:
-            prepared = Preparation(self._index, batch, directories, self._reusable_staging).run(entries, chunks)
+            others = [other for other in self._staged.values() if other is not batch and other.beneath is beneath]
+            prepared = Preparation(self._index, batch, directories, self._reusable_staging).run(entries, chunks, others)
         self._check_room(batch)
         return StagingResult(prepared.missing, prepared.failed | refused)
 

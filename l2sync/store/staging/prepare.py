@@ -38,9 +38,12 @@ class Preparation:
         self._directories = directories
         self._failed: dict[TreePath, str] = {}
 
-    def run(self, entries: list[Entry], chunks: list[Chunk]) -> StagingResult:
-        """Stage the batch. Raises OSError if the whole tree has a problem (full, read-only)."""
-        numbers = {chunk.hash: number for number, chunk in enumerate(chunks)}
+    def run(self, entries: list[Entry], chunks: list[Chunk], others: Iterable[StagedBatch] = ()) -> StagingResult:
+        """Stage the batch. Raises OSError if the whole tree has a problem (full, read-only).
+
+        ``others``: the other batches under way, whose staged chunks are used too.
+        """
+        numbers = self._batch.numbers = {chunk.hash: number for number, chunk in enumerate(chunks)}
         needing = self._needing_content(entries)
         self._failed.update(self._too_large(needing))
         for entry in needing:
@@ -61,6 +64,8 @@ class Preparation:
             if is_zeros(chunks[number]):
                 self._batch.write(number, None)
         self._copy_local(chunks)
+        for other in others:
+            self._copy_staged(other, chunks)
         self._copy_reusable(chunks)
         if self._batch.complete:
             self._batch.sync()
@@ -154,16 +159,40 @@ class Preparation:
                 fd = os.open(name(path), READ, dir_fd=self._directories.get(parent(path)))
             except OSError:
                 continue
+            self._copy_from(fd, wanted, chunks, taking)
+
+    def _copy_staged(self, other: StagedBatch, chunks: list[Chunk]) -> None:
+        """Copy the chunks that another batch under way has staged."""
+        ours, theirs = self._batch.numbers, other.numbers
+        common = {one for one in ours.keys() & theirs.keys() if self._batch.awaits(ours[one])}
+        common = {one for one in common if not other.awaits(theirs[one])}
+        taking = LocalCopier(self._batch)
+        for file in other.files.values() if common else ():
+            wanted, offset = [], 0
+            for chunk, times in file.entry.chunk_runs():
+                if chunk.hash in common and self._batch.awaits(ours[chunk.hash]):
+                    wanted.append((offset, ours[chunk.hash]))
+                offset += times * chunk.length
+            if not wanted:
+                continue
             try:
-                taking.take(fd, ((offset, number, chunks[number].hash) for offset, number in wanted))
-                for offset, number in wanted:
-                    if not self._batch.awaits(number):
-                        continue
-                    data = _read(fd, chunks[number].length, offset)
-                    if chunk_hash(data) == chunks[number].hash:
-                        self._batch.write(number, data)
-            finally:
-                os.close(fd)
+                fd = os.open(file.name, READ, dir_fd=file.area)
+            except OSError:
+                continue  # a commit has moved it into the tree
+            self._copy_from(fd, wanted, chunks, taking)
+
+    def _copy_from(self, fd: int, wanted: list[tuple[int, int]], chunks: list[Chunk], taking: LocalCopier) -> None:
+        """Copy chunks (offset, number) from an open file if their hashes are right, and close it."""
+        try:
+            taking.take(fd, ((offset, number, chunks[number].hash) for offset, number in wanted))
+            for offset, number in wanted:
+                if not self._batch.awaits(number):
+                    continue
+                data = _read(fd, chunks[number].length, offset)
+                if chunk_hash(data) == chunks[number].hash:
+                    self._batch.write(number, data)
+        finally:
+            os.close(fd)
 
     def _copy_reusable(self, chunks: list[Chunk]) -> None:
         """Copy the chunks that earlier, unfinished batches have received."""

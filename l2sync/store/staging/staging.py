@@ -89,6 +89,8 @@ class StagedBatch:
         self._places: dict[int, list[tuple[StagedFile, int]]] = {}
         self.lengths: dict[int, int] = {}
         """Length of each chunk in bytes, by its number."""
+        self.numbers: dict[bytes, int] = {}
+        """The number of each chunk in the batch, by hash."""
         self._open: OrderedDict[bytes, int] = OrderedDict()
         self._unsynced: list[tuple[int, bytes]] = []
         self._count = 0

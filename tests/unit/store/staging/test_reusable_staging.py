@@ -152,3 +152,10 @@ def test_a_full_disk_costs_what_was_kept(
         feed(a, b, made, (9, 2), range(1))
     assert [name.partition(".")[0] for name in staged(b)] == ["0000000000000009-2"]
     assert not b.receive(a, made).failed
+
+
+def test_a_batch_takes_the_chunks_that_another_one_has_staged(
+    half: tuple[Replica, Replica, list[Entry], tuple[int, int]],
+) -> None:
+    a, b, made, _ = half
+    assert feed(a, b, made, (9, 2), range(0)) == list(range(CHUNKS // 2, CHUNKS))
