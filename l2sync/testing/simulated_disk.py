@@ -303,6 +303,8 @@ class SimDisk:
             if node.kind is Kind.FILE
             for chunk, piece in zip(chunks_of(node.data), pieces_of(node.data), strict=True)
         }
+        for _, staged in self.staged.values():
+            local.update(staged)
         needed = {chunk.hash for entry in entries for chunk in entry.chunk_list()}
         have = {h: local[h] for h in needed if h in local}
         self.staged[key] = (chunks, have)

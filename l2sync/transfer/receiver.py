@@ -109,6 +109,16 @@ class BatchReceiver:
         self._missing.intersection_update(missing)
         self._lacking = self._bytes_missing()
 
+    def cancel(self, index: int) -> bool:
+        """Stop waiting for a chunk that has come another way. Returns whether it was missing."""
+        if index not in self._missing:
+            return False
+        self._missing.remove(index)
+        self._lacking -= self._table.chunks[index].length
+        if index in self._parts:
+            self._let_go(self._parts.pop(index)[1])
+        return True
+
     @property
     def lacking(self) -> int:
         """Bytes of the needed chunks that are incomplete."""

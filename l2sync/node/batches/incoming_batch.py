@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from l2sync.modtree import (
@@ -91,6 +91,8 @@ class IncomingBatch:
     wanted_at: int | None = None
     """When this node last asked for missing chunks (ns); None if it has not yet."""
     want_again: int = 0
+    suppliers: Sequence[BatchKey] = ()
+    """The earlier batches whose missing chunks were left out of the last request."""
 
     @property
     def number(self) -> int:
@@ -191,6 +193,18 @@ class IncomingBatch:
         assert self.batch_receiver is not None
         early, self.early, self.early_frames, self.early_held = self.early, [], 0, 0
         return self.batch_receiver.feed(early, now)
+
+    def take_from(self, other: IncomingBatch, chunks: Iterable[tuple[int, bytes]]) -> list[tuple[int, bytes]]:
+        """Take complete chunks of another batch. Returns those that were missing here, with their numbers here."""
+        if self.table is None or self.batch_receiver is None:
+            return []
+        taken = []
+        for theirs, data in chunks:
+            chunk = other.chunks[theirs]
+            ours = self.table.index.get(chunk.hash)
+            if ours is not None and self.chunks[ours] == chunk and self.batch_receiver.cancel(ours):
+                taken.append((ours, data))
+        return taken
 
     @property
     def held(self) -> int:

@@ -27,6 +27,7 @@ from .incoming_batch import IncomingBatch
 from .incoming_state import CommitState, ContentState
 from .loss_reports import LossReports
 from .receive_budget import ReceiveBudget
+from .shared_chunks import SharedChunks
 from .staging_requests import StagingRequests
 
 _MOST_BATCHES_PER_PEER = 64
@@ -45,6 +46,7 @@ class IncomingBatches(Component):
         self.received = Counter[str]()
         """By tree: bytes of content that have arrived since the start."""
         self.receive_budget = ReceiveBudget(context.cluster.cluster_state.budget)
+        self.shared_chunks = SharedChunks(self.batches)
         self.loss_reports = LossReports(context, self.batches)
         self.staging = StagingRequests(context, self.receive_budget.budget)
         self.commits = BatchCommits(context, self.batches, self.staging, self.receive_budget)
@@ -124,7 +126,10 @@ class IncomingBatches(Component):
             else:
                 self.staging.prepare(batch)
             # The disk may stage the batch for long: chunks that arrive meanwhile are kept for it.
-            self._store(batch, batch.feed_early(now), now)
+            chunks = batch.feed_early(now)
+            for earlier in self.shared_chunks.earlier(batch):
+                chunks += batch.take_from(earlier, earlier.unstored)
+            self._store(batch, chunks, now)
         else:
             self.commits.complete(batch, now)
         return None
@@ -143,6 +148,10 @@ class IncomingBatches(Component):
             self.received[batch.shared.name] += size
             self.receive_budget.finished(batch, size, now)
             self._store(batch, chunks, now)
+            for later in self.shared_chunks.later(batch):
+                if taken := later.take_from(batch, chunks):
+                    later.progress_at = now
+                    self._store(later, taken, now)
         if key in self.batches:
             self.receive_budget.count(batch)
 

@@ -13,6 +13,7 @@ from l2sync.node.base.context import Context
 from l2sync.transfer import FeedbackSchedule
 
 from .incoming_batch import IncomingBatch
+from .shared_chunks import SharedChunks
 
 _WANT_AGAIN = 1_000_000_000
 
@@ -23,6 +24,7 @@ class LossReports:
     def __init__(self, context: Context, batches: Mapping[BatchKey, IncomingBatch]) -> None:
         self.ctx = context
         self._batches = batches
+        self._shared_chunks = SharedChunks(batches)
 
     def cadence(self, batch: IncomingBatch) -> FeedbackSchedule:
         """How often to report on a batch. That depends on the number of receivers and the longest round trip.
@@ -45,10 +47,9 @@ class LossReports:
 
     def want(self, batch: IncomingBatch, now: int) -> None:
         """Ask the origin for the missing chunks."""
-        assert batch.batch_receiver is not None
         batch.wanted_at = now
         batch.want_again = min(max(2 * batch.want_again, _WANT_AGAIN), self.ctx.settings.stage_timeout)
-        ranges = tuple(batch.batch_receiver.missing_ranges())[:8000]
+        ranges = tuple(self._shared_chunks.to_request(batch))[:8000]
         self.ctx.cluster.send(Kind.WANT, Want(batch.number, ranges).pack(), now, batch.peer)
 
     def want_due(self, batch: IncomingBatch) -> int:
@@ -57,6 +58,8 @@ class LossReports:
         Only symbols of unfinished generations postpone it. The origin probes for as long as a receiver lacks anything.
         """
         assert batch.batch_receiver is not None
+        if batch.suppliers and self._shared_chunks.lost_supplier(batch):
+            return self.ctx.now
         if batch.wanted_at is None:
             return max(batch.ask_at, batch.batch_receiver.last_news + Wake.REQUEST.delay + batch.backoff_ns)
         return max(batch.wanted_at, batch.batch_receiver.last_news) + max(batch.want_again, _WANT_AGAIN)
