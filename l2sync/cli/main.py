@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import difflib
+import gc
 import importlib
 import re
 import sys
@@ -92,6 +92,8 @@ class _Lazy(click.Group):
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
         if args[0] not in _COMMANDS and not args[0].startswith("-"):
+            import difflib  # only here, for a faster start
+
             near = difflib.get_close_matches(args[0], _COMMANDS, 1)
             hint = f"; did you mean {near[0]}?" if near else ""
             raise click.UsageError(f"unknown command {args[0]!r}{hint}", ctx)
@@ -115,6 +117,11 @@ def command() -> None:
     Exit status: 0 success; 1 failure, or the answer is no; 2 no agent answers;
     3 time-out; 64 wrong usage; 78 fault in the configuration or on this host.
     """
+    if not gc.isenabled():
+        # The chosen command is imported now, and may run for long. Its modules skip the young generations.
+        gc.freeze()
+        gc.unfreeze()
+        gc.enable()
 
 
 def main(arguments: Sequence[str] | None = None) -> None:

@@ -7,6 +7,7 @@ with it.
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import cache
 from typing import Annotated, Literal, TypeAlias
 
 import msgspec
@@ -308,8 +309,13 @@ class Restored(msgspec.Struct, frozen=True):
 
 
 _encoder = msgspec.json.Encoder()
-_query: Callable[[bytes], Query] = json_decoder(Query)
 _reply = json_decoder(Reply)
+
+
+@cache
+def _query_decoder() -> Callable[[bytes], Query]:
+    # Made at its first use: it takes milliseconds, and commands decode no requests.
+    return json_decoder(Query)
 
 
 def encode_line(message: msgspec.Struct) -> bytes:
@@ -319,7 +325,7 @@ def encode_line(message: msgspec.Struct) -> bytes:
 
 def decode_query(line: bytes) -> Query:
     """Decode a request. Raises msgspec.DecodeError."""
-    return _query(line)
+    return _query_decoder()(line)
 
 
 def decode_reply(line: bytes) -> Reply:

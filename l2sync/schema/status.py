@@ -4,8 +4,7 @@ Agent and command both use them, and one may be older than the other. So every f
 fields that it doesn't know. Times that end in ``since`` are seconds since 1970; 0 means unknown.
 """
 
-from __future__ import annotations
-
+# Annotations are not postponed: msgspec would compile each of them at every start of `l2sync status`.
 import msgspec
 
 from .events import Event

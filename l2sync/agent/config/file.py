@@ -18,13 +18,10 @@ from l2sync.base.rates import LEAST_RATE, parse_rate
 from l2sync.schema.events import EventKind
 from l2sync.schema.queues import QueueId
 
+from .default_paths import DEFAULT_KEY_FILE, DEFAULT_SOCKET, DEFAULT_STATE_DIR
 from .errors import ConfigError
 from .table_reader import TableReader, parse_toml, read_text
 
-DEFAULT_CONFIG = Path("/etc/l2sync/l2sync.toml")
-DEFAULT_KEY_FILE = "/etc/l2sync/cluster.key"
-DEFAULT_STATE_DIR = "/var/lib/l2sync"
-DEFAULT_SOCKET = "/run/l2sync/control.sock"
 DEFAULT_ETHERTYPE = 0x88B5
 
 MAX_NAME = 255

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable, Sequence
 
-from l2sync.agent.config.file import DEFAULT_SOCKET, DEFAULT_STATE_DIR
+from l2sync.agent.config.default_paths import DEFAULT_SOCKET, DEFAULT_STATE_DIR
 
 _HEAD = """\
 # l2sync keeps directory trees identical on all hosts of an Ethernet segment. All settings: man l2sync.toml

@@ -11,8 +11,7 @@ from typing import TypeVar
 
 import click
 
-from l2sync.agent.config.errors import ConfigError
-from l2sync.agent.config.file import DEFAULT_CONFIG, DEFAULT_SOCKET, load_config
+from l2sync.agent.config.default_paths import DEFAULT_CONFIG, DEFAULT_SOCKET
 from l2sync.agent.control.client import Client, NoAgent, RequestFailed
 from l2sync.schema.requests import Named, Query, Reply, StatusQuery
 from l2sync.schema.status import Status
@@ -82,12 +81,18 @@ def control_socket(chosen: Path | None, config: Path | None = None) -> Path:
 
 
 def _configured_socket(config: Path) -> Path:
-    # The agent may run although the configuration is missing or wrong now.
+    """The socket that a configuration names. Nothing else is checked: the agent may run although it is wrong now."""
     try:
-        return Path(load_config(config).node.control_socket)
-    except ConfigError:
-        with contextlib.suppress(OSError):
-            text = config.read_text(errors="replace")
-            if (said := re.search(r"""^\s*control_socket\s*=\s*["'](/[^"']+)["']""", text, re.MULTILINE)) is not None:
-                return Path(said[1])
+        text = config.read_text(encoding="utf-8", errors="replace")
+    except OSError:
         return Path(DEFAULT_SOCKET)
+    if not re.search(r"^(?![ \t]*#).*control_socket", text, re.MULTILINE):
+        return Path(DEFAULT_SOCKET)
+    import tomllib  # only here, since few configurations name a socket
+
+    with contextlib.suppress(tomllib.TOMLDecodeError, KeyError, TypeError):
+        path = tomllib.loads(text)["node"]["control_socket"]
+        if os.path.isabs(path) and "\0" not in path:
+            return Path(path)
+    said = re.search(r"""^\s*control_socket\s*=\s*["'](/[^"']+)["']""", text, re.MULTILINE)
+    return Path(DEFAULT_SOCKET if said is None else said[1])

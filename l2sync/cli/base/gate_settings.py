@@ -5,8 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar
 
+from l2sync.agent.config.default_paths import DEFAULT_CONFIG
 from l2sync.agent.config.errors import ConfigError, Fault
-from l2sync.agent.config.file import DEFAULT_CONFIG
 from l2sync.agent.config.table_reader import TableReader, parse_toml, read_text
 
 from .exit_codes import Code, Failure

@@ -10,7 +10,7 @@ from urllib.parse import quote
 import click
 import msgspec
 
-from l2sync.agent.config.file import DEFAULT_CONFIG
+from l2sync.agent.config.default_paths import DEFAULT_CONFIG
 from l2sync.schema.mixed_group import GroupChange, GroupInfo
 
 from .gate_client import GateClient

@@ -10,14 +10,17 @@ import os
 import re
 import sys
 from collections.abc import Iterable
+from typing import TYPE_CHECKING
 
 import click
-import msgspec
 
 from l2sync.base.display_path import display_path
 from l2sync.base.display_path import printable as printable  # every command that writes needs it
 
 from .exit_codes import Failure
+
+if TYPE_CHECKING:
+    import msgspec
 
 _UNSHOWN = re.compile(r"[^\x20-\x7e]")
 
@@ -42,8 +45,19 @@ def say(text: str, err: bool = False) -> None:
     click.echo(printable_lines(text), err=err)
 
 
+def say_styled(lines: Iterable[Iterable[tuple[str, str]]]) -> None:
+    """Print lines for people. Each piece of a line is a text with its SGR parameters, such as "1;31" or ""."""
+
+    def styled(text: str, parameters: str) -> str:
+        return f"\x1b[{parameters}m{printable(text)}\x1b[0m" if text and parameters else printable(text)
+
+    click.echo("\n".join("".join(styled(*piece) for piece in line) for line in lines), color=True)
+
+
 def say_json(data: bytes | msgspec.Raw, indent: int = 0) -> None:
     """Print JSON, with control characters written as \\u escapes, which do not change the value."""
+    import msgspec  # only here, so that --help starts faster
+
     text = (msgspec.json.format(bytes(data), indent=indent) if indent else bytes(data)).decode()
     click.echo(_UNSHOWN.sub(_in_json, text))
 

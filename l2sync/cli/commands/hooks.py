@@ -9,8 +9,9 @@ from typing import Self
 
 import click
 
+from l2sync.agent.config.default_paths import DEFAULT_CONFIG
 from l2sync.agent.config.errors import ConfigError
-from l2sync.agent.config.file import DEFAULT_CONFIG, Config
+from l2sync.agent.config.file import Config
 from l2sync.agent.config.hooks import HookSection
 from l2sync.base.display_path import display_path
 from l2sync.cli.base.agent_status import ask_status

@@ -9,12 +9,10 @@ import click
 
 from l2sync.cli.base.agent_status import ask_status
 from l2sync.cli.base.connection import agent, socket_option
-from l2sync.cli.base.console import console
 from l2sync.cli.base.output import say_json
 from l2sync.cli.base.parameters import Span
-from l2sync.cli.status import monitoring
+from l2sync.cli.status.layout import show
 from l2sync.cli.status.tables import render_status
-from l2sync.cli.status.watch import watch_json, watch_tables
 from l2sync.schema.requests import StatusQuery
 
 
@@ -58,9 +56,14 @@ def status(
     """
     if check and (as_json or watch):
         raise click.UsageError("--check cannot be combined with --json or --watch")
+    # These modules are imported only where they are used, for a faster start.
     if check:
+        from l2sync.cli.status import monitoring
+
         monitoring.check(socket, max_away)
     if watch:
+        from l2sync.cli.status.watch import watch_json, watch_tables
+
         with contextlib.suppress(KeyboardInterrupt):
             watch_json(socket, interval) if as_json else watch_tables(socket, interval, verbose)
         return
@@ -68,4 +71,4 @@ def status(
         if as_json:
             say_json(client.request(StatusQuery()).data, indent=2)
         else:
-            console().print(render_status(ask_status(client), verbose))
+            show(render_status(ask_status(client), verbose))

@@ -14,7 +14,8 @@ import click
 import msgspec
 import trio
 
-from l2sync.agent.config.file import DEFAULT_CONFIG, parse_size
+from l2sync.agent.config.default_paths import DEFAULT_CONFIG
+from l2sync.agent.config.file import parse_size
 from l2sync.cli.base.connection import agent, control_socket, socket_option
 from l2sync.cli.base.console import console
 from l2sync.cli.base.exit_codes import Code, Failure

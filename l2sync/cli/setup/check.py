@@ -7,8 +7,9 @@ from pathlib import Path
 
 import click
 
+from l2sync.agent.config.default_paths import DEFAULT_CONFIG
 from l2sync.agent.config.errors import ConfigError, Fault
-from l2sync.agent.config.file import DEFAULT_CONFIG, Config
+from l2sync.agent.config.file import Config
 from l2sync.agent.config.trust import trust_of
 from l2sync.cli.base.exit_codes import Code, Failure
 from l2sync.cli.base.output import say

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import click
 
+from l2sync.agent.config.default_paths import DEFAULT_CONFIG
 from l2sync.agent.config.errors import ConfigError
-from l2sync.agent.config.file import DEFAULT_CONFIG
 from l2sync.agent.host.malloc_tuning import tame_allocator, tame_collector
 from l2sync.agent.log.logging import set_up_logs
 from l2sync.cli.base.connection import agent, control_socket, socket_option

@@ -10,8 +10,9 @@ from pathlib import Path
 import click
 import msgspec
 
+from l2sync.agent.config.default_paths import DEFAULT_CONFIG, DEFAULT_KEY_FILE
 from l2sync.agent.config.errors import ConfigError, Fault
-from l2sync.agent.config.file import DEFAULT_CONFIG, DEFAULT_KEY_FILE, Config, load_config, parse_config
+from l2sync.agent.config.file import Config, load_config, parse_config
 from l2sync.agent.config.host_identity import identity_faults
 from l2sync.agent.config.template import configuration_text
 from l2sync.agent.config.trust import trust_of

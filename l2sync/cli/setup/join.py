@@ -9,8 +9,9 @@ from pathlib import Path
 import click
 import msgspec
 
+from l2sync.agent.config.default_paths import DEFAULT_CONFIG
 from l2sync.agent.config.errors import ConfigError
-from l2sync.agent.config.file import DEFAULT_CONFIG, load_config
+from l2sync.agent.config.file import load_config
 from l2sync.agent.preview import CannotPreview, Differing, Preview, Version
 from l2sync.agent.preview import preview as look
 from l2sync.base.display_path import display_path

@@ -8,7 +8,8 @@ import socket
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
-from l2sync.agent.config.file import DEFAULT_CONFIG, DEFAULT_KEY_FILE, Config
+from l2sync.agent.config.default_paths import DEFAULT_CONFIG, DEFAULT_KEY_FILE
+from l2sync.agent.config.file import Config
 
 
 def what_next(config: Config, options: Sequence[str], first: bool) -> str:

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import click
 
+from l2sync.agent.config.default_paths import DEFAULT_CONFIG
 from l2sync.agent.config.errors import ConfigError
-from l2sync.agent.config.file import DEFAULT_CONFIG
 from l2sync.cli.base.exit_codes import Code, Failure
 
 

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 import click
 import msgspec
 
-from l2sync.agent.config.file import DEFAULT_CONFIG
+from l2sync.agent.config.default_paths import DEFAULT_CONFIG
 from l2sync.agent.host.replace_file import replace_file
 from l2sync.cli.base.exit_codes import Code, Failure
 from l2sync.cli.base.gate_settings import load_gate_settings

@@ -5,17 +5,15 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 
-from rich.console import RenderableType
-from rich.table import Table
-from rich.text import Text
-
 from l2sync.schema.status import Status, TreeInfo
 from l2sync.schema.wording import amount
+
+from .layout import Block, Table, Text
 
 _TRAFFIC = re.compile(r"(frames|bytes)_(in|out)_(\w+)")
 
 
-def details(status: Status) -> Iterable[RenderableType]:
+def details(status: Status) -> Iterable[Block]:
     """Details for finding a fault."""
     number = "no id yet" if status.node.id is None else f"id {status.node.id}"
     yield Text()
@@ -54,11 +52,8 @@ def _watched(trees: Iterable[TreeInfo]) -> Text:
 
 
 def _traffic(counters: dict[str, int]) -> Table:
-    table = Table(
-        title="traffic", title_justify="left", title_style="bold", box=None, pad_edge=False, header_style="dim"
-    )
-    for column in ("kind", "frames in", "size in", "frames out", "size out"):
-        table.add_column(column, justify="left" if column == "kind" else "right", overflow="fold")
+    numbers = ("frames in", "size in", "frames out", "size out")
+    table = Table("traffic", ("kind", *numbers), numbers)
     kinds: dict[str, dict[str, int]] = {}
     for name, value in counters.items():
         if match := _TRAFFIC.fullmatch(name):

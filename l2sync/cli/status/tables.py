@@ -6,11 +6,6 @@ import time
 from collections.abc import Iterable
 from shlex import quote
 
-from rich.console import Console, ConsoleOptions, Group, RenderableType, RenderResult
-from rich.segment import Segment
-from rich.table import Table
-from rich.text import Text
-
 from l2sync.base.ban_order import ordered
 from l2sync.schema.events import Event
 from l2sync.schema.queues import QueueInfo
@@ -19,6 +14,7 @@ from l2sync.schema.wording import amount, count, headway, moment, span
 
 from .details import details, room
 from .held import choices, held_text
+from .layout import Block, Labelled, Table, Text
 
 _DOING = {"apply": "cannot be updated", "read": "cannot be read"}
 _STATE_STYLES = dict.fromkeys(("online", "in sync", "running"), "green")
@@ -44,9 +40,9 @@ _LITTLE = 20
 """A warning is shown if less than 1/20 of a tree's file system is free."""
 
 
-def render_status(status: Status, verbose: bool = False) -> RenderableType:
+def render_status(status: Status, verbose: bool = False) -> list[Block]:
     """The whole status, the verdict first. ``verbose`` adds details for finding a fault."""
-    parts: list[RenderableType] = [_verdict(status), _node(status.node), Text()]
+    parts: list[Block] = [_verdict(status), _node(status.node), Text()]
     if status.trees:
         parts.append(_trees(status.trees, verbose))
     if moving := [tree for tree in status.trees if tree.progress is not None]:
@@ -63,25 +59,7 @@ def render_status(status: Status, verbose: bool = False) -> RenderableType:
         parts += [Text(), _locks(locks)]
     if lately := [one for one in status.latest if time.time() - one.at_ms / 1000 < _LATELY]:
         parts += [Text(), _latest(lately if verbose else lately[-_MOST_LATEST:])]
-    return Group(*parts, *(details(status) if verbose else ()))
-
-
-class Fitted:
-    """Cuts a picture to the height of the screen. The last line says how much is cut."""
-
-    def __init__(self, picture: RenderableType) -> None:
-        self.picture = picture
-
-    def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
-        """Render whole lines only."""
-        height = console.height
-        lines = console.render_lines(self.picture, options.update(height=None), pad=False)
-        if len(lines) > height:
-            rest = f"and {count(len(lines) - height + 1, 'line')} more: l2sync status"
-            lines = [*lines[: height - 1], [Segment(rest[: console.width])]]
-        for number, line in enumerate(lines):
-            yield from ([Segment.line()] if number else [])
-            yield from line
+    return [*parts, *(details(status) if verbose else ())]
 
 
 def _verdict(status: Status) -> Text:
@@ -92,7 +70,7 @@ def _verdict(status: Status) -> Text:
 
 def _node(node: NodeInfo) -> Text:
     running = f", running since {moment(node.since)}" if node.since else ""
-    return Text.assemble(("node ", "dim"), (node.name, "bold"), f", l2sync {node.version}{running}")
+    return Text("node ", "dim").append(node.name, "bold").append(f", l2sync {node.version}{running}")
 
 
 def _trees(trees: Iterable[TreeInfo], verbose: bool) -> Table:
@@ -181,19 +159,16 @@ def _members(status: Status) -> Iterable[Text]:
         yield Text(f"keys of each node, the one in use first: {'; '.join(told)}", "yellow")
 
 
-def _sentences(notes: Iterable[tuple[str, Text]]) -> Table:
+def _sentences(notes: Iterable[tuple[str, Text]]) -> Labelled:
     """Two columns: the name, shown once, and the sentences, wrapped."""
-    table = Table.grid(padding=(0, 2))
-    table.add_column(no_wrap=True, max_width=20)
-    table.add_column(overflow="fold")
-    before = ""
+    rows, before = [], ""
     for name, text in notes:
-        table.add_row(Text(name if name != before else "", "bold"), text)
+        rows.append((name if name != before else "", text))
         before = name
-    return table
+    return Labelled(rows)
 
 
-def _peers(status: Status, verbose: bool) -> RenderableType:
+def _peers(status: Status, verbose: bool) -> Block:
     known = {peer.name for peer in status.peers}
     absent = [PeerInfo(name=a.name, state="away", since=a.since) for a in status.attendance.away if a.name not in known]
     peers = sorted((*status.peers, *absent), key=lambda peer: peer.state == "online" and peer.in_sync is not False)
@@ -211,7 +186,7 @@ def _peers(status: Status, verbose: bool) -> RenderableType:
         rtt = "" if peer.rtt_ms is None else f"{peer.rtt_ms:.2f} ms"
         lacks = amount(peer.owed_bytes) if peer.owed_bytes else "something" if peer.in_sync is False else ""
         when = moment(peer.since) if peer.since else ""
-        row: list[RenderableType] = [
+        row: list[Text | str] = [
             Text(peer.name),
             _state(peer.state),
             when,
@@ -286,7 +261,4 @@ _RIGHT |= {"waiting", "held", "dead"}
 
 
 def _table(title: str, *columns: str) -> Table:
-    table = Table(title=title, title_justify="left", title_style="bold", box=None, pad_edge=False, header_style="dim")
-    for column in columns:
-        table.add_column(column, justify="right" if column in _RIGHT else "left", overflow="fold")
-    return table
+    return Table(title, columns, _RIGHT)

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 import msgspec
+from rich.console import Console, ConsoleOptions, RenderResult
 from rich.live import Live
-from rich.text import Text
+from rich.segment import Segment
+from rich.style import Style
 
 from l2sync.agent.control.client import RequestFailed
 from l2sync.cli.base.agent_status import printable_status
@@ -19,8 +21,28 @@ from l2sync.cli.base.exit_codes import Code, Failure
 from l2sync.cli.base.output import printable_lines, say_json
 from l2sync.schema.requests import StatusQuery
 from l2sync.schema.status import ProblemInfo, Status
+from l2sync.schema.wording import count
 
-from .tables import Fitted, render_status
+from .layout import Block, Text, lay_out
+from .tables import render_status
+
+
+class Fitted:
+    """Blocks, cut to the height of the screen. The last line says how much is cut."""
+
+    def __init__(self, blocks: Sequence[Block]) -> None:
+        self.blocks = blocks
+
+    def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
+        """Render whole lines only."""
+        height = console.height
+        lines = lay_out(self.blocks, options.max_width)
+        if len(lines) > height:
+            rest = f"and {count(len(lines) - height + 1, 'line')} more: l2sync status"
+            lines = [*lines[: height - 1], [(rest[: console.width], "")]]
+        for number, line in enumerate(lines):
+            yield from ([Segment.line()] if number else [])
+            yield from (Segment(text, Style.parse(style)) for text, style in line)
 
 
 def watch_json(socket: Path | None, interval: float) -> None:
@@ -38,7 +60,8 @@ def watch_tables(socket: Path | None, interval: float, verbose: bool) -> None:
     with Live(console=console(), auto_refresh=False, screen=sys.stdout.isatty()) as live:
         for told in statuses(socket, interval):
             if isinstance(told, str):
-                live.update(Fitted(Text(f"NO AGENT\n{printable_lines(told)}", "red")), refresh=True)
+                lines = ["NO AGENT", *printable_lines(told).split("\n")]
+                live.update(Fitted([Text(line, "red") for line in lines]), refresh=True)
             else:
                 seen = printable_status(msgspec.json.decode(told, type=Status))
                 live.update(Fitted(render_status(seen, verbose)), refresh=True)

@@ -15,6 +15,7 @@ from rich.console import Console
 
 from l2sync.agent.control.health import judge
 from l2sync.cli.base.agent_status import printable_status
+from l2sync.cli.status.layout import lay_out
 from l2sync.cli.status.segments import render_segments
 from l2sync.cli.status.tables import render_status
 from l2sync.modtree import TreePath
@@ -145,10 +146,9 @@ def at_ten() -> Iterator[None]:
 def screen(told: Status, width: int, verbose: bool = False) -> list[str]:
     """The lines that a terminal of so many columns shows."""
     seen = printable_status(msgspec.json.decode(msgspec.json.encode(told), type=Status))
-    out = io.StringIO()
     with at_ten():
-        Console(file=out, width=width, highlight=False, color_system=None).print(render_status(seen, verbose))
-    return [line.rstrip() for line in out.getvalue().splitlines()]
+        lines = lay_out(render_status(seen, verbose), width)
+    return ["".join(text for text, _ in line).rstrip() for line in lines]
 
 
 def segments_screen(told: SegmentsInfo, width: int) -> list[str]:

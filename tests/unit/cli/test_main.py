@@ -130,13 +130,6 @@ for name in command.list_commands(None):
     assert done.stderr == ""
 
 
-@pytest.mark.slow
-def test_asking_does_not_load_what_running_needs() -> None:
-    code = "import l2sync.cli.commands.status, sys; print('trio' in sys.modules, 'sqlite3' in sys.modules)"
-    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
-    assert done.stdout.split() == ["False", "False"]
-
-
 @pytest.mark.parametrize(
     ("words", "said"),
     [

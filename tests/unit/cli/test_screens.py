@@ -6,7 +6,8 @@ import pytest
 from msgspec.structs import replace
 from rich.console import Console
 
-from l2sync.cli.status.tables import Fitted, render_status
+from l2sync.cli.status.tables import render_status
+from l2sync.cli.status.watch import Fitted
 from l2sync.node.tree.path_failures import entries_told
 from l2sync.schema.events import Event
 from l2sync.schema.queues import QueueInfo
