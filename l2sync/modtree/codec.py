@@ -11,8 +11,8 @@ from itertools import pairwise
 from construct import Array, Bytes, Const, Int8ub, Int16ub, Int32ub, Int64sb, Int64ub, Struct, this
 
 from .bounds import MOST_CHUNK, excess
-from .entry import CHUNK_RECORD, Entry, Kind, Observation
-from .paths import InvalidPath, TreePath, tree_path
+from .entry import CHUNK_RECORD, FILE, Entry, Kind, Observation
+from .paths import InvalidPath, TreePath, is_ordinary, tree_path
 from .version import MOST_COUNT, MOST_DOTS, VersionVector
 
 FORMAT = 1
@@ -146,9 +146,10 @@ def unpack_entry(data: bytes, offset: int = 0, sound: bool = False) -> tuple[Ent
 
 
 def _unpack(data: bytes, offset: int) -> tuple[Entry, int]:
-    fields = CODED_HEAD.unpack_from(data, offset)
-    version, kind, mode, uid, gid, seconds, ns, size, rdev, replica, counter = fields[:11]
-    path_len, target_len, author_len, group_len, dots, xattrs, chunks = fields[11:]
+    (
+        version, kind, mode, uid, gid, seconds, ns, size, rdev, replica, counter,
+        path_len, target_len, author_len, group_len, dots, xattrs, chunks,
+    ) = CODED_HEAD.unpack_from(data, offset)  # fmt: skip
     if version != FORMAT or ns >= _SECOND or kind not in _KINDS:
         raise MalformedEntry("an entry of another format, or with a field beyond its bounds")
     at = offset + CODED_HEAD.size
@@ -157,12 +158,12 @@ def _unpack(data: bytes, offset: int) -> tuple[Entry, int]:
     author = data[at : (at := at + author_len)].decode()
     group = data[at : (at := at + group_len)]
     version_end = at + dots * _DOT.size
-    vector = tuple(_DOT.iter_unpack(data[at:version_end]))
+    vector = (_DOT.unpack_from(data, at),) if dots == 1 else tuple(_DOT.iter_unpack(data[at:version_end]))
     at = version_end
     if len(vector) != dots or (dots > 1 and any(a > b for a, b in pairwise(vector))):
         raise MalformedEntry("a version vector that is cut off or not in order")
     attributes = []
-    for _ in range(xattrs):
+    for _ in range(xattrs) if xattrs else ():
         name_len, value_len = _XATTR.unpack_from(data, at)
         at += _XATTR.size
         attributes.append((data[at : at + name_len], data[at + name_len : at + name_len + value_len]))
@@ -171,22 +172,9 @@ def _unpack(data: bytes, offset: int) -> tuple[Entry, int]:
     if at > len(data):
         raise MalformedEntry("an entry that is cut off")
     entry = Entry(
-        path=TreePath(path),
-        kind=_KINDS[kind],
-        mode=mode,
-        uid=uid,
-        gid=gid,
-        mtime_ns=seconds * _SECOND + ns,
-        size=size,
-        target=target,
-        rdev=rdev,
-        xattrs=tuple(attributes),
-        link_group=group,
-        chunks=packed,
-        version=VersionVector(vector),
-        author=author,
-        dot=(replica, counter),
-    )
+        TreePath(path), _KINDS[kind], mode, uid, gid, seconds * _SECOND + ns, size, target, rdev, tuple(attributes),
+        group, packed, VersionVector(vector), author, (replica, counter),
+    )  # fmt: skip
     # The bytes can be cached as they are, because each entry has only one packed form.
     if at - offset <= _MOST_HELD:
         entry.__dict__[_PACKED] = bytes(data[offset:at])
@@ -195,6 +183,8 @@ def _unpack(data: bytes, offset: int) -> tuple[Entry, int]:
 
 def unfit(seen: Observation) -> str | None:
     """The reason why an observation can't become an entry; None if it can."""
+    if _is_small_file(seen):
+        return None
     if (reason := excess(seen)) is not None:
         return reason
     try:
@@ -215,10 +205,24 @@ def fault(entry: Entry) -> str | None:
 
 def _check(entry: Entry) -> None:
     """Check an entry completely. Raises MalformedEntry."""
-    if (reason := excess(entry)) is not None:
-        raise MalformedEntry(f"an entry beyond its bounds: {reason}")
-    _check_look(entry)
-    _check_version(entry)
+    if not _is_small_file(entry):
+        if (reason := excess(entry)) is not None:
+            raise MalformedEntry(f"an entry beyond its bounds: {reason}")
+        _check_look(entry)
+    if entry.version.dots != (entry.dot,) or not 0 < entry.dot[1] <= MOST_COUNT:
+        _check_version(entry)
+
+
+def _is_small_file(seen: Observation) -> bool:
+    """A quick test that most files of one chunk pass. What passes it is within its bounds, and passes `_check_look`."""
+    return (
+        seen.kind is FILE
+        and 0 < seen.size <= MOST_CHUNK
+        and seen.chunks[32:] == seen.size.to_bytes(4, "big")
+        and 0 <= seen.mode <= 0o7777
+        and not (seen.target or seen.rdev or seen.xattrs)
+        and is_ordinary(seen.path)
+    )
 
 
 def _check_look(entry: Observation) -> None:

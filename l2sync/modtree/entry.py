@@ -48,6 +48,10 @@ class Kind(IntEnum):
     SOCKET = 7
 
 
+TOMBSTONE, FILE, DIR = Kind.TOMBSTONE, Kind.FILE, Kind.DIR
+"""For code that runs for each entry: looking up a member of an enumeration takes as long as a function call."""
+
+
 class Chunk(NamedTuple):
     """A chunk of a file's content: its BLAKE3-256 hash, and its length in bytes."""
 
@@ -106,7 +110,7 @@ class Observation(msgspec.Struct, frozen=True):
     @property
     def deleted(self) -> bool:
         """Whether this is a tombstone."""
-        return self.kind is Kind.TOMBSTONE
+        return self.kind is TOMBSTONE
 
     @property
     def attributes(self) -> Xattrs:
@@ -146,12 +150,12 @@ class Observation(msgspec.Struct, frozen=True):
             self.uid,
             self.gid,
             self.mtime_ns,
-            0 if self.kind is Kind.DIR else self.size,
+            0 if self.kind is DIR else self.size,
             self.target,
             self.rdev,
             self.attributes,
             self.link_group,
-            self.data if self.kind is Kind.FILE and self.size > SHORTEST_CHUNK else self.chunks,
+            self.data if self.kind is FILE and self.size > SHORTEST_CHUNK else self.chunks,
         )
 
 
@@ -191,7 +195,7 @@ class Entry(Observation, frozen=True, dict=True):
     @property
     def lingers(self) -> bool:
         """Whether this is a deleted directory that remains while something in it is alive (decision 63)."""
-        return self.kind is Kind.DIR and self.size > 0
+        return self.kind is DIR and self.size > 0
 
     def same_state(self, other: Observation) -> bool:
         """Whether both are equal on disk."""
@@ -235,7 +239,7 @@ def to_entry(seen: Observation, old: Entry | None, replica: int, counter: int, a
         xattrs=xattrs,
         link_group=seen.link_group,
         chunks=seen.chunks,
-        version=(old.version if old is not None else _NOTHING).advance(replica, counter),
+        version=VersionVector(((replica, counter),)) if old is None else old.version.advance(replica, counter),
         author=author,
         dot=(replica, counter),
     )

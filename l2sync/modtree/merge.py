@@ -252,7 +252,7 @@ def _cut(text: bytes, most: int) -> bytes:
 
 def is_conflict_copy(path: TreePath) -> bool:
     """Whether the name looks like one that `conflict_path` makes."""
-    return _MARK_BYTES in bytes(path) and _MARK_BYTES in name(path)
+    return path.find(_MARK_BYTES) >= 0 and _MARK_BYTES in name(path)
 
 
 def is_copy(entry: Entry) -> bool:

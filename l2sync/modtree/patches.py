@@ -45,7 +45,7 @@ def pack_patch(entry: Entry, path: TreePath, chunks: bytes) -> bytes | None:
 
 def is_patch(blob: bytes) -> bool:
     """Whether these bytes are a patched entry."""
-    return blob[:1] == bytes((PATCH,))
+    return bool(blob) and blob[0] == PATCH
 
 
 def base_of(blob: bytes) -> tuple[TreePath, bytes]:

@@ -31,6 +31,8 @@ _IGNORABLE = (
 _IGNORED = re.compile(f"[{_IGNORABLE}]")
 """Unicode's default ignorable code points. File systems that fold case ignore them when they compare names."""
 _NO_NAMES = frozenset((b"", b".", b".."))
+_ORDINARY = re.compile(rb"[^/\x00.2][^/\x002]*(?:/[^/\x00.][^/\x00]*)*").fullmatch
+"""Paths in which no name begins with a dot, and the first name lacks `_ALWAYS`."""
 
 
 _PRIVATE = PRIVATE.decode()
@@ -46,6 +48,8 @@ def tree_path(raw: bytes) -> TreePath:
     """Validate bytes from outside. Raises InvalidPath."""
     if not raw:
         return ROOT
+    if is_ordinary(raw):
+        return TreePath(raw)
     if is_too_long(raw) or b"\0" in raw:
         raise InvalidPath(f"a path of more than {MAX_DEPTH} names, with one of more than {MAX_NAME} bytes, or a NUL")
     parts = raw.split(b"/")
@@ -57,8 +61,15 @@ def tree_path(raw: bytes) -> TreePath:
     return TreePath(raw)
 
 
+def is_ordinary(raw: bytes) -> bool:
+    """A quick test that most valid paths pass, and no invalid one. So short a path can't have too many names."""
+    return len(raw) <= MAX_NAME and _ORDINARY(raw) is not None
+
+
 def is_too_long(path: bytes) -> bool:
     """Whether a path has too many names, or one that is too long. `TOO_LONG` is the message for people."""
+    if len(path) < MAX_DEPTH:
+        return False
     if path.count(b"/") >= MAX_DEPTH:
         return True
     return len(path) > MAX_NAME and any(len(part) > MAX_NAME for part in path.split(b"/"))
@@ -91,12 +102,12 @@ def _folded(text: str) -> str:
 
 def parent(path: TreePath) -> TreePath:
     """The directory that contains a path. The root is its own parent."""
-    return TreePath(path[: max(path.rfind(b"/"), 0)])
+    return TreePath(path.rpartition(b"/")[0])
 
 
 def name(path: TreePath) -> bytes:
     """The last component of a path."""
-    return path[path.rfind(b"/") + 1 :]
+    return path.rpartition(b"/")[2]
 
 
 def split_path(path: TreePath) -> tuple[TreePath, bytes]:
@@ -125,9 +136,10 @@ def ancestors(path: TreePath) -> Iterator[TreePath]:
 def directories_above(paths: Iterable[TreePath]) -> set[TreePath]:
     """All directories above any of these paths, with the root. Each directory is visited only once."""
     found: set[TreePath] = set()
-    for path in paths:
-        while path and (path := parent(path)) not in found:
+    for path in {TreePath(path.rpartition(b"/")[0]) for path in paths if path}:
+        while path not in found:
             found.add(path)
+            path = parent(path)
     return found
 
 

@@ -15,7 +15,7 @@ from blake3 import blake3
 from .codec import pack_entry
 from .compact.block import NO_ENTRY, Children, Row
 from .compact.records import Records
-from .entry import MOVED, Entry, Kind, as_written, lingering
+from .entry import FILE, MOVED, TOMBSTONE, Entry, Kind, as_written, lingering
 from .merge import in_conflict, is_conflict_copy
 from .paths import ROOT, TreePath, child_path, join_path, name, parent, split_path
 
@@ -93,7 +93,13 @@ class ModTree:
 
     def get(self, path: TreePath) -> Entry | None:
         """The entry of a path, which may be a tombstone; None if the path is unknown."""
-        record, _ = self._find(path)
+        if path:
+            place, _, child = path.rpartition(b"/")
+            own = self._directories.get(place)  # type: ignore[call-overload]
+            found = None if own is None else own.find(child)
+            record = b"" if found is None else found[0].records[found[1]]
+        else:
+            record = self._root[0]
         return self._records.entry(path, record) if record else None
 
     def put(self, entry: Entry) -> None:
@@ -110,6 +116,10 @@ class ModTree:
         """The names in a directory, deleted ones included, in no particular order."""
         own = self._directories.get(directory)
         return iter(()) if own is None else own.names()
+
+    def has_children(self, path: TreePath) -> bool:
+        """Whether any entry is below a path, be it a tombstone."""
+        return path in self._directories and bool(self._directories[path])
 
     def paths(self, under: TreePath = ROOT, most: int = 1 << 62) -> list[TreePath]:
         """The paths with an entry at and below ``under``, parents first.
@@ -349,44 +359,47 @@ class ModTree:
         return block.records[at], block.digest(at)
 
     def _put(self, packed: bytes) -> None:
-        path, record = self._records.make(packed)
+        path, record, kind, size = self._records.make(packed)
         self._set(path, record, blake3(packed).digest())
+        self._count += 1
+        if kind != TOMBSTONE:
+            self.alive += 1
+            self.size += size if kind == FILE else 0
+            if is_conflict_copy(path) and in_conflict(self._records.entry(path, record)):
+                self.conflicts.add(path)
 
     def _set(self, path: TreePath, record: bytes, digest: bytes) -> None:
+        """Replace the record of a path. The old one is taken out of the counts; the caller counts the new one."""
+        self.changes += 1
         own = self._directories.get(path)
         if own is not None:
             own.digest = None
         if not path:
-            self._account(path, self._root[0], record)
+            self._discount(path, self._root[0])
             self._root = (record, digest)
             return
         place, child = split_path(path)
         above = self._reach(place)
         found = above.find(child)
         if found is None:
-            self._account(path, b"", record)
             above.add(child, record, digest)
         else:
             block, at = found
-            self._account(path, block.records[at], record)
+            self._discount(path, block.records[at])
             block.set(at, record, digest)
         if above.changed(child):
             self._touch(place)
 
-    def _account(self, path: TreePath, before: bytes, now: bytes) -> None:
-        """Update the counts after a record has replaced another. Either may be empty."""
-        self.changes += 1
+    def _discount(self, path: TreePath, record: bytes) -> None:
+        """Take a record out of the counts. It may be empty."""
+        if not record:
+            return
         self.conflicts.discard(path)
-        for record, sign in ((before, -1), (now, 1)):
-            if not record:
-                continue
-            self._count += sign
-            kind, size = self._records.kind_and_size(record)
-            if kind is not Kind.TOMBSTONE:
-                self.alive += sign
-                self.size += sign * (size if kind is Kind.FILE else 0)
-                if record is now and is_conflict_copy(path) and in_conflict(self._records.entry(path, now)):
-                    self.conflicts.add(path)
+        self._count -= 1
+        kind, size = self._records.kind_and_size(record)
+        if kind is not TOMBSTONE:
+            self.alive -= 1
+            self.size -= size if kind is FILE else 0
 
     def _reach(self, directory: TreePath) -> Children:
         """The children of a directory. If it is new, it is added to the directories above, even without an entry."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
+from itertools import chain
 from typing import TypeAlias
 
 from blake3 import blake3
@@ -24,6 +25,7 @@ NO_ENTRY = bytes(DIGEST)
 _NONE: frozenset[bytes] = frozenset()
 _END = b"/"
 """The separator between names. No name contains it, so a search for a name between two separators is exact."""
+_ENDS = (_END, _END)
 
 
 def name_hash(child: bytes) -> bytes:
@@ -51,7 +53,7 @@ class Block:
 
     def find(self, name: bytes) -> int:
         """The position of a child; -1 if it isn't in this block."""
-        at = self._names.find(_END + name + _END)
+        at = self._names.find(name.join(_ENDS))
         return -1 if at < 0 else self._names.count(_END, 0, at)
 
     def names(self) -> list[bytes]:
@@ -65,8 +67,8 @@ class Block:
     def rows(self) -> Iterator[Row]:
         """Name, record and digest of each child."""
         digests = bytes(self._digests)
-        for at, (name, record) in enumerate(zip(self.names(), self.records, strict=True)):
-            yield name, record, digests[at * DIGEST : (at + 1) * DIGEST]
+        each = [digests[at : at + DIGEST] for at in range(0, len(digests), DIGEST)]
+        return zip(self.names(), self.records, each, strict=True)
 
     def add(self, name: bytes, record: bytes = b"", digest: bytes = NO_ENTRY) -> None:
         """Add a child, which must not be in the block yet."""
@@ -121,7 +123,7 @@ class Children:
 
     def add(self, name: bytes, record: bytes = b"", digest: bytes = NO_ENTRY) -> None:
         """Add a child, which must not be here yet."""
-        if self._whole is not None and len(self._whole) >= _MOST_IN_ONE:
+        if self._whole is not None and len(self._whole.records) >= _MOST_IN_ONE:
             self._divide(4)
         if self._whole is not None:
             self._whole.add(name, record, digest)
@@ -184,8 +186,7 @@ class Children:
 
     def rows(self) -> Iterator[Row]:
         """Name, record and digest of each child, in no particular order."""
-        for block in self._blocks():
-            yield from block.rows()
+        return chain.from_iterable(map(Block.rows, self._blocks()))
 
     def buckets(self) -> Buckets:
         """The buckets of the directory, each as its digest if that is known, else as its children."""

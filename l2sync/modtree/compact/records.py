@@ -67,18 +67,21 @@ class Records:
         self._common: list[_Common] = []
         self._numbers: dict[_Key, int] = {}
 
-    def make(self, packed: bytes) -> tuple[TreePath, bytes]:
-        """Return the path and the record of a packed entry that was checked before. Raises MalformedEntry."""
+    def make(self, packed: bytes) -> tuple[TreePath, bytes, int, int]:
+        """Return path, record, kind and size of a packed entry that was checked before. Raises MalformedEntry."""
         fields = CODED_HEAD.unpack_from(packed)
         if fields[0] != FORMAT:
             raise MalformedEntry("an entry of another format")
         start = CODED_HEAD.size
         end = start + fields[11]
-        return TreePath(packed[start:end]), self._short(packed, fields, end) or _long(packed[:start], packed[end:])
+        record = self._short(packed, fields, end) or _long(packed[:start], packed[end:])
+        return TreePath(packed[start:end]), record, fields[1], fields[7]
 
     def _short(self, packed: bytes, fields: tuple[int, ...], at: int) -> bytes | None:
         """Make a short record; returns None if the entry needs a long one. ``at``: the end of its path."""
-        size, rdev, *dot, _, target_len, author_len, group_len, count, xattrs, chunks = fields[7:]
+        seconds, ns, size, rdev, replica, counter, _, target_len, author_len, group_len, count, xattrs, chunks = fields[
+            5:
+        ]
         if rdev or target_len or group_len or xattrs or chunks > 1 or not 0 < count <= _MOST_REPLICAS:
             return None
         after = at + author_len
@@ -86,9 +89,13 @@ class Records:
         digest = packed[after + count * _DOT :]
         if digest and int.from_bytes(digest[_HASH:], "big") != size:
             return None
+        if version == (replica, counter) and size | counter < _NARROWEST:  # one writer: the same as below, but faster
+            number = self._numbers.get((packed[1:_OWNERS_END], 0, (replica,), packed[at:after], False))
+            if number is not None:
+                return _NARROW[1].pack(number, seconds, ns, size, counter) + digest[:_HASH]
         replicas, counters = version[::2], version[1::2]
         for writer in range(count):
-            if dot == [replicas[writer], counters[writer]]:
+            if replica == replicas[writer] and counter == counters[writer]:
                 break
         else:
             return None
@@ -96,7 +103,7 @@ class Records:
         number = self._number(fields, (packed[1:_OWNERS_END], writer, replicas, packed[at:after], wide))
         if number is None:
             return None
-        return _form(wide, count).pack(number, fields[5], fields[6], size, *counters) + digest[:_HASH]
+        return _form(wide, count).pack(number, seconds, ns, size, *counters) + digest[:_HASH]
 
     def entry(self, path: TreePath, record: bytes) -> Entry:
         """Convert a record back to its entry."""
