@@ -148,7 +148,8 @@ class BatchCommits:
                 taken.append((entry, mine))
             else:
                 since.append(mine)
-        own = [entry.path for entry, mine in taken if _is_own_deletion(shared, entry, mine)]
+        replica = shared.replica
+        own = [entry.path for entry, mine in taken if entry.dot[0] == replica and _is_own_deletion(entry, mine)]
         if made := tuple(shared.delete_too(path, self.ctx.name) for path in shared.adopt(taken, now)):
             self.ctx.emit(Persist(shared.name, made, shared.counter, silent=True))
         shared.offer(own, now)
@@ -170,7 +171,7 @@ class BatchCommits:
         self._done(batch, Stage.COMMITTED, failed)
 
     def _note_failures(self, batch: IncomingBatch, failed: dict[TreePath, str], now: int) -> None:
-        by_path = {entry.path: entry for entry in batch.relevant}
+        by_path = {entry.path: entry for entry in batch.relevant} if failed else {}
         for path, reason in failed.items():
             # Another batch may have brought this version or a newer one meanwhile. Then the path did not fail.
             if path in by_path and is_news(batch.shared.tree.get(path), by_path[path]):
@@ -219,11 +220,10 @@ class BatchCommits:
         self.commit_queue.remove(batch.shared.name, batch.key)
 
 
-def _is_own_deletion(shared: SharedTree, entry: Entry, mine: Entry | None) -> bool:
-    """Whether this is a deletion by this node that only the disk knew so far, so that no other node has it.
+def _is_own_deletion(entry: Entry, mine: Entry | None) -> bool:
+    """Whether this write of this node is a deletion that only the disk knew so far, so that no other node has it.
 
     That is so if a file had come back while its deletion was held. A user's other deletions are in the tree at once.
     """
     replica, counter = entry.dot
-    new = replica == shared.replica and (mine is None or mine.version.counter(replica) < counter)
-    return new and as_written(entry).deleted
+    return (mine is None or mine.version.counter(replica) < counter) and as_written(entry).deleted

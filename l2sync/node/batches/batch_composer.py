@@ -140,12 +140,13 @@ class BatchComposer:
         return [batch for batch in self._batches.values() if batch.shared is shared and not batch.released]
 
     def _under_way(self, shared: SharedTree) -> set[TreePath]:
-        """Paths whose current version is in an uncommitted batch."""
+        """Unsent paths whose current version is in an uncommitted batch."""
+        named = shared.unsent.named
         return {
             entry.path
             for batch in self._uncommitted(shared)
             for entry in batch.entries
-            if shared.tree.get(entry.path) == entry
+            if entry.path in named and shared.tree.get(entry.path) == entry
         }
 
     def _name_changes(self, shared: SharedTree) -> bool:

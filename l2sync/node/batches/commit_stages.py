@@ -36,6 +36,8 @@ class CommitStages:
     def of(cls, plan: MergePlan) -> CommitStages:
         """Divide a plan into stages. Without conflicts there is only one."""
         targets = plan.as_targets()
+        if not plan.conflict_copies:
+            return cls([targets], {}, plan.gave_way)
         by_path = {target.entry.path: target for target in targets}
         copies_of = {
             path: frozenset(copies & by_path.keys()) for path, copies in plan.conflict_copies.items() if path in by_path
@@ -61,7 +63,7 @@ class CommitStages:
         doing = list[Target]()
         for target in self.waiting.pop(0):
             path = target.entry.path
-            missing = self.conflict_copies.get(path, frozenset()) & self.lacking
+            missing = self.lacking and self.conflict_copies.get(path, frozenset()) & self.lacking
             if missing:
                 self.lacking.add(path)
                 reasons = (self.failed[copy] for copy in missing if copy in self.failed)

@@ -30,7 +30,7 @@ def choose_relevant(ctx: Context, batch: IncomingBatch, now: int) -> None:
         news = _adopt_standing(ctx, shared, news, now)
     if shared.sends_only:
         _decline(shared, news, now)
-    held = [entry.path for entry in news if _held_back(shared, entry, now)]
+    held = [entry.path for entry in news if _held_back(shared, entry, now)] if shared.path_failures.failing else []
     batch.put_off = {path: shared.path_failures.failing[path].reason for path in held}
     batch.relevant = tuple(entry for entry in news if entry.path not in batch.put_off)
 

@@ -159,7 +159,10 @@ class IncomingBatch:
         """
         self.backoff_ns = schedule.want_wait()
         table = self.table = chunk_table(self.entries)
-        needed = {table.index[chunk.hash] for entry in self.relevant for chunk, _ in entry.chunk_runs()}
+        if len(self.relevant) == len(self.entries):
+            needed = set(range(len(table.chunks)))
+        else:
+            needed = {table.index[chunk.hash] for entry in self.relevant for chunk, _ in entry.chunk_runs()}
         size = sum(table.chunks[index].length for index in needed)
         self.is_small = len(self.relevant) <= FEW_ENTRIES and size <= small_bytes
         self.batch_receiver = BatchReceiver(self.number, table, needed, schedule)

@@ -63,9 +63,10 @@ class MergePlan:
 
     def standing(self, path: TreePath) -> Entry | None:
         """The tree's entry at a path. It is looked up once."""
-        if path not in self._standing:
-            self._standing[path] = self.tree.get(path)
-        return self._standing[path]
+        if path in self._standing:
+            return self._standing[path]
+        entry = self._standing[path] = self.tree.get(path)
+        return entry
 
     def take(self, theirs: Entry) -> None:
         """Merge one entry of another node. Conflict copies of the version that loses become targets too.
@@ -73,6 +74,9 @@ class MergePlan:
         If something is at a conflict copy's path already, the two are merged in turn. The copy's name contains its
         version, so only a file that a user has put there can be in the way. Each such file is met once, so this ends.
         """
+        if self.view(theirs.path) is None:
+            self._set_target(as_written(theirs))
+            return
         waiting = [theirs]
         while waiting:
             theirs = waiting.pop()
@@ -104,8 +108,8 @@ class MergePlan:
         So a deletion that arrives in parts, in any order, ends as it was meant, and no node makes a version for it
         (decision 63).
         """
-        places = {parent(path) for path in self.targets if path != ROOT}
-        places.update(path for path, entry in self.targets.items() if entry.kind is not Kind.DIR or entry.lingers)
+        places = set(self.below)
+        places.update(path for path, entry in self.targets.items() if entry.lingers or self.tree.has_children(path))
         waiting = [(-len(path), path) for path in places]
         heapify(waiting)  # longest paths first: the content of a directory is settled before the directory
         last = None
@@ -165,14 +169,17 @@ class MergePlan:
         path = entry.path
         while path != ROOT:
             child, path = path, parent(path)
-            self.below.setdefault(path, set()).add(child)
+            if path in self.below:
+                self.below[path].add(child)
+            else:
+                self.below[path] = {child}
             if self.view(path) is not None:
                 break
 
     def as_targets(self) -> list[Target]:
         """The targets that differ from the tree, parents first."""
         return [
-            Target(entry=self.targets[path], expected=known)
+            Target(self.targets[path], known)
             for path in sorted(self.targets)
             if (known := self.standing(path)) != self.targets[path]
         ]

@@ -16,7 +16,8 @@ def check_rollback(ctx: Context, shared: SharedTree, entries: Iterable[Entry], n
     If one does, the node goes on under a new replica number. Returns False while it can't tell yet: another node
     may be a copy of this one, and have made those writes.
     """
-    known = max((entry.version.counter(shared.replica) for entry in entries), default=0)
+    own = shared.replica
+    known = max((count for entry in entries for replica, count in entry.version.dots if replica == own), default=0)
     if known <= shared.counter:
         return True
     if not ctx.acquainted():

@@ -30,7 +30,7 @@ def changes(pairs: Pairs) -> list[Change]:
     """
     gone = {old.chunks: old.path for entry, old in pairs if entry.deleted and _is_full(old) and old is not None}
     moved = dict[TreePath, TreePath]()
-    for entry, old in pairs:
+    for entry, old in pairs if gone else ():
         if _is_full(entry) and (old is None or old.deleted) and entry.chunks in gone:
             moved[entry.path] = gone.pop(entry.chunks)
     sources = set(moved.values())

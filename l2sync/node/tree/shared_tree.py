@@ -313,9 +313,9 @@ class SharedTree:
                 born.append(entry.path)
             self.tree.put(entry)
             self.path_failures.applied(entry.path)
-            if old is None or not old.same_state(entry):
-                standing = self.local_only.known.pop(entry.path, None)
-                if standing is not None and standing.kind is Kind.TOMBSTONE and as_written(entry).deleted:
+            if entry.path in self.local_only.known and (old is None or not old.same_state(entry)):
+                standing = self.local_only.known.pop(entry.path)
+                if standing.kind is Kind.TOMBSTONE and as_written(entry).deleted:
                     twice.append(entry.path)
             self.changed_at = now
         self._orphan((entry for entry, _ in entries), now)
