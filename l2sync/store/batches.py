@@ -127,7 +127,7 @@ class Batches:
         with suppress(Paused):  # the next operation raises it
             self._guard.changed()
         self._index.set_signatures(applier.refreshed.items())
-        for entry, _ in records:
+        for entry, _ in records if self._scans.seen else ():
             self._scans.seen.pop(entry.path, None)
         if last:
             self._staged.pop(key).close()

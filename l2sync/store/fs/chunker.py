@@ -43,7 +43,7 @@ from l2sync.modtree import (
 
 from .cdc import Range, cut_by_content, usual_length
 from .sparse import SparseRegions, large_holes
-from .stat import is_regular, owner_of, signature
+from .stat import is_regular, owner_of, same_signature
 from .timestamp_granularity import wait_for_the_tick
 from .xattrs import Attributes, Xattrs
 
@@ -147,13 +147,14 @@ class Cutter:
     def __init__(self, fd: int, status: os.stat_result, may: May = May.NOTHING) -> None:
         self._fd = fd
         self._status = status
-        self._wanted = signature(status)
         self._may = may
         self.moved = False
         """Whether the file has changed, in an allowed way."""
 
     def equally(self, start: int, end: int, length: int) -> bytes:
         """The records of the chunks from ``start`` to ``end``, all of one length except the last ones."""
+        if 0 < end - start <= min(length, SHORTEST_CHUNK):
+            return self._recorded(chunk_hash(self._read(start, end - start)), end - start)
         return self.by(start, equal_lengths(end - start, length))
 
     def by(self, start: int, lengths: Iterable[int]) -> bytes:
@@ -278,7 +279,7 @@ class Cutter:
     def check(self) -> None:
         """Raise Unsettled if the file has changed in a way that isn't allowed."""
         now = os.fstat(self._fd)
-        if signature(now) == self._wanted:
+        if same_signature(now, self._status):
             return
         if self._may is May.GROW and now.st_size == self._status.st_size:
             time.sleep(_A_WRITE_S)

@@ -91,7 +91,8 @@ class Directories:
 
     def forget(self, path: TreePath) -> None:
         """Forget the directory at ``path``, and those below it: it is gone, or is another one."""
-        self._inodes.pop(path, None)
+        if self._inodes.pop(path, None) is None and self._fixed:
+            return  # it was never opened, so nothing below it was
         below = path + b"/"
         for known in [one for one in self._open if one == path or one.startswith(below)]:
             del self._open[known]

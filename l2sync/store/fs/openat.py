@@ -5,6 +5,7 @@ from __future__ import annotations
 import ctypes
 import errno
 import os
+from functools import lru_cache
 
 from .descriptor import opened
 
@@ -37,6 +38,15 @@ class _OpenHow(ctypes.Structure):
     _fields_ = (("flags", ctypes.c_uint64), ("mode", ctypes.c_uint64), ("resolve", ctypes.c_uint64))
 
 
+_HOW_SIZE = ctypes.sizeof(_OpenHow)
+
+
+@lru_cache(64)
+def _how(flags: int, mode: int, crossing: bool) -> object:
+    """A pointer to the last argument of ``openat2``."""
+    return ctypes.byref(_OpenHow(flags | os.O_CLOEXEC, mode, _RESOLVE if crossing else _RESOLVE | _RESOLVE_NO_XDEV))
+
+
 def open_beneath(directory: int, path: bytes, flags: int, mode: int = 0, crossing: bool = False) -> int:
     """Open a path below ``directory`` by ``openat2``, on the same file system unless ``crossing``.
 
@@ -47,9 +57,9 @@ def open_beneath(directory: int, path: bytes, flags: int, mode: int = 0, crossin
         half = open_beneath(directory, path[:cut], os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC, 0, crossing)
         with opened(half) as step:
             return open_beneath(step, path[cut + 1 :], flags, mode, crossing)
-    how = _OpenHow(flags | os.O_CLOEXEC, mode, _RESOLVE if crossing else _RESOLVE | _RESOLVE_NO_XDEV)
+    how = _how(flags, mode, crossing)
     while True:
-        fd = int(_libc.syscall(_OPENAT2, directory, path or b".", ctypes.byref(how), ctypes.sizeof(how)))
+        fd = int(_libc.syscall(_OPENAT2, directory, path or b".", how, _HOW_SIZE))
         if fd >= 0:
             return fd
         code = ctypes.get_errno()
@@ -57,7 +67,7 @@ def open_beneath(directory: int, path: bytes, flags: int, mode: int = 0, crossin
             raise OSError(code, os.strerror(code), os.fsdecode(path))
 
 
-_LOOK = _OpenHow(os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC, 0, _RESOLVE | _RESOLVE_NO_XDEV)
+_LOOK = _how(os.O_PATH | os.O_NOFOLLOW, 0, False)
 
 
 def stat_beneath(directory: int, child: bytes) -> os.stat_result:
@@ -66,7 +76,7 @@ def stat_beneath(directory: int, child: bytes) -> os.stat_result:
     A user's file system (FUSE) need not answer, and would block the agent (decision 50). Raises OSError: EXDEV if one
     is mounted there.
     """
-    while (fd := int(_libc.syscall(_OPENAT2, directory, child, ctypes.byref(_LOOK), ctypes.sizeof(_LOOK)))) < 0:
+    while (fd := int(_libc.syscall(_OPENAT2, directory, child, _LOOK, _HOW_SIZE))) < 0:
         code = ctypes.get_errno()
         if code not in (errno.EAGAIN, errno.EINTR):
             raise OSError(code, os.strerror(code), os.fsdecode(child))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import stat
 import struct
+from operator import attrgetter
 from typing import Protocol
 
 from l2sync.modtree import Entry, Kind, Observation, TreePath
@@ -14,6 +15,7 @@ from .xattrs import Attributes, Xattrs, access_list
 
 _SIGNATURE = struct.Struct(">QQqIqIIII")
 _CTIME = slice(28, 40)
+_CHANGING = attrgetter("st_size", "st_mtime_ns", "st_ctime_ns", "st_mode", "st_uid", "st_gid")
 _SECOND = 1_000_000_000
 _KINDS = {
     stat.S_IFREG: Kind.FILE,
@@ -60,16 +62,23 @@ def signature(status: os.stat_result) -> bytes:
     The device number is left out, since it changes from boot to boot. A directory's signature has no inode and size,
     only what its entry has; the ctime shows changes of extended attributes.
     """
-    directory = stat.S_ISDIR(status.st_mode)
+    directory, mtime, ctime = stat.S_ISDIR(status.st_mode), status.st_mtime_ns, status.st_ctime_ns
     return _SIGNATURE.pack(
         0 if directory else status.st_ino,
         0 if directory else status.st_size,
-        *divmod(status.st_mtime_ns, _SECOND),  # 64 bits of ns would end in the year 2262
-        *divmod(status.st_ctime_ns, _SECOND),
+        mtime // _SECOND,  # 64 bits of ns would end in the year 2262
+        mtime % _SECOND,
+        ctime // _SECOND,
+        ctime % _SECOND,
         status.st_mode,
         status.st_uid,
         status.st_gid,
     )
+
+
+def same_signature(one: os.stat_result, other: os.stat_result) -> bool:
+    """Whether two states of one open regular file have the same signature."""
+    return _CHANGING(one) == _CHANGING(other)
 
 
 def without_ctime(signed: bytes) -> bytes:

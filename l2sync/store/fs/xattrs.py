@@ -81,7 +81,7 @@ class Xattrs:
 
     def kept(self, attributes: Attributes) -> Attributes:
         """Those of the attributes that can be stored here."""
-        return tuple(one for one in attributes if self.keeps(one[0]))
+        return attributes and tuple(one for one in attributes if self.keeps(one[0]))
 
     def seen(self, attributes: Attributes, before: Attributes) -> Attributes:
         """The attributes of a file that shows ``attributes`` and still is the one that had ``before``: the carried ones
@@ -130,6 +130,8 @@ class Xattrs:
             if error.errno == errno.E2BIG:
                 raise OSError(errno.E2BIG, "it has too many extended attributes to be listed") from error
             raise
+        if not names:
+            return ()
         found: list[tuple[bytes, bytes]] = []
         reason = excess_of_xattrs(self._reading(file, map(os.fsencode, names), found))
         if reason is not None:

@@ -22,9 +22,8 @@ _ONE_BY_ONE = 4
 More are joined with a temporary table, which takes five statements.
 """
 _FEW = 16
-"""Above this number of paths, a first query asks whether the index has anything between them: for new files, mostly
-not.
-"""
+"""Above this number of paths, a first query asks what the index has between them."""
+_HASHES_A_STEP = 128
 _BAD_OF = 100
 """One entry in this many may be unreadable, and one in any case. More mean that the whole index is damaged."""
 _CANDIDATES = 4
@@ -143,15 +142,20 @@ class Index(Database):
         paths = set(paths)
         if len(paths) <= _ONE_BY_ONE:
             return {path: row for path in paths if (row := self.row(path)) is not None}
-        if len(paths) > _FEW and not self._any_between(min(paths), max(paths)):
-            return {}
+        if len(paths) > _FEW:
+            paths = self._narrowed(paths)
+            if not paths:
+                return {}
         query = "SELECT path, id, kind, packed, signature FROM wanted_path CROSS JOIN entry USING(path)"
         found = self._joined(query, paths)
         return {TreePath(path): Row(number, Kind(kind), packed, sig) for path, number, kind, packed, sig in found}
 
-    def _any_between(self, first: TreePath, last: TreePath) -> bool:
-        found = self._db.execute("SELECT 1 FROM entry WHERE path>=? AND path<=? LIMIT 1", (first, last))
-        return found.fetchone() is not None
+    def _narrowed(self, paths: set[TreePath]) -> set[TreePath]:
+        """Those of the paths that may have a row. It helps if the index has few between them, as with new files."""
+        limit = len(paths) // 8
+        query = "SELECT path FROM entry WHERE path>=? AND path<=? LIMIT ?"
+        between = self._db.execute(query, (min(paths), max(paths), limit)).fetchall()
+        return paths if len(between) == limit else paths.intersection(path for (path,) in between)
 
     def _joined(self, query: str, paths: Iterable[TreePath]) -> list[Any]:
         """Run a query for which the temporary table ``wanted_path`` holds the paths."""
@@ -224,20 +228,12 @@ class Index(Database):
 
     def _chunks(self, wanted: list[int]) -> Iterator[tuple[int, bytes, int]]:
         """Short hash, path and offset of each chunk that has one of these hashes."""
-        if len(wanted) <= _ONE_BY_ONE:
-            query = "SELECT hash, path, offset FROM chunk JOIN entry ON entry.id=entry WHERE hash=?"
-            for short in wanted:
-                yield from self._db.execute(query, (short,))
-            return
-        self._db.execute("BEGIN")
-        try:
-            self.insert("INSERT OR IGNORE INTO wanted_hash", [(short,) for short in wanted])
-            yield from self._db.execute(
-                "SELECT hash, path, offset FROM wanted_hash CROSS JOIN chunk USING(hash) JOIN entry ON entry.id=entry"
-            )
-        finally:
-            self._db.execute("DELETE FROM wanted_hash")
-            self._db.execute("COMMIT")
+        query = "SELECT hash, path, offset FROM chunk CROSS JOIN entry ON entry.id=entry WHERE hash IN "
+        step = 1 if len(wanted) <= _ONE_BY_ONE else _HASHES_A_STEP
+        query += "(" + ", ".join("?" * step) + ")"
+        for at in range(0, len(wanted), step):
+            some: list[int | None] = [*wanted[at : at + step]]
+            yield from self._db.execute(query, some + [None] * (step - len(some)))  # padded: one prepared statement
 
     def sharing(self, inode: int) -> dict[TreePath, Row]:
         """The rows of the paths that were names of this inode when they were last scanned, on any file system."""
@@ -277,10 +273,13 @@ class Index(Database):
         old = known if known is not None else self.rows(entry.path for entry, _ in records)
         change, changed = Change(), list[TreePath]()
         for entry, sig in records:
-            if fault(entry) is not None:
-                continue
             row, journaled = old.get(entry.path), noted.get(entry.path) if noted else None
-            packed = journaled.packed if journaled is not None and journaled.entry is entry else pack_entry(entry)
+            if journaled is not None and journaled.entry is entry:
+                packed = journaled.packed  # the journal has checked it
+            elif fault(entry) is None:
+                packed = pack_entry(entry)
+            else:
+                continue
             if row is None:
                 number, self._next_id = self._next_id, self._next_id + 1
             else:

@@ -49,28 +49,28 @@ class RecentCommits:
     def note(self, records: Iterable[tuple[Entry, bytes]], known: Mapping[TreePath, Row]) -> None:
         """Add a commit's entries with their signatures. ``known``: what the index had before."""
         records = list(records)
-        for entry, _ in records:
-            self._forget(entry.path)
-            row = known.get(entry.path)
-            if entry.kind is Kind.DIR and (row is None or not row.alive):
-                self._names[entry.path] = set()
+        self._forget([entry.path for entry, _ in records])
+        directory, tombstone, paths = Kind.DIR, Kind.TOMBSTONE, list[TreePath]()
+        for path in [entry.path for entry, _ in records if entry.kind is directory]:
+            self._folders.add(path)
+            if (row := known.get(path)) is None or not row.alive:
+                self._names[path] = set()
         for entry, sig in records:
             above, name = split_path(entry.path)
             siblings = self._names.get(above)
-            if siblings is not None:
-                (siblings.discard if entry.deleted else siblings.add)(name)
-            if not entry.deleted:
+            if entry.kind is not tombstone:
                 self._signatures[entry.path] = sig
-                if entry.kind is Kind.DIR:
-                    self._folders.add(entry.path)
-        paths = [entry.path for entry, _ in records if not entry.deleted]
+                paths.append(entry.path)
+                if siblings is not None:
+                    siblings.add(name)
+            elif siblings is not None:
+                siblings.discard(name)
         self._commits.append(paths)
         self._held += len(paths)
         while self._held > _MOST:
             gone = self._commits.popleft()
             self._held -= len(gone)
-            for path in gone:
-                self._forget(path)
+            self._forget(gone)
 
     def clear(self) -> None:
         """Forget everything: a scan of the whole tree may bring the index more than commits have put in place."""
@@ -124,7 +124,8 @@ class RecentCommits:
         sig = self._signatures.get(path)
         return bool(sig) and directories.unchanged(path, sig or b"") is not None
 
-    def _forget(self, path: TreePath) -> None:
-        self._signatures.pop(path, None)
-        self._names.pop(path, None)
-        self._folders.discard(path)
+    def _forget(self, paths: list[TreePath]) -> None:
+        for path in self._signatures.keys() & paths:
+            del self._signatures[path]
+            self._names.pop(path, None)
+            self._folders.discard(path)

@@ -86,6 +86,8 @@ class Preparation:
 
     def _too_large(self, entries: list[Entry]) -> dict[TreePath, str]:
         """The files that don't fit on their file systems, or whose file system can't be used, with the reason."""
+        if entries and self._batch.beneath.plain:
+            return too_large(self._batch.fd, entries)
         found, areas = dict[TreePath, str](), dict[int, list[Entry]]()
         for entry in entries:
             try:
@@ -103,7 +105,7 @@ class Preparation:
         rows = self._index.rows(entry.path for entry in entries)
         leaving: dict[bytes, TreePath] = {}
         staying: set[TreePath] = set()
-        for entry in entries:
+        for entry in entries if rows else ():
             row = rows.get(entry.path)
             if row is None or row.kind is not Kind.FILE:
                 continue
@@ -114,11 +116,8 @@ class Preparation:
             elif before.size and self._directories.unchanged(entry.path, row.signature):
                 leaving[before.chunks] = entry.path
         staying |= self._linked(entries)
-        return [
-            entry
-            for entry in entries
-            if entry.kind is Kind.FILE and entry.path not in staying and entry.chunks not in leaving
-        ]
+        file = Kind.FILE
+        return [one for one in entries if one.kind is file and one.path not in staying and one.chunks not in leaving]
 
     def _stands(self, path: TreePath) -> bool:
         try:
@@ -149,7 +148,7 @@ class Preparation:
         """
         missing = self._batch.missing
         found = self._index.find_chunks(chunks[number].hash for number in missing)
-        reads = [(place, number) for number in missing for place in found.get(chunks[number].hash, ())]
+        reads = [(place, number) for number in missing if found for place in found.get(chunks[number].hash, ())]
         taking = LocalCopier(self._batch)
         for path, group in _by_path(reads).items():
             wanted = [(place.offset, number) for place, number in group if self._batch.awaits(number)]
@@ -196,6 +195,8 @@ class Preparation:
 
     def _copy_reusable(self, chunks: list[Chunk]) -> None:
         """Copy the chunks that earlier, unfinished batches have received."""
+        if self._reusable_staging.empty:
+            return
         wanted = {chunks[number].hash: number for number in self._batch.missing}
         for digest, pieces in self._reusable_staging.find(wanted.keys()).items():
             number = wanted[digest]

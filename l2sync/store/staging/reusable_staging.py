@@ -36,6 +36,11 @@ class ReusableStaging:
         self._index = index
         self._batches: dict[str, dict[TreePath, Entry]] = {}
 
+    @property
+    def empty(self) -> bool:
+        """Whether no staged files are kept."""
+        return not self._batches
+
     def recover(self, beneath: Beneath, left: Collection[str] = ()) -> None:
         """At the start: keep the staged files that can be reused, and remove all others. Never raises OSError.
 

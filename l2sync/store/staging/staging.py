@@ -154,7 +154,8 @@ class StagedBatch:
         return [
             number
             for number, places in self._places.items()
-            if self.lengths[number] >= SHORTEST_CHUNK or any(file.left > 1 for file, _ in places)
+            if self.lengths[number] >= SHORTEST_CHUNK
+            or (places[0][0].left > 1 if len(places) == 1 else any(file.left > 1 for file, _ in places))
         ]
 
     def awaits(self, number: int) -> bool:

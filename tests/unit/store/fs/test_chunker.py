@@ -163,7 +163,7 @@ def test_a_file_that_shrinks_while_it_is_cut_by_content_is_no_version(
     fd = os.open(tmp_path / "f", os.O_RDONLY)
     status = os.fstat(fd)
     os.truncate(tmp_path / "f", 50_000)
-    monkeypatch.setattr(chunker, "signature", lambda status: b"")
+    monkeypatch.setattr(chunker, "same_signature", lambda one, other: True)
     with pytest.raises(Unsettled):
         cut(Cutter(fd, status), status.st_size, before)
     os.close(fd)
