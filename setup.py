@@ -1,11 +1,11 @@
-"""What setup.cfg cannot say: a version that names the commit, and packages made of what is in the checkout only."""
+"""What setup.cfg cannot say: a version that names the commit, packages made of the checkout only, the C module."""
 
 import re
 import shutil
 import subprocess
 from pathlib import Path
 
-from setuptools import setup
+from setuptools import Extension, setup
 from setuptools.command.build_py import build_py
 
 HERE = Path(__file__).resolve().parent
@@ -39,4 +39,20 @@ class Build(build_py):
             made.write_text(NAMED.sub(self.distribution.get_version(), made.read_text()))
 
 
-setup(version=version(), cmdclass={"build_py": Build})
+NATIVE = Extension(
+    "l2sync.native._compiled",
+    sources=[f"l2sync/native/{name}.c" for name in ("module", "aead", "erasure", "mmsg")],
+    depends=["l2sync/native/compiled.h"],
+    libraries=["crypto", "isal"],
+    extra_compile_args=["-O2", "-Wall", "-Wextra", "-fvisibility=hidden", "-fstack-protector-strong"],
+    py_limited_api=True,
+    # Without a compiler or these libraries, the Python twins run, and `l2sync check` warns of it.
+    optional=True,
+)
+
+setup(
+    version=version(),
+    cmdclass={"build_py": Build},
+    ext_modules=[NATIVE],
+    options={"bdist_wheel": {"py_limited_api": "cp311"}},
+)

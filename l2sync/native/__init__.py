@@ -1,0 +1,45 @@
+"""The inner loops of the data path: compiled if the module was built, else their twins in Python (decision 120).
+
+They decide nothing of the protocol. `twin` documents each function. With L2SYNC_DATA_PATH=python in the environment,
+the twins run in any case.
+"""
+
+import os
+from typing import TYPE_CHECKING
+
+from .frame_run import Buffer, FrameRun, gather
+
+SLOW_REASON: str | None = None
+"""Why the Python twins run; None if the compiled functions do."""
+
+if TYPE_CHECKING:
+    from . import twin as _chosen
+else:
+    try:
+        if os.environ.get("L2SYNC_DATA_PATH") == "python":
+            raise ImportError("L2SYNC_DATA_PATH=python is set")
+        import l2sync.native._compiled as _chosen
+    except ImportError as error:
+        SLOW_REASON = "it was installed without the C module" if isinstance(error, ModuleNotFoundError) else str(error)
+        from . import twin as _chosen
+
+DATA_PATH = "compiled" if SLOW_REASON is None else "python"
+
+interpolate = _chosen.interpolate
+open_symbols = _chosen.open_symbols
+receive_frames = _chosen.receive_frames
+seal_symbols = _chosen.seal_symbols
+send_frames = _chosen.send_frames
+
+__all__ = [
+    "DATA_PATH",
+    "SLOW_REASON",
+    "Buffer",
+    "FrameRun",
+    "gather",
+    "interpolate",
+    "open_symbols",
+    "receive_frames",
+    "seal_symbols",
+    "send_frames",
+]

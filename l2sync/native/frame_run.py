@@ -1,0 +1,59 @@
+"""Runs of frames in one buffer, the unit in which Python passes data frames on without touching each."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import TypeAlias, overload
+
+Buffer: TypeAlias = bytes | memoryview
+
+SERIAL_AT = 27
+LENGTH = slice(33, 35)
+HEADER_SIZE = 35
+"""Where a frame's header has serial and length, and its size (frames/header.py)."""
+
+
+class FrameRun(Sequence[bytes]):
+    """At least one frame of ``size`` bytes, each ``stride`` bytes after the one before. Items are copies.
+
+    The frames' headers differ in the serial alone. So they have one sender, kind and key.
+    """
+
+    __slots__ = ("_count", "buffer", "size", "stride")
+
+    def __init__(self, buffer: Buffer, stride: int, size: int, count: int) -> None:
+        self.buffer, self.stride, self.size, self._count = buffer, stride, size, count
+
+    def __len__(self) -> int:
+        return self._count
+
+    def __iter__(self) -> Iterator[bytes]:
+        whole = bytes(self.buffer[: self._count * self.stride])
+        return (whole[at : at + self.size] for at in range(0, self._count * self.stride, self.stride))
+
+    @overload
+    def __getitem__(self, index: int) -> bytes: ...
+    @overload
+    def __getitem__(self, index: slice) -> Sequence[bytes]: ...
+    def __getitem__(self, index: int | slice) -> bytes | Sequence[bytes]:
+        chosen = range(self._count)[index]
+        if isinstance(chosen, int):
+            return bytes(self.buffer[chosen * self.stride : chosen * self.stride + self.size])
+        if not chosen or chosen.step != 1:
+            return [self[one] for one in chosen]
+        return FrameRun(memoryview(self.buffer)[chosen.start * self.stride :], self.stride, self.size, len(chosen))
+
+
+def gather(frames: Sequence[tuple[object, *tuple[object, ...]]], at: int) -> FrameRun:
+    """The longest run that begins at index ``at``. A frame is the first part of each item; there it must be bytes."""
+    first = frames[at][0]
+    assert isinstance(first, bytes)
+    shared, length, size, run = first[:SERIAL_AT], first[LENGTH], len(first), [first]
+    for index in range(at + 1, len(frames)):
+        frame = frames[index][0]
+        if not (
+            isinstance(frame, bytes) and len(frame) == size and frame.startswith(shared) and frame[LENGTH] == length
+        ):
+            break
+        run.append(frame)
+    return FrameRun(b"".join(run), size, size, len(run))

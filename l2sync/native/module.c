@@ -1,0 +1,20 @@
+/* The extension module l2sync.native._compiled. */
+#include "compiled.h"
+
+static PyMethodDef methods[] = {
+    {"seal_symbols", seal_symbols, METH_VARARGS, NULL},
+    {"open_symbols", open_symbols, METH_VARARGS, NULL},
+    {"interpolate", interpolate, METH_VARARGS, NULL},
+    {"send_frames", send_frames, METH_VARARGS, NULL},
+    {"receive_frames", receive_frames, METH_VARARGS, NULL},
+    {NULL, NULL, 0, NULL},
+};
+
+static struct PyModuleDef module = {
+    PyModuleDef_HEAD_INIT,
+    .m_name = "l2sync.native._compiled",
+    .m_doc = "The inner loops of the data path. l2sync.native.twin documents them.",
+    .m_methods = methods,
+};
+
+PyMODINIT_FUNC PyInit__compiled(void) { return PyModuleDef_Init(&module); }
