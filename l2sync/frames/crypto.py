@@ -18,14 +18,32 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
+from l2sync.native import FrameRun, open_symbols, seal_symbols
+
 from .errors import LocalError, RemoteError
-from .header import HEADER_SIZE, MAX_BODY, NONCE, OVERHEAD, RUN, SALT_SIZE, Header, as_sealed, pack_header, parse_header
+from .header import (
+    HEADER_SIZE,
+    MAX_BODY,
+    NOID,
+    NONCE,
+    OVERHEAD,
+    RUN,
+    SALT_SIZE,
+    Header,
+    Kind,
+    as_sealed,
+    pack_header,
+    parse_header,
+)
+from .transfer import DATA_OVERHEAD, SymbolSpan, pack_data, split_data
 
 KEY_SIZE = 32
 _CACHED_SESSIONS = 1024
 _UNSALTED = bytes(SALT_SIZE)
 _TOLD = 32
 """The first bytes of each body in a run, which go into its salt: batch, generation, symbol, begin of the content."""
+_SAMPLE = 2048
+"""So many bytes of a span at least, evenly spread, go into its salt."""
 _KEY_IDS = {str(number): number for number in range(256)}
 
 
@@ -53,7 +71,11 @@ class _Session:
         """The cipher for a salt. The caller stores it after it has opened a frame."""
         if self.cipher is not None and salt == self.salt:
             return self.cipher
-        return AESGCM(blake3(salt, key=self.secret).digest())
+        return AESGCM(self.key(salt))
+
+    def key(self, salt: bytes) -> bytes:
+        """The AES key for a salt."""
+        return blake3(salt, key=self.secret).digest()
 
 
 class Keyring:
@@ -141,6 +163,38 @@ class Keyring:
         except (struct.error, OverflowError) as error:
             raise LocalError(f"no frame can hold this: {error}") from error
         return sealed
+
+    def seal_span(self, src: int, session: int, span: SymbolSpan, near_only: bool = False) -> FrameRun:
+        """Seal the data frames of a span, for all nodes. ``near_only``: mark them so that no bridge takes them.
+
+        Raises LocalError as `seal` does.
+        """
+        length, prefix = DATA_OVERHEAD + span.size, pack_data(span.batch, span.generation, span.k, span.first, b"")
+        unsalted = pack_header(Kind.DATA, self.tag, self.active, src, NOID, session, _UNSALTED, span.serial, length)
+        salt = self.draw(unsalted + prefix + span.symbols[:: max(1, len(span.symbols) // _SAMPLE)], SALT_SIZE)
+        start = unsalted[: NONCE.start] + salt + unsalted[NONCE.start + SALT_SIZE :] + prefix
+        try:
+            frames = seal_symbols(self._own(session).key(salt), start, span.symbols, span.frames, near_only)
+        except ValueError as error:
+            raise LocalError(f"no frame can hold this: {error}") from error
+        return FrameRun(frames, OVERHEAD + length, OVERHEAD + length, span.frames)
+
+    def open_spans(self, header: Header, run: FrameRun) -> list[SymbolSpan] | None:
+        """Open a run of data frames. Returns the spans of the authentic ones; the caller has to detect replays.
+
+        ``header``: the result of `parse_header` for the first frame. None: the caller has to use `open`, because the
+        session is unknown, or the frames are invalid.
+        """
+        theirs = self._sessions.get((header.key_id, header.session))
+        refused = header.cluster != self.tag or (header.crossed and not self._bridged) or header.length < DATA_OVERHEAD
+        if theirs is None or refused:
+            return None
+        key = theirs.key(bytes(run.buffer[NONCE.start : NONCE.start + SALT_SIZE]))
+        spans = []
+        for serial, frames, prefix, symbols in open_symbols(key, run.buffer, run.stride, len(run)):
+            batch, high, low, k, first = split_data(prefix)
+            spans.append(SymbolSpan(batch, high << 8 | low, k, first, frames, serial, symbols))
+        return spans
 
     def _own(self, session: int) -> _Session:
         place = (self.active, session)

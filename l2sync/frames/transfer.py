@@ -4,7 +4,7 @@ import struct
 from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import IntEnum
-from typing import Self
+from typing import NamedTuple, Self
 
 from construct import ExprValidator, GreedyBytes, Int8ub, Int16ub, Int24ub, Int32ub, Int64ub
 
@@ -86,6 +86,42 @@ class Data(Message):
     @classmethod
     def _parse(cls, body: bytes) -> Self:
         return cls(*parse_data(body))
+
+
+class SymbolSpan(NamedTuple):
+    """Successive symbols of one generation, in data frames with successive serials.
+
+    ``first`` and ``serial``: the number and the serial of the first. ``symbols``: all ``frames`` of them, side by side.
+    """
+
+    batch: int
+    generation: int
+    k: int
+    first: int
+    frames: int
+    serial: int
+    symbols: bytes
+
+    @property
+    def size(self) -> int:
+        """Bytes of one symbol."""
+        return len(self.symbols) // self.frames
+
+    @property
+    def body_bytes(self) -> int:
+        """Bytes of all the frames' bodies."""
+        return len(self.symbols) + DATA_OVERHEAD * self.frames
+
+    def part(self, start: int, stop: int) -> "SymbolSpan":
+        """The frames from index ``start`` up to ``stop``."""
+        symbols = self.symbols[start * self.size : stop * self.size]
+        return self._replace(first=self.first + start, frames=stop - start, serial=self.serial + start, symbols=symbols)
+
+    def bodies(self) -> list[bytes]:
+        """The bodies of the frames. Raises LocalError."""
+        size = self.size
+        symbols = [(self.first + at, self.symbols[at * size : (at + 1) * size]) for at in range(self.frames)]
+        return pack_symbols(self.batch, self.generation, self.k, symbols)
 
 
 def pack_symbols(batch: int, generation: int, k: int, symbols: Sequence[tuple[int, bytes]]) -> list[bytes]:

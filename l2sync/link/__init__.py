@@ -3,7 +3,7 @@
 A link may lose, duplicate and reorder frames.
 """
 
-from .base import BROADCAST, FrameTooLong, Link, LinkDown, LinkError, LinkStatistics, Received
+from .base import BROADCAST, FrameTooLong, Link, LinkDown, LinkError, LinkStatistics, Received, ReceivedRun, frame_count
 from .ethernet.packet import PacketLink
 from .ethernet.tap import SegmentTap
 from .gate_link import GateLink
@@ -22,5 +22,7 @@ __all__ = [
     "Port",
     "ProvenPing",
     "Received",
+    "ReceivedRun",
     "SegmentTap",
+    "frame_count",
 ]

@@ -6,9 +6,11 @@ reordered. Short ones may arrive padded with zeros to 46 bytes.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Protocol
+
+from l2sync.native import FrameRun
 
 BROADCAST = b"\xff" * 6
 ETHERNET_HEADER = 14
@@ -17,6 +19,20 @@ MINIMUM_PAYLOAD = 46
 
 Received = tuple[bytes, bytes]
 """A payload and the address (6 bytes) that it came from."""
+ReceivedRun = tuple[bytes | FrameRun, bytes]
+"""A payload, or a run of them, and the address that it came from."""
+
+
+def one_by_one(received: Iterable[ReceivedRun]) -> list[Received]:
+    """Copies of the single payloads."""
+    return [
+        (payload, source) for item, source in received for payload in ((item,) if isinstance(item, bytes) else item)
+    ]
+
+
+def frame_count(received: Iterable[ReceivedRun]) -> int:
+    """The number of single payloads."""
+    return sum(1 if isinstance(item, bytes) else len(item) for item, _ in received)
 
 
 class LinkError(Exception):

@@ -14,7 +14,8 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import astuple
 from typing import NamedTuple, Protocol
 
-from .base import FrameTooLong, Link, LinkDown, LinkStatistics, Received
+from .base import FrameTooLong, Link, LinkDown, LinkStatistics, Received, ReceivedRun
+from .ethernet.packet import PacketLink
 from .selection import LinkSelection
 
 _REMEMBERED = 16384
@@ -177,6 +178,19 @@ class MultiLink:
             except LinkDown as error:
                 self._lose(member, error)
         if not received:
+            self._live()
+        return received
+
+    def receive_runs(self, limit: int = 64) -> Sequence[ReceivedRun]:
+        """As `receive`. With one interface there are no copies to find, so its runs stay whole."""
+        if len(self._members) != 1 or not self._members[0].up or not isinstance(self._members[0].port, PacketLink):
+            return self.receive(limit)
+        received: list[ReceivedRun] = [] if self._gate is None else [*self._gate.receive(limit)]
+        try:
+            if len(received) < limit:
+                received += self._members[0].port.receive_runs(limit - len(received))
+        except LinkDown as error:
+            self._lose(self._members[0], error)
             self._live()
         return received
 
@@ -365,7 +379,7 @@ class _Member:
     def send(self, payloads: Sequence[bytes], address: bytes | None, now: int) -> int:
         """Send what this port has not taken yet. Returns how many of the payloads it has taken now."""
         done = 0
-        while done < len(payloads) and payloads[done] in self.ahead:
+        while self.ahead and done < len(payloads) and payloads[done] in self.ahead:
             done += 1
         if done < len(payloads):
             new = self.live().send_run(payloads[done:], address)

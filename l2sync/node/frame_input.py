@@ -2,33 +2,19 @@
 
 from __future__ import annotations
 
-import struct
 from collections.abc import Iterator, Sequence
-from itertools import compress, groupby
-from operator import itemgetter
+from itertools import groupby
 
-from l2sync.frames import (
-    DATA_OVERHEAD,
-    OVERHEAD,
-    Header,
-    Keyring,
-    Kind,
-    RemoteError,
-    parse_data,
-    parse_header,
-    split_data,
-)
-from l2sync.transfer import SymbolRun, single
+from l2sync.cluster import Peer
+from l2sync.frames import OVERHEAD, Header, Keyring, Kind, RemoteError, SymbolSpan, parse_data, parse_header
+from l2sync.native import FrameRun, gather
 
 from .base.context import Context
 from .batches.incoming_batches import IncomingBatches
 
 _KIND_AT = 3
-_SESSION = slice(13, 21)
-_ALIKE = DATA_OVERHEAD - 1
-"""Length in bytes of the head that all symbols of one generation share; the symbol's number follows it."""
-Frames = Sequence[tuple[bytes, bytes | None]]
-"""Frames without their Ethernet headers, each with the MAC address that it came from."""
+Frames = Sequence[tuple[bytes | FrameRun, bytes | None]]
+"""Frames, or runs of them, without their Ethernet headers, each with the MAC address that it came from."""
 
 
 class DataFrameReceiver:
@@ -44,43 +30,65 @@ class DataFrameReceiver:
     def take(self, frames: Frames, at: int, now: int) -> int:
         """Take the data frames of one sender that begin at index ``at``. Returns the index after the last one.
 
-        Returns ``at`` itself if that frame has to take the general path: it is of another kind, its session is
+        Returns ``at`` itself if that item has to take the general path: it is of another kind, its session is
         unknown, or it was relayed.
         """
-        first = frames[at][0]
-        if len(first) < OVERHEAD or first[_KIND_AT] != Kind.DATA:
-            return at
-        session = int.from_bytes(first[_SESSION])
-        peer = self.cluster.session_peer(session)
+        header = _data_header(frames[at][0])
+        peer = None if header is None else self.cluster.session_peer(header.session)
         if peer is None or peer.relay.after is not None or peer.relay.by_us:
             return at
-        try:
-            if self.cluster.heard_before(parse_header(first)):
-                self.counters["replayed"] += 1
-                return at + 1
-        except RemoteError:
-            return at
-        serials, bodies, end, forged = self.keyring.open_run(frames, at)
+        fresh = list[SymbolSpan]()
+        while (
+            header is not None
+            and header.session == peer.session
+            and (taken := self._open(peer, header, frames, at, fresh))
+        ):
+            at += taken
+            header = _data_header(frames[at][0]) if at < len(frames) else None
+        if fresh:  # recordings don't show that the peer is alive
+            self._accept(peer, fresh, now)
+        return at
+
+    def _open(self, peer: Peer, header: Header, frames: Frames, at: int, fresh: list[SymbolSpan]) -> int:
+        """Open the run at index ``at``, and add its spans to ``fresh``. Returns how many items that took, or 0."""
+        item = frames[at][0]
+        if isinstance(item, bytes) and self.cluster.heard_before(header):
+            self.counters["replayed"] += 1
+            return 1
+        run = gather(frames, at) if isinstance(item, bytes) else item
+        spans = self.keyring.open_spans(header, run)
+        if spans is None:
+            return 0
+        forged = len(run)
+        for span in spans:
+            forged -= span.frames
+            fresh += self._not_replayed(peer, span)
         if forged:
             self.counters["bad_forged"] += forged
-        if not bodies:
-            return end
+        return len(run) if isinstance(item, bytes) else 1
+
+    def _not_replayed(self, peer: Peer, span: SymbolSpan) -> Iterator[SymbolSpan]:
         if peer.far:
             peer.replay.widen()
-        fresh = peer.replay.admit_all(serials)
-        if fresh is not None:
-            self.counters["replayed"] += len(bodies) - sum(fresh)
-            serials, bodies = list(compress(serials, fresh)), list(compress(bodies, fresh))
-            if not bodies:
-                return end  # recordings don't show that the peer is alive
+        fresh = peer.replay.admit_range(span.serial, span.frames)
+        if fresh is None:
+            yield span
+            return
+        self.counters["replayed"] += span.frames - sum(fresh)
+        yield from (span.part(at, at + 1) for at, is_fresh in enumerate(fresh) if is_fresh)
+
+    def _accept(self, peer: Peer, spans: list[SymbolSpan], now: int) -> None:
+        count = sum(span.frames for span in spans)
         peer.seen(now)
-        self.counters["frames_in_data"] += len(bodies)
-        self.counters["bytes_in_data"] += sum(map(len, bodies)) + OVERHEAD * len(bodies)
-        self.cluster.reachability.heard(peer, len(bodies), now, direct=True)
-        for batch, runs in groupby(self._runs(session, serials, bodies), key=itemgetter(0)):
-            self.cluster.progress(session, batch, now)
-            self.incoming_batches.data((session, batch), [run for _, run in runs], now)
-        return end
+        self.counters["frames_in_data"] += count
+        self.counters["bytes_in_data"] += sum(span.body_bytes for span in spans) + OVERHEAD * count
+        self.cluster.reachability.heard(peer, count, now, direct=True)
+        for _ in range(sum(span.frames for span in spans if not span.k)):
+            error = RemoteError("malformed", "Data: a generation without symbols")
+            self.ctx.report_violation(peer.session, Kind.DATA, error)
+        for batch, some in groupby((span for span in spans if span.k), key=lambda span: span.batch):
+            self.cluster.progress(peer.session, batch, now)
+            self.incoming_batches.data((peer.session, batch), list(some), now)
 
     def take_one(self, header: Header, body: bytes, now: int, source: bytes | None) -> None:
         """Take a frame that `take` has left to the general path. Raises RemoteError.
@@ -94,24 +102,16 @@ class DataFrameReceiver:
         peer.seen(now)
         batch, generation, k, symbol, payload = parse_data(body)
         self.cluster.progress(header.session, batch, now)
-        run = single(header.serial, generation, k, symbol, payload)
-        self.incoming_batches.data((header.session, batch), [run], now)
+        span = SymbolSpan(batch, generation, k, symbol, 1, header.serial, payload)
+        self.incoming_batches.data((header.session, batch), [span], now)
 
-    def _runs(self, session: int, serials: list[int], bodies: list[bytes]) -> Iterator[tuple[int, SymbolRun]]:
-        """Group the symbols by generation. Yields each group with the number of its batch."""
-        end = 0
-        for _, alike in groupby([body[:_ALIKE] for body in bodies]):
-            begin, end = end, end + len(list(alike))
-            some = bodies[begin:end]
-            try:
-                batch, high, low, k, _ = split_data(some[0])
-                symbols = {body[_ALIKE]: body[DATA_OVERHEAD:] for body in some}
-            except (struct.error, IndexError):
-                k = 0
-            if k:
-                yield batch, SymbolRun(high << 8 | low, k, symbols, end - begin, max(serials[begin:end]))
-            else:
-                for _ in some:
-                    self.ctx.report_violation(
-                        session, Kind.DATA, RemoteError("malformed", "Data: cut off, or without symbols")
-                    )
+
+def _data_header(item: bytes | FrameRun) -> Header | None:
+    """The header of a data frame, or of the first in a run; None for all else."""
+    first = item if isinstance(item, bytes) else item.buffer[: item.size]
+    if len(first) < OVERHEAD or first[_KIND_AT] != Kind.DATA:
+        return None
+    try:
+        return parse_header(first)
+    except RemoteError:
+        return None

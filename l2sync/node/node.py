@@ -150,7 +150,7 @@ class Node:
         self.receive_run(((frame, source),), 0, now)
 
     def receive_run(self, frames: Frames, at: int, now: int) -> int:
-        """Take the frame at index ``at``, and the data frames of the same sender that follow it.
+        """Take the frame or run at index ``at``, and the data frames of the same sender that follow it.
 
         Returns the index after the last frame that was taken. Everything that is kept of a frame is copied, so its
         buffer may be reused after the call.
@@ -159,8 +159,12 @@ class Node:
         end = self.data_receiver.take(frames, at, now)
         if end == at:
             end = at + 1
-            self._said |= self.message_dispatcher.take(*frames[at], now) or bool(self.cluster.cluster_state.events)
-            self._handle_events(now)
+            item, source = frames[at]
+            for frame in (item,) if isinstance(item, bytes) else item:
+                self._said |= self.message_dispatcher.take(frame, source, now) or bool(
+                    self.cluster.cluster_state.events
+                )
+                self._handle_events(now)
         else:
             self._deadline_known = False
         if self.cluster.cluster_state.budget.exceeded:

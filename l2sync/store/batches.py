@@ -75,7 +75,7 @@ class Batches:
         self._check_room(batch)
         return StagingResult(prepared.missing, prepared.failed | refused)
 
-    def store(self, beneath: Beneath, key: BatchKey, chunks: Iterable[tuple[int, bytes]]) -> None:
+    def store(self, beneath: Beneath, key: BatchKey, chunks: Iterable[tuple[int, bytes | memoryview]]) -> None:
         """Write received chunks to the staging area.
 
         They are durable once the batch is complete. An unknown batch is ignored.

@@ -346,7 +346,7 @@ class TreeStore:
         with self._access.trusted() as beneath:
             return self._batches.prepare(beneath, key, entries, chunks)
 
-    def store(self, key: BatchKey, chunks: Iterable[tuple[int, bytes]]) -> None:
+    def store(self, key: BatchKey, chunks: Iterable[tuple[int, bytes | memoryview]]) -> None:
         """Write received chunks to the staging area.
 
         They are durable once the batch is complete. An unknown batch is ignored.

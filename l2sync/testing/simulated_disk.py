@@ -266,7 +266,7 @@ class SimDisk:
                     table, have = self.staged[key]
                     for index, data in chunks:
                         assert blake3(data).digest() == table[index].hash
-                        have[table[index].hash] = data
+                        have[table[index].hash] = bytes(data)
                 return Stored(self.name, key, sum(len(d) for _, d in chunks))
             case Commit(_, key, targets, last):
                 return self._commit(key, targets, last)

@@ -12,7 +12,7 @@ from __future__ import annotations
 from bisect import bisect_left, bisect_right
 from collections import deque
 from dataclasses import dataclass, field, replace
-from statistics import median
+from statistics import median, median_low
 from typing import ClassVar
 
 from l2sync.base.bounded_dict import BoundedDict
@@ -20,12 +20,17 @@ from l2sync.frames import Repair
 
 MS = 1_000_000
 SECOND = 1_000_000_000
-_LEAST_SPENT = 4096
-_LEAST_WAIT = 100_000
-"""The fewest bytes that are sent at a time, and the shortest time between two bursts (ns).
+_MIN_QUANTUM, _MAX_QUANTUM = 4096, 1 << 20
+_QUANTUM_TIME = 2 * MS
+"""Data is sent in quanta: the bytes of this time (ns), within these bounds.
 
-Each burst wakes the sender, and has a salt of its own. A timer of the agent is no finer than a millisecond.
+Each burst wakes the sender, has a salt of its own, and is one unit of work for each receiver.
 """
+_STARTUP_GAIN = 3
+"""Until the first loss, the rate is at least this multiple of the delivery rate to the slowest receiver (as in BBR)."""
+_MIN_SAMPLE = 64 << 10
+"""Fewer bytes tell nothing of a delivery rate."""
+_GIGABIT, _MAX_WINDOW_GROWTH = 125_000_000, 3
 _NEAR = 10 * MS
 """A shorter round trip (ns) is mostly the time that the receiver takes to answer. Meanwhile frames fill its buffer."""
 _LEAST_FRAMES = 8
@@ -55,6 +60,8 @@ class _Sent:
     For each run: its last serial, and the number of frames up to its end.
     """
 
+    began: int
+    """When the first frame was sent (ns)."""
     serials: list[int] = field(default_factory=list)
     counts: list[int] = field(default_factory=list)
     frames: int = 0
@@ -88,13 +95,16 @@ class _Receiver:
     """The shortest round trip to it (ns), if one is known."""
     by_batch: dict[int, tuple[int, int, int]] = field(default_factory=lambda: BoundedDict(_BATCHES))
     """By batch, at its last report: frames sent, symbols received, and the time (ns)."""
+    delivery_rate: float = 0.0
+    """Bytes per second that it got of a batch without unusual losses, from the first frame to its last report."""
     sent: int = 0
     got: int = 0
     elapsed: int = 0
     behind_since: int | None = None
     heard: int = 0
     lost_at: int = 0
-    """When (ns) it last had a round with more losses than usual."""
+    capacity: float = 0.0
+    """When (ns) it last had a round with more losses than usual, and the bytes per second that it got then."""
     blamed_since: int | None = None
     blamed_at: int = 0
     blamed_rate: float = 0.0
@@ -117,8 +127,8 @@ class _Receiver:
 class Pacer:
     """The sending rate of one node. ``budget`` tells how many bytes may be sent now.
 
-    ``rate``: bytes per second. ``starting``: the rate doubles each round until the first loss. ``cuts``: how often
-    losses have lowered the rate. Receivers in ``_lagging`` count neither for the window nor for the rate.
+    ``rate``: bytes per second. ``starting``: until the first loss, the rate follows deliveries, and doubles each round.
+    ``cuts``: how often losses have lowered it. Receivers in ``_lagging`` count neither for the window nor for the rate.
     """
 
     look_again: ClassVar[int] = 5 * MS
@@ -164,7 +174,7 @@ class Pacer:
         self._totals.append(self.sent_bytes)
         if len(self._serials) > 8192:
             del self._serials[:4096], self._totals[:4096]
-        sent = self._by_batch.get(batch) or _Sent()
+        sent = self._by_batch.get(batch) or _Sent(self._filled or 0)
         self._by_batch[batch] = sent
         sent.add(last_serial, frames)
 
@@ -195,7 +205,10 @@ class Pacer:
         sent = self._by_batch.get(report.batch)
         if sent is None:
             return
-        receiver.count(report.batch, sent.until(report.last_serial), report.symbols, now)
+        frames = sent.until(report.last_serial)
+        receiver.count(report.batch, frames, report.symbols, now)
+        if self.starting:
+            self._start_up(receiver, frames, min(report.symbols, frames), now - sent.began)
         # At a low rate a round takes longer. Otherwise none would count, and the rate would never grow again.
         if receiver.elapsed < max(self.settings.round, 2 * _LEAST_FRAMES * self._frame_size() * SECOND / self.rate):
             return
@@ -207,6 +220,17 @@ class Pacer:
                 self._measure(peer, loss, got * self._frame_size() * SECOND / elapsed, now)
             elif receiver.weak:
                 self._see_recovery(peer, receiver, loss, now)
+
+    def _start_up(self, receiver: _Receiver, frames: int, got: int, elapsed: int) -> None:
+        """Raise the rate by a report that shows no congestion. Doubling it each round would take 0.3 s to 1 Gbit/s."""
+        size = got * self._frame_size()
+        if size < _MIN_SAMPLE or elapsed <= 0 or (loss := 1 - got / frames) > self.settings.loss_margin:
+            return
+        if not self._losses:
+            self._losses.append(loss)  # or the losses of a first round that is too fast would pass for usual
+        receiver.delivery_rate = size * SECOND / elapsed
+        slowest = min((r.delivery_rate for p, r in self._receivers.items() if p not in self._lagging), default=0.0)
+        self.rate = min(max(self.rate, _STARTUP_GAIN * slowest), self.settings.most_rate)
 
     def _frame_size(self) -> float:
         return self.sent_bytes / self.sent_frames if self.sent_frames else 1500.0
@@ -240,9 +264,14 @@ class Pacer:
         if now - worst.blamed_since <= self.settings.patience:
             return False
         begin = worst.blamed_since - 2 * self.settings.round
-        others = [r.lost_at < begin for p, r in self._receivers.items() if p != peer and p not in self._lagging]
-        if self.rate > worst.blamed_rate / 2 or 2 * sum(others) <= len(others):
+        others = [r for p, r in self._receivers.items() if p != peer and p not in self._lagging]
+        # The rate before may have been too high for the others as well.
+        rates = [worst.blamed_rate if r.lost_at < begin else min(r.capacity, worst.blamed_rate) for r in others]
+        worst.blamed_rate = median_low(rates or [0.0])
+        if self.rate > worst.blamed_rate / 2:
             worst.blamed_since = None
+            return False
+        if 2 * sum(now - r.lost_at > self.settings.patience for r in others) <= len(others):
             return False
         worst.weak, worst.well_since = True, None
         self._lagging.add(peer)
@@ -254,7 +283,7 @@ class Pacer:
         if loss >= self._round_loss:
             self._round_loss, self._round_delivered, self._round_worst = loss, delivered, peer
         if loss > min(self._losses, default=0.0) + self.settings.loss_margin:
-            self._receivers[peer].lost_at = now
+            self._receivers[peer].lost_at, self._receivers[peer].capacity = now, delivered
         if now - self._round_at < self.settings.round:
             return
         self._losses.append(self._round_loss)
@@ -284,21 +313,23 @@ class Pacer:
             self._ready_at = now + self.look_again
         else:
             self._ready_at = self._refilled()
-        return max(0, min(int(self._tokens), left))
+        return max(0, min(int(self._tokens), left)) if self._refilled() <= now else 0
 
     def _refilled(self) -> int:
-        if self._tokens >= 1:
-            return self._filled or 0
-        least = min(max(_LEAST_SPENT, self.rate * _LEAST_WAIT / SECOND), self.settings.burst / 2)
-        short = least - self._tokens
-        return (self._filled or 0) + int(short * SECOND / max(self.rate, 1.0))
+        """When there are tokens for a quantum (ns)."""
+        quantum = min(max(min(_MIN_QUANTUM, self.settings.burst), self.rate * _QUANTUM_TIME / SECOND), _MAX_QUANTUM)
+        short = quantum - self._tokens
+        return (self._filled or 0) + (int(short * SECOND / max(self.rate, 1.0)) + 1 if short >= 1 else 0)
 
     def _window_left(self, now: int) -> int:
         self._find_laggards(now)
         counted = [self._reached(r) for peer, r in self._receivers.items() if peer not in self._lagging]
-        if not counted:
-            return self.settings.window
-        return self.settings.window - (self.sent_bytes - min(counted))
+        return self._window - (self.sent_bytes - min(counted, default=self.sent_bytes))
+
+    @property
+    def _window(self) -> int:
+        """In bytes. At a high rate it grows, so that a receiver may be busy for as long as at 1 Gbit/s."""
+        return int(self.settings.window * min(max(self.rate / _GIGABIT, 1), _MAX_WINDOW_GROWTH))
 
     def _reached(self, receiver: _Receiver) -> int:
         """How far a receiver has got (bytes), with what is on the way to it and back."""
@@ -311,7 +342,7 @@ class Pacer:
         middle = median(self._reached(r) for r in self._receivers.values())
         for peer, receiver in self._receivers.items():
             behind = middle - self._reached(receiver)
-            if behind > self.settings.window // 2:
+            if behind > self._window // 2:
                 if receiver.behind_since is None:
                     receiver.behind_since = now
                 elif now - receiver.behind_since > self.settings.patience:

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from l2sync.frames import Repair
+from l2sync.frames import Repair, SymbolSpan
 from l2sync.modtree import chunk_hash
+from l2sync.native import Buffer
 
 from .chunk_table import ChunkTable, ranges_of
 from .fec import BadGeneration, restore, unpack_records
@@ -14,11 +16,14 @@ from .feedback import MUST_REPORT, FeedbackSchedule
 
 MS = 1_000_000
 _REPORT_AGAIN = 250 * MS
-_REPORT_BYTES = 768 << 10
+_FIRST_REPORT_BYTES, _REPORT_BYTES = 64 << 10, 768 << 10
+"""A report is due after so many bytes. They double from the first, because a sender's rate grows only by reports."""
 _MOST_OPEN = 128
 _MOST_LACKS = 300
 _ALL = 255
 _NEVER = 1 << 63
+_LEAST_USED = 0.9
+"""Chunks stay in the buffer of their generation if they fill this share of it."""
 _EACH = 128
 """Bytes of memory that a symbol, or a part of a chunk, takes besides its content."""
 
@@ -38,6 +43,27 @@ def single(serial: int, generation: int, k: int, symbol: int, payload: bytes) ->
     return SymbolRun(generation, k, {symbol: payload}, 1, serial)
 
 
+@dataclass(slots=True)
+class _OpenGeneration:
+    """The symbols of a generation that have arrived. ``have``: a bit for each. ``spans``: as `restore` takes them."""
+
+    k: int
+    size: int
+    have: int = 0
+    spans: dict[int, bytes] = field(default_factory=dict)
+
+    def add(self, span: SymbolSpan) -> int:
+        """Keep the symbols that are new. Returns their number."""
+        bits = (1 << span.frames) - 1 << span.first
+        if not bits & ~self.have:
+            return 0
+        if bits & self.have:
+            return sum(self.add(span.part(at, at + 1)) for at in range(span.frames))
+        self.have |= bits
+        self.spans[span.first] = span.symbols
+        return span.frames
+
+
 ALONE = FeedbackSchedule()
 
 
@@ -54,7 +80,7 @@ def _join(parts: dict[int, bytes], length: int) -> bytes | None:
 
 
 class BatchReceiver:
-    """Collects the symbols of one batch. `feed` is the hot path.
+    """Collects the symbols of one batch. `feed_spans` is the hot path.
 
     Invariant: generations below ``_floor`` are finished or given up; ``_highest`` is the newest one seen.
     """
@@ -67,13 +93,14 @@ class BatchReceiver:
         self._reported_at = 0
         self._silent_until = _NEVER
         self._unreported = 0
+        self._report_after = _FIRST_REPORT_BYTES
         self.suppressed = 0
         """The number of reports that were not sent because another receiver's covered them."""
         self._table = table
         self._missing = set(missing)
         self._lacking = self._bytes_missing()
         self._latest = cadence.every + cadence.longest
-        self._open: dict[int, tuple[int, dict[int, bytes]]] = {}
+        self._open: dict[int, _OpenGeneration] = {}
         self._done: set[int] = set()
         self._floor = 0
         self._highest = -1
@@ -98,6 +125,11 @@ class BatchReceiver:
     def _let_go(self, pieces: dict[int, bytes]) -> None:
         self.held -= sum(map(len, pieces.values()))
         self.pieces -= len(pieces)
+
+    def _close(self, generation: int) -> None:
+        opened = self._open.pop(generation)
+        self.held -= opened.have.bit_count() * opened.size
+        self.pieces -= opened.have.bit_count()
 
     @property
     def complete(self) -> bool:
@@ -137,31 +169,40 @@ class BatchReceiver:
         return ranges_of(sorted(self._missing))
 
     def feed(self, runs: Sequence[SymbolRun], now: int) -> list[tuple[int, bytes]]:
+        """As `feed_spans`, for symbols that are apart."""
+        spans = [
+            SymbolSpan(self.batch, run.generation, run.k, number, 1, run.last_serial, symbol)
+            for run in runs
+            for number, symbol in run.symbols.items()
+        ]
+        self._symbols += sum(run.frames for run in runs) - len(spans)
+        return [(index, bytes(data)) for index, data in self.feed_spans(spans, now)]
+
+    def feed_spans(self, spans: Sequence[SymbolSpan], now: int) -> list[tuple[int, Buffer]]:
         """Take symbols. Returns the needed chunks (index, bytes) that they complete, with their hashes checked."""
-        found: list[tuple[int, bytes]] = []
-        if not runs:
+        found: list[tuple[int, Buffer]] = []
+        if not spans:
             return found
         self.last_data = now
-        for generation, k, came, frames, last_serial in runs:
-            self._symbols += frames
-            self._unreported += sum(map(len, came.values()))
-            self._last_serial = max(self._last_serial, last_serial)
-            symbols = self._opened(generation, k)
-            if symbols is None:
+        for span in spans:
+            self._symbols += span.frames
+            self._unreported += len(span.symbols)
+            self._last_serial = max(self._last_serial, span.serial + span.frames - 1)
+            opened = self._opened(span.generation, span.k, span.size)
+            if opened is None:
                 continue
             self.last_news = now
-            new = [payload for number, payload in came.items() if number not in symbols]
-            self.held += sum(map(len, new))
-            self.pieces += len(new)
-            symbols.update(came)
-            if len(symbols) >= k:
-                found += self._finish(generation, k, symbols)
+            new = opened.add(span)
+            self.held += new * opened.size
+            self.pieces += new
+            if opened.have.bit_count() >= opened.k:
+                found += self._finish(span.generation, opened)
         self._plan_report(now)
         return found
 
     def _plan_report(self, now: int) -> None:
         shared = self.cadence.shared
-        enough = now >= self._silent_until or (self._unreported >= _REPORT_BYTES and not shared)
+        enough = now >= self._silent_until or (self._unreported >= self._report_after and not shared)
         if enough and not (shared and self._lost):
             # The sender's window is a few times _REPORT_BYTES: a fast sender would have to wait for a later report.
             # After a long silence, too, the report goes out now, since the host is awake anyway.
@@ -190,7 +231,7 @@ class BatchReceiver:
         """Whether the next `report`, made now, goes to all receivers: it must tell of losses, not only of progress."""
         return self.cadence.shared and not self._awaited and (self._lost or now > self.last_data)
 
-    def _opened(self, generation: int, k: int) -> dict[int, bytes] | None:
+    def _opened(self, generation: int, k: int, size: int) -> _OpenGeneration | None:
         """The symbols of a generation so far; None if it needs no more."""
         if generation > self._highest:
             if generation > self._floor + (1 << 16):
@@ -201,30 +242,25 @@ class BatchReceiver:
             return None
         opened = self._open.get(generation)
         if opened is None:
-            opened = self._open[generation] = (k, {})
-        elif opened[0] != k:
+            opened = self._open[generation] = _OpenGeneration(k, size)
+        elif opened.k != k or opened.size != size:
             self.refused += 1
             return None
-        return opened[1]
+        return opened
 
     def _slide(self) -> None:
         """Give up generations that the origin no longer keeps. Their chunks have to be asked for again."""
         floor = self._highest + 1 - _MOST_OPEN
         if floor > self._floor:
             for generation in [number for number in self._open if number < floor]:
-                self._let_go(self._open.pop(generation)[1])
+                self._close(generation)
             self._done = {number for number in self._done if number >= floor}
             self._floor = floor
 
-    def _finish(self, generation: int, k: int, symbols: dict[int, bytes]) -> list[tuple[int, bytes]]:
-        del self._open[generation]
-        self._let_go(symbols)
+    def _finish(self, generation: int, opened: _OpenGeneration) -> list[tuple[int, Buffer]]:
+        self._close(generation)
         try:
-            chunks = [
-                found
-                for index, offset, data in unpack_records(restore(k, symbols))
-                if (found := self._part(index, offset, data)) is not None
-            ]
+            records = list(unpack_records(restore(opened.k, opened.size, opened.spans)))
         except BadGeneration:
             self.refused += 1
             return []
@@ -232,9 +268,14 @@ class BatchReceiver:
         while self._floor in self._done:
             self._done.discard(self._floor)
             self._floor += 1
+        chunks = [found for record in records if (found := self._part(*record)) is not None]
+        views = [data for _, data in chunks if isinstance(data, memoryview)]
+        # A view keeps its whole generation in memory, and only its own length is counted against the budget.
+        if views and sum(map(len, views)) < _LEAST_USED * memoryview(views[0].obj).nbytes:
+            return [(index, bytes(data)) for index, data in chunks]
         return chunks
 
-    def _part(self, index: int, offset: int, data: bytes) -> tuple[int, bytes] | None:
+    def _part(self, index: int, offset: int, data: Buffer) -> tuple[int, Buffer] | None:
         if index not in self._missing:
             return None
         wanted = self._table.chunks[index]
@@ -244,7 +285,7 @@ class BatchReceiver:
             have, parts = self._parts.get(index, (0, {}))
             before = parts.get(offset)
             more = len(data) - len(before or b"")
-            parts[offset] = data
+            parts[offset] = bytes(data)
             have += more
             self.held += more
             self.pieces += before is None
@@ -274,6 +315,7 @@ class BatchReceiver:
         self._reported_at = now
         self._silent_until = now + self.cadence.progress_wait()
         self._unreported = 0
+        self._report_after = min(2 * self._report_after, _REPORT_BYTES)
         return Repair(self.batch, self._last_serial, self._symbols & 0xFFFFFFFF, tuple(lacks))
 
     def overhear(self, report: Repair, now: int) -> None:
@@ -292,7 +334,7 @@ class BatchReceiver:
             if generation in self._done:
                 continue
             opened = self._open.get(generation)
-            lacks.append((generation, opened[0] - len(opened[1]) if opened is not None else _ALL))
+            lacks.append((generation, opened.k - opened.have.bit_count() if opened is not None else _ALL))
             if len(lacks) >= _MOST_LACKS:
                 break
         return lacks

@@ -3,18 +3,21 @@
 from __future__ import annotations
 
 from collections import OrderedDict
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 
-from l2sync.frames import Repair, pack_symbols
+from l2sync.frames import Repair, SymbolSpan
+from l2sync.native import Buffer
 
 from .chunk_table import ChunkTable
-from .fec import HEAD_SIZE, MOST_SOURCE, MOST_SYMBOLS, RECORD_SIZE, cut, pack_records, repair_symbols
+from .fec import HEAD_SIZE, MOST_SOURCE, MOST_SYMBOLS, RECORD_SIZE, pack_records, source_count, symbols_of
 
 MS = 1_000_000
 _MOST_OPEN = 96
 """The most generations from the oldest that a receiver lacks to the newest. Receivers keep a few more."""
 _MOST_CONTENT = 512 << 10
+_NEARLY_FULL = 8
+"""With less than this part of a generation left, no chunk is split: receivers would have to copy its halves."""
 _GATHER = 4 * MS
 _PROBE_FIRST = 40 * MS
 _PROBE_MOST = 500 * MS
@@ -28,7 +31,8 @@ class Generation:
     """
 
     number: int
-    source: list[bytes]
+    content: bytes
+    k: int
     chunks: frozenset[int]
     next_symbol: int = 0
     last_serial: int = -1
@@ -37,20 +41,23 @@ class Generation:
     confirmed: set[int] = field(default_factory=set)
 
     @property
-    def k(self) -> int:
-        return len(self.source)
+    def symbol_size(self) -> int:
+        return len(self.content) // self.k
 
     @property
     def first_pass(self) -> bool:
         return self.next_symbol < self.k
 
-    def symbols(self, count: int) -> list[tuple[int, bytes]]:
+    def spans(self, batch: int, count: int, serial: int) -> Iterator[SymbolSpan]:
         """The next ``count`` symbols: source symbols first, then repair symbols, then from the start again."""
-        numbers = [(self.next_symbol + i) % MOST_SYMBOLS for i in range(count)]
-        self.next_symbol += count
-        if numbers[-1] < self.k and numbers[0] <= numbers[-1]:
-            return [(number, self.source[number]) for number in numbers]
-        return list(zip(numbers, repair_symbols(self.source, numbers), strict=True))
+        while count:
+            first = self.next_symbol % MOST_SYMBOLS
+            some = min(count, MOST_SYMBOLS - first)
+            self.next_symbol += some
+            yield SymbolSpan(
+                batch, self.number, self.k, first, some, serial, symbols_of(self.content, self.k, first, some)
+            )
+            count, serial = count - some, serial + some
 
 
 class BatchSender:
@@ -184,8 +191,13 @@ class BatchSender:
     # --- what is sent -----------------------------------------------------------------------------
 
     def next_frames(self, now: int, budget: int, first_serial: int, new_data: bool = True) -> list[bytes]:
-        """Bodies of data frames for the next serials, about ``budget`` bytes: repair symbols first, then new data."""
-        frames: list[bytes] = []
+        """As `next_spans`, but returns the bodies of the data frames."""
+        return [body for span in self.next_spans(now, budget, first_serial, new_data) for body in span.bodies()]
+
+    def next_spans(self, now: int, budget: int, first_serial: int, new_data: bool = True) -> list[SymbolSpan]:
+        """Symbols for the next serials, about ``budget`` bytes: repair symbols first, then new data."""
+        spans: list[SymbolSpan] = []
+        offered = budget
         for generation in list(self._open.values()):
             if budget <= 0:
                 break
@@ -194,42 +206,46 @@ class BatchSender:
                 generation.lacks.clear()
                 generation.repair_at = None
                 if count:
-                    budget -= self._emit(generation, count, frames, first_serial)
+                    budget -= self._emit(generation, count, spans, first_serial)
         while new_data and budget > 0:
             current = self._current or self._new_generation()
             if current is None:
                 break
             self._current = current
-            count = min(current.k - current.next_symbol, max(1, budget // len(current.source[0])))
-            budget -= self._emit(current, count, frames, first_serial)
-        if not frames and self._probe_due(now):
+            if not current.next_symbol and budget < min(len(current.content), offered // 2):
+                break  # it waits: receivers needn't copy a generation that comes in one span
+            count = min(current.k - current.next_symbol, -(-budget // current.symbol_size))
+            budget -= self._emit(current, count, spans, first_serial)
+        if not spans and self._probe_due(now):
             generation = next(reversed(self._open.values()))
             self._probe_after = min(self._probe_after * 2, _PROBE_MOST)
-            self._emit(generation, 1, frames, first_serial)
-        if frames:
+            self._emit(generation, 1, spans, first_serial)
+        if spans:
             self._last_sent = now
-        return frames
+        return spans
 
-    def _emit(self, generation: Generation, count: int, frames: list[bytes], first_serial: int) -> int:
-        symbols = generation.symbols(count)
-        frames += pack_symbols(self.batch, generation.number, generation.k, symbols)
-        generation.last_serial = first_serial + len(frames) - 1
+    def _emit(self, generation: Generation, count: int, spans: list[SymbolSpan], first_serial: int) -> int:
+        serial = spans[-1].serial + spans[-1].frames if spans else first_serial
+        spans += generation.spans(self.batch, count, serial)
+        generation.last_serial = serial + count - 1
         generation.confirmed.clear()
         if generation is self._current and not generation.first_pass:  # a probe may be its last symbol, too
             self._current = None
-        return sum(len(symbol) for _, symbol in symbols)
+        return count * generation.symbol_size
 
     def _new_generation(self) -> Generation | None:
         if self._full:
             return None
-        room = min(MOST_SOURCE * self.room, _MOST_CONTENT) - HEAD_SIZE
-        records: list[tuple[int, int, bytes]] = []
+        room = capacity = min(MOST_SOURCE * self.room, _MOST_CONTENT) - HEAD_SIZE
+        records: list[tuple[int, int, Buffer]] = []
         finished: list[int] = []
         for index in self._wanted:
             data = self._supplied.get(index)
             if data is None or room <= RECORD_SIZE:
                 break
-            part = data[self._offset : self._offset + room - RECORD_SIZE]
+            if room < len(data) + RECORD_SIZE <= capacity and room < capacity // _NEARLY_FULL:
+                break
+            part = memoryview(data)[self._offset : self._offset + room - RECORD_SIZE]
             records.append((index, self._offset, part))
             room -= len(part) + RECORD_SIZE
             if self._offset + len(part) < len(data):
@@ -241,8 +257,9 @@ class BatchSender:
             return None
         for index in finished:
             self._drop(index)
-        source = cut(pack_records(records, self._compress), self.room)
-        generation = Generation(self.next_generation, source, frozenset(index for index, _, _ in records))
+        content = pack_records(records, self._compress, self.room)
+        k = source_count(len(content), self.room)
+        generation = Generation(self.next_generation, content, k, frozenset(index for index, _, _ in records))
         self.next_generation += 1
         self._open[generation.number] = generation
         for index in generation.chunks:

@@ -15,7 +15,7 @@ from l2sync.modtree import CHUNK_RECORD, Entry, TreePath, pack_entry
 from l2sync.node import Node
 from l2sync.node.convergence import anti_entropy
 from l2sync.testing.world import MS, SECOND, World
-from l2sync.transfer.fec import _HEAD, _RECORD, BadGeneration, cut, restore, unpack_records
+from l2sync.transfer.fec import _HEAD, _RECORD, BadGeneration, unpack_records
 
 from .byzantine import WWW, Byzantine
 from .sizes import held
@@ -118,10 +118,9 @@ def test_compressed_bombs_in_data_are_not_unpacked() -> None:
     """What a generation says of its unpacked length is checked before a byte of it is unpacked."""
     bomb = zstandard.compress(bytes(1 << 30))
     content = _HEAD.pack(1, 1000, len(bomb)) + bomb
-    symbols = cut(content, 1400)
     tracemalloc.start()
     with pytest.raises(BadGeneration):
-        list(unpack_records(restore(len(symbols), dict(enumerate(symbols)))))
+        list(unpack_records(content))
     peak = tracemalloc.get_traced_memory()[1]
     tracemalloc.stop()
     assert peak < 4 << 20

@@ -10,6 +10,7 @@ The files are here because a clone may lack the commits. Add one for each releas
 from __future__ import annotations
 
 import io
+import os
 import re
 import shutil
 import subprocess
@@ -93,6 +94,23 @@ def test_old_and_new_agents_keep_a_tree_identical(cluster: Make, earlier: Path) 
     assert (new.tree / "large").read_bytes().endswith(b"appended beside the old agent")
     assert not (new.tree / "d4").exists() and not (old.tree / "d3/f3").exists()
     assert conflicts(made) == []
+
+
+@pytest.mark.root
+@pytest.mark.slow
+def test_old_and_new_agents_repair_each_others_losses(cluster: Make, earlier: Path) -> None:
+    made = cluster(2)
+    made.agents[0].code = earlier
+    made.start()
+    made.settle()
+    made.lab.lose(0.05)
+    for agent in made.agents:
+        (agent.place / "new").write_bytes(os.urandom(8 << 20))
+        (agent.place / "new").rename(agent.tree / f"from-{agent.number}")
+    made.flush()
+    made.judge()
+    # A receiver that can't use the repair symbols would get all chunks again.
+    assert all(8 << 20 < port.sent < 12 << 20 for port in made.lab.traffic())
 
 
 @pytest.mark.root

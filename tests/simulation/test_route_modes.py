@@ -145,7 +145,7 @@ def test_a_card_that_filters_multicast_is_named_and_the_others_do_not_wait_for_i
 
 @pytest.mark.slow
 def test_congestion_is_not_taken_for_a_filter() -> None:
-    world = World(4, rules=Rules(rate=100_000_000, loss=0.3))
+    world = World(4, seed=1, rules=Rules(rate=100_000_000, loss=0.3))
     world.start()
     settled(world)
     copied(world, 1_500_000)

@@ -37,9 +37,23 @@ def checkout(tmp_path: Path) -> Path:
 
 def built(checkout: Path) -> dict[str, str]:
     """The package's modules as they would be installed."""
-    command = [sys.executable, "setup.py", "--quiet", "build"]
+    command = [sys.executable, "setup.py", "--quiet", "build", "--build-lib=build/lib"]
     subprocess.run(command, cwd=checkout, check=True, capture_output=True, text=True)
-    return {path.name: path.read_text() for path in (checkout / "build/lib/l2sync").iterdir()}
+    return {path.name: path.read_text() for path in (checkout / "build/lib/l2sync").glob("*.py")}
+
+
+@pytest.mark.root  # only root is sure to have a compiler
+@pytest.mark.parametrize(("compiler", "path"), [("gcc", "compiled"), ("false", "python")])
+def test_the_c_module_is_built_where_a_compiler_is(checkout: Path, monkeypatch, compiler: str, path: str) -> None:
+    shutil.copytree(ROOT / "l2sync/native", checkout / "l2sync/native", ignore=shutil.ignore_patterns("*.so"))
+    monkeypatch.setenv("CC", compiler)
+    built(checkout)
+    # Without the site's hooks, or an editable install would lend its own module.
+    code = f"import sys; sys.path += {sys.path[1:]}; from l2sync import native; print(native.DATA_PATH)"
+    done = subprocess.run(
+        [sys.executable, "-S", "-E", "-c", code], cwd=checkout / "build/lib", capture_output=True, text=True
+    )
+    assert done.stdout == f"{path}\n", done.stderr
 
 
 def test_a_module_that_was_removed_is_not_installed_again(checkout: Path) -> None:

@@ -20,7 +20,7 @@ _M_ARENA_MAX = -8
 _LARGE = 1 << 20
 """Blocks from this size on (bytes) get their own mapping. A generation (512 KiB) is smaller on purpose: the kernel
 would clear new pages for each one."""
-_SPARE = 4 << 20
+_SPARE = 16 << 20
 """Free bytes that stay at the end of the heap until the next `give_back`."""
 _EVERY_S = 15.0
 _COLLECT_AFTER = 20_000

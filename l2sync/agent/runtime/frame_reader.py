@@ -9,7 +9,7 @@ import trio
 
 from l2sync.agent.host.coalesced_timers import CoalescedTimers
 from l2sync.frames import FRAME_KINDS, Kind
-from l2sync.link import LinkDown, Received
+from l2sync.link import LinkDown, Received, ReceivedRun, frame_count
 
 from .interfaces import NodePort, SocketLink
 
@@ -27,8 +27,8 @@ _GATHER_END = 10_000_000
 """The shortest pause near the end of a stream (ns). There the sender waits for our report that all has arrived."""
 _STREAM = 16
 """So many data frames at one wake-up are a stream. Fewer may be a small change, for which somebody waits."""
-_GATHER_FRAMES = 800
-_GATHER_BYTES = 640 << 10
+_GATHER_FRAMES = 900
+_GATHER_BYTES = 1280 << 10
 """A pause ends after so many frames or bytes. That is less than the sender's window, so the sender never waits."""
 _SLOWER = 0.8
 _STALE = 50_000_000
@@ -48,6 +48,11 @@ _DATA, _PING = bytes([Kind.DATA]), bytes([Kind.PING])
 OF_A_CHANGE = frozenset(bytes([kind]) for kind, row in FRAME_KINDS.items() if row.of_change)
 
 
+def _kind(received: ReceivedRun) -> bytes:
+    item = received[0]
+    return item[3:4] if isinstance(item, bytes) else bytes(item.buffer[3:4])
+
+
 class _ReceivePacing:
     """Chooses pauses between reads by the rate at which data arrives.
 
@@ -56,18 +61,21 @@ class _ReceivePacing:
 
     def __init__(self) -> None:
         self._rate = 0.0
+        self._age = 0
+        """For how long the stream has lasted (ns). Its rate grows fast at first, so early pauses are short."""
 
-    def pause(self, batch: Sequence[Received], since: int, expected_bytes: int | None = None) -> int | None:
+    def pause(self, batch: Sequence[ReceivedRun], since: int, expected_bytes: int | None = None) -> int | None:
         """The pause until the next read (ns), after a batch that arrived within ``since`` ns; None for no pause.
 
         ``expected_bytes``: what is still missing. The pause ends when that may have arrived, so that we can report it.
         """
-        frames = sum(payload[3:4] == _DATA for payload, _ in batch)
+        frames = frame_count(one for one in batch if _kind(one) == _DATA)
         self._rate = max(frames / max(since, 1), self._rate * _SLOWER)
+        self._age = self._age + since if frames and since < 2 * _GATHER_MOST else 0
         if frames >= _STREAM:
-            size = len(batch[-1][0])
+            size = len(last) if isinstance(last := batch[-1][0], bytes) else last.size
             enough = min(_GATHER_FRAMES, _GATHER_BYTES // size)
-            pause = min(max(int(enough / self._rate), _GATHER), _GATHER_MOST)
+            pause = min(max(min(int(enough / self._rate), self._age // 4), _GATHER), _GATHER_MOST)
             return (
                 pause
                 if expected_bytes is None
@@ -115,7 +123,7 @@ class FrameReader:
         before, flow = self._clock(), _ReceivePacing()
         while True:
             try:
-                batch = self._link.receive(_BATCH)
+                batch = self._link.receive_runs(_BATCH)
                 if not batch:
                     await trio.lowlevel.wait_readable(self._link.fileno())
                     continue
@@ -127,7 +135,7 @@ class FrameReader:
             self._hand_over(batch, now)
             handed_over()
             self._coalesced_timers.awake()
-            pause = flow.pause(batch, now - before, self._node.expected_bytes) if len(batch) < _BATCH else None
+            pause = flow.pause(batch, now - before, self._node.expected_bytes) if frame_count(batch) < _BATCH else None
             if pause is None:
                 await trio.lowlevel.checkpoint()
             else:
@@ -178,15 +186,15 @@ class FrameReader:
         if now - self._caught_up >= _STALE:
             self.catch_up()
 
-    def _with_what_was_said_before(self, batch: list[Received]) -> list[Received]:
+    def _with_what_was_said_before(self, batch: Sequence[ReceivedRun]) -> list[ReceivedRun]:
         """Put waiting unhurried frames before a batch. Pings are held back while the batch belongs to a change only."""
         ahead = self._receive_unhurried()
         self._pings += [ping for ping in ahead if ping[0][3:4] == _PING]
-        if len(self._pings) >= _BATCH or not all(payload[3:4] in OF_A_CHANGE for payload, _ in batch):
-            batch, self._pings = self._pings + batch, []
-        return [frame for frame in ahead if frame[0][3:4] != _PING] + batch
+        if len(self._pings) >= _BATCH or not all(_kind(one) in OF_A_CHANGE for one in batch):
+            batch, self._pings = [*self._pings, *batch], []
+        return [*(frame for frame in ahead if frame[0][3:4] != _PING), *batch]
 
-    def _hand_over(self, batch: Sequence[Received], now: int) -> None:
+    def _hand_over(self, batch: Sequence[ReceivedRun], now: int) -> None:
         at = 0
         while at < len(batch):
             try:

@@ -7,7 +7,7 @@ from typing import Protocol
 
 from l2sync.base.wakeups import Urgency
 from l2sync.consensus import Send as SendToQuorum
-from l2sync.link import Link, Received
+from l2sync.link import Link, ReceivedRun
 from l2sync.modtree import TreePath
 from l2sync.node import api
 from l2sync.node.tree.conflict_copies import Conflict
@@ -23,7 +23,7 @@ class NodePort(Protocol):
     def start(self, now: int) -> None: ...
     def tell_wall(self, wall: int, now: int) -> None: ...
     def resumed(self, reason: str, now: int) -> None: ...
-    def receive_run(self, frames: Sequence[Received], at: int, now: int) -> int: ...
+    def receive_run(self, frames: Sequence[ReceivedRun], at: int, now: int) -> int: ...
     def disk_reported(self, event: api.DiskEvent, now: int) -> None: ...
     def submit(self, request: api.Request, now: int) -> None: ...
     def send_quorum(self, messages: Iterable[SendToQuorum], now: int) -> None: ...
@@ -51,6 +51,9 @@ class SocketLink(Link, Protocol):
     """A link that has a file descriptor to wait for."""
 
     queue_full: bool
+
+    def receive_runs(self, limit: int = 64) -> Sequence[ReceivedRun]:
+        """As `receive`, but frames that were sealed together may come as one run, valid until the next call."""
 
     def fileno(self) -> int:
         """The file descriptor. It changes with `reopen()`."""

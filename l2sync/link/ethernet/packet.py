@@ -13,12 +13,24 @@ import contextlib
 import ctypes
 import errno
 import fcntl
+import mmap
+import os
 import socket
 import struct
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 
-from l2sync.link.base import BROADCAST, ETHERNET_HEADER, FrameTooLong, LinkDown, LinkStatistics, Received
+from l2sync.link.base import (
+    BROADCAST,
+    ETHERNET_HEADER,
+    FrameTooLong,
+    LinkDown,
+    LinkStatistics,
+    Received,
+    ReceivedRun,
+    one_by_one,
+)
+from l2sync.native import FrameRun, receive_frames, send_frames
 
 from .bpf import Port, Sieve, assemble, instructions
 
@@ -27,6 +39,8 @@ UNHURRIED_BUFFER = 4 << 20
 """The buffer for unhurried frames (bytes): some thousand frames."""
 STRANGERS_BUFFER = 32 << 10
 """The buffer for frames of unknown sessions (bytes): some dozens, because they are read rarely."""
+_SLOTS = 1024
+"""The most frames that `receive_runs` reads at a time."""
 SEND_BUFFER = 256 << 10
 """The send buffer (bytes). The kernel doubles it for its own overhead, so it has room for about 220 full frames."""
 
@@ -81,6 +95,7 @@ class PacketLink:
         self._source = b""
         self._mtu = 0
         self._room = 0
+        self._slots = memoryview(b"")
         self._totals = LinkStatistics()
         self._frames_in = self._bytes_in = self._frames_out = self._bytes_out = self._refused = 0
         self.queue_full = False
@@ -133,11 +148,18 @@ class PacketLink:
     def send_run(self, payloads: Sequence[bytes], address: bytes | None = None) -> int:
         """Send several payloads in order; returns how many were accepted. Raises LinkDown and FrameTooLong."""
         header = self._broadcast_header if address is None else address + self._broadcast_header[6:]
-        send, taken, size = self._live().send, 0, 0
+        raw, taken, size = self._live(), 0, 0
         try:
-            for payload in payloads:
-                size += send(header + payload)
-                taken += 1
+            if isinstance(payloads, FrameRun):
+                run = payloads.buffer, payloads.stride, payloads.size, len(payloads)
+                taken, code = send_frames(raw.fileno(), header, *run)
+                size = taken * (ETHERNET_HEADER + payloads.size)
+                if code:
+                    raise OSError(code, os.strerror(code))
+            else:
+                for payload in payloads:
+                    size += raw.send(header + payload)
+                    taken += 1
         except OSError as error:
             if error.errno not in _FULL:
                 raise self._explain(error, len(payloads[taken])) from error
@@ -154,26 +176,32 @@ class PacketLink:
 
         A payload is cut off if it is longer than the MTU that was last read.
         """
-        # One recv a frame: recvmmsg by ctypes was measured, and is slower (1.24 against 1.15 us a frame).
+        return one_by_one(self.receive_runs(limit))
+
+    def receive_runs(self, limit: int = 64) -> list[ReceivedRun]:
+        """As `receive`, but frames that were sealed together come as one run. It is valid until the next call."""
         if self._pending is not None:
             pending, self._pending = self._pending, None
             raise pending
-        received: list[Received] = []
-        take, room = self._live().recv, self._room
-        try:
-            for _ in range(limit):
-                frame = take(room)
-                received.append((frame[ETHERNET_HEADER:], frame[6:12]))
-        except BlockingIOError:
-            pass
-        except OSError as error:
-            if not received:
-                raise self._explain(error, 0) from error
+        if limit < 1:
+            return []
+        slots, stride, at = self._slots, self._room, 0
+        runs, code = receive_frames(self._live().fileno(), slots, stride, min(limit, _SLOTS))
+        if code:
+            error = self._explain(OSError(code, os.strerror(code)), 0)
+            if not runs:
+                raise error
             # The frames that were read are still valid. The kernel reports an error only once, so the next call raises
             # it.
-            self._pending = self._explain(error, 0)
-        self._frames_in += len(received)
-        self._bytes_in += sum(len(payload) for payload, _ in received)
+            self._pending = error
+        received: list[ReceivedRun] = []
+        for count, length in runs:
+            payloads, size = slots[at + ETHERNET_HEADER : at + (count - 1) * stride + length], length - ETHERNET_HEADER
+            item = bytes(payloads) if count == 1 else FrameRun(payloads, stride, size, count)
+            received.append((item, bytes(slots[at + 6 : at + 12])))
+            at += count * stride
+            self._frames_in += count
+            self._bytes_in += count * size
         return received
 
     def receive_unhurried(self, limit: int = 64) -> list[Received]:
@@ -310,7 +338,10 @@ class PacketLink:
         except OSError as error:
             raise self._explain(error, 0) from error
         self._broadcast_header = BROADCAST + self._source + struct.pack(">H", self.ethertype)
-        self._room = ETHERNET_HEADER + self._mtu
+        if self._room != ETHERNET_HEADER + self._mtu:
+            self._room = ETHERNET_HEADER + self._mtu
+            # A mapping takes memory only as far as frames have filled it.
+            self._slots = memoryview(mmap.mmap(-1, _SLOTS * self._room, mmap.MAP_PRIVATE))
 
     def _explain(self, error: OSError, length: int) -> Exception:
         """Translate an error to a LinkError, if there is one for it."""

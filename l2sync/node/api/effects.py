@@ -81,7 +81,7 @@ class Store:
     duty: ClassVar = Duty.DISK
     tree: str
     key: BatchKey
-    chunks: tuple[tuple[int, bytes], ...]
+    chunks: tuple[tuple[int, bytes | memoryview], ...]
     urgency: Urgency = Urgency.AT_ONCE
     """As in `Prepare`."""
 

@@ -7,14 +7,14 @@ from typing import TypeAlias
 
 from l2sync.base.wakeups import Urgency
 from l2sync.cluster import OutFrame
-from l2sync.frames import MORE_FOLLOWS, NOID, OVERHEAD, Keyring, Kind, keep_on_segment
+from l2sync.frames import DATA_OVERHEAD, MORE_FOLLOWS, NOID, OVERHEAD, Keyring, Kind, SymbolSpan
 from l2sync.frames.segmentation import WHOLE as COMES_IN_PARTS
 from l2sync.frames.segmentation import cut
 from l2sync.node.api import Send, SendRun
 
 from .context import Context
 
-SendData: TypeAlias = Callable[[list[bytes], bool], None]
+SendData: TypeAlias = Callable[[SymbolSpan, bool], None]
 """See `FrameSender.send_data`."""
 
 _FRAMES_OUT = {int(kind): f"frames_out_{kind.name.lower()}" for kind in Kind}
@@ -30,8 +30,8 @@ class FrameSender:
         self._cluster = context.cluster
         self._counters = context.counters
 
-    def send_data(self, bodies: list[bytes], near_only: bool) -> None:
-        """Send data frames to all, with consecutive serials. ``bodies`` must not be empty.
+    def send_data(self, span: SymbolSpan, near_only: bool) -> None:
+        """Send the data frames of a span to all, with the session's next serials.
 
         ``near_only``: no bridge is to take them to other segments.
         """
@@ -39,20 +39,20 @@ class FrameSender:
         if cluster_state.out:
             # Earlier frames go first. A peer that is asked for its reception up to here must not count these.
             self.flush()
-        if max(map(len, bodies)) > cluster_state.room:
-            self._send_data_in_parts(bodies)
+        if DATA_OVERHEAD + span.size > cluster_state.room:
+            self._send_data_in_parts(span.bodies())
             return
-        first = cluster_state.next_serials(len(bodies))
-        frames = self._keyring.seal_run(Kind.DATA, cluster.source_id, NOID, cluster.session, first, bodies)
+        # Frames that were sent in parts have taken more serials than the span's maker could know of.
+        span = span._replace(serial=cluster_state.next_serials(span.frames))
         (address,) = cluster_state.to_all()
-        size = sum(map(len, bodies))
         if near_only:
-            frames = list(map(keep_on_segment, frames))
-            cluster_state.sent_to_all.keep_near(len(bodies), size)
-        self._context.emit(SendRun(frames, address))
-        self._counters["bytes_out_data"] += size + OVERHEAD * len(bodies)
-        self._counters["frames_out_data"] += len(bodies)
-        cluster_state.sent(len(bodies), size)
+            cluster_state.sent_to_all.keep_near(span.frames, span.body_bytes)
+        self._context.emit(
+            SendRun(self._keyring.seal_span(cluster.source_id, cluster.session, span, near_only), address)
+        )
+        self._counters["bytes_out_data"] += span.body_bytes + OVERHEAD * span.frames
+        self._counters["frames_out_data"] += span.frames
+        cluster_state.sent(span.frames, span.body_bytes)
 
     def _send_data_in_parts(self, bodies: list[bytes]) -> None:
         """Send symbols of a generation that was begun when frames could be larger."""

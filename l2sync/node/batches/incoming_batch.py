@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
+from l2sync.frames import SymbolSpan
 from l2sync.modtree import (
     ROOT,
     Chunk,
@@ -19,9 +20,10 @@ from l2sync.modtree import (
     is_zeros,
     unpack_entry,
 )
+from l2sync.native import Buffer
 from l2sync.node.api import BatchKey
 from l2sync.node.tree.shared_tree import SharedTree
-from l2sync.transfer import BatchReceiver, ChunkTable, FeedbackSchedule, SymbolRun, chunk_table
+from l2sync.transfer import BatchReceiver, ChunkTable, FeedbackSchedule, chunk_table
 
 from .commit_stages import CommitStages
 from .incoming_state import COMMIT, COMPLETE, CONTENT, NAMED_MISSING, CommitState, ContentState
@@ -57,8 +59,8 @@ class IncomingBatch:
     relevant: tuple[Entry, ...] = ()
     table: ChunkTable | None = None
     batch_receiver: BatchReceiver | None = None
-    early: list[SymbolRun] = field(default_factory=list)
-    unstored: list[tuple[int, bytes]] = field(default_factory=list)
+    early: list[SymbolSpan] = field(default_factory=list)
+    unstored: list[tuple[int, Buffer]] = field(default_factory=list)
     """Complete chunks that wait to be written to the staging area together with others."""
     failed: dict[TreePath, str] = field(default_factory=dict)
     put_off: dict[TreePath, str] = field(default_factory=dict)
@@ -177,36 +179,36 @@ class IncomingBatch:
         self.batch_receiver.narrow(missing)
         self.enter(ContentState.STAGED if self.staged else ContentState.FETCHING)
 
-    def feed(self, runs: Sequence[SymbolRun], now: int) -> list[tuple[int, bytes]]:
+    def feed(self, spans: Sequence[SymbolSpan], now: int) -> list[tuple[int, Buffer]]:
         """Add symbols, and return the chunks that they complete.
 
         Symbols that arrive before the list of entries is complete are kept, up to a small number.
         """
         if self.batch_receiver is not None:
-            return self.batch_receiver.feed(runs, now)
-        for run in runs:
-            if self.early_frames + run.frames <= _MOST_EARLY:
-                self.early_frames += run.frames
-                self.early.append(run)
-                self.early_held += sum(map(len, run.symbols.values()))
+            return self.batch_receiver.feed_spans(spans, now)
+        for span in spans:
+            if self.early_frames + span.frames <= _MOST_EARLY:
+                self.early_frames += span.frames
+                self.early.append(span)
+                self.early_held += len(span.symbols)
         return []
 
-    def feed_early(self, now: int) -> list[tuple[int, bytes]]:
+    def feed_early(self, now: int) -> list[tuple[int, Buffer]]:
         """Add the symbols that were kept until the list of entries was complete."""
         assert self.batch_receiver is not None
         early, self.early, self.early_frames, self.early_held = self.early, [], 0, 0
-        return self.batch_receiver.feed(early, now)
+        return self.batch_receiver.feed_spans(early, now)
 
-    def take_from(self, other: IncomingBatch, chunks: Iterable[tuple[int, bytes]]) -> list[tuple[int, bytes]]:
+    def take_from(self, other: IncomingBatch, chunks: Iterable[tuple[int, Buffer]]) -> list[tuple[int, Buffer]]:
         """Take complete chunks of another batch. Returns those that were missing here, with their numbers here."""
         if self.table is None or self.batch_receiver is None:
             return []
-        taken = []
+        taken: list[tuple[int, Buffer]] = []
         for theirs, data in chunks:
             chunk = other.chunks[theirs]
             ours = self.table.index.get(chunk.hash)
             if ours is not None and self.chunks[ours] == chunk and self.batch_receiver.cancel(ours):
-                taken.append((ours, data))
+                taken.append((ours, bytes(data)))  # a view would keep its whole generation in memory
         return taken
 
     @property

@@ -7,7 +7,8 @@ from collections.abc import Sequence
 
 from l2sync.base.wakeups import Wake
 from l2sync.cluster import Event, PeerOffline, Released
-from l2sync.frames import Done, Entries, Kind, Stage
+from l2sync.frames import Done, Entries, Kind, Stage, SymbolSpan
+from l2sync.native import Buffer
 from l2sync.node.api import (
     Adopted,
     BatchKey,
@@ -19,7 +20,6 @@ from l2sync.node.api import (
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context
 from l2sync.node.tree.shared_tree import SharedTree
-from l2sync.transfer import SymbolRun
 
 from .batch_commits import BatchCommits
 from .entry_filter import choose_relevant
@@ -134,14 +134,14 @@ class IncomingBatches(Component):
             self.commits.complete(batch, now)
         return None
 
-    def data(self, key: BatchKey, runs: Sequence[SymbolRun], now: int) -> None:
+    def data(self, key: BatchKey, spans: Sequence[SymbolSpan], now: int) -> None:
         """Take symbols of a batch. Symbols of unknown batches are ignored."""
         batch = self.batches.get(key)
         if batch is None or batch.committing or self.staging.overloaded:
             return
         if not self.receive_budget.takes(batch, now):
             return
-        chunks = batch.feed(runs, now)
+        chunks = batch.feed(spans, now)
         if chunks:
             batch.progress_at = now
             size = sum(len(data) for _, data in chunks)
@@ -155,7 +155,7 @@ class IncomingBatches(Component):
         if key in self.batches:
             self.receive_budget.count(batch)
 
-    def _store(self, batch: IncomingBatch, chunks: list[tuple[int, bytes]], now: int) -> None:
+    def _store(self, batch: IncomingBatch, chunks: list[tuple[int, Buffer]], now: int) -> None:
         self.staging.add(batch, chunks)
         if batch.complete:
             self.commits.complete(batch, now)

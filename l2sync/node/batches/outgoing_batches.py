@@ -34,7 +34,8 @@ from .incoming_batch import FEW_ENTRIES
 from .outgoing_batch import OfferState, OutgoingBatch, Pass, Progress
 from .refused_paths import RefusedPaths
 
-_BURST = 64 << 10
+_BURST = 1600 << 10
+"""The most bytes that are sent at a time. Each burst costs a turn of all the node's timers."""
 _LOOK_AGAIN = 100_000_000
 _REMIND = 5_000_000_000
 
@@ -45,7 +46,7 @@ _MOST_SERVED = 32
 class OutgoingBatches(Component):
     """All outgoing batches of one node, until each receiver has committed them, is offline or was left behind.
 
-    ``send_data`` seals and sends the bodies of data frames, in order.
+    ``send_data`` seals and sends the data frames of a span.
     """
 
     messages = (Want,)
@@ -328,12 +329,14 @@ class OutgoingBatches(Component):
         first = self.ctx.cluster.cluster_state.serial
         batch.batch_sender.room = self.room
         left = batch.batch_sender.left
-        frames = batch.batch_sender.next_frames(now, budget, first, new_data)
+        spans = batch.batch_sender.next_spans(now, budget, first, new_data)
         self.sent[batch.shared.name] += left - batch.batch_sender.left
-        if frames:
-            self._send_data(frames, batch.current_pass is Pass.NEAR)
+        if spans:
+            for span in spans:
+                self._send_data(span, batch.current_pass is Pass.NEAR)
+            frames, size = sum(span.frames for span in spans), sum(span.body_bytes for span in spans)
             for pacer in pacers:
-                pacer.on_sent(batch.number, first + len(frames) - 1, len(frames), sum(map(len, frames)))
+                pacer.on_sent(batch.number, first + frames - 1, frames, size)
             self._read(batch)
 
     def _remind(self, batch: OutgoingBatch, now: int) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from l2sync.base.wakeups import Urgency, Wake
 from l2sync.cluster import Budget
 from l2sync.frames import Kind, Want
+from l2sync.native import Buffer
 from l2sync.node.api import Prepare, Store, Stored
 from l2sync.node.base.context import Context
 
@@ -13,7 +14,7 @@ from .incoming_state import ASKED_DISK, ContentState
 
 _MOST_BACKLOG = 4
 """Arriving data is dropped while the backlog exceeds this multiple of ``store_backlog``."""
-_STORED_AT_ONCE = 2 << 20
+_STORED_AT_ONCE = 4 << 20
 _ALIVE = 10_000_000_000
 """ns after which the origin is told that the disk is still staging a batch. This is longer than the origin waits for a
 receiver before it commits, and shorter than it keeps the content for late receivers."""
@@ -53,7 +54,7 @@ class StagingRequests:
             batch.alive_at = now + _ALIVE
             self.ctx.cluster.send(Kind.WANT, Want(batch.number, ()).pack(), now, batch.peer)
 
-    def add(self, batch: IncomingBatch, chunks: list[tuple[int, bytes]]) -> None:
+    def add(self, batch: IncomingBatch, chunks: list[tuple[int, Buffer]]) -> None:
         """Keep complete chunks of a batch until `store` gives them to the disk."""
         self._count(sum(len(data) for _, data in chunks))
         batch.unstored += chunks

@@ -64,6 +64,9 @@ class FakeLink:
                 return taken
         return len(payloads)
 
+    def receive_runs(self, limit: int = 64) -> list[tuple[bytes, bytes]]:
+        return self.receive(limit)
+
     def receive(self, limit: int = 64) -> list[tuple[bytes, bytes]]:
         if self.down:
             self._own.recv(65536)

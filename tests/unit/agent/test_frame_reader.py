@@ -12,8 +12,15 @@ FRAME = b"\0\0\0" + bytes([Kind.DATA]) + bytes(1496)
 
 
 def stream(flow: _ReceivePacing, expected_bytes: int | None) -> int | None:
-    """Eight frames a millisecond, for 50 ms."""
-    return flow.pause([(FRAME, bytes(6))] * 400, 50 * MS, expected_bytes)
+    """Eight frames a millisecond, for 300 ms."""
+    return [flow.pause([(FRAME, bytes(6))] * 400, 50 * MS, expected_bytes) for _ in range(6)][-1]
+
+
+def test_the_first_pauses_of_a_stream_are_short_because_its_rate_grows_by_reports() -> None:
+    flow = _ReceivePacing()
+    stream(flow, None)
+    assert flow.pause([(FRAME, bytes(6))] * 60, 5000 * MS) == 2 * MS
+    assert flow.pause([(FRAME, bytes(6))] * 16, 2 * MS) == 2 * MS
 
 
 @pytest.mark.parametrize("expected_bytes", [None, 10 << 20])

@@ -15,7 +15,7 @@ import ctypes
 from l2sync.native import _compiled
 malloc = ctypes.CDLL(None).malloc
 malloc.restype = ctypes.c_void_p
-frame = (ctypes.c_char * 2000).from_address(malloc(1000))
+frame = (ctypes.c_char * 2000).from_address(malloc(1540))
 frame[:35] = bytes(33) + (1500).to_bytes(2)
 _compiled.open_symbols(bytes(32), frame, 2000, 1)
 """

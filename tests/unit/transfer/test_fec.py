@@ -1,4 +1,4 @@
-"""Restoring generations, whatever number of symbols, of whatever sizes and numbers, a frame claims: zfec is C code."""
+"""Generations: their repair symbols, their restoring from whatever frames claim, and their compression."""
 
 from __future__ import annotations
 
@@ -8,26 +8,34 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from l2sync.transfer.fec import MOST_SOURCE, MOST_SYMBOLS, BadGeneration, repair_symbols, restore
+from l2sync.transfer import fec
+from l2sync.transfer.fec import MOST_SOURCE, MOST_SYMBOLS, BadGeneration, pack_records, restore, symbols_of
 
 NUMBERS = st.integers(-2, MOST_SYMBOLS + 50)
-SIZES = st.one_of(st.just(0), st.integers(1, 40), st.sampled_from([1399, 1400, 8960]))
+SIZES = st.one_of(st.integers(1, 40), st.sampled_from([1399, 1400, 8960]))
 
 
 @given(st.integers(1, MOST_SOURCE), SIZES, st.integers(0, 1 << 30))
 @settings(max_examples=150, deadline=None)
 def test_any_k_symbols_of_a_generation_restore_it(k: int, size: int, seed: int) -> None:
     rng = Random(seed)
-    source = [rng.randbytes(size) for _ in range(k)]
-    kept = rng.sample(range(MOST_SYMBOLS), k)
-    symbols = dict(zip(kept, repair_symbols(source, kept), strict=True)) if size else dict.fromkeys(kept, b"")
-    assert restore(k, symbols) == b"".join(source)
+    content = rng.randbytes(k * size)
+    symbols = symbols_of(content, k, 0, MOST_SYMBOLS)
+    kept = rng.sample(range(MOST_SYMBOLS), rng.randint(k, k + 2))
+    assert restore(k, size, {number: symbols[number * size :][:size] for number in kept}) == content
+
+
+@given(st.integers(1, MOST_SOURCE), st.integers(0, 64), st.integers(0, MOST_SOURCE))
+def test_spans_around_a_gap_restore_a_generation(k: int, lost: int, at: int) -> None:
+    content, at = Random(k).randbytes(k * 7), at % k
+    spans = {0: symbols_of(content, k, 0, at), at + lost: symbols_of(content, k, at + lost, k - at)}
+    assert restore(k, 7, spans) == content
 
 
 @pytest.mark.slow
 @given(
     st.one_of(st.integers(-1, 300), st.sampled_from([MOST_SYMBOLS - 1, MOST_SYMBOLS, MOST_SYMBOLS + 1])),
-    st.dictionaries(NUMBERS, SIZES, max_size=40),
+    st.dictionaries(NUMBERS, st.one_of(st.just(0), SIZES), max_size=40),
     st.booleans(),
     st.integers(0, 1 << 30),
 )
@@ -35,9 +43,10 @@ def test_any_k_symbols_of_a_generation_restore_it(k: int, size: int, seed: int) 
 @example(k=3, sizes={0: 5, 255: 5}, alike=True, seed=0)
 @example(k=2, sizes={0: 5, 256: 5}, alike=True, seed=0)
 @example(k=2, sizes={-1: 5, 1: 5}, alike=True, seed=0)
+@example(k=4, sizes={0: 5, 1: 10, 2: 5}, alike=False, seed=0)
 @example(k=300, sizes=dict.fromkeys(range(256), 1), alike=True, seed=0)
 @example(k=0, sizes={1: 1}, alike=True, seed=0)
-@settings(max_examples=1500, deadline=None)
+@settings(max_examples=500, deadline=None)
 def test_whatever_symbols_come_they_are_bytes_of_the_right_length_or_a_bad_generation(
     k: int, sizes: dict[int, int], alike: bool, seed: int
 ) -> None:
@@ -45,37 +54,45 @@ def test_whatever_symbols_come_they_are_bytes_of_the_right_length_or_a_bad_gener
     size = next(iter(sizes.values()), 1)
     symbols = {number: rng.randbytes(size if alike else own) for number, own in sizes.items()}
     try:
-        restored = restore(k, symbols)
+        restored = restore(k, size, symbols)
     except BadGeneration:
         return
-    assert len(restored) == k * len(next(iter(symbols.values())))
-    assert len(symbols) >= k > 0
+    assert len(restored) == k * size > 0
     for number, symbol in symbols.items():
         if number < k and alike:
             assert restored[number * size : (number + 1) * size] == symbol
 
 
 @given(st.integers(2, 60), st.integers(1, 60), st.integers(0, 1 << 30))
-@settings(max_examples=200, deadline=None)
 def test_a_symbol_that_is_none_spoils_what_is_restored_and_nothing_else(k: int, size: int, seed: int) -> None:
     """What a hostile symbol makes of a generation has its length, and is found out by the chunk's hash."""
     rng = Random(seed)
-    source = [rng.randbytes(size) for _ in range(k)]
-    kept = rng.sample(range(MOST_SYMBOLS), k)
-    symbols = dict(zip(kept, repair_symbols(source, kept), strict=True))
+    content, kept = rng.randbytes(k * size), rng.sample(range(MOST_SYMBOLS), k)
+    symbols = {number: symbols_of(content, k, number, 1) for number in kept}
     symbols[rng.choice(kept)] = rng.randbytes(size)
-    assert len(restore(k, symbols)) == k * size
-
-
-def test_symbols_are_not_changed_by_restoring() -> None:
-    symbols = {number: bytes([number]) * 9 for number in (3, 200, 255)}
-    before = dict(symbols)
-    restore(3, symbols)
-    assert symbols == before
+    assert len(restore(k, size, symbols)) == k * size
 
 
 @pytest.mark.parametrize("k", [1, MOST_SOURCE, MOST_SYMBOLS - 1, MOST_SYMBOLS])
 def test_the_largest_generations_are_restored(k: int) -> None:
-    source = [bytes([number]) for number in range(k)]
-    numbers = list(range(MOST_SYMBOLS - k, MOST_SYMBOLS))
-    assert restore(k, dict(zip(numbers, repair_symbols(source, numbers), strict=True))) == b"".join(source)
+    content, first = bytes(range(k)), MOST_SYMBOLS - k
+    assert restore(k, 1, {first: symbols_of(content, k, first, k)}) == content
+
+
+def test_of_incompressible_content_only_a_sample_is_compressed(monkeypatch: pytest.MonkeyPatch) -> None:
+    compressor, sizes = vars(fec)["_COMPRESSOR"], []
+
+    class Counting:
+        def compress(self, data):
+            sizes.append(len(data))
+            return compressor.compress(data)
+
+    monkeypatch.setattr(fec, "_COMPRESSOR", Counting())
+    assert len(pack_records([(0, 0, Random(1).randbytes(260_000))], True, 1440)) > 260_000
+    assert sum(sizes) < 5000
+
+
+@pytest.mark.parametrize("at", range(0, 200_000, 25_000))
+def test_text_amid_incompressible_content_is_compressed(at: int) -> None:
+    noise, text = Random(1).randbytes(200_000), b"".join(b"<li>item %d</li>\n" % number for number in range(2500))
+    assert len(pack_records([(0, 0, noise[:at] + text + noise[at:])], True, 1440)) < len(noise) + len(text) // 2

@@ -9,10 +9,10 @@ from blake3 import blake3
 from hypothesis import given
 from hypothesis import strategies as st
 
-from l2sync.frames import DATA_OVERHEAD, OVERHEAD, Repair, parse_data
+from l2sync.frames import DATA_OVERHEAD, OVERHEAD, Repair, SymbolSpan, parse_data
 from l2sync.modtree import Chunk, Entry, Kind, Observation, pack_chunks, to_entry, tree_path
 from l2sync.transfer import BatchReceiver, BatchSender, ChunkTable, Pacer, PacerSettings, chunk_table, ranges_of, single
-from l2sync.transfer.fec import cut, pack_records, repair_symbols, restore, unpack_records
+from l2sync.transfer.fec import pack_records, restore, source_count, symbols_of, unpack_records
 
 MS = 1_000_000
 SECOND = 1_000_000_000
@@ -90,11 +90,11 @@ def test_ranges_say_exactly_the_numbers(numbers: list[int]) -> None:
 @given(st.binary(min_size=1, max_size=3000), st.integers(20, 400), st.randoms(), st.booleans())
 def test_any_k_symbols_restore_a_generation(data: bytes, room: int, rng: Random, compress: bool) -> None:
     records = [(7, 0, data[:100]), (9, 100, data[100:])]
-    source = cut(pack_records(records, compress), room)
-    k = len(source)
-    numbers = rng.sample(range(256), k)
-    symbols = dict(zip(numbers, repair_symbols(source, numbers), strict=True))
-    assert list(unpack_records(restore(k, symbols))) == records
+    content = pack_records(records, compress, room)
+    k = source_count(len(content), room)
+    symbols = {number: symbols_of(content, k, number, 1) for number in rng.sample(range(256), k)}
+    assert len(content) % k == 0 and len(content) // k <= room
+    assert list(unpack_records(restore(k, len(content) // k, symbols))) == records
 
 
 @given(st.integers(0, 10**6), st.integers(0, 60), st.integers(1, 4))
@@ -205,7 +205,10 @@ def test_a_receiver_that_has_yet_to_ask_holds_up_nobody() -> None:
 class Bottleneck:
     """Receivers behind a queue of so many bytes that drains at a rate; reports each 25 ms."""
 
-    def __init__(self, rate: float, queue: int, loss: float = 0.0, receivers: int = 2, most: int = 1 << 40) -> None:
+    def __init__(
+        self, rate: float, queue: int, loss: float = 0.0, receivers: int = 2, most: int = 1 << 40, burst: int = 64_000
+    ) -> None:
+        self.burst = burst
         self.rate, self.queue, self.loss, self.rng = rate, queue, loss, Random(3)
         self.pacer = Pacer(PacerSettings(most_rate=most))
         self.receivers = range(receivers)
@@ -219,7 +222,7 @@ class Bottleneck:
         while now < start + seconds * SECOND:
             now += MS
             held = max(0.0, held - self.rate / 1000)
-            budget = min(self.pacer.budget(now), 64_000)
+            budget = min(self.pacer.budget(now), self.burst)
             frames = budget // 1500
             for _ in range(frames):
                 serial += 1
@@ -401,7 +404,7 @@ def test_a_chunk_is_made_of_parts_that_were_cut_differently_each_time_it_was_sen
     cuts = [(0, 400), (700, 1000), (300, 600), (500, 800)]
     got = []
     for generation, (begin, end) in enumerate(cuts):
-        (symbol,) = cut(pack_records([(0, begin, content[begin:end])], False), 2000)
+        symbol = pack_records([(0, begin, content[begin:end])], False, 2000)
         got += receiver.feed([single(generation, generation, 1, 0, symbol)], SECOND)
     assert got == [(0, content)] and receiver.complete and receiver.held == 0
 
@@ -447,31 +450,43 @@ def test_a_receiver_knows_how_much_is_still_to_come() -> None:
     assert receiver.expected_bytes == 3000
     receiver.narrow([0, 1])
     assert receiver.expected_bytes == 2000
-    halves = cut(pack_records([(0, 0, data[0])], False), 600)
+    halves = [symbols_of(pack_records([(0, 0, data[0])], False, 600), 2, number, 1) for number in (0, 1)]
     receiver.feed([single(0, 0, 2, 0, halves[0])], SECOND)
     assert 2000 - 600 <= receiver.expected_bytes < 2000
     receiver.feed([single(1, 0, 2, 1, halves[1])], SECOND)
     assert receiver.expected_bytes == 1000
-    (whole,) = cut(pack_records([(1, 0, data[1])], False), 2000)
+    whole = pack_records([(1, 0, data[1])], False, 2000)
     receiver.feed([single(2, 1, 1, 0, whole)], SECOND)
     assert receiver.complete and receiver.expected_bytes == 0
 
 
-def test_a_receiver_reports_sooner_when_much_comes() -> None:
+def test_a_receiver_reports_after_ever_more_bytes_up_to_a_limit() -> None:
     table, _ = batch(bytes(1_000_000))
-    receiver = BatchReceiver(1, table, range(len(table)))
-    run = [single(serial, 0, 192, serial, bytes(8000)) for serial in range(90)]
-    receiver.feed(run, SECOND)
-    assert receiver.report(SECOND) is None
-    receiver.feed([single(serial, 0, 192, serial, bytes(8000)) for serial in range(90, 100)], SECOND + MS)
-    report = receiver.report(SECOND + MS)
-    assert report is not None and report.symbols == 100
+    receiver, reports = BatchReceiver(1, table, range(len(table))), []
+    for serial in range(320):
+        receiver.feed([single(serial, serial // 100, 192, serial % 100, bytes(8192))], SECOND)
+        reports += filter(None, [receiver.report(SECOND)])
+    assert [report.symbols for report in reports] == [8, 24, 56, 120, 216, 312]
+
+
+def test_the_rate_reaches_a_gigabit_within_a_tenth_of_a_second() -> None:
+    through, _ = Bottleneck(125_000_000, 4_000_000, burst=1 << 20).run(0.2)
+    assert through > 0.9 * 125_000_000
+
+
+def test_the_pacer_hands_out_quanta_and_no_dribbles() -> None:
+    pacer, budgets = Pacer(PacerSettings(first_rate=125_000_000)), []
+    for now in range(SECOND, SECOND + 20 * MS, 50_000):
+        if budget := pacer.budget(now):
+            budgets.append(budget)
+            pacer.on_sent(1, len(budgets), 1, budget)
+    assert len(budgets) <= 11 and sum(budgets) > 2_200_000
 
 
 def test_a_symbol_of_a_finished_generation_is_no_news() -> None:
     table, data = batch(b"pushed", b"never sent")
     receiver = BatchReceiver(1, table, range(2))
-    (symbol,) = cut(pack_records([(0, 0, data[0])], False), ROOM)
+    symbol = pack_records([(0, 0, data[0])], False, ROOM)
     receiver.feed([single(0, 0, 1, 0, symbol)], SECOND)
     receiver.feed([single(1, 0, 1, 1, symbol)], 2 * SECOND)
     assert not receiver.complete and receiver.last_news == SECOND
@@ -490,3 +505,34 @@ def test_probes_may_complete_a_generation_while_another_batch_has_the_turn() -> 
     # then
     assert not origin.unsent
     assert origin.next_frames(2 * SECOND, 60_000, 2) == []
+
+
+def spans_of(table: ChunkTable, data: dict[int, bytes]) -> list[SymbolSpan]:
+    origin = BatchSender(1, table, ROOM)
+    origin.want(0, [(0, len(table) - 1)], SECOND)
+    for index in origin.needed(1 << 30):
+        origin.supply(index, data[index])
+    return origin.next_spans(SECOND, 1 << 30, 0)
+
+
+def test_chunks_of_a_large_file_stay_in_the_buffer_in_which_they_were_opened() -> None:
+    table, data = batch(Random(1).randbytes(1 << 20), chunk=128 << 10)
+    spans = spans_of(table, data)
+    got = BatchReceiver(1, table, range(8)).feed_spans(spans, SECOND)
+    assert dict(got) == data
+    assert all(chunk.obj is spans[index // 2].symbols for index, chunk in got)
+
+
+def test_a_small_chunk_keeps_no_whole_generation_in_memory() -> None:
+    table, data = batch(b"small", Random(1).randbytes(200_000))
+    ((index, chunk),) = BatchReceiver(1, table, [0]).feed_spans(spans_of(table, data), SECOND)
+    assert index == 0 and type(chunk) is bytes
+
+
+def test_spans_that_overlap_count_each_symbol_once() -> None:
+    table, data = batch(Random(1).randbytes(20 * ROOM - 100))
+    (span,) = spans_of(table, data)
+    receiver = BatchReceiver(1, table, [0])
+    assert receiver.feed_spans([span.part(5, 12), span.part(0, 15), span.part(2, 3)], SECOND) == []
+    assert receiver.held == 15 * span.size
+    assert receiver.feed_spans([span.part(10, 20)], SECOND) == [(0, data[0])] and receiver.held == 0
