@@ -34,6 +34,7 @@ from .header import (
     hand_on,
     keep_on_segment,
     pack_header,
+    parse_data_header,
     parse_header,
 )
 from .membership import (
@@ -196,6 +197,7 @@ __all__ = [
     "pack_symbols",
     "pack_updtree",
     "parse_data",
+    "parse_data_header",
     "parse_header",
     "parse_message",
     "parse_prefix",

@@ -42,7 +42,7 @@ _CACHED_SESSIONS = 1024
 _UNSALTED = bytes(SALT_SIZE)
 _TOLD = 32
 """The first bytes of each body in a run, which go into its salt: batch, generation, symbol, begin of the content."""
-_SAMPLE = 2048
+_SAMPLE = 4608
 """So many bytes of a span at least, evenly spread, go into its salt."""
 _KEY_IDS = {str(number): number for number in range(256)}
 

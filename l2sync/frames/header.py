@@ -10,6 +10,8 @@ from typing import NamedTuple
 
 from construct import Bytes, Const, Int8ub, Int16ub, Int64ub, Struct
 
+from l2sync.native import FrameRun
+
 from .errors import LocalError, RemoteError
 from .schema import Int48ub
 
@@ -153,6 +155,17 @@ def parse_header(frame: bytes | memoryview) -> Header:
     if len(frame) < OVERHEAD + length:
         raise RemoteError("short", "cut off within the body")
     return Header(kind, cluster, key_id, src, dst, session, high << 32 | low, length, handed_on, version != VERSION)
+
+
+def parse_data_header(item: bytes | FrameRun) -> Header | None:
+    """The header of a data frame that no relay has marked, or of the first in a run of them; None for all else."""
+    first = item if isinstance(item, bytes) else item.buffer[: item.size]
+    if len(first) < OVERHEAD or first[_KIND_AT] != Kind.DATA:
+        return None
+    try:
+        return parse_header(first)
+    except RemoteError:
+        return None
 
 
 def hand_on(frame: bytes, length: int) -> bytes:

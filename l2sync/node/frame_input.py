@@ -6,13 +6,12 @@ from collections.abc import Iterator, Sequence
 from itertools import groupby
 
 from l2sync.cluster import Peer
-from l2sync.frames import OVERHEAD, Header, Keyring, Kind, RemoteError, SymbolSpan, parse_data, parse_header
+from l2sync.frames import OVERHEAD, Header, Keyring, Kind, RemoteError, SymbolSpan, parse_data, parse_data_header
 from l2sync.native import FrameRun, gather
 
 from .base.context import Context
 from .batches.incoming_batches import IncomingBatches
 
-_KIND_AT = 3
 Frames = Sequence[tuple[bytes | FrameRun, bytes | None]]
 """Frames, or runs of them, without their Ethernet headers, each with the MAC address that it came from."""
 
@@ -33,7 +32,7 @@ class DataFrameReceiver:
         Returns ``at`` itself if that item has to take the general path: it is of another kind, its session is
         unknown, or it was relayed.
         """
-        header = _data_header(frames[at][0])
+        header = parse_data_header(frames[at][0])
         peer = None if header is None else self.cluster.session_peer(header.session)
         if peer is None or peer.relay.after is not None or peer.relay.by_us:
             return at
@@ -44,7 +43,7 @@ class DataFrameReceiver:
             and (taken := self._open(peer, header, frames, at, fresh))
         ):
             at += taken
-            header = _data_header(frames[at][0]) if at < len(frames) else None
+            header = parse_data_header(frames[at][0]) if at < len(frames) else None
         if fresh:  # recordings don't show that the peer is alive
             self._accept(peer, fresh, now)
         return at
@@ -104,14 +103,3 @@ class DataFrameReceiver:
         self.cluster.progress(header.session, batch, now)
         span = SymbolSpan(batch, generation, k, symbol, 1, header.serial, payload)
         self.incoming_batches.data((header.session, batch), [span], now)
-
-
-def _data_header(item: bytes | FrameRun) -> Header | None:
-    """The header of a data frame, or of the first in a run; None for all else."""
-    first = item if isinstance(item, bytes) else item.buffer[: item.size]
-    if len(first) < OVERHEAD or first[_KIND_AT] != Kind.DATA:
-        return None
-    try:
-        return parse_header(first)
-    except RemoteError:
-        return None

@@ -9,7 +9,8 @@ from typing import TypeAlias
 
 from l2sync.base.bounded_dict import BoundedDict
 from l2sync.base.replay_window import ReplayWindow
-from l2sync.frames import OVERHEAD, Keyring, RemoteError, parse_header
+from l2sync.frames import OVERHEAD, Keyring, RemoteError, parse_data_header, parse_header
+from l2sync.native import gather
 from l2sync.overlay import Reach
 from l2sync.overlay.sealed_frame import has_content
 
@@ -38,16 +39,22 @@ class FrameCheck:
         """The frames that may cross. What follows a frame's end is not proven, and cut off."""
         at = 0
         while at < len(frames):
-            serials, _, end, forged = self.keyring.open_run(frames, at)
-            if not serials or forged:
-                end = max(end, at + 1)
-                run = [frame for frame in frames[at:end] if self._opens(frame[0])]
-            else:
-                fresh = self._window(frames[at][0]).admit_all(serials)
-                run = list(frames[at:end] if fresh is None else compress(frames[at:end], fresh))
-            self.refused += end - at - len(run)
-            yield from map(_cut, run)
-            at = end
+            fresh = self._open_run(frames, at) or [self._opens(frames[at][0])]
+            self.refused += fresh.count(False)
+            yield from map(_cut, compress(frames[at : at + len(fresh)], fresh))
+            at += len(fresh)
+
+    def _open_run(self, frames: Sequence[Travelling], at: int) -> list[bool] | None:
+        """Whether each data frame of the run at index ``at`` may cross. None: no run begins there."""
+        header = parse_data_header(frames[at][0])
+        if header is None or (spans := self.keyring.open_spans(header, run := gather(frames, at))) is None:
+            return None
+        if sum(span.frames for span in spans) < len(run):
+            return [self._opens(frame) for frame in run]  # to find the forged ones
+        window = self._window(run[0])
+        return [
+            fresh for span in spans for fresh in window.admit_range(span.serial, span.frames) or [True] * span.frames
+        ]
 
     def knows(self, frame: bytes) -> bool:
         """Whether this frame, or a copy of it with other flags, has passed here, or is too old to."""

@@ -6,7 +6,8 @@ from random import Random
 
 import pytest
 
-from l2sync.frames import HEADER_SIZE, NOID, OVERHEAD, Keyring, Kind, pack_data
+from l2sync.frames import HEADER_SIZE, NOID, OVERHEAD, Keyring, Kind, SymbolSpan, pack_data
+from l2sync.native import FrameRun
 from l2sync.node.api import Store
 from l2sync.testing.world import KEY, SECOND, Host, World
 
@@ -90,6 +91,24 @@ def test_a_run_leaves_what_its_frames_leave_one_by_one(seed: int) -> None:
         told.append(take(world.hosts[0], frames, world.now, whole))
     assert told[0] == told[1]
     assert told[0]["bad_forged"] == 2 and told[0]["replayed"] == 5 and told[0]["bad_malformed"] >= 2
+
+
+@pytest.mark.parametrize("session", ["the peer's", "unknown"])
+def test_frames_in_one_buffer_leave_what_they_leave_one_by_one(session: str) -> None:
+    counted = []
+    for in_one_buffer in (True, False):
+        world = World(2, seed=9)
+        world.start()
+        assert world.run(10 * SECOND, world.in_sync)
+        stream = Stream(world.hosts[1])
+        span = SymbolSpan(BATCH, 0, 200, 0, 20, stream.cluster.cluster_state.next_serials(20), PAYLOAD * 20)
+        sealer = 12345 if session == "unknown" else stream.cluster.session
+        frames = list(stream.keyring.seal_span(stream.cluster.source_id, sealer, span))
+        frames[0], frames[7] = frames[0][:-1] + bytes([frames[0][-1] ^ 1]), frames[3]
+        run = FrameRun(b"--".join(frames), len(frames[0]) + 2, len(frames[0]), 20)
+        counted.append(take(world.hosts[0], [run] if in_one_buffer else frames, world.now, whole=False))
+    assert counted[0] == counted[1]
+    assert counted[0]["bad_forged"] == 1 and counted[0]["frames_in_data"] == (19 if session == "unknown" else 18)
 
 
 def test_a_recorded_run_says_nothing_new(world: World) -> None:
