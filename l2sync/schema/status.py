@@ -35,6 +35,8 @@ class NodeInfo(msgspec.Struct, frozen=True):
     keys: tuple[KeyInfo, ...] = ()
     since: int = 0
     """When the agent was started."""
+    data_path: str = ""
+    """Whether the agent's inner loops are "compiled" or "python". Empty: an older agent, which does not report it."""
 
 
 class PeerInfo(msgspec.Struct, frozen=True):

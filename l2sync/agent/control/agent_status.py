@@ -11,6 +11,7 @@ from l2sync.agent.host.attendance import Attendance
 from l2sync.agent.runtime.driver import Driver
 from l2sync.agent.runtime.tree_watch import TreeWatch
 from l2sync.link import MultiLink
+from l2sync.native import DATA_PATH
 from l2sync.schema.status import ProblemInfo, Status, TreeInfo
 
 from .health import judge
@@ -61,7 +62,7 @@ class AgentStatus:
         attendance = self.attendance.take(status.node.name, status.peers, banned)
         told = replace(
             status,
-            node=replace(status.node, since=_STARTED),
+            node=replace(status.node, since=_STARTED, data_path=DATA_PATH),
             peers=tuple(replace(peer, since=self.attendance.since(peer.name)) for peer in status.peers),
             trees=tuple(self._watched(tree, owed[tree.name]) for tree in status.trees),
             counters=counters,

@@ -73,7 +73,7 @@ class Play:
             self.settle(LATER_S)
 
     def prove(self) -> None:
-        """Compare all trees. Raises Failure if they differ."""
+        """Compare all trees, and say which data path the agents ran. Raises Failure if they differ."""
         self.act("comparison of the trees, without the agents")
         for node in self.nodes:
             node.flush(LATER_S)
@@ -93,6 +93,8 @@ class Play:
                 )
         if different:
             raise Failure(f"not equal to node1: {', '.join(dict.fromkeys(different))}")
+        paths = {status.node.data_path for node in self.nodes if (status := node.status()) is not None}
+        self.say(f"the agents' data path: {' and '.join(sorted(paths))}")
         witness = "rsync -aHAXnc finds no difference" if compared else "rsync is not installed here"
         count = self.count(self.nodes[0].tree)
         verdict = f"EQUAL: {len(self.nodes)} trees of {count:,} entries; {witness}"

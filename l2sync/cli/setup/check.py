@@ -7,6 +7,7 @@ from pathlib import Path
 
 import click
 
+from l2sync import native
 from l2sync.agent.config.default_paths import DEFAULT_CONFIG
 from l2sync.agent.config.errors import ConfigError, Fault
 from l2sync.agent.config.file import Config
@@ -29,7 +30,8 @@ def check(config: Path, as_json: bool) -> None:
     \f
     It warns if users other than root can rename entries of a tree's root, or of a directory above it. It also warns if
     the systemd service cannot write to a tree: trees in `/usr`, `/boot` and `/efi` need `l2sync harden`, and trees in
-    `/tmp` and `/var/tmp` cannot be used, because the service has private ones.
+    `/tmp` and `/var/tmp` cannot be used, because the service has private ones. And it warns if the C
+    module is missing, so that the slower data path in Python runs.
     """
     if as_json:
         _check_for_programs(config)
@@ -41,6 +43,7 @@ def check(config: Path, as_json: bool) -> None:
     say(f"{config}: cluster {checked.cluster.name} on {interfaces}, trees {names}: {found}")
     for tree in checked.trees:
         say(f"  {tree.name}: {trust_of(tree)}")
+    say(f"  data path: {native.DATA_PATH}")
     if checked.hooks:
         try:
             for hook in load_hooks(config)[1]:

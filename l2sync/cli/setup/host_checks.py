@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from shlex import quote
 
+from l2sync import native
 from l2sync.agent.config.errors import ConfigError, Fault
 from l2sync.agent.config.file import Config, TreeSection
 from l2sync.agent.config.host_identity import identity_faults
@@ -29,6 +30,7 @@ _CAPABILITIES = {
     "CAP_NET_RAW": (13, True, "frames cannot be sent or received"),
 }
 """For each capability: its bit (linux/capability.h), whether the agent needs it, and what fails without it."""
+_BUILD_PACKAGES = "build-essential python3-dev libssl-dev libisal-dev"
 _MTU_LEAST = 576
 _WATCHES_FEW = 65_536
 _WATCHES_ENOUGH = 1_048_576
@@ -46,6 +48,7 @@ def host_faults(config: Config) -> list[Fault]:
         found += _tree_faults(config, f"tree[{number}].path", tree)
     found += identity_faults(config)
     found += _watch_faults()
+    found += _data_path_faults()
     found += unit_faults(config)
     return found
 
@@ -154,6 +157,16 @@ def _watch_faults() -> Iterator[Fault]:
             f"sysctl fs.inotify.max_user_watches={_WATCHES_ENOUGH}",
             fatal=False,
         )
+
+
+def _data_path_faults() -> Iterator[Fault]:
+    if native.SLOW_REASON is None:
+        return
+    reason = f"it runs in Python, which takes several times the CPU time for large files ({native.SLOW_REASON})"
+    remedy = f"install what the C module needs (on Debian: apt install {_BUILD_PACKAGES}), and install l2sync again"
+    if os.environ.get("L2SYNC_DATA_PATH") == "python":
+        remedy = "unset L2SYNC_DATA_PATH"
+    yield Fault("l2sync", "data path", reason, remedy, fatal=False)
 
 
 def _status_field(name: str) -> str:

@@ -1,4 +1,4 @@
-"""Renders what `l2sync status --verbose` adds: the segment, how trees are watched, free space, traffic, counters."""
+"""Renders what `l2sync status --verbose` adds: data path, segment, watches, free space, traffic and counters."""
 
 from __future__ import annotations
 
@@ -18,6 +18,9 @@ def details(status: Status) -> Iterable[Block]:
     number = "no id yet" if status.node.id is None else f"id {status.node.id}"
     yield Text()
     yield Text(f"this node has {number}, session {status.node.session}", "dim")
+    if status.node.data_path:
+        hint = " (slow; see l2sync check)" if status.node.data_path == "python" else ""
+        yield Text(f"data path: {status.node.data_path}{hint}", "dim")
     if status.segment.way:
         yield Text(f"frames to all nodes: {status.segment.way}, up to {status.segment.frame:,} bytes", "dim")
     if status.trees:

@@ -33,9 +33,12 @@ def test_optional_steps_upgrade_and_removal(hosts: Hosts) -> None:
 
     web.do("sed -i 's/^__version__ = .*/__version__ = \"0.9.9\"/' l2sync/__init__.py", cwd=CHECKOUT)
     web.type([*lines(INSTALL, "The agent"), *lines(INSTALL, "The gate")], cwd=CHECKOUT)
-    assert web.do("l2sync flush && l2sync version") == "no other node is online\nl2sync 0.9.9\n", (
-        "the agent is new, too"
-    )
+    assert web.do("l2sync flush && l2sync version").splitlines() == [
+        "no other node is online",
+        "l2sync 0.9.9",
+        "data path: compiled",
+        "the agent's data path: compiled",
+    ], "the agent is new, too"
     assert web.do(GATE_PID) not in (old_gate, "0\n")
     web.type(lines(INSTALL, "Upgrade"))
 

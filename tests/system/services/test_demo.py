@@ -12,6 +12,8 @@ from pathlib import Path
 
 import pytest
 
+from l2sync.native import DATA_PATH
+
 pytestmark = [
     pytest.mark.root,
     pytest.mark.slow,
@@ -49,6 +51,7 @@ def test_it_proves_equality_and_leaves_nothing(source: Path) -> None:
         output, _ = process.communicate(timeout=120)
     assert process.returncode == 0, output
     assert "EQUAL: 2 trees" in output
+    assert f"the agents' data path: {DATA_PATH}\n" in output
     assert "both versions are kept on every node" in output
     assert traces(process.pid) == []
 

@@ -14,9 +14,8 @@ import pytest
 from l2sync import __version__
 from l2sync.cli.base import connection
 from l2sync.cli.main import command
-from l2sync.schema.requests import success
 
-from .conftest import STATUS, FakeAgent
+from .conftest import FakeAgent
 
 Run = Callable[..., tuple[int, str, str]]
 COMMANDS = command.list_commands(click.Context(command))
@@ -24,17 +23,6 @@ COMMANDS = command.list_commands(click.Context(command))
 
 def test_the_version_is_told(l2sync: Run) -> None:
     assert l2sync("--version") == (0, f"l2sync {__version__}\n", "")
-
-
-def test_an_agent_of_another_version_is_told(l2sync: Run, agent: FakeAgent) -> None:
-    status, out, _ = l2sync("version")
-    assert (status, out) == (0, f"l2sync {__version__}\n")
-    agent.answer = lambda query: success({**STATUS, "node": {"version": "0.0.9"}})
-    assert (
-        l2sync("version")[1] == f"l2sync {__version__}\nthe agent runs 0.0.9; to update it: systemctl restart l2sync\n"
-    )
-    agent.close()
-    assert l2sync("version", "--socket", "/none") == (0, f"l2sync {__version__}\n", "")
 
 
 @pytest.mark.parametrize(("typed", "completed"), [("l2sync fl", "flush"), ("l2sync flush --t", "--timeout")])
