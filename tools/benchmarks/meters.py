@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any
 
 _TICK = os.sysconf("SC_CLK_TCK")
+_CPUCLOCK_SCHED = 2
 
 
 class Metered:
@@ -71,7 +72,7 @@ class Metered:
         """Seconds of processor time so far, living and dead descendants included."""
         if self.poll() is not None:
             return 0.0 if self.usage is None else self.usage.ru_utime + self.usage.ru_stime
-        return sum(_ticks(pid) for pid in _family(self.pid)) / _TICK
+        return sum(map(_cpu_seconds, _family(self.pid)))
 
     def peak(self) -> int:
         """The most memory that it, or one of its descendants, has held at once, in bytes, as far as samples tell."""
@@ -121,11 +122,13 @@ def _family(pid: int) -> Iterator[int]:
                 yield from _family(int(child))
 
 
-def _ticks(pid: int) -> int:
+def _cpu_seconds(pid: int) -> float:
+    """The CPU time of a process and of its ended children. The ticks in /proc are too coarse for an idle agent."""
     with contextlib.suppress(OSError):
         fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-        return sum(int(fields[index]) for index in (11, 12, 13, 14))  # its own, and those of its ended children
-    return 0
+        own = time.clock_gettime(~pid << 3 | _CPUCLOCK_SCHED)  # the id that clock_getcpuclockid(3) gives
+        return own + (int(fields[13]) + int(fields[14])) / _TICK
+    return 0.0
 
 
 def _status(pid: int, key: str) -> int:
