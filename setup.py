@@ -41,7 +41,7 @@ class Build(build_py):
 
 NATIVE = Extension(
     "l2sync.native._compiled",
-    sources=[f"l2sync/native/{name}.c" for name in ("module", "aead", "erasure", "mmsg")],
+    sources=[f"l2sync/native/{name}.c" for name in ("module", "aead", "erasure", "files", "mmsg")],
     depends=["l2sync/native/compiled.h"],
     libraries=["crypto", "isal"],
     extra_compile_args=["-O2", "-Wall", "-Wextra", "-fvisibility=hidden", "-fstack-protector-strong"],

@@ -27,9 +27,12 @@ DATA_PATH = "compiled" if SLOW_REASON is None else "python"
 
 interpolate = _chosen.interpolate
 open_symbols = _chosen.open_symbols
+read_signatures = _chosen.read_signatures
 receive_frames = _chosen.receive_frames
+rename_files = _chosen.rename_files
 seal_symbols = _chosen.seal_symbols
 send_frames = _chosen.send_frames
+write_files = _chosen.write_files
 
 __all__ = [
     "DATA_PATH",
@@ -39,7 +42,10 @@ __all__ = [
     "gather",
     "interpolate",
     "open_symbols",
+    "read_signatures",
     "receive_frames",
+    "rename_files",
     "seal_symbols",
     "send_frames",
+    "write_files",
 ]

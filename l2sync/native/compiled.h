@@ -26,6 +26,9 @@ PyObject *open_symbols(PyObject *module, PyObject *args);
 PyObject *interpolate(PyObject *module, PyObject *args);
 PyObject *send_frames(PyObject *module, PyObject *args);
 PyObject *receive_frames(PyObject *module, PyObject *args);
+PyObject *write_files(PyObject *module, PyObject *args);
+PyObject *rename_files(PyObject *module, PyObject *args);
+PyObject *read_signatures(PyObject *module, PyObject *args);
 
 static inline PyObject *value_error(const char *text) {
     PyErr_SetString(PyExc_ValueError, text);

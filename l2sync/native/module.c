@@ -7,6 +7,9 @@ static PyMethodDef methods[] = {
     {"interpolate", interpolate, METH_VARARGS, NULL},
     {"send_frames", send_frames, METH_VARARGS, NULL},
     {"receive_frames", receive_frames, METH_VARARGS, NULL},
+    {"write_files", write_files, METH_VARARGS, NULL},
+    {"rename_files", rename_files, METH_VARARGS, NULL},
+    {"read_signatures", read_signatures, METH_VARARGS, NULL},
     {NULL, NULL, 0, NULL},
 };
 

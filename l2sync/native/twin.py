@@ -11,6 +11,9 @@ from functools import cache
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
+from .files_twin import read_signatures as read_signatures
+from .files_twin import rename_files as rename_files
+from .files_twin import write_files as write_files
 from .frame_run import HEADER_SIZE, LENGTH, SERIAL_AT, Buffer
 
 _KEY_SIZE, _PREFIX_SIZE, _TAG_SIZE, _ETHERNET_HEADER = 32, 9, 16, 14
