@@ -66,6 +66,14 @@ ENTRY = Struct(
 
 
 _PACKED = "packed"
+_CHECKED = "checked"
+"""A mark on entries that were checked when they were unpacked. Only those with a cached packed form get it."""
+_SMALL_FILE = struct.Struct(">2sHIIqI4sI8sQQH2sB8s")
+"""`CODED_HEAD` for a file below 4 GiB. The fields that are the same in all small files are read as bytes."""
+_SMALL_FILE_FIELDS = (bytes((FORMAT, FILE)), bytes(4), bytes(8), bytes(2), struct.pack(">BBHI", 0, 1, 0, 1))
+"""Format and kind; the size's upper half; no device; no target; no label, one dot, no attributes, one chunk."""
+_SMALL_FILE_TAIL = struct.Struct(">QQ32xI")
+"""The only dot, and the length of the only chunk."""
 _MOST_HELD = 1024
 """Packed entries up to this size (bytes) are cached in the entry. Larger ones belong to large files, for which packing
 takes no time compared with reading them."""
@@ -135,14 +143,43 @@ def unpack_entry(data: bytes, offset: int = 0, sound: bool = False) -> tuple[Ent
     Raises MalformedEntry if it is malformed, or exceeds a limit.
     """
     try:
+        if not offset and (entry := _unpack_small_file(data)) is not None:
+            return entry, len(data)
         entry, end = _unpack(data, offset)
         if not sound:
             _check(entry)
+            if end - offset <= _MOST_HELD:
+                entry.__dict__[_CHECKED] = True
     except MalformedEntry:
         raise
     except (struct.error, ValueError) as error:
         raise MalformedEntry(f"no entry: {error}") from error
     return entry, end
+
+
+def _unpack_small_file(data: bytes) -> Entry | None:
+    """`_unpack` and `_check` in one step for the commonest entry: a valid file of one chunk and one writer, which
+    fills all of ``data``. None for anything else.
+    """
+    start, mode, uid, gid, seconds, ns, upper, size, rdev, replica, counter, path_len, target, author_len, counts = (
+        _SMALL_FILE.unpack_from(data)
+    )
+    path_end = _SMALL_FILE.size + path_len
+    at = path_end + author_len
+    if (start, upper, rdev, target, counts) != _SMALL_FILE_FIELDS or at + _SMALL_FILE_TAIL.size != len(data):
+        return None
+    path, dot = TreePath(data[_SMALL_FILE.size : path_end]), (replica, counter)
+    if not (mode <= 0o7777 and ns < _SECOND and 0 < size <= MOST_CHUNK and 0 < counter <= MOST_COUNT):
+        return None
+    if _SMALL_FILE_TAIL.unpack_from(data, at) != (replica, counter, size) or not is_ordinary(path):
+        return None
+    entry = Entry(
+        path, FILE, mode, uid, gid, seconds * _SECOND + ns, size, b"", 0, (), b"", data[-CHUNK_RECORD:],
+        VersionVector((dot,)), data[path_end:at].decode(), dot,
+    )  # fmt: skip
+    beside = entry.__dict__
+    beside[_PACKED], beside[_CHECKED] = data, True
+    return entry
 
 
 def _unpack(data: bytes, offset: int) -> tuple[Entry, int]:
@@ -196,6 +233,8 @@ def unfit(seen: Observation) -> str | None:
 
 def fault(entry: Entry) -> str | None:
     """The reason why `unpack_entry` would refuse this entry; None if it wouldn't. Call it before an entry is stored."""
+    if _CHECKED in entry.__dict__:
+        return None
     try:
         _check(entry)
     except MalformedEntry as error:

@@ -380,6 +380,8 @@ class ModTree:
             return
         place, child = split_path(path)
         above = self._reach(place)
+        if above.add_if_easy(child, record, digest):
+            return
         found = above.find(child)
         if found is None:
             above.add(child, record, digest)

@@ -133,6 +133,14 @@ class Children:
         if self._bits == 4 and len(part) > _MOST_IN_PART:
             self._divide(8)
 
+    def add_if_easy(self, name: bytes, record: bytes, digest: bytes) -> bool:
+        """Add a child if it is new, and no block has to be chosen and no digest invalidated. Returns whether it did."""
+        block = self._whole
+        if block is None or self.digest is not None or len(block.records) >= _MOST_IN_ONE or block.find(name) >= 0:
+            return False
+        block.add(name, record, digest)
+        return True
+
     def drop(self, name: bytes) -> None:
         """Remove a child, which must be here."""
         if self._whole is not None:

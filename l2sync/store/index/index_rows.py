@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import struct
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
 from l2sync.modtree import CHUNK_RECORD, Entry, TreePath
+
+_SHORT_HASH = struct.Struct(">q").unpack_from
 
 
 @dataclass(slots=True)
@@ -35,16 +38,16 @@ class Change:
             self._make(number, entry)
 
     def _make(self, number: int, entry: Entry) -> None:
-        only = entry.only_hash
-        if only is not None:
-            self.made.append((short_hash(only), number, 0))
+        if len(entry.chunks) == CHUNK_RECORD:
+            self.made.append((_SHORT_HASH(entry.chunks)[0], number, 0))
         elif entry.chunks:
             self.made += chunk_rows(number, entry)
 
 
 def short_hash(digest: bytes) -> int:
     """The 64 bits of a chunk's hash by which the index finds it."""
-    return int.from_bytes(digest[:8], "big", signed=True)
+    short: int = _SHORT_HASH(digest)[0]
+    return short
 
 
 def chunk_rows(number: int, entry: Entry) -> Iterator[tuple[int, int, int]]:

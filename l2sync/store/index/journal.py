@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator
-from typing import NamedTuple
+
+import msgspec
 
 from l2sync.modtree import Entry, TreePath, compact, expand, fault, pack_entry, unpack_entry
 
 from .database import Database
 
 
-class Noted(NamedTuple):
+class Noted(msgspec.Struct, frozen=True, gc=False):
     """An entry of a batch with its packed form, which the journal and the index share."""
 
     entry: Entry

@@ -65,7 +65,8 @@ class Privileges:
 
     def refused(self, entries: Iterable[Entry], beneath: Beneath) -> dict[TreePath, str]:
         """The entries of other hosts that are refused here, with the reason. Raises OSError."""
-        entries = [entry for entry in entries if self._may_be_refused(entry)]
+        # In a privileged tree, few entries have to be checked at all.
+        entries = [one for one in entries if not self._decided or not one.path or one.mode & stat.S_ISGID]
         rows = self._index.rows(entry.path for entry in entries) if entries else {}
         found = dict[TreePath, str]()
         for entry in entries:
@@ -77,10 +78,6 @@ class Privileges:
     def refuses(self, entry: Entry, beneath: Beneath) -> str | None:
         """Why an entry that is to be restored is refused; None if it isn't. Raises OSError."""
         return self._why(entry, None, beneath)
-
-    def _may_be_refused(self, entry: Entry) -> bool:
-        """Whether an entry has to be checked at all: in a privileged tree, few have to."""
-        return not self._decided or entry.path == ROOT or bool(entry.mode & stat.S_ISGID)
 
     def _why(self, entry: Entry, before: Entry | None, beneath: Beneath) -> str | None:
         if entry.deleted:

@@ -8,7 +8,21 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from l2sync.modtree import MOST_CHUNK, Entry, InvalidPath, Kind, VersionVector, codec, fault, paths, tree_path, unfit
+from l2sync.modtree import (
+    MOST_CHUNK,
+    Entry,
+    InvalidPath,
+    Kind,
+    MalformedEntry,
+    VersionVector,
+    codec,
+    fault,
+    pack_entry,
+    paths,
+    tree_path,
+    unfit,
+    unpack_entry,
+)
 
 from .make import file, written
 
@@ -36,6 +50,14 @@ def nearly_valid(draw: st.DrawFn) -> Entry:
     return replace(written(file(b"d/f", b"text")), **{field: draw(FIELDS[field]) for field in sorted(changed)})
 
 
+def unpacked(data: bytes) -> tuple[Entry, int, bytes] | None:
+    try:
+        entry, end = unpack_entry(data)
+    except MalformedEntry:
+        return None
+    return entry, end, pack_entry(entry)
+
+
 def is_valid(raw: bytes) -> bool:
     try:
         tree_path(raw)
@@ -60,3 +82,26 @@ def test_a_small_file_has_the_faults_that_the_full_checks_find(entry: Entry) -> 
         assert (fault(entry), unfit(entry)) == quick
     if quick[0] is None:
         codec._check_version(entry)  # noqa: SLF001 - the full check
+
+
+def test_a_small_file_is_unpacked_as_any_entry_whichever_byte_is_changed() -> None:
+    packed = pack_entry(written(file(b"d/f", b"text")))
+    changed = [
+        packed[:at] + bytes((byte,)) + packed[at + 1 :] for at in range(len(packed)) for byte in b"\0\1\2./\x80\xff"
+    ]
+    changed += [packed[:end] for end in range(len(packed))] + [packed + b"x"]
+    quick = [unpacked(data) for data in changed]
+    with patch.object(codec, "_unpack_small_file", lambda data: None):
+        assert [unpacked(data) for data in changed] == quick
+
+
+@settings(max_examples=300)
+@given(nearly_valid())
+def test_a_small_file_is_unpacked_only_if_it_has_no_fault(entry: Entry) -> None:
+    if entry.mode >= 0:
+        assert (unpacked(pack_entry(entry)) is None) == (fault(entry) is not None)
+
+
+def test_a_changed_copy_of_a_checked_entry_is_checked_again() -> None:
+    entry, _ = unpack_entry(pack_entry(written(file(b"d/f", b"text"))))
+    assert fault(entry) is None and fault(replace(entry, path=b"../f")) is not None
