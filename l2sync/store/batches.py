@@ -83,8 +83,7 @@ class Batches:
         batch = self._of(key, beneath)
         if batch is None:
             return
-        for number, data in chunks:
-            batch.write(number, data)
+        batch.write_many(list(chunks))
         batch.received = True
         self._check_room(batch)
         if batch.complete:

@@ -25,6 +25,7 @@ from .content_sources import ContentSources
 from .directories import NOT_EMPTY, CommitDirectories, Unsynced
 from .job import Job
 from .link_plan import LinkPlan
+from .new_files import NewFiles
 from .outcomes import CommitResult, Outcomes
 from .precondition import Precondition, PreconditionCheck
 from .touched_directories import TouchedDirectories
@@ -64,6 +65,7 @@ class Applier:
         self._written = TouchedDirectories(
             beneath, self._directories, self._parents, self._jobs, self._wanted_directories, note
         )
+        self._new_files = NewFiles(batch)
         self._records: list[tuple[Entry, bytes]] = []
         self.refreshed: dict[TreePath, bytes] = {}
         """New signatures of files that stay as they are, but whose number of links has changed."""
@@ -115,7 +117,9 @@ class Applier:
             )
             # Files that replace a directory wait until what was in the directory is removed.
             late = [job for job in placed if job.before is not None and job.before.kind is Kind.DIR]
-            self._outcomes.each(self._place_new([job for job in placed if job not in late]), self.place)
+            taken = self._new_files.place(self._written.enter)
+            self._jobs.update((job.path, job) for job in taken)
+            self._outcomes.each(taken + self._place_new([job for job in placed if job not in late]), self.place)
             # Other agents on this machine may wait for a core to put the same batch in place. They go before our own
             # bookkeeping.
             os.sched_yield()
@@ -138,7 +142,10 @@ class Applier:
             self._written.sync()
             # Signatures are read after the sync: the index must name only what a power failure can't undo (decision
             # 32).
-            for job in self._ended:
+            records, unusual = self._new_files.records(self._directories)
+            self._result.applied += [entry for entry, _ in records]
+            self._records += records
+            for job in unusual + self._ended:
                 self.record(job)
             self._refresh()
         return self._result, self._records
@@ -151,7 +158,7 @@ class Applier:
         rows = self._index.rows(paths)
         self._parents.update(rows)
         self._parents.update(self._index.rows(directories_above(paths) - paths))
-        for entry in entries:
+        for entry in self._new_files.take(entries, rows):
             row = rows.get(entry.path)
             known = None if row is None else row.entry()
             before = None if known is None or known.deleted else known
@@ -352,7 +359,7 @@ class Applier:
 
     def _standing(self) -> set[TreePath]:
         """The paths that this commit has put in place so far."""
-        return {job.path for job in self._ended if not job.entry.deleted}
+        return {job.path for job in self._ended if not job.entry.deleted}.union(self._new_files.paths())
 
     def _keep(self, job: Job) -> Keep | None:
         if self._keeping is None or (job.before is not None and job.entry.same_content(job.before)):
@@ -380,7 +387,8 @@ class Applier:
         That changes the ctime, but they need not be read again.
         """
         self.refreshed = self._links.refreshed(job.path for job in self._ended)
-        self._records = [(entry, self.refreshed.pop(entry.path, sig)) for entry, sig in self._records]
+        if self.refreshed:
+            self._records = [(entry, self.refreshed.pop(entry.path, sig)) for entry, sig in self._records]
 
 
 def _unseen_version(known: Entry, entry: Entry) -> bool:

@@ -4,7 +4,7 @@ changed.
 If a file were checked and then changed by its name, a user who may write to the directory could put another inode there
 in between, and the agent would give away somebody else's file. So only this module sets owner, mode, extended
 attributes and times, and never by a name: ``/proc/self/fd/N`` is the inode of descriptor N, for every kind of file
-(decision 47).
+(decision 47). Only `native.write_files` does the same, for files that it has just created in the staging area.
 """
 
 from __future__ import annotations

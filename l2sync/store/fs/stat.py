@@ -14,6 +14,7 @@ from .timestamp_range import TimestampRange
 from .xattrs import Attributes, Xattrs, access_list
 
 _SIGNATURE = struct.Struct(">QQqIqIIII")
+_WITHOUT_CTIME = struct.Struct(">QQqI12xIII")
 _CTIME = slice(28, 40)
 _CHANGING = attrgetter("st_size", "st_mtime_ns", "st_ctime_ns", "st_mode", "st_uid", "st_gid")
 _SECOND = 1_000_000_000
@@ -74,6 +75,13 @@ def signature(status: os.stat_result) -> bytes:
         status.st_uid,
         status.st_gid,
     )
+
+
+def is_signature_of(signed: bytes, entry: Entry, inode: int) -> bool:
+    """Whether a signature is that of this inode, as a regular file with exactly the entry's size and attributes."""
+    seconds, ns = divmod(entry.mtime_ns, _SECOND)
+    wanted = (inode, entry.size, seconds, ns, stat.S_IFREG | entry.mode, entry.uid, entry.gid)
+    return bool(signed) and _WITHOUT_CTIME.unpack(signed) == wanted
 
 
 def same_signature(one: os.stat_result, other: os.stat_result) -> bool:

@@ -11,9 +11,9 @@ from collections import deque
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
-from l2sync.modtree import Entry, Kind, TreePath, parent, split_path
+from l2sync.modtree import Entry, Kind, TreePath, name, parent, split_path
+from l2sync.native import read_signatures
 from l2sync.store.fs.open_directories import Directories
-from l2sync.store.fs.stat import signature
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.index.index import Row
 
@@ -53,18 +53,18 @@ class RecentCommits:
         directory, tombstone, paths = Kind.DIR, Kind.TOMBSTONE, list[TreePath]()
         for path in [entry.path for entry, _ in records if entry.kind is directory]:
             self._folders.add(path)
-            if (row := known.get(path)) is None or not row.alive:
+            if path and ((row := known.get(path)) is None or not row.alive):
                 self._names[path] = set()
         for entry, sig in records:
-            above, name = split_path(entry.path)
+            above, child = split_path(entry.path)
             siblings = self._names.get(above)
             if entry.kind is not tombstone:
                 self._signatures[entry.path] = sig
                 paths.append(entry.path)
                 if siblings is not None:
-                    siblings.add(name)
+                    siblings.add(child)
             elif siblings is not None:
-                siblings.discard(name)
+                siblings.discard(child)
         self._commits.append(paths)
         self._held += len(paths)
         while self._held > _MOST:
@@ -97,28 +97,39 @@ class RecentCommits:
                 if (inside := self._all_in(path, directories)) is not None:
                     found.paths.update(inside)
                     (found.paths if self._same(path, directories) else found.inside).add(path)
+            by_directory: dict[TreePath, list[TreePath]] = {}
             for path in self._signatures.keys() & paths - found.paths - self._folders:
-                if self._same(path, directories):
-                    found.paths.add(path)
-                    tops.add(parent(path))  # a change in the directory changes its signature
+                by_directory.setdefault(parent(path), []).append(path)
+            for above, some in by_directory.items():
+                if same := self._same_in(above, some, directories):
+                    found.paths.update(same)
+                    tops.add(above)  # a change in the directory changes its signature
             found.inside.update(top for top in tops - paths if not self._same(top, directories))
         return found
 
     def _all_in(self, directory: TreePath, directories: Directories) -> list[TreePath] | None:
         """The files directly in a directory; None if anything in it isn't as a commit has left it."""
-        found, names, signatures = list[TreePath](), self._names[directory], self._signatures
-        prefix = directory + b"/"
+        names, prefix = self._names[directory], directory + b"/"
         try:
-            with os.scandir(directories.get(directory)) as listing:
-                for item in listing:
-                    name = os.fsencode(item.name)
-                    path = TreePath(prefix + name)
-                    if name not in names or signatures.get(path) != signature(item.stat(follow_symlinks=False)):
-                        return None
-                    found.append(path)
+            fd = directories.get(directory)
+            listed = os.fsencode("/".join(os.listdir(fd)))  # one call encodes all names
         except OSError:
             return None
-        return [path for path in found if path not in self._folders] if len(found) == len(names) else None
+        children = listed.split(b"/") if listed else []
+        if names != set(children):
+            return None
+        paths, found = [TreePath(prefix + child) for child in children], read_signatures(fd, children)
+        if not all(found) or found != list(map(self._signatures.get, paths)):
+            return None
+        return [path for path in paths if path not in self._folders]
+
+    def _same_in(self, directory: TreePath, paths: list[TreePath], directories: Directories) -> list[TreePath]:
+        """Those of a directory's children that are as a commit has left them."""
+        try:
+            found = read_signatures(directories.get(directory), [name(path) for path in paths])
+        except OSError:
+            return []
+        return [path for path, sig in zip(paths, found, strict=True) if sig and sig == self._signatures.get(path)]
 
     def _same(self, path: TreePath, directories: Directories) -> bool:
         sig = self._signatures.get(path)

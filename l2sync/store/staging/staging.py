@@ -6,12 +6,14 @@ import contextlib
 import os
 import secrets
 from collections import OrderedDict
+from collections.abc import Sequence
 from itertools import takewhile
 from typing import NamedTuple
 
 from blake3 import blake3
 
 from l2sync.modtree import SHORTEST_CHUNK, Entry, TreePath
+from l2sync.native import write_files
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.file_handle import give_open, set_time
 from l2sync.store.fs.openat import DIRECTORY, sync_file_system
@@ -25,6 +27,9 @@ from l2sync.store.root.root_guard import no_room, pausing
 _OPEN_FILES = 64
 _FEW = 16
 """Up to this number, files are synced one by one. Above it, syncing the whole file system is faster."""
+MIN_CHUNKS = 16
+"""Fewer chunks gain nothing by being written in one go."""
+_NO_OWNER = 0xFFFFFFFF
 _CREATE = os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
 _WRITE = os.O_RDWR | os.O_NOFOLLOW | os.O_CLOEXEC
 
@@ -183,6 +188,36 @@ class StagedBatch:
             del places[-count:]
         del self._places[number]
 
+    def write_many(self, chunks: Sequence[tuple[int, bytes | memoryview]]) -> None:
+        """As `write` for each chunk. Those that are whole files with plain attributes are written in one go."""
+        if len(chunks) >= MIN_CHUNKS:
+            self._write_small_files(chunks)
+        for number, data in chunks:
+            if number in self._places:
+                self.write(number, data)
+
+    def _write_small_files(self, chunks: Sequence[tuple[int, bytes | memoryview]]) -> None:
+        """The chunk of a file that fails here stays missing: `write` meets the error again, and handles it."""
+        whole, arguments = list[tuple[int, StagedFile]](), []
+        for number, data in chunks:
+            places = self._places.get(number, ())
+            if len(places) == 1:
+                file = places[0][0]
+                entry = file.entry
+                if file.left == 1 and not file.made and file.area == self.fd and _is_plain(entry, len(data)):
+                    whole.append((number, file))
+                    arguments.append((file.name, entry.mode, entry.uid, entry.gid, entry.mtime_ns, data))
+        try:
+            if not whole or not self._born(whole[0][1]).bare:
+                return
+        except OSError:
+            return
+        for (number, file), inode in zip(whole, write_files(self.fd, arguments), strict=True):
+            if inode is not None:
+                file.inode, file.made, file.left = inode, True, 0
+                self._unsynced.append((file.area, file.name))
+                del self._places[number]
+
     def only_place(self, number: int) -> tuple[StagedFile, int] | None:
         """The file and the offset of a missing chunk; None if it has several places."""
         places = self._places.get(number, ())
@@ -313,11 +348,15 @@ class StagedBatch:
 
     def _born_right(self, file: StagedFile) -> bool:
         """Whether a new file has its entry's owner, mode and extended attributes by default."""
-        born, entry = self._births.get(file.area), file.entry
-        if born is None:
-            born = self._births[file.area] = self._birth(file)
+        born, entry = self._born(file), file.entry
         masked = (entry.mode & 0o777 | 0o600) & born.mask
         return born.bare and not entry.xattrs and masked == entry.mode and born.owners == (entry.uid, entry.gid)
+
+    def _born(self, file: StagedFile) -> _Birth:
+        """The attributes that a new file gets in this file's directory."""
+        if file.area not in self._births:
+            self._births[file.area] = self._birth(file)
+        return self._births[file.area]
 
     def _birth(self, file: StagedFile) -> _Birth:
         """Make a file, and read which attributes it got."""
@@ -355,6 +394,12 @@ class StagedBatch:
         file.inode = os.fstat(fd).st_ino
         os.close(self._open.pop(file.name))
         self._unsynced.append((file.area, file.name))
+
+
+def _is_plain(entry: Entry, size: int) -> bool:
+    """Whether a file has this size, and only attributes that `write_files` can set."""
+    owned = entry.uid < _NO_OWNER and entry.gid < _NO_OWNER
+    return entry.size == size and not entry.xattrs and entry.mode <= 0o777 and owned and 0 <= entry.mtime_ns < 1 << 63
 
 
 def _of_one_file(places: list[tuple[StagedFile, int]]) -> int:

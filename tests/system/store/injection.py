@@ -26,9 +26,12 @@ from functools import partial
 from itertools import product
 from pathlib import Path
 from typing import NamedTuple
+from unittest.mock import patch
 
 from l2sync.modtree import Entry
 from l2sync.store import Paused, TreeOptions
+from l2sync.store.commit import new_files
+from l2sync.store.staging import staging
 from l2sync.testing.replica import Replica, chunk_table
 
 ERRORS = ("ENOSPC", "EIO", "EDQUOT", "EROFS", "EMFILE")
@@ -101,6 +104,8 @@ def make_new(root: Path) -> None:
     (root / "moved").rename(root / "kept/moved")
     (root / "fresh/deep").mkdir(parents=True)
     (root / "fresh/deep/file").write_bytes(_bytes("fresh", 5000))
+    (root / "fresh/sticky").write_bytes(_bytes("sticky", 5000))
+    (root / "fresh/sticky").chmod(0o1644)  # so that it is not written in bulk
     (root / "fresh/empty").touch()
     (root / "link").unlink()
     (root / "link").symlink_to("elsewhere")
@@ -136,9 +141,10 @@ class Scene:
         """The batch once: prepared, supplied, committed. Whether all of it came through. Raises Paused."""
         key, entries = self.receiver.prepare(self.entries)
         missing = [(number, self.data[number] or b"") for number in self.receiver.missing]
-        for at in range(0, len(missing), 2):
-            self.receiver.store.store(key, missing[at : at + 2])
-        result = self.receiver.commit(key, entries)
+        with patch.object(staging, "MIN_CHUNKS", 1), patch.object(new_files, "MIN_ENTRIES", 1):
+            for at in range(0, len(missing), 2):
+                self.receiver.store.store(key, missing[at : at + 2])
+            result = self.receiver.commit(key, entries)
         return not (self.receiver.unstaged or result.failed or result.changed)
 
     def persevere(self) -> bool:

@@ -11,12 +11,15 @@ import stat
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
+from unittest.mock import patch
 
 from blake3 import blake3
 
 from l2sync.modtree import Entry, Kind, Observation, TreePath, to_entry
 from l2sync.store import CannotRestore, Paused, TreeOptions
+from l2sync.store.commit import new_files
 from l2sync.store.fs.stat import signature
+from l2sync.store.staging import staging
 from l2sync.testing.replica import Replica, chunk_table
 
 from .between import CHMOD, HOLD, HUNTS, LINK, MOVE, SWAP, SYMLINK, TOUCH, Act, Habit, Hunt, acting, killed
@@ -104,6 +107,13 @@ def _handed_over(folder: str, was: dict[str, Seen], shall: dict[str, Seen]) -> b
     return False
 
 
+@contextlib.contextmanager
+def _in_bulk() -> Iterator[None]:
+    """Have even a few new files take the way of many."""
+    with patch.object(staging, "MIN_CHUNKS", 1), patch.object(new_files, "MIN_ENTRIES", 1):
+        yield
+
+
 def _clear(root: str) -> None:
     for one in os.scandir(root):
         if one.name != ".l2sync":
@@ -142,7 +152,8 @@ class Schedules:
         base.mkdir()
         os.chdir(base)
         try:
-            return _Schedule(self.place, base, seed, draw, change).run()
+            with _in_bulk() if seed % 2 else contextlib.nullcontext():
+                return _Schedule(self.place, base, seed, draw, change).run()
         finally:
             os.chdir(self.place)
             shutil.rmtree(base)

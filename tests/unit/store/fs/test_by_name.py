@@ -14,7 +14,7 @@ ATTRIBUTES = {"chown", "fchown", "lchown", "chmod", "fchmod", "lchmod", "utime",
 NAMES = {
     "rename", "renames", "replace", "link", "symlink", "mkdir", "makedirs", "mknod", "mkfifo", "unlink", "remove",
     "rmdir", "removedirs", "rename_beneath", "renameat2", "rmtree", "move", "copy", "copy2", "copyfile", "copytree",
-    "copymode", "copystat", "symlink_to", "hardlink_to", "touch",
+    "rename_files", "write_files", "copymode", "copystat", "symlink_to", "hardlink_to", "touch",
 }  # fmt: skip
 OWNERS = ("os", "shutil", "_libc")
 """Calls of these, and of bare names, are watched; of what can be no string and no structure, all calls are."""
@@ -30,12 +30,13 @@ NAMES_IN = {
     "openat": {"renameat2"},  # is rename_beneath
     "file_handle": {"link", "symlink", "mkdir", "mknod"},  # fresh, in an area of our own; a link of what is held open
     "swap": {"rename_beneath", "rename", "unlink", "rmdir"},  # moves, then judges what it has moved
+    "new_files": {"rename_files"},  # from our own area, to free names only
     "expendable": {"unlink", "rmdir"},  # in directories whose owner could remove it himself
     "directories": {"rmdir"},  # takes what is empty only
     "deferred_free": {"unlink"},  # what placing has judged, in our own area
     "quarantine": {"rename_beneath", "mkdir"},  # an administrator's: all that stands there, whatever it is
     # The rest is in the private directory, where nobody else has names.
-    "staging": {"mkdir", "unlink", "rmdir"},
+    "staging": {"mkdir", "unlink", "rmdir", "write_files"},
     "content_sources": {"unlink"},
     "copy": {"symlink", "unlink"},
     "versions": {"rename_beneath", "mkdir", "unlink", "rmdir"},

@@ -1,0 +1,86 @@
+"""Puts the new files of a large commit in place, a directory at a time (decision 43).
+
+The system calls, and their order for each file, are those of a `Job`. A file that meets anything unusual becomes one.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Container, Iterator
+
+from l2sync.modtree import Entry, TreePath, split_path
+from l2sync.native import read_signatures, rename_files
+from l2sync.store.fs.open_directories import Directories
+from l2sync.store.fs.stat import is_signature_of
+from l2sync.store.staging.staging import StagedBatch, StagedFile
+
+from .job import Job
+
+MIN_ENTRIES = 16
+"""A commit of fewer entries gains nothing by this."""
+
+
+class NewFiles:
+    """The staged files of one commit whose paths the index has never had, without hard links or extended attributes."""
+
+    def __init__(self, batch: StagedBatch) -> None:
+        self._batch = batch
+        self._waiting: dict[TreePath, dict[bytes, StagedFile]] = {}
+        self._placed: dict[TreePath, dict[bytes, StagedFile]] = {}
+        """Both by directory and name."""
+
+    def take(self, entries: list[Entry], known: Container[TreePath]) -> list[Entry]:
+        """Take the new files among a commit's entries, and return the others. ``known``: the paths in the index."""
+        if len(entries) < MIN_ENTRIES or not self._batch.beneath.plain:
+            return entries
+        others, files, area = [], self._batch.files, self._batch.fd
+        for entry in entries:
+            file = files.get(entry.path)
+            staged = file is not None and file.entry is entry and file.area == area and not file.left
+            if file is None or not staged or entry.path in known or entry.link_group or entry.xattrs:
+                others.append(entry)
+                continue
+            above, child = split_path(entry.path)
+            if above in self._waiting:
+                self._waiting[above][child] = file
+            else:
+                self._waiting[above] = {child: file}
+        return others
+
+    def place(self, enter: Callable[[TreePath], int]) -> list[Job]:
+        """Move the files to their names where these are free. Returns jobs for the others.
+
+        ``enter`` checks a directory, and opens it for writing in it.
+        """
+        left = []
+        for above, files in self._waiting.items():
+            moved = [False] * len(files)
+            with contextlib.suppress(OSError):  # each job meets the same error, and reports it
+                names = [(file.name, child) for child, file in files.items()]
+                moved = rename_files(self._batch.fd, enter(above), names)
+            if not all(moved):
+                left += [_job(files.pop(child)) for child, done in zip(list(files), moved, strict=True) if not done]
+            self._placed[above] = files
+        return left
+
+    def paths(self) -> Iterator[TreePath]:
+        """The paths of the files that are in place."""
+        return (file.entry.path for files in self._placed.values() for file in files.values())
+
+    def records(self, directories: Directories) -> tuple[list[tuple[Entry, bytes]], list[Job]]:
+        """The entries of the files in place with their signatures; and jobs for those that don't look as expected."""
+        records, left = [], []
+        for above, files in self._placed.items():
+            signatures = [b""] * len(files)
+            with contextlib.suppress(OSError):
+                signatures = read_signatures(directories.get(above), list(files))
+            for file, sig in zip(files.values(), signatures, strict=True):
+                if is_signature_of(sig, file.entry, file.inode):
+                    records.append((file.entry, sig))
+                else:
+                    left.append(_job(file))
+        return records, left
+
+
+def _job(file: StagedFile) -> Job:
+    return Job(file.entry, None, None, staged=file.name, inode=file.inode)
