@@ -19,6 +19,9 @@ else:
         if os.environ.get("L2SYNC_DATA_PATH") == "python":
             raise ImportError("L2SYNC_DATA_PATH=python is set")
         import l2sync.native._compiled as _chosen
+
+        if not hasattr(_chosen, "write_files"):  # the newest function
+            raise ImportError("the C module was built from an older source: build it again")
     except ImportError as error:
         SLOW_REASON = "it was installed without the C module" if isinstance(error, ModuleNotFoundError) else str(error)
         from . import twin as _chosen
