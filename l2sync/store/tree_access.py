@@ -39,6 +39,8 @@ class TreeAccess:
         self._batches = batches
         self._recovered = False
         self._index_failed = False
+        self._held: Beneath | None = None
+        """The root, while `held` lasts."""
         self.notes: tuple[str, ...] = ()
         """Warnings about the index."""
 
@@ -46,8 +48,11 @@ class TreeAccess:
     def trusted(self) -> Iterator[Beneath]:
         """The root of the tree, for one operation. Raises Paused if the tree can't be used, also in the block."""
         with self.index_errors():
-            beneath = None
+            beneath = self._held
             try:
+                if beneath is not None:
+                    yield beneath
+                    return
                 beneath = self._guard.check()
                 with self.entered(beneath):
                     if not self._recovered:
@@ -57,6 +62,15 @@ class TreeAccess:
                 if no_room(error) and beneath is not None:
                     self._batches.free_space(beneath)
                 raise Paused(self._guard.reason(error) or f"the tree cannot be used: {error}") from error
+
+    @contextmanager
+    def held(self) -> Iterator[None]:
+        """Make one operation of all in the block: `trusted` checks the tree before the first only. Raises Paused."""
+        with self.trusted() as self._held:
+            try:
+                yield
+            finally:
+                self._held = None
 
     @contextmanager
     def entered(self, beneath: Beneath) -> Iterator[None]:

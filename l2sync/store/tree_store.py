@@ -6,7 +6,7 @@ import os
 import struct
 import time
 from collections.abc import Iterable, Iterator, Mapping
-from contextlib import suppress
+from contextlib import AbstractContextManager, suppress
 from pathlib import Path
 
 from l2sync.modtree import Chunk, Entry, ModTree, Observation, Target, TreePath, ancestors, covers, unpack_entry
@@ -339,6 +339,11 @@ class TreeStore:
             self.guard.wrote()
             with suppress(Paused):  # the next operation raises it
                 self.guard.changed()
+
+    def checked_once(self) -> AbstractContextManager[None]:
+        """A block in which the tree is checked once, for the staging and the commit of one batch. Raises Paused."""
+        self.freeing.finish()
+        return self._access.held()
 
     def prepare(self, key: BatchKey, entries: Iterable[Entry], chunks: list[Chunk]) -> StagingResult:
         """Stage a batch as far as local files hold its content. Returns the numbers of the chunks that are missing."""

@@ -7,9 +7,8 @@ from __future__ import annotations
 
 import stat
 import time
-from collections.abc import Awaitable, Callable, Mapping
-from functools import partial
-from typing import TypeVar
+from collections.abc import Awaitable, Callable
+from typing import NamedTuple, TypeVar
 
 import outcome
 import trio
@@ -17,7 +16,7 @@ import trio
 from l2sync.base.wakeups import Urgency
 from l2sync.modtree import Kind, TreePath
 from l2sync.node import api
-from l2sync.store import CommitResult, Seen, StagingResult, TreeOptions, TreeStore
+from l2sync.store import Seen, TreeOptions, TreeStore
 
 from .crash_marker import CrashMarker, Work
 from .disk_jobs import DiskJobs, Report
@@ -47,6 +46,13 @@ DiskRequest = (
 )
 
 
+class _Step(NamedTuple):
+    """Disk work on a batch. ``work`` runs in the tree's thread; ``fail`` makes the event if it raises."""
+
+    work: Callable[[], api.DiskEvent]
+    fail: Callable[[str], api.DiskEvent]
+
+
 def kept_back(store: TreeStore) -> api.KeptBack | None:
     """What the index says of changes that were held back at the last run, in the node's form."""
     return None if store.kept is None else api.KeptBack(*store.kept)
@@ -74,8 +80,10 @@ class TreeExecutor:
         self.in_use = trio.Event()
         """Set unless the tree is withheld: then nothing may be done with it."""
         self.in_use.set()
-        self.on_placing: Callable[[], None] = lambda: None
-        """Called before a small batch is committed."""
+        self.on_placing: Callable[[bool], None] = lambda placing: None
+        """Called with True before a small batch is committed, and with False before its result is reported."""
+        self._staging: list[_Step] = []
+        """The staging of a small batch. It waits for the commit, which follows at once."""
 
     @property
     def name(self) -> str:
@@ -98,11 +106,8 @@ class TreeExecutor:
         match effect:
             case api.Prepare():
                 self._prepare(effect)
-            case api.Store(_, key, chunks, urgency):
-                size = sum(len(data) for _, data in chunks)
-                # A failure is reported like a success: the commit will tell which files lack content.
-                told = api.Stored(self.name, key, size)
-                self.jobs.do(lambda: self.store.store(key, chunks), lambda _: told, lambda _: told, urgency)
+            case api.Store():
+                self._store(effect)
             case api.Commit():
                 self._commit(effect)
             case api.Discard(_, key):
@@ -170,32 +175,63 @@ class TreeExecutor:
         self.jobs.post(Work.READ_INDEX, read, finish)
 
     def _prepare(self, effect: api.Prepare) -> None:
-        def succeed(result: StagingResult) -> api.DiskEvent:
+        def work() -> api.DiskEvent:
+            result = self.store.prepare(effect.key, effect.entries, list(effect.chunks))
             return api.Prepared(self.name, effect.key, tuple(result.missing), dict(result.failed))
 
         def fail(reason: str) -> api.DiskEvent:
             return api.Prepared(self.name, effect.key, (), {entry.path: reason for entry in effect.entries})
 
-        job = partial(self.store.prepare, effect.key, effect.entries, list(effect.chunks))
-        self.jobs.do(job, succeed, fail, effect.urgency)
+        self._stage(_Step(work, fail), effect.urgency)
+
+    def _store(self, effect: api.Store) -> None:
+        stored = api.Stored(self.name, effect.key, sum(len(data) for _, data in effect.chunks))
+
+        def work() -> api.DiskEvent:
+            self.store.store(effect.key, effect.chunks)
+            return stored
+
+        # A failure is reported like a success: the commit will tell which files lack content.
+        self._stage(_Step(work, lambda _: stored), effect.urgency)
+
+    def _stage(self, step: _Step, urgency: Urgency) -> None:
+        if urgency is Urgency.WITH_NEXT:
+            self._staging.append(step)
+        else:
+            self.jobs.do(step.work, lambda event: event, step.fail, urgency)
 
     def _commit(self, effect: api.Commit) -> None:
-        placing = self.own_writes.begin(effect.targets)
+        """Queue a commit, as one job with the staging that waits for it: the tree is then checked once."""
+        staging, self._staging = self._staging, []
+        placing, quiet = self.own_writes.begin(effect.targets), effect.urgency is Urgency.SOON
+        staged: list[api.DiskEvent] = []
 
-        def succeed(result: CommitResult) -> api.DiskEvent:
-            self.own_writes.committed(placing)
+        def work() -> api.Committed:
+            with self.store.checked_once():
+                staged.extend(step.work() for step in staging)
+                result = self.store.commit(effect.key, effect.targets, effect.last)
             applied, changed = tuple(result.applied), tuple(result.changed)
             return api.Committed(self.name, effect.key, applied, changed, dict(result.failed))
 
-        def fail(reason: str) -> api.DiskEvent:
-            self.own_writes.failed(placing)
-            failed: Mapping[TreePath, str] = {target.entry.path: reason for target in effect.targets}
-            return api.Committed(self.name, effect.key, (), (), failed)
+        def finish(result: outcome.Outcome[api.Committed]) -> None:
+            try:
+                committed = result.unwrap()
+            except Exception as error:
+                self.own_writes.failed(placing)
+                reason = self.jobs.failed("disk_work", error)
+                staged.extend(step.fail(reason) for step in staging[len(staged) :])
+                failed = {target.entry.path: reason for target in effect.targets}
+                committed = api.Committed(self.name, effect.key, (), (), failed)
+            else:
+                self.own_writes.committed(placing)
+            if quiet:
+                self.on_placing(False)
+            for event in (*staged, committed):
+                self.jobs.report(event)
 
-        if effect.urgency is Urgency.SOON:
-            self.on_placing()
-        job = partial(self.store.commit, effect.key, effect.targets, effect.last)
-        self.jobs.do(job, succeed, fail, effect.urgency, kind=Work.COMMIT)
+        if quiet:
+            self.on_placing(True)
+        self.jobs.post(Work.COMMIT, work, finish, effect.urgency)
 
     def _read_chunks(self, effect: api.ReadChunks) -> None:
         reads = [(r.index, r.path, r.offset, r.length, r.digest) for r in effect.reads]

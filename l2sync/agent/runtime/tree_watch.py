@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 
 import structlog
 import trio
@@ -30,8 +31,6 @@ _LONG = 600 * SECOND
 """If the watch has lasted longer than this (ns), its error doesn't count as a repetition of the one before."""
 _CLOSING = 10_000_000
 """A file that is open for writing gets this extra time to be closed before it is scanned (ns)."""
-REST_S = Wake.OWN_WRITE.delay_s
-"""While a small batch is committed, no reports are read for this long (s). They would arrive one by one."""
 GATHER_S = Wake.OWN_WRITES.delay_s
 """While a large batch is committed, its thousands of reports are collected for this long before each read (s)."""
 _ECHO = Wake.OWN_SCAN.delay
@@ -67,7 +66,7 @@ class TreeWatch:
         self._behind = False
         """Whether the watcher has read reports from the kernel that it has yet to process in a thread."""
         tree_executor.scans.on_pending = self._awake
-        tree_executor.on_placing = self._rest
+        tree_executor.on_placing = self._mute
         self._log = structlog.get_logger().bind(tree=tree_executor.name)
 
     @property
@@ -211,8 +210,8 @@ class TreeWatch:
                 if not self._behind:
                     with trio.CancelScope() as self._ear:
                         await trio.lowlevel.wait_readable(watcher.fileno())
-                    if self._ear.cancelled_caught or self.tree_executor.own_writes.many:
-                        await trio.sleep(GATHER_S if self.tree_executor.own_writes.many else REST_S)
+                    if self.tree_executor.own_writes.many:
+                        await trio.sleep(GATHER_S)
                 await self._drain()
                 if self.watcher is watcher and watcher.outgrown:
                     await self._begin()
@@ -249,9 +248,14 @@ class TreeWatch:
         self.pending.report(ours, now, _ECHO)
         self._awake()
 
-    def _rest(self) -> None:
-        """Stop listening for a moment, because the agent is about to write, and its own reports need no wake-up."""
-        self._ear.cancel()
+    def _mute(self, placing: bool) -> None:
+        """Let no report wake the agent during a small commit: most are its own. They are read when it has ended."""
+        if self.watcher is None:
+            return
+        with suppress(OSError):  # `_listen` meets the same error
+            self.watcher.mute(placing)
+            if not placing:
+                self.hear()  # now, because the next commit may follow at once
 
     def _awake(self) -> None:
         self._wake.set()

@@ -32,11 +32,9 @@ class Worker:
 
     def __init__(self, name: str) -> None:
         self._token = trio.lowlevel.current_trio_token()
-        self._jobs: queue.SimpleQueue[list[Job]] = queue.SimpleQueue()
+        self._jobs: queue.SimpleQueue[Job | None] = queue.SimpleQueue()
         self._last: Callable[[], Any] | None = None
         """Set by `finish`: from then on, this is the only job that is still begun."""
-        self._ahead: list[Job] = []
-        """Jobs that are not given to the thread before the next job."""
         self.waiting = 0
         """The number of jobs whose results have not been passed on yet."""
         self.failed: Callable[[Exception], None] = _raised
@@ -58,19 +56,13 @@ class Worker:
     ) -> None:
         """Queue a job after all earlier ones. ``done`` is called with its result or its error.
 
-        ``urgency``: how soon the result is needed. What is not needed at once may come later, with other results. If
-        the next job follows at once, the thread isn't woken before that. Raises RuntimeError after `close`.
+        ``urgency``: how soon the result is needed. What is not needed at once may come later, with other results.
+        Raises RuntimeError after `close`.
         """
         if self._closed:
             raise RuntimeError("this worker was told to end")
         self.waiting += 1
-        self._ahead.append((job, done, urgency))
-        if urgency is not Urgency.WITH_NEXT:
-            self._begin()
-
-    def _begin(self) -> None:
-        jobs, self._ahead = self._ahead, []
-        self._jobs.put(jobs)
+        self._jobs.put((job, done, urgency))
 
     async def run(self, job: Callable[[], T]) -> T:
         """Queue a job, and wait for its result. After a cancellation the job is done all the same."""
@@ -105,35 +97,32 @@ class Worker:
         """End the thread after the queued jobs, and wait for it, even if cancelled."""
         if not self._closed:
             self._closed = True
-            if self._ahead:
-                self._begin()
-            self._jobs.put([])
+            self._jobs.put(None)
         with trio.CancelScope(shield=True):
             await trio.to_thread.run_sync(self._thread.join)
 
     def _work(self) -> None:
         held: list[Result] = []
         try:
-            while jobs := self._next(held):
-                while jobs:
-                    work, done, urgency = jobs.pop(0)
-                    held.append((done, outcome.capture(work if self._last in (None, work) else _not_begun)))
-                    if urgency is Urgency.AT_ONCE:
-                        self._tell(held)
-                    # Free the result now, as it may hold megabytes, and the next job may be long in coming.
-                    del work, done
+            while (job := self._next(held)) is not None:
+                work, done, urgency = job
+                held.append((done, outcome.capture(work if self._last in (None, work) else _not_begun)))
+                if urgency is Urgency.AT_ONCE:
+                    self._tell(held)
+                # Free the result now, as it may hold megabytes, and the next job may be long in coming.
+                del job, work, done
             self._tell(held)
         except trio.RunFinishedError:
             return
 
-    def _next(self, held: list[Result]) -> list[Job]:
-        """Wait for jobs. Held results are passed on first if somebody waits for a new job, or if no job comes soon."""
+    def _next(self, held: list[Result]) -> Job | None:
+        """Wait for a job; None at the end. Held results go first if somebody waits for it, or if none comes soon."""
         if held:
             with suppress(queue.Empty):
-                jobs = self._jobs.get(timeout=Wake.COMMITTED.delay_s)
-                if any(urgency is Urgency.AT_ONCE for _, _, urgency in jobs):
+                job = self._jobs.get(timeout=Wake.COMMITTED.delay_s)
+                if job is not None and job[2] is Urgency.AT_ONCE:
                     self._tell(held)
-                return jobs
+                return job
             self._tell(held)
         return self._jobs.get()
 

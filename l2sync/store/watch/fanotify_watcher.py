@@ -8,7 +8,6 @@ many events is muted in the kernel, until something may have moved it into the t
 from __future__ import annotations
 
 import os
-import select
 import struct
 import termios
 from collections.abc import Callable
@@ -51,7 +50,7 @@ class FileSystemWatcher(Watcher):
         except OSError:
             super().close()
             raise
-        self._either.register(self._fanotify.fd, select.EPOLLIN)
+        self._listen_to(self._fanotify.fd)
         self._places: dict[bytes, TreePath | int] = {}
         """By handle, the path of each directory; for one outside the tree, the number of its events."""
         self._outdated = False

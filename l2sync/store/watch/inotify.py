@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import errno
 import os
-import select
 import struct
 import termios
 from collections.abc import Callable
@@ -59,7 +58,7 @@ class InotifyWatcher(Watcher):
         except OSError:
             super().close()
             raise
-        self._either.register(self._inotify.fileno(), select.EPOLLIN)
+        self._listen_to(self._inotify.fileno())
         self._held: list[Event] = []
         """Events that were read, but not handled yet."""
         self._paths: dict[int, TreePath] = {}

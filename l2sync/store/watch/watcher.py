@@ -73,6 +73,8 @@ class Watcher(ABC):
         self._again = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC)
         self._either = select.epoll()
         self._either.register(self._again, select.EPOLLIN)
+        self._events = -1
+        """The descriptor of the kernel's events."""
         self._closing = threading.Lock()
         self._closed = False
         if isinstance(ignored, IgnoredDirectories):
@@ -90,6 +92,14 @@ class Watcher(ABC):
     def fileno(self) -> int:
         """The descriptor that the event loop waits for."""
         return self._either.fileno()
+
+    def mute(self, muted: bool) -> None:
+        """Set whether events leave `fileno` unreadable. The kernel queues them all the same."""
+        self._either.modify(self._events, 0 if muted else select.EPOLLIN)
+
+    def _listen_to(self, events: int) -> None:
+        self._events = events
+        self._either.register(events, select.EPOLLIN)
 
     @abstractmethod
     def watch(self, top: TreePath = ROOT) -> list[TreePath]:

@@ -6,11 +6,14 @@ import errno
 import threading
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import patch
 
 import pytest
 import trio
 from structlog.testing import capture_logs
 
+from l2sync.agent.runtime.tree_executor import DiskRequest
+from l2sync.base.wakeups import Wake
 from l2sync.modtree import Target, TreePath, to_entry
 from l2sync.node import api
 from l2sync.store.index.index import Index
@@ -186,5 +189,49 @@ async def test_what_a_failed_commit_has_put_in_place_is_told_before_what_a_look_
     adopted, observed = tree.events
     assert isinstance(adopted, api.Adopted) and [one.author for one in adopted.applied] == ["other"]
     assert isinstance(observed, api.Observed) and b"d/mine" in {one.path for one in observed.observations}
+    await tree.worker.run(tree.store.close)
+    await tree.worker.close()
+
+
+async def with_small_batch(tmp_path: Path) -> tuple[Tree, list[DiskRequest]]:
+    """A scanned tree, and the requests with which a node has a new file staged and committed in it."""
+    tree = Tree(tmp_path)
+    await tree.open()
+    tree.tree_executor.scans.begin(None)
+    await until(tree.whole)
+    (tree.root / "f").write_text("text")
+    seen = await tree.worker.run(lambda: tree.store.scan([TreePath(b"f")]))
+    (tree.root / "f").unlink()
+    tree.events.clear()
+    entry = to_entry(seen[-1], None, 7, 1, "other")
+    return tree, [
+        api.Prepare("t", (1, 1), (entry,), tuple(entry.chunk_list()), Wake.STAGING.urgency),
+        api.Store("t", (1, 1), ((0, b"text"),), Wake.STAGING.urgency),
+        api.Commit("t", (1, 1), (Target(entry=entry, expected=None),), True, Wake.COMMITTED.urgency),
+    ]
+
+
+async def test_a_small_batch_takes_one_job_and_one_check_of_the_root(tmp_path: Path) -> None:
+    tree, requests = await with_small_batch(tmp_path)
+    with patch.object(tree.store.guard, "check", wraps=tree.store.guard.check) as check:
+        for request in requests:
+            tree.tree_executor.carry_out(request)
+        assert tree.worker.waiting == 1
+        await until(lambda: bool(tree.of(api.Committed)))
+    assert check.call_count == 1
+    assert [type(event) for event in tree.events] == [api.Prepared, api.Stored, api.Committed]
+    assert (tree.root / "f").read_text() == "text"
+    await tree.worker.run(tree.store.close)
+    await tree.worker.close()
+
+
+async def test_each_request_of_a_small_batch_gets_its_reply_when_the_root_is_gone(tmp_path: Path) -> None:
+    tree, requests = await with_small_batch(tmp_path)
+    tree.root.rename(tmp_path / "away")
+    for request in requests:
+        tree.tree_executor.carry_out(request)
+    await until(lambda: bool(tree.of(api.Committed)))
+    assert [type(event) for event in tree.events] == [api.TreePaused, api.Prepared, api.Stored, api.Committed]
+    assert isinstance(committed := tree.events[-1], api.Committed) and list(committed.failed) == [b"f"]
     await tree.worker.run(tree.store.close)
     await tree.worker.close()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import mmap
 import os
+import select
 from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import asynccontextmanager
 from functools import partial
@@ -217,17 +218,19 @@ async def test_disk_work_that_fails_is_answered(tmp_path: Path):
         assert isinstance(read, api.ChunksRead) and read.chunks == ((0, None),)
 
 
-async def test_while_a_small_batch_is_put_in_place_nothing_is_listened_to_for_a_moment(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-):
-    monkeypatch.setattr(tree_watch, "REST_S", 0.3)
+async def test_no_report_wakes_the_agent_during_a_small_commit_and_none_is_lost(tmp_path: Path):
     async with tree(tmp_path) as t:
+        assert t.watch.watcher is not None
         await wait_all_tasks_blocked()
-        start = trio.current_time()
-        t.tree_executor.on_placing()
+        t.tree_executor.on_placing(True)
         (t.root / "user's").write_text("x")
+        assert select.select([t.watch.watcher], [], [], 0)[0] == []
+        t.tree_executor.on_placing(False)
+        t.tree_executor.on_placing(True)  # the next commit follows at once
         await until(lambda: b"user's" in t.seen)
-        assert trio.current_time() - start >= 0.3
+        t.tree_executor.on_placing(False)
+        (t.root / "later").write_text("x")
+        await until(lambda: b"later" in t.seen)
 
 
 async def test_what_is_reported_while_a_large_batch_is_put_in_place_is_taken_together(

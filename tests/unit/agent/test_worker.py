@@ -68,16 +68,6 @@ async def test_a_result_that_nobody_waits_for_comes_by_itself_after_a_while():
         assert b.worker.waiting == 0
 
 
-async def test_what_is_not_begun_waits_for_the_next_and_keeps_its_order():
-    async with bench() as b:
-        b.post("prepare", Urgency.WITH_NEXT)
-        b.post("store", Urgency.WITH_NEXT)
-        await trio.sleep(0.02)
-        assert b.did == []
-        b.post("commit", Urgency.SOON)
-        await until(lambda: b.told == ["prepare", "store", "commit"])
-
-
 async def test_who_ends_it_soon_waits_for_what_is_under_way_and_not_for_the_queue():
     async with bench() as b:
         heard: list[Exception] = []
@@ -95,6 +85,6 @@ async def test_who_ends_it_soon_waits_for_what_is_under_way_and_not_for_the_queu
 
 async def test_the_end_leaves_nothing_undone():
     async with bench() as b:
-        b.post("prepare", Urgency.WITH_NEXT)
-        b.post("store", Urgency.WITH_NEXT)
+        b.post("prepare", Urgency.SOON)
+        b.post("store", Urgency.SOON)
     assert b.did == ["prepare", "store"]
