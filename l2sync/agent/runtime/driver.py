@@ -271,10 +271,11 @@ class Driver:
             self._wake = trio.Event()
             with trio.move_on_after(self._rest(now)) as self._nap:
                 await self._wake.wait()
-            self._nap = None
+            timed_out, self._nap = self._nap.cancelled_caught, None
             if self.node.ping_urgency is Urgency.SOON:
                 self.reader.catch_up()
-            self.coalesced_timers.awake()
+            if timed_out:  # else it was woken for work that somebody waits for
+                self.coalesced_timers.awake()
             turn = self._clock()
 
     def _rest(self, now: int) -> float:

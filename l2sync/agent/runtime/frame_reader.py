@@ -46,6 +46,8 @@ _STRANGERS_EVERY = 250_000_000
 """The most frames of unknown sessions that are read at a time, and the shortest time between two reads (ns)."""
 _DATA, _PING = bytes([Kind.DATA]), bytes([Kind.PING])
 OF_A_CHANGE = frozenset(bytes([kind]) for kind, row in FRAME_KINDS.items() if row.of_change)
+_AWAITED = OF_A_CHANGE - {bytes([Kind.ACK])}
+"""Somebody waits for the change that these frames belong to. Housekeeping is left to the ack that follows it."""
 
 
 def _kind(received: ReceivedRun) -> bytes:
@@ -120,12 +122,13 @@ class FrameReader:
 
     async def run(self, handed_over: Callable[[], None]) -> None:
         """Read frames until cancelled. ``handed_over`` is called after each batch."""
-        before, flow = self._clock(), _ReceivePacing()
+        before, flow, yielded = self._clock(), _ReceivePacing(), False
         while True:
             try:
                 batch = self._link.receive_runs(_BATCH)
                 if not batch:
                     await trio.lowlevel.wait_readable(self._link.fileno())
+                    yielded = True
                     continue
             except (LinkDown, trio.ClosedResourceError) as error:
                 await self._recover(error)
@@ -134,14 +137,15 @@ class FrameReader:
             now = self._clock()
             self._hand_over(batch, now)
             handed_over()
-            self._coalesced_timers.awake()
             pause = flow.pause(batch, now - before, self._node.expected_bytes) if frame_count(batch) < _BATCH else None
-            if pause is None:
-                await trio.lowlevel.checkpoint()
-            else:
+            if pause is not None or _AWAITED.isdisjoint(map(_kind, batch)):
+                self._coalesced_timers.awake()
+            if pause is not None:
                 # Data is streaming. A wake-up costs more than a frame, so we let some frames collect.
                 await trio.sleep(pause / 1e9)
-            before = now
+            elif not yielded:  # else the next read is mostly empty, and other tasks run while it waits
+                await trio.lowlevel.checkpoint()
+            before, yielded = now, False
 
     def catch_up(self) -> None:
         """Pass all frames that have arrived to the node, also the unhurried ones."""

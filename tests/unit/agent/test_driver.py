@@ -481,3 +481,18 @@ async def test_an_error_in_the_quorum_does_not_stop_the_sync(monkeypatch: pytest
         b.driver.send_quorum([Send("web1", message)])
         await wait_all_tasks_blocked()
         assert b.link.sent == [b"after"] and not b.node.broken_off
+
+
+async def test_housekeeping_does_not_run_during_a_small_change_but_with_the_ack_after_it():
+    async with bench() as b, trio.open_nursery() as nursery:
+        timers, ack = b.driver.coalesced_timers, b"L2\x01" + bytes([Kind.ACK])
+        nursery.start_soon(timers.sleep, 0, 3600)
+        await wait_all_tasks_blocked()
+        b.link.other.send(CHANGE)
+        await until(lambda: CHANGE in b.node.seen)
+        b.poke(api.RememberIds({}))  # wakes the driver's task, as a write to the index does
+        await until(lambda: bool(b.remembered))
+        await wait_all_tasks_blocked()
+        assert timers.sleeping == 1
+        b.link.other.send(ack)
+        await until(lambda: timers.sleeping == 0)
