@@ -20,6 +20,10 @@ class Purpose(IntEnum):
     USER = 2
 
 
+_LOCK = struct.Struct(">IQQBH")
+_UNLOCKALL = struct.Struct(">IB")
+
+
 @declared(
     Record(
         "number"
@@ -43,6 +47,24 @@ class Lock(Message):
     purpose: Purpose
     paths: tuple[bytes, ...]
 
+    def _pack(self) -> bytes:
+        head = _LOCK.pack(self.number, self.lamport, self.tree, Purpose(self.purpose), len(self.paths))
+        return head + b"".join([len(path).to_bytes(2) + path for path in self.paths])
+
+    @classmethod
+    def _parse(cls, body: bytes) -> Self:
+        number, lamport, tree, purpose, count = _LOCK.unpack_from(body)
+        paths, end = [], _LOCK.size
+        for _ in range(count):
+            start = end + 2
+            end = start + int.from_bytes(body[end:start])
+            if end > len(body):
+                raise ValueError("a path is cut off")
+            paths.append(bytes(body[start:end]))
+        if end != len(body):
+            raise ValueError(f"{len(body) - end} bytes left over")
+        return cls(number, lamport, tree, Purpose(purpose), tuple(paths))
+
 
 @declared(
     Record(
@@ -56,6 +78,11 @@ class Unlockall(Message):
 
     number: int
     commit: bool
+
+    @classmethod
+    def _parse(cls, body: bytes) -> Self:
+        number, commit = _UNLOCKALL.unpack(body)
+        return cls(number, commit == 1) if commit <= 1 else cls.parse_declared(body)
 
 
 _DATA = struct.Struct(">IHBBB")
@@ -229,6 +256,9 @@ class Stage(IntEnum):
     GONE = 3
 
 
+_DONE = struct.Struct(">IBH")
+
+
 @declared(
     Record(
         "batch" / Int32ub * "the number of the batch in its origin's session",
@@ -245,3 +275,11 @@ class Done(Message):
     batch: int
     stage: Stage
     failed: tuple[tuple[bytes, str], ...] = ()
+
+    def _pack(self) -> bytes:
+        return self.build_declared() if self.failed else _DONE.pack(self.batch, Stage(self.stage), 0)
+
+    @classmethod
+    def _parse(cls, body: bytes) -> Self:
+        batch, stage, failures = _DONE.unpack_from(body)
+        return cls.parse_declared(body) if failures or len(body) != _DONE.size else cls(batch, Stage(stage))
