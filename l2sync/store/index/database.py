@@ -117,6 +117,9 @@ class Database:
             return
         self._db.execute("PRAGMA synchronous=NORMAL")
         try:
+            if len(rows) == 1:  # a statement by itself is a transaction
+                self._db.execute(statement, rows[0])
+                return
             with self.transaction():
                 self._db.executemany(statement, rows)
         finally:

@@ -9,6 +9,7 @@ import ctypes
 import os
 import struct
 from dataclasses import dataclass
+from functools import lru_cache
 from pathlib import Path
 
 from l2sync.store.fs.descriptor import opened
@@ -17,7 +18,7 @@ _EMPTY_PATH = 0x1000
 _DONT_SYNC = 0x4000
 _BIRTH = 0x800
 _INODE = 0x100
-_SIZE = 256
+_Statx = ctypes.c_char * 256
 _INODE_AT, _BIRTH_AT, _DEVICE_AT = 32, 80, 136
 """Offsets of these fields in a ``struct statx``."""
 
@@ -43,11 +44,12 @@ class RootId:
         status = os.fstat(root)
         return cls(status.st_ino, birth_time(root), private, status.st_ctime_ns)
 
-    @classmethod
-    def parse(cls, text: str) -> RootId | None:
+    @staticmethod
+    @lru_cache(maxsize=64)  # each check of a root parses the same text
+    def parse(text: str) -> RootId | None:
         """Parse the result of `str`; None if it is anything else."""
         parts = text.split()
-        return cls(*map(int, parts)) if len(parts) == 4 and all(part.isdigit() for part in parts) else None
+        return RootId(*map(int, parts)) if len(parts) == 4 and all(part.isdigit() for part in parts) else None
 
     def __str__(self) -> str:
         return f"{self.inode} {self.birth} {self.private} {self.since}"
@@ -90,7 +92,7 @@ def birth_time(fd: int) -> int:
 
 def _statx(fd: int, wanted: int) -> ctypes.Array[ctypes.c_char]:
     """A ``struct statx`` of an open file, without asking a server. Raises OSError."""
-    found = ctypes.create_string_buffer(_SIZE)
+    found = _Statx()
     if _libc.statx(fd, b"", _EMPTY_PATH | _DONT_SYNC, wanted, found) != 0:
         code = ctypes.get_errno()
         raise OSError(code, os.strerror(code))
