@@ -13,6 +13,7 @@ from functools import partial
 from random import Random
 
 from l2sync import __version__
+from l2sync.base.deadlines import earliest
 from l2sync.base.wakeups import Urgency, Wake
 from l2sync.cluster import BanRecord, Cluster, ClusterSettings, Delivered, Event, FanOut, PeerOffline
 from l2sync.consensus import Send as SendToQuorum
@@ -242,7 +243,7 @@ class Node:
         if self._deadline_known:
             return self._deadline
         times = [self.cluster.next_deadline(), *[component.next_deadline() for component in self.components.timed]]
-        self._deadline, self._deadline_known = min((at for at in times if at is not None), default=None), True
+        self._deadline, self._deadline_known = earliest(times), True
         return self._deadline
 
     @property

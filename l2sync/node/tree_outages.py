@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
 from traceback import walk_tb
 
+from l2sync.base.deadlines import earliest
 from l2sync.frames import Verdict
 from l2sync.modtree import ModTree
 
@@ -110,7 +111,7 @@ class TreeOutages(Component):
 
     def next_deadline(self) -> int | None:
         """When the next tree is to be taken up (ns); None if none waits."""
-        return min((one.retry_at for one in self._tree_outages.values() if one.retry_at is not None), default=None)
+        return earliest(one.retry_at for one in self._tree_outages.values()) if self._tree_outages else None
 
     def _put(self, old: SharedTree, setup: TreeSetup, now: int) -> SharedTree:
         """Replace the state of a tree, and end the batches that rest on the old one."""

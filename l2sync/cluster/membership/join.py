@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from enum import Enum, auto
 
+from l2sync.base.deadlines import earliest
 from l2sync.base.transitions import Transitions
 from l2sync.cluster.base.component import Component
 from l2sync.cluster.base.events import Joined, Refused
@@ -350,4 +351,4 @@ class Membership(Component):
                 self._register_at,
                 self.liveness.next_deadline(),
             ]
-        return min((t for t in times if t is not None), default=None)
+        return earliest(times)

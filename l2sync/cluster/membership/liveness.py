@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from l2sync.base.deadlines import earliest
 from l2sync.cluster.base.events import PeerOffline, PeerOnline, PeerPinged
 from l2sync.cluster.base.peer import Peer, PeerState
 from l2sync.cluster.base.state import ClusterState
@@ -153,4 +154,4 @@ class Liveness:
 
     def next_deadline(self) -> int | None:
         """When `handle_timer` has to be called next (ns); None if nothing is due."""
-        return min((t for t in (self._check_at, self._ping_at) if t is not None), default=None)
+        return earliest((self._check_at, self._ping_at))

@@ -10,6 +10,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from l2sync.base.bounded_dict import BoundedDict
+from l2sync.base.deadlines import earliest
 from l2sync.cluster.base.component import Component
 from l2sync.cluster.base.events import FrameSizeChanged
 from l2sync.cluster.base.peer import Peer
@@ -297,4 +298,4 @@ class PathMtu(Component):
         if self.cluster_state.id == NOID:
             return None
         times = (self._tell_at, self._all_at, self._told_by, 0 if self.cluster_state.doubtful else None)
-        return min((time for time in (*times, *self._at.values()) if time is not None), default=None)
+        return earliest((*times, *self._at.values()))

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from statistics import median
 
 from l2sync.base.bounded_dict import BoundedDict
+from l2sync.base.deadlines import earliest
 from l2sync.cluster.base.component import Component
 from l2sync.cluster.base.events import FanOutChanged
 from l2sync.cluster.base.peer import Peer
@@ -338,4 +339,4 @@ class Reachability(Component):
         times = [self._return_at] if self._trial is None else [*self._trial.ask_at[:1], self._trial.ends_at]
         if self._asks():
             times.append(self._ask_at)
-        return min((time for time in times if time is not None), default=None)
+        return earliest(times)

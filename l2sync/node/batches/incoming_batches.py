@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 
+from l2sync.base.deadlines import earliest
 from l2sync.base.wakeups import Wake
 from l2sync.cluster import Event, PeerOffline, Released
 from l2sync.frames import Done, Entries, Kind, Stage, SymbolSpan
@@ -278,5 +279,5 @@ class IncomingBatches(Component):
                 want = self.loss_reports.want_due(batch) if batch.content is ContentState.FETCHING else None
                 hand = batch.prepare_at if batch.content is ContentState.COLLECTING else None
                 alive = batch.alive_at if batch.content is ContentState.PREPARING else None
-                due = min((at for at in (due, report, want, hand, alive) if at is not None), default=None)
+                due = earliest((due, report, want, hand, alive))
         return due

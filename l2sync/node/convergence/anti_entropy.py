@@ -11,6 +11,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 
+from l2sync.base.deadlines import earliest
 from l2sync.cluster import Event, PeerPinged
 from l2sync.frames import Ask, Digests, Kind, Piece, TreeState, pack_updtree
 from l2sync.modtree import ROOT, InvalidPath, ModTree, TreePath, tree_path
@@ -155,7 +156,7 @@ class AntiEntropy(Component):
     def next_deadline(self) -> int | None:
         """When to check again (ns); None if all trees are equal."""
         times = map(self._deadline, self.ctx.trees.values())
-        return min((at for at in times if at is not None), default=None)
+        return earliest(times)
 
     def _deadline(self, shared: SharedTree) -> int | None:
         if self._waiting[shared.name]:

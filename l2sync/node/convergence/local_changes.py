@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
+from l2sync.base.deadlines import earliest
 from l2sync.modtree import ROOT, Observation, finder, looks_new
 from l2sync.node.api import SECOND, ContinueScan, DiskEvent, Observed, Persist, Rescan, ScanParts
 from l2sync.node.api.scan_parts import SCAN_PARTS
@@ -77,7 +78,7 @@ class LocalChanges(Component):
                 times.append(self.ctx.timed_at if known else author.decide_by)
             if shared.paused is None:
                 times.append(shared.path_failures.next_deadline())
-        return min((at for at in times if at is not None), default=None)
+        return earliest(times)
 
     def observed(self, shared: SharedTree, event: Observed, now: int) -> None:
         """A scan has ended, or has reported a part of its results."""

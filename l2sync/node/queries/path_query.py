@@ -184,7 +184,7 @@ class PathQueries(Component):
 
     def next_deadline(self) -> int | None:
         """When the time of the first question is up (ns); None if there is none."""
-        return min((question.deadline for question in self._open.values()), default=None)
+        return min(question.deadline for question in self._open.values()) if self._open else None
 
     def _conclude(self, number: int, now: int, late: bool = False) -> None:
         question = self._open[number]

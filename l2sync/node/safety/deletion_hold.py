@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
+from l2sync.base.deadlines import earliest
 from l2sync.cluster import Event, Peer, PeerOffline, PeerOnline, PeerPinged
 from l2sync.frames import Decision, Kind, Message, TreeState, Verdict
 from l2sync.modtree import Observation, Target
@@ -399,4 +400,4 @@ class HoldManager(Component):
         holds = (shared.holds.whole_tree for shared in self.ctx.trees.values())
         times = [hold.look_at for hold in holds if hold is not None]
         times.append(self.pending_deletions.next_deadline())
-        return min((at for at in times if at is not None), default=None)
+        return earliest(times)

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial
 
+from l2sync.base.deadlines import earliest
 from l2sync.cluster import Event, PeerOffline
 from l2sync.frames import Decision, Kind, Verdict
 from l2sync.modtree import TreePath
@@ -153,5 +154,5 @@ class KeptDeletions(Component):
 
     def next_deadline(self) -> int | None:
         """When the next peer may be served (ns); None if none waits."""
-        queues = (self._queues[shared] for shared in self.ctx.trees.values())
-        return min((queue.free_at for queue in queues if queue.wanted and queue.begun is None), default=None)
+        queues = map(self._queues.__getitem__, self.ctx.trees.values())
+        return earliest([queue.free_at for queue in queues if queue.wanted and queue.begun is None])

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
+from l2sync.base.deadlines import earliest
 from l2sync.modtree import MOVED, Entry, Kind, Observation, Target, TreePath, covers, only_time
 from l2sync.node.api import SECOND, Commit, Committed, KeptBack, Persist, RememberKept, ScanParts
 from l2sync.node.base.context import Context
@@ -154,7 +155,7 @@ class PendingDeletions:
                 changed = len(shared.local_only.known) != held.count
                 times += [held.judge_at, held.alarm_at, self.ctx.timed_at if changed else None]
             times += [other.alarm_at for other in shared.holds.deletions_elsewhere.values()]
-        return min((at for at in times if at is not None), default=None)
+        return earliest(times)
 
     def _judge(self, shared: SharedTree, held: Withheld, now: int) -> None:
         held.judge_at = None

@@ -141,7 +141,7 @@ class PathFailures:
 
     def next_deadline(self) -> int | None:
         """When `to_look_at` returns something (ns); None if no path is unreadable."""
-        return min((failure.retry_at for failure in self.unreadable.values()), default=None)
+        return min(failure.retry_at for failure in self.unreadable.values()) if self.unreadable else None
 
     def _note(self, where: dict[TreePath, PathFailure], path: TreePath, reason: str, version: bytes, now: int) -> None:
         before = where.get(path)
