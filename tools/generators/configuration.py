@@ -34,7 +34,7 @@ remedy. Unknown tables and keys are errors.
 The agent reads the file at its start, and on `l2sync reload` or SIGHUP. If a reload finds an error, nothing changes.
 
 - Most settings of trees, and `max_rate`, `expect` and `min_nodes`, change without an interruption.
-- `state_dir` and `control_socket` change only with a restart.
+- `state_dir`, `control_socket` and `control_group` change only with a restart.
 - A change of any other setting, of the list of trees, or of a tree's `path`, `direction`, `cross_mounts` or `watch`
   starts a new session. That takes a moment, and ends the node's locks.
 
