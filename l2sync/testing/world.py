@@ -42,6 +42,10 @@ KEY = bytes(range(32))
 copyreg.pickle(AESGCM, lambda cipher: "AESGCM")
 
 
+# For `Host.snapshot`: chunks that wait for the disk are views, which can't be copied by themselves.
+copyreg.pickle(memoryview, lambda view: (memoryview, (bytes(view),)))
+
+
 @dataclass
 class Host:
     """A simulated host. Its disk, registry and ban list survive the end of its agent."""

@@ -495,3 +495,16 @@ def test_what_is_moved_goes_with_its_old_place_however_large_it_is() -> None:
         paths = {entry.path for entry in entries}
         moved = {path for path in paths if path.startswith(b"new/")}
         assert all(b"old/" + path[4:] in paths for path in moved)
+
+
+def test_a_snapshot_holds_the_chunks_that_wait_for_the_disk() -> None:
+    world = World(2, rules=Rules(rate=100_000_000))
+    world.start()
+    assert world.run(10 * SECOND, world.in_sync)
+    world.write(world.hosts[0], b"big", Random(1).randbytes(3 << 20))
+
+    def waiting(host) -> list[tuple[int, bytes]]:
+        return [chunk for batch in host.node.incoming_batches.batches.values() for chunk in batch.unstored]
+
+    assert world.run(5 * SECOND, lambda: len(waiting(world.hosts[1])) > 4)
+    assert waiting(world.hosts[1].snapshot()) == waiting(world.hosts[1])
