@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-
 
 class ReplayWindow:
     """The serials of a session that were seen. Each is accepted once; those older than the window are rejected."""
@@ -72,25 +70,13 @@ class ReplayWindow:
         self._words[at] |= bit
         return True
 
-    def admit_all(self, serials: list[int]) -> list[bool] | None:
-        """Do as `admit` for each of several serials; returns None if all were accepted.
-
-        Successive serials, which are the usual case, are marked in a few steps.
-        """
-        if serials == list(range(serials[0], serials[0] + len(serials))):
-            return self.admit_range(serials[0], len(serials))
-        return self._admit_each(serials)
-
-    def _admit_each(self, serials: Iterable[int]) -> list[bool] | None:
-        fresh = [self.admit(serial) for serial in serials]
-        return None if all(fresh) else fresh
-
     def admit_range(self, first: int, count: int) -> list[bool] | None:
-        """Do as `admit_all` for ``count`` successive serials."""
+        """Do as `admit` for ``count`` successive serials, in a few steps. Returns None if all were accepted."""
         last = first + count - 1
         begin, word = first >> self._WORD, last >> self._WORD
         if not (first > self._highest and last - self._highest < self.LEAP and word - begin < self._size):
-            return self._admit_each(range(first, last + 1))
+            fresh = [self.admit(serial) for serial in range(first, last + 1)]
+            return None if all(fresh) else fresh
         self.admit(last)
         for at in range(begin, word + 1):
             low = max(first - (at << self._WORD), 0)

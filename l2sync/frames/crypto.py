@@ -179,16 +179,19 @@ class Keyring:
             raise LocalError(f"no frame can hold this: {error}") from error
         return FrameRun(frames, OVERHEAD + length, OVERHEAD + length, span.frames)
 
-    def open_spans(self, header: Header, run: FrameRun) -> list[SymbolSpan] | None:
+    def opens_spans(self, header: Header) -> bool:
+        """Whether `open_spans` takes data frames with this header. If not, they need `open`."""
+        valid = header.cluster == self.tag and (self._bridged or not header.crossed) and header.length >= DATA_OVERHEAD
+        return valid and (header.key_id, header.session) in self._sessions
+
+    def open_spans(self, header: Header, run: FrameRun) -> list[SymbolSpan]:
         """Open a run of data frames. Returns the spans of the authentic ones; the caller has to detect replays.
 
-        ``header``: the result of `parse_header` for the first frame. None: the caller has to use `open`, because the
-        session is unknown, or the frames are invalid.
+        ``header``: the result of `parse_header` for the first frame. Raises LocalError unless `opens_spans` takes it.
         """
-        theirs = self._sessions.get((header.key_id, header.session))
-        refused = header.cluster != self.tag or (header.crossed and not self._bridged) or header.length < DATA_OVERHEAD
-        if theirs is None or refused:
-            return None
+        if not self.opens_spans(header):
+            raise LocalError("these frames have to be opened one by one")
+        theirs = self._sessions[header.key_id, header.session]
         key = theirs.key(bytes(run.buffer[NONCE.start : NONCE.start + SALT_SIZE]))
         spans = []
         for serial, frames, prefix, symbols in open_symbols(key, run.buffer, run.stride, len(run)):

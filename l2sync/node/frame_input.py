@@ -54,12 +54,11 @@ class DataFrameReceiver:
         if isinstance(item, bytes) and self.cluster.heard_before(header):
             self.counters["replayed"] += 1
             return 1
-        run = gather(frames, at) if isinstance(item, bytes) else item
-        spans = self.keyring.open_spans(header, run)
-        if spans is None:
+        if not self.keyring.opens_spans(header):
             return 0
+        run = gather(frames, at) if isinstance(item, bytes) else item
         forged = len(run)
-        for span in spans:
+        for span in self.keyring.open_spans(header, run):
             forged -= span.frames
             fresh += self._not_replayed(peer, span)
         if forged:

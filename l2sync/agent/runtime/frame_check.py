@@ -47,8 +47,10 @@ class FrameCheck:
     def _open_run(self, frames: Sequence[Travelling], at: int) -> list[bool] | None:
         """Whether each data frame of the run at index ``at`` may cross. None: no run begins there."""
         header = parse_data_header(frames[at][0])
-        if header is None or (spans := self.keyring.open_spans(header, run := gather(frames, at))) is None:
+        if header is None or not self.keyring.opens_spans(header):
             return None
+        run = gather(frames, at)
+        spans = self.keyring.open_spans(header, run)
         if sum(span.frames for span in spans) < len(run):
             return [self._opens(frame) for frame in run]  # to find the forged ones
         window = self._window(run[0])

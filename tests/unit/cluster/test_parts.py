@@ -45,9 +45,9 @@ def test_every_serial_is_admitted_once_and_none_that_is_too_old(serials: list[in
 def test_a_run_of_serials_is_admitted_as_each_of_them_would_be(runs: list[tuple[int, int, int]]) -> None:
     window, twin = ReplayWindow(5), ReplayWindow(5)
     for first, count, missing in runs:
-        serials = [serial for serial in range(first, first + count) if serial != first + missing or count == 1]
-        fresh = window.admit_all(serials)
-        assert (fresh or [True] * len(serials)) == [twin.admit(serial) for serial in serials]
+        for start, length in ((first, missing + 1), (first + missing + 2, count)):
+            fresh = window.admit_range(start, length)
+            assert (fresh or [True] * length) == [twin.admit(serial) for serial in range(start, start + length)]
     assert all(window.fresh(serial) is twin.fresh(serial) for serial in range(0, 4 * ReplayWindow.WIDTH, 61))
 
 
