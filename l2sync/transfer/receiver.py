@@ -260,7 +260,8 @@ class BatchReceiver:
     def _finish(self, generation: int, opened: _OpenGeneration) -> list[tuple[int, Buffer]]:
         self._close(generation)
         try:
-            records = list(unpack_records(restore(opened.k, opened.size, opened.spans)))
+            records = unpack_records(restore(opened.k, opened.size, opened.spans))
+            chunks = [found for record in records if (found := self._part(*record)) is not None]
         except BadGeneration:
             self.refused += 1
             return []
@@ -268,7 +269,6 @@ class BatchReceiver:
         while self._floor in self._done:
             self._done.discard(self._floor)
             self._floor += 1
-        chunks = [found for record in records if (found := self._part(*record)) is not None]
         views = [data for _, data in chunks if isinstance(data, memoryview)]
         # A view keeps its whole generation in memory, and only its own length is counted against the budget.
         if views and sum(map(len, views)) < _LEAST_USED * memoryview(views[0].obj).nbytes:

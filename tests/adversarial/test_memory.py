@@ -10,11 +10,12 @@ import msgspec
 import pytest
 import zstandard
 
-from l2sync.frames import Codec, Digests, Form, Kind, Piece, Updtree, pack_data
+from l2sync.frames import NOID, Codec, Digests, Entries, Form, Kind, Piece, Updtree, pack_data
 from l2sync.modtree import CHUNK_RECORD, Entry, TreePath, pack_entry
 from l2sync.node import Node
 from l2sync.node.convergence import anti_entropy
 from l2sync.testing.world import MS, SECOND, World
+from l2sync.transfer import BatchReceiver, chunk_table, single
 from l2sync.transfer.fec import _HEAD, _RECORD, BadGeneration, unpack_records
 
 from .byzantine import WWW, Byzantine
@@ -121,6 +122,47 @@ def test_compressed_bombs_in_data_are_not_unpacked() -> None:
     tracemalloc.start()
     with pytest.raises(BadGeneration):
         list(unpack_records(content))
+    peak = tracemalloc.get_traced_memory()[1]
+    tracemalloc.stop()
+    assert peak < 4 << 20
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("early", [False, True])
+def test_the_budget_is_checked_between_the_generations_of_one_read(early: bool) -> None:
+    """Each frame unpacks to a megabyte of a chunk that never ends. ``early``: they come before the last entry."""
+    world, mallory = attacked()
+    victim = node(honest(world)[0])
+    budget = victim.cluster.cluster_state.budget
+    budget.most = 16 << 20
+    entry = pack_entry(big_entry(mallory.node, b"big", 100, 1 << 20))
+    mallory.lock(1, b"big")
+    world.run(200 * MS)
+    state, bodies = mallory.node.cluster.cluster_state, []
+    for number in range(100):
+        raw = _RECORD.pack(number, 0, 1_000_000) + bytes(1_000_000)
+        small = zstandard.compress(raw)
+        bodies.append(pack_data(1, number, 1, 0, _HEAD.pack(1, len(raw), len(small)) + small))
+    sealed = mallory.keyring.seal_run(Kind.DATA, state.id, NOID, state.session, state.next_serials(100), bodies)
+
+    def list_entries(message: Entries) -> None:
+        victim.incoming_batches.entries(state.id, (state.session, 1), victim.trees["www"], message, world.now)
+
+    list_entries(Entries(not early, 0, (entry,)))
+    tracemalloc.start()
+    assert victim.receive_run([(frame, bytes(6)) for frame in sealed], 0, world.now) == 100
+    if early:
+        list_entries(Entries(True, 1, ()))
+    peak = tracemalloc.get_traced_memory()[1]
+    tracemalloc.stop()
+    assert budget.most / 2 < peak < budget.most + (12 << 20)
+
+
+def test_empty_records_take_little_memory() -> None:
+    raw = bytes(_RECORD.size * 87_000)
+    small = zstandard.compress(raw)
+    tracemalloc.start()
+    BatchReceiver(1, chunk_table([]), []).feed([single(1, 0, 1, 0, _HEAD.pack(1, len(raw), len(small)) + small)], 0)
     peak = tracemalloc.get_traced_memory()[1]
     tracemalloc.stop()
     assert peak < 4 << 20

@@ -193,11 +193,10 @@ class IncomingBatch:
                 self.early_held += len(span.symbols)
         return []
 
-    def feed_early(self, now: int) -> list[tuple[int, Buffer]]:
-        """Add the symbols that were kept until the list of entries was complete."""
-        assert self.batch_receiver is not None
+    def take_early(self) -> list[SymbolSpan]:
+        """Remove and return the symbols that were kept until the list of entries was complete."""
         early, self.early, self.early_frames, self.early_held = self.early, [], 0, 0
-        return self.batch_receiver.feed_spans(early, now)
+        return early
 
     def take_from(self, other: IncomingBatch, chunks: Iterable[tuple[int, Buffer]]) -> list[tuple[int, Buffer]]:
         """Take complete chunks of another batch. Returns those that were missing here, with their numbers here."""

@@ -32,6 +32,8 @@ from .shared_chunks import SharedChunks
 from .staging_requests import StagingRequests
 
 _MOST_BATCHES_PER_PEER = 64
+_SPANS_AT_ONCE = 8
+"""The memory budget is checked after so many spans, because each may unpack to 1 MiB."""
 _NO_BASE = "it came as a patch of an entry that is not known here; it will be sent in full"
 
 
@@ -127,16 +129,23 @@ class IncomingBatches(Component):
             else:
                 self.staging.prepare(batch)
             # The disk may stage the batch for long: chunks that arrive meanwhile are kept for it.
-            chunks = batch.feed_early(now)
+            chunks, early = list[tuple[int, Buffer]](), batch.take_early()
             for earlier in self.shared_chunks.earlier(batch):
                 chunks += batch.take_from(earlier, earlier.unstored)
             self._store(batch, chunks, now)
+            self.data(batch.key, early, now)
         else:
             self.commits.complete(batch, now)
         return None
 
     def data(self, key: BatchKey, spans: Sequence[SymbolSpan], now: int) -> None:
-        """Take symbols of a batch. Symbols of unknown batches are ignored."""
+        """Take symbols of a batch. They are ignored if the batch is unknown, or when memory runs out."""
+        for at in range(0, len(spans), _SPANS_AT_ONCE):
+            if self.receive_budget.budget.exceeded:
+                break
+            self._feed(key, spans[at : at + _SPANS_AT_ONCE], now)
+
+    def _feed(self, key: BatchKey, spans: Sequence[SymbolSpan], now: int) -> None:
         batch = self.batches.get(key)
         if batch is None or batch.committing or self.staging.overloaded:
             return
