@@ -26,26 +26,34 @@ _COMPRESSOR = zstandard.ZstdCompressor(level=1)
 _WORTH = 0.95
 _SAMPLES, _SAMPLE_SIZE = 16, 256
 _PROBED = 64 << 10
-"""Records of more bytes than this are compressed only if a sample of them gets smaller."""
+"""No sample is taken of fewer bytes than this."""
 
 
 class BadGeneration(ValueError):
     """The symbols or the content of a generation are malformed."""
 
 
-def pack_records(records: Sequence[tuple[int, int, Buffer]], compress: bool, room: int = 1) -> bytes:
+def pack_records(
+    records: Sequence[tuple[int, int, Buffer]], compress: bool, room: int = 1, doubtful: bool = False
+) -> bytes:
     """Pack records (chunk index, offset, bytes) into the content of a generation.
 
-    It is padded so that it divides into as few symbols as possible, of at most ``room`` bytes each.
+    It is padded so that it divides into as few symbols as possible, of at most ``room`` bytes each. ``doubtful``: the
+    records are probably incompressible, so a sample is tried first.
     """
     parts = [part for index, offset, data in records for part in (_RECORD.pack(index, offset, len(data)), data)]
     length = sum(map(len, parts))
     content = b"".join((_HEAD.pack(0, length, length), *parts, _padding(HEAD_SIZE + length, room)))
-    if compress and (length <= _PROBED or _sample_shrinks(content)):
+    if compress and (not doubtful or length <= _PROBED or _sample_shrinks(content)):
         small = _COMPRESSOR.compress(memoryview(content)[HEAD_SIZE : HEAD_SIZE + length])
         if len(small) < length * _WORTH:
             return b"".join((_HEAD.pack(1, length, len(small)), small, _padding(HEAD_SIZE + len(small), room)))
     return content
+
+
+def is_compressed(content: bytes) -> bool:
+    """Whether the content of a generation has its records compressed."""
+    return content[0] != 0
 
 
 def _sample_shrinks(content: bytes) -> bool:

@@ -275,7 +275,7 @@ class Pacer:
             return False
         worst.weak, worst.well_since = True, None
         self._lagging.add(peer)
-        self.rate = worst.blamed_rate
+        self.rate = min(worst.blamed_rate, self.settings.most_rate)
         self._losses.clear()
         return True
 

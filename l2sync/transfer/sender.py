@@ -10,7 +10,16 @@ from l2sync.frames import Repair, SymbolSpan
 from l2sync.native import Buffer
 
 from .chunk_table import ChunkTable
-from .fec import HEAD_SIZE, MOST_SOURCE, MOST_SYMBOLS, RECORD_SIZE, pack_records, source_count, symbols_of
+from .fec import (
+    HEAD_SIZE,
+    MOST_SOURCE,
+    MOST_SYMBOLS,
+    RECORD_SIZE,
+    is_compressed,
+    pack_records,
+    source_count,
+    symbols_of,
+)
 
 MS = 1_000_000
 _MOST_OPEN = 96
@@ -18,6 +27,8 @@ _MOST_OPEN = 96
 _MOST_CONTENT = 512 << 10
 _NEARLY_FULL = 8
 """With less than this part of a generation left, no chunk is split: receivers would have to copy its halves."""
+_RETRY_EVERY = 8
+"""Of incompressible generations, so many are sampled for each that is tried whole: samples miss distant repeats."""
 _GATHER = 4 * MS
 _PROBE_FIRST = 40 * MS
 _PROBE_MOST = 500 * MS
@@ -70,6 +81,8 @@ class BatchSender:
         self.batch, self.table, self.room = batch, table, room
         self._to_ask = set(audience)
         self._compress = compress
+        self._incompressible = 0
+        """How many generations in a row have proved incompressible."""
         self._wanted: OrderedDict[int, None] = OrderedDict()
         self.left = 0
         """Bytes of the wanted chunks that were not sent yet."""
@@ -257,7 +270,8 @@ class BatchSender:
             return None
         for index in finished:
             self._drop(index)
-        content = pack_records(records, self._compress, self.room)
+        content = pack_records(records, self._compress, self.room, doubtful=self._incompressible % _RETRY_EVERY != 0)
+        self._incompressible = 0 if is_compressed(content) else self._incompressible + 1
         k = source_count(len(content), self.room)
         generation = Generation(self.next_generation, content, k, frozenset(index for index, _, _ in records))
         self.next_generation += 1

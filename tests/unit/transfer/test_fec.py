@@ -88,11 +88,14 @@ def test_of_incompressible_content_only_a_sample_is_compressed(monkeypatch: pyte
             return compressor.compress(data)
 
     monkeypatch.setattr(fec, "_COMPRESSOR", Counting())
-    assert len(pack_records([(0, 0, Random(1).randbytes(260_000))], True, 1440)) > 260_000
+    assert len(pack_records([(0, 0, Random(1).randbytes(260_000))], True, 1440, doubtful=True)) > 260_000
     assert sum(sizes) < 5000
 
 
 @pytest.mark.parametrize("at", range(0, 200_000, 25_000))
 def test_text_amid_incompressible_content_is_compressed(at: int) -> None:
     noise, text = Random(1).randbytes(200_000), b"".join(b"<li>item %d</li>\n" % number for number in range(2500))
-    assert len(pack_records([(0, 0, noise[:at] + text + noise[at:])], True, 1440)) < len(noise) + len(text) // 2
+    assert (
+        len(pack_records([(0, 0, noise[:at] + text + noise[at:])], True, 1440, doubtful=True))
+        < len(noise) + len(text) // 2
+    )

@@ -536,3 +536,19 @@ def test_spans_that_overlap_count_each_symbol_once() -> None:
     assert receiver.feed_spans([span.part(5, 12), span.part(0, 15), span.part(2, 3)], SECOND) == []
     assert receiver.held == 15 * span.size
     assert receiver.feed_spans([span.part(10, 20)], SECOND) == [(0, data[0])] and receiver.held == 0
+
+
+@pytest.mark.parametrize("noise", [0, 3_000_000])
+def test_files_that_repeat_each_other_are_compressed_though_no_sample_shrinks(noise: int) -> None:
+    rng = Random(3)
+    block = rng.randbytes(40_000)
+    table, data = batch(rng.randbytes(noise + 1), *(rng.randbytes(16) + block for _ in range(300)))
+    assert sum(len(span.symbols) for span in spans_of(table, data)) < noise + 300 * len(block) * 0.4
+
+
+def test_a_lowered_limit_holds_when_a_slow_port_stops_to_count() -> None:
+    segment = Uneven([12_500_000, 12_500_000, 500_000])
+    segment.run(0.5)
+    segment.pacer.limit(2_000_000)
+    rates = [segment.run(0.025) and segment.pacer.rate for _ in range(120)]
+    assert segment.pacer.laggards() == {2} and max(rates) <= 2_000_000
