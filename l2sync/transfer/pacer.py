@@ -283,7 +283,10 @@ class Pacer:
         if loss >= self._round_loss:
             self._round_loss, self._round_delivered, self._round_worst = loss, delivered, peer
         if loss > min(self._losses, default=0.0) + self.settings.loss_margin:
-            self._receivers[peer].lost_at, self._receivers[peer].capacity = now, delivered
+            receiver = self._receivers[peer]
+            # The round in which the rate is cut has losses too, but delivers less than the receiver can take.
+            before = receiver.capacity if now - receiver.lost_at < 3 * self.settings.round else 0.0
+            receiver.lost_at, receiver.capacity = now, max(before, delivered)
         if now - self._round_at < self.settings.round:
             return
         self._losses.append(self._round_loss)

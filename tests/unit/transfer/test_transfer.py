@@ -350,12 +350,21 @@ class Uneven:
         return [1500 * (came - old) / seconds for came, old in zip(self.came, before, strict=True)]
 
 
-def test_a_receiver_whose_port_takes_a_tenth_holds_up_the_others_for_two_seconds_at_most() -> None:
-    segment = Uneven([12_500_000, 12_500_000, 1_250_000])
+@pytest.mark.parametrize("slow", [300_000, 500_000, 1_250_000, 2_500_000, 4_000_000])
+def test_a_receiver_with_a_slow_port_holds_up_the_others_for_two_seconds_at_most(slow: int) -> None:
+    segment = Uneven([12_500_000, 12_500_000, slow])
     segment.run(2)
     came = segment.run(4)
     assert segment.pacer.laggards() == {2}
     assert min(came[:2]) > 0.9 * 12_500_000
+
+
+@pytest.mark.parametrize("rate", [1_250_000, 5_000_000, 12_500_000])
+def test_ports_that_are_nearly_alike_all_count(rate: int) -> None:
+    segment = Uneven([rate, rate, rate * 0.9])
+    for _ in range(40):
+        segment.run(0.1)
+        assert not segment.pacer.laggards()
 
 
 def test_one_that_lost_most_counts_again_when_it_takes_what_the_others_take() -> None:
