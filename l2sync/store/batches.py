@@ -194,11 +194,7 @@ class Batches:
 def _not_noted(targets: Iterable[Target], noted: Mapping[TreePath, Noted]) -> list[Entry]:
     """The entries of a commit that the batch's journal lacks."""
     entries = (target.entry for target in targets)
-    return [one for one in entries if (known := noted.get(one.path)) is None or _differ(known.entry, one)]
-
-
-def _differ(one: Entry, other: Entry) -> bool:
-    return one is not other and one != other
+    return [one for one in entries if (known := noted.get(one.path)) is None or known.entry != one]
 
 
 def _label(key: BatchKey) -> str:

@@ -281,10 +281,10 @@ class Index(Database):
             else:
                 continue
             if row is None:
-                number, self._next_id = self._next_id, self._next_id + 1
+                number, before = self._next_id, None
+                self._next_id += 1
             else:
-                number = row.id
-            before = None if row is None else row.entry()
+                number, before = row.id, row.entry()
             change.add(number, entry, before)
             if not silent and looks_new(before, entry):
                 changed.append(entry.path)

@@ -14,6 +14,7 @@ from typing import NamedTuple
 from l2sync.modtree import Entry, Kind, TreePath, name, parent, split_path
 from l2sync.native import read_signatures
 from l2sync.store.fs.open_directories import Directories
+from l2sync.store.fs.stat import signature
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.index.index import Row
 
@@ -94,9 +95,7 @@ class RecentCommits:
             return found
         with Directories(beneath) as directories:
             for path in self._names.keys() & paths:
-                if (inside := self._all_in(path, directories)) is not None:
-                    found.paths.update(inside)
-                    (found.paths if self._same(path, directories) else found.inside).add(path)
+                tops.update(self._check_inside(path, directories, found))
             by_directory: dict[TreePath, list[TreePath]] = {}
             for path in self._signatures.keys() & paths - found.paths - self._folders:
                 by_directory.setdefault(parent(path), []).append(path)
@@ -107,21 +106,28 @@ class RecentCommits:
             found.inside.update(top for top in tops - paths if not self._same(top, directories))
         return found
 
-    def _all_in(self, directory: TreePath, directories: Directories) -> list[TreePath] | None:
-        """The files directly in a directory; None if anything in it isn't as a commit has left it."""
-        names, prefix = self._names[directory], directory + b"/"
+    def _check_inside(self, directory: TreePath, directories: Directories, found: Unchanged) -> list[TreePath]:
+        """Add a directory and the files directly in it to ``found``, if these and all names are as commits left them.
+
+        Returns its subdirectories with another signature. A later commit that writes in one changes its ctime.
+        """
         try:
             fd = directories.get(directory)
             listed = os.fsencode("/".join(os.listdir(fd)))  # one call encodes all names
+            own = signature(os.fstat(fd))
         except OSError:
-            return None
-        children = listed.split(b"/") if listed else []
-        if names != set(children):
-            return None
-        paths, found = [TreePath(prefix + child) for child in children], read_signatures(fd, children)
-        if not all(found) or found != list(map(self._signatures.get, paths)):
-            return None
-        return [path for path in paths if path not in self._folders]
+            return []
+        children, prefix = listed.split(b"/") if listed else [], directory + b"/"
+        if self._names[directory] != set(children):
+            return []
+        paths = [TreePath(prefix + child) for child in children]
+        signed = zip(paths, read_signatures(fd, children), strict=True)
+        changed = [path for path, sig in signed if not sig or sig != self._signatures.get(path)]
+        if not self._folders.issuperset(changed):
+            return []
+        found.paths.update(set(paths) - self._folders)
+        (found.paths if own == self._signatures.get(directory) else found.inside).add(directory)
+        return changed
 
     def _same_in(self, directory: TreePath, paths: list[TreePath], directories: Directories) -> list[TreePath]:
         """Those of a directory's children that are as a commit has left them."""

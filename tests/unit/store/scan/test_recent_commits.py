@@ -112,6 +112,36 @@ def test_a_later_commit_in_a_directory_counts_as_well(placed: Pair) -> None:
     assert (b"new/late", Kind.TOMBSTONE) in seen(b, b"new/late")
 
 
+def test_a_later_commit_in_a_subdirectory_has_no_directory_listed(
+    placed: Pair, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    a, b = placed
+    times = os.stat(a.root / "new/deep").st_mtime_ns
+    (a.root / "new/deep/late").write_text("late")
+    os.utime(a.root / "new/deep", ns=(times, times))
+    b.mirror(a)
+    monkeypatch.setattr(Index, "children", None)
+    assert b.store.look_at([TreePath(b"new"), TreePath(b"new/deep/late")]) == ([], False)
+
+
+def replaced_by_a_file(deep: Path) -> None:
+    shutil.rmtree(deep)
+    deep.touch()
+
+
+@pytest.mark.parametrize(
+    ("do", "paths"),
+    [(lambda deep: deep.chmod(0o700), [b"new/deep"]), (replaced_by_a_file, [b"new", b"new/deep", b"new/deep/f"])],
+)
+def test_with_a_directory_its_subdirectories_are_compared(
+    placed: Pair, do: Callable[[Path], object], paths: list[bytes]
+) -> None:
+    _, b = placed
+    do(b.root / "new/deep")
+    found, _ = b.store.look_at([TreePath(b"new")])
+    assert [bytes(one.path) for one in found] == paths
+
+
 @pytest.mark.parametrize("touched", [[b"new"], [b"new", b"new/e"]])
 def test_a_directory_that_is_heard_of_lacks_what_is_gone(placed: Pair, touched: list[bytes]) -> None:
     _, b = placed
