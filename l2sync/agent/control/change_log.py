@@ -49,6 +49,11 @@ class _Some:
         self.records.append(record)
         self.bytes += _size(record)
 
+    def extend(self, records: list[ChangeRecord], size: int) -> None:
+        """Add changes that have this size together."""
+        self.records += records
+        self.bytes += size
+
     def take(self) -> ChangeRecord:
         """Remove the first change, and return it."""
         record = self.records.popleft()
@@ -85,17 +90,18 @@ class ChangeLog:
         at = round(self._clock() * 1000)
         found = changes(pairs)
         with self._guard:
-            for change in found:
-                if self._waiting.bytes >= MOST_WAITING:
-                    self._missed += 1
-                    continue
-                self._number = number = max(self._number + 1, at * 1000)
-                source = None if change.source is None else bytes(change.source)
-                record = ChangeRecord(number, at, tree, bytes(change.path), change.what, change.author, here, source)
-                self._waiting.add(record)
-                self._recent.add(record)
-                while self._recent.bytes > MOST_RECENT:
-                    self._floor = self._recent.take().number
+            records, size, room = list[ChangeRecord](), 0, MOST_WAITING - self._waiting.bytes
+            for number, (path, what, author, source) in enumerate(found, max(self._number + 1, at * 1000)):
+                if size >= room:
+                    break
+                records.append(record := ChangeRecord(number, at, tree, path, what, author, here, source))
+                self._number = number
+                size += _size(record)
+            self._missed += len(found) - len(records)
+            self._waiting.extend(records, size)
+            self._recent.extend(records, size)
+            while self._recent.bytes > MOST_RECENT:
+                self._floor = self._recent.take().number
 
     @property
     def held_bytes(self) -> int:
@@ -176,5 +182,6 @@ def _piece(waiting: _Some) -> bytes:
     """Take the next waiting changes, and encode them as about `PIECE` bytes of lines."""
     lines = bytearray()
     while waiting.records and len(lines) < PIECE:
-        lines += _encoder.encode(waiting.take()) + b"\n"
+        _encoder.encode_into(waiting.take(), lines, -1)
+        lines += b"\n"
     return bytes(lines)
