@@ -20,7 +20,7 @@ else:
             raise ImportError("L2SYNC_DATA_PATH=python is set")
         import l2sync.native._compiled as _chosen
 
-        if not hasattr(_chosen, "write_files"):  # the newest function
+        if not hasattr(_chosen, "lstat_signatures"):  # the newest function
             raise ImportError("the C module was built from an older source: build it again")
     except ImportError as error:
         SLOW_REASON = "it was installed without the C module" if isinstance(error, ModuleNotFoundError) else str(error)
@@ -29,6 +29,7 @@ else:
 DATA_PATH = "compiled" if SLOW_REASON is None else "python"
 
 interpolate = _chosen.interpolate
+lstat_signatures = _chosen.lstat_signatures
 open_symbols = _chosen.open_symbols
 read_signatures = _chosen.read_signatures
 receive_frames = _chosen.receive_frames
@@ -44,6 +45,7 @@ __all__ = [
     "FrameRun",
     "gather",
     "interpolate",
+    "lstat_signatures",
     "open_symbols",
     "read_signatures",
     "receive_frames",

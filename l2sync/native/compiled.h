@@ -28,6 +28,7 @@ PyObject *send_frames(PyObject *module, PyObject *args);
 PyObject *receive_frames(PyObject *module, PyObject *args);
 PyObject *write_files(PyObject *module, PyObject *args);
 PyObject *rename_files(PyObject *module, PyObject *args);
+PyObject *lstat_signatures(PyObject *module, PyObject *args);
 PyObject *read_signatures(PyObject *module, PyObject *args);
 
 static inline PyObject *value_error(const char *text) {

@@ -153,11 +153,15 @@ PyObject *rename_files(PyObject *Py_UNUSED(module), PyObject *args) {
     return for_each(&(struct operation){parse_names, rename_file, is_done}, directories, names);
 }
 
-/* --- read_signatures --- */
+/* --- read_signatures, lstat_signatures --- */
 
 static int parse_name(PyObject *name, struct item *file) { return child_name(name, &file->name); }
 
-static int stat_file(const int *directory, struct item *file) {
+static int stat_child(const int *directory, struct item *file) {
+    return !fstatat(*directory, file->name, &file->status, AT_SYMLINK_NOFOLLOW);
+}
+
+static int stat_beneath(const int *directory, struct item *file) {
     struct open_how how = {.flags = O_PATH | O_NOFOLLOW | O_CLOEXEC,
                            .resolve = RESOLVE_BENEATH | RESOLVE_NO_SYMLINKS | RESOLVE_NO_XDEV};
     int fd = syscall(SYS_openat2, *directory, file->name, &how, sizeof how);
@@ -188,5 +192,12 @@ PyObject *read_signatures(PyObject *Py_UNUSED(module), PyObject *args) {
     int directory;
     PyObject *names;
     if (!PyArg_ParseTuple(args, "iO", &directory, &names)) return NULL;
-    return for_each(&(struct operation){parse_name, stat_file, signature_of}, &directory, names);
+    return for_each(&(struct operation){parse_name, stat_beneath, signature_of}, &directory, names);
+}
+
+PyObject *lstat_signatures(PyObject *Py_UNUSED(module), PyObject *args) {
+    int directory;
+    PyObject *names;
+    if (!PyArg_ParseTuple(args, "iO", &directory, &names)) return NULL;
+    return for_each(&(struct operation){parse_name, stat_child, signature_of}, &directory, names);
 }

@@ -117,18 +117,29 @@ def read_signatures(directory: int, names: Sequence[bytes]) -> list[bytes]:
     """
     for name in names:
         _check_name(name)
-    return [_read_signature(directory, name) for name in names]
+    return [_read_signature(directory, name, crossing=False) for name in names]
 
 
-def _read_signature(directory: int, name: bytes) -> bytes:
+def lstat_signatures(directory: int, names: Sequence[bytes]) -> list[bytes]:
+    """As `read_signatures`, with one system call for each name instead of three. It asks mounted file systems."""
+    for name in names:
+        _check_name(name)
+    return [_read_signature(directory, name, crossing=True) for name in names]
+
+
+def _stat_beneath(directory: int, name: bytes) -> os.stat_result:
     fd = _libc.syscall(_OPENAT2, directory, name, _HOW, len(_HOW))
     if fd < 0:
-        return b""
+        raise OSError
     try:
-        try:
-            status = os.fstat(fd)
-        finally:
-            os.close(fd)
+        return os.fstat(fd)
+    finally:
+        os.close(fd)
+
+
+def _read_signature(directory: int, name: bytes, crossing: bool) -> bytes:
+    try:
+        status = os.lstat(name, dir_fd=directory) if crossing else _stat_beneath(directory, name)
     except OSError:
         return b""
     identity = (0, 0) if stat.S_ISDIR(status.st_mode) else (status.st_ino, status.st_size)

@@ -9,6 +9,7 @@ static PyMethodDef methods[] = {
     {"receive_frames", receive_frames, METH_VARARGS, NULL},
     {"write_files", write_files, METH_VARARGS, NULL},
     {"rename_files", rename_files, METH_VARARGS, NULL},
+    {"lstat_signatures", lstat_signatures, METH_VARARGS, NULL},
     {"read_signatures", read_signatures, METH_VARARGS, NULL},
     {NULL, NULL, 0, NULL},
 };

@@ -11,6 +11,7 @@ from functools import cache
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
+from .files_twin import lstat_signatures as lstat_signatures
 from .files_twin import read_signatures as read_signatures
 from .files_twin import rename_files as rename_files
 from .files_twin import write_files as write_files

@@ -12,7 +12,7 @@ from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from l2sync.modtree import Entry, Kind, TreePath, name, parent, split_path
-from l2sync.native import read_signatures
+from l2sync.native import lstat_signatures, read_signatures
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.stat import signature
 from l2sync.store.fs.tree_root import Beneath
@@ -121,7 +121,7 @@ class RecentCommits:
         if self._names[directory] != set(children):
             return []
         paths = [TreePath(prefix + child) for child in children]
-        signed = zip(paths, read_signatures(fd, children), strict=True)
+        signed = zip(paths, lstat_signatures(fd, children), strict=True)
         changed = [path for path, sig in signed if not sig or sig != self._signatures.get(path)]
         if not self._folders.issuperset(changed):
             return []

@@ -115,7 +115,8 @@ def test_a_rename_replaces_nothing(native, directory, tmp_path):
     assert {path.name: path.read_text() for path in (tmp_path / "d").iterdir()} == {"taken": "d/taken", "free": "two"}
 
 
-def test_signatures_are_those_of_the_store(native, directory, tmp_path):
+@pytest.mark.parametrize("function", ["read_signatures", "lstat_signatures"])
+def test_signatures_are_those_of_the_store(native, directory, tmp_path, function):
     (tmp_path / "file").write_text("text")
     os.utime(tmp_path / "file", ns=(0, -1_500_000_000))
     (tmp_path / "directory").mkdir()
@@ -123,7 +124,7 @@ def test_signatures_are_those_of_the_store(native, directory, tmp_path):
     os.mkfifo(tmp_path / "fifo")
     found = os.listdir(os.fsencode(tmp_path))
     wanted = [signature(os.lstat(name, dir_fd=directory)) for name in found]
-    assert native.read_signatures(directory, [*found, b"missing"]) == [*wanted, b""]
+    assert getattr(native, function)(directory, [*found, b"missing"]) == [*wanted, b""]
 
 
 @pytest.mark.parametrize("name", BAD_NAMES)
@@ -134,6 +135,7 @@ def test_a_name_that_is_no_child_is_refused_before_anything_is_done(native, dire
         lambda: native.rename_files(directory, directory, [(b"old", b"new"), (name, b"x")]),
         lambda: native.rename_files(directory, directory, [(b"old", name)]),
         lambda: native.read_signatures(directory, [name]),
+        lambda: native.lstat_signatures(directory, [name]),
     ):
         with pytest.raises(ValueError):
             call()
