@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import shutil
+import signal
 import subprocess
 from collections.abc import Callable
 from pathlib import Path
@@ -58,7 +59,9 @@ def test_a_user_who_renames_it_stops_neither_this_host_nor_the_others(cluster: M
     inode = private.stat().st_ino
     assert as_user("mv", private, a.tree / "x") == 0
     go_on(made, 1)
+    a.process.send_signal(signal.SIGSTOP)  # or it may put the directory back between these two
     assert as_user("mv", private, a.tree / "y") == as_user("mkdir", "-m", "0777", private) == 0
+    a.process.send_signal(signal.SIGCONT)
     go_on(made, 2)
     assert private.stat().st_ino == inode and private.stat().st_uid == 0
     assert a.end() == 0
