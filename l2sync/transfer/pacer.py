@@ -20,8 +20,8 @@ from l2sync.frames import Repair
 
 MS = 1_000_000
 SECOND = 1_000_000_000
-_MIN_QUANTUM, _MAX_QUANTUM = 4096, 1 << 20
-_QUANTUM_TIME = 2 * MS
+_MIN_QUANTUM, _MAX_QUANTUM = 4096, 1536 << 10
+_QUANTUM_TIME = 5 * MS
 """Data is sent in quanta: the bytes of this time (ns), within these bounds.
 
 Each burst wakes the sender, has a salt of its own, and is one unit of work for each receiver.
@@ -307,7 +307,7 @@ class Pacer:
             self._tokens = float(self.settings.burst)
         self._tokens = min(
             self._tokens + self.rate * (now - self._filled) / SECOND,
-            max(self.settings.burst, self.rate * 0.005),
+            max(self.settings.burst, self.rate * 2 * _QUANTUM_TIME / SECOND),
         )
         self._filled = now
         left = self._window_left(now)

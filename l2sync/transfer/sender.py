@@ -159,12 +159,12 @@ class BatchSender:
     def needed(self, limit: int) -> list[int]:
         """The chunks to read next, so that about ``limit`` bytes are read or being read. Each is returned once.
 
-        It returns none until an eighth of the limit was sent, since each reading wakes the disk's thread and then this
+        It returns none until a quarter of the limit was sent, since each reading wakes the disk's thread and then this
         one. It returns a quarter of the limit at most, so that the first chunks need not wait for the last.
         """
         found: list[int] = []
         size = 0
-        if self._asked_bytes > limit - limit // 8:
+        if self._asked_bytes > limit - limit // 4:
             return found
         for index in self._unasked:
             if self._asked_bytes >= limit or size >= limit // 4:

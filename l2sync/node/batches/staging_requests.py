@@ -14,7 +14,7 @@ from .incoming_state import ASKED_DISK, ContentState
 
 _MOST_BACKLOG = 4
 """Arriving data is dropped while the backlog exceeds this multiple of ``store_backlog``."""
-_STORED_AT_ONCE = 4 << 20
+_STORED_AT_ONCE = 2 << 20
 _ALIVE = 10_000_000_000
 """ns after which the origin is told that the disk is still staging a batch. This is longer than the origin waits for a
 receiver before it commits, and shorter than it keeps the content for late receivers."""
