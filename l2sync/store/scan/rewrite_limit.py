@@ -42,12 +42,13 @@ def being_copied(before: Entry | None, status: os.stat_result, settle_ns: int) -
     """Whether a file must wait: most of it is new, and it was written less than ``settle_ns`` ago.
 
     The watcher can't tell: the kernel reports a write when it ends, and `cp` writes a whole file with one call. A file
-    that grows by little, as a log does, doesn't wait.
+    that grows by little, as a log does, doesn't wait. Nor does one that was only renamed: that leaves its mtime.
     """
     if status.st_size < BULK or status.st_nlink > 1:
         return False
     grew_by_little = before is not None and before.size <= status.st_size <= 2 * before.size
-    return not grew_by_little and 0 <= time.time_ns() - status.st_ctime_ns < settle_ns
+    now = time.time_ns()
+    return not grew_by_little and all(0 <= now - at < settle_ns for at in (status.st_ctime_ns, status.st_mtime_ns))
 
 
 class RewriteLimit:

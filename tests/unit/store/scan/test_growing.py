@@ -166,3 +166,14 @@ def test_a_log_that_has_grown_does_not_wait_but_one_that_is_written_anew_does(sl
     assert [one.size for one in a.take(a.store.look_at([LOG])[0])] == [SIZE + len(LINE)]
     (a.root / "log").write_bytes(os.urandom(SIZE // 2))
     assert a.store.look_at([LOG])[0] == []
+
+
+def test_a_large_file_that_was_only_moved_does_not_wait(slow_to_settle: Replica) -> None:
+    """Else its old name is reported as deleted first, and other hosts need its content again."""
+    a = slow_to_settle
+    os.utime(a.root / "log", (1, 1))
+    a.take(a.store.look_at([LOG], at_once=True)[0])
+    (a.root / "old").mkdir()
+    (a.root / "log").rename(a.root / "old/log")
+    found, _ = a.store.look_at([LOG, TreePath(b"old")])
+    assert {one.path: one.deleted for one in found if one.path} == {LOG: True, b"old": False, b"old/log": False}
