@@ -63,6 +63,7 @@ class ChangedPaths:
             else:
                 may = May.CHANGE if path in self._options.restless else May.GROW
                 if may is May.GROW and being_copied(before, status, self._options.settle_ns):
+                    self._conclusions.conceal(path)  # even on the same inode: its old content is gone
                     raise Unsettled
                 seen, sig = self._reader.read(path, kind, status, directory, before, may)
                 if before is not None and kind is Kind.DIR and lets_in_others(before, seen):

@@ -177,3 +177,16 @@ def test_a_large_file_that_was_only_moved_does_not_wait(slow_to_settle: Replica)
     (a.root / "log").rename(a.root / "old/log")
     found, _ = a.store.look_at([LOG, TreePath(b"old")])
     assert {one.path: one.deleted for one in found if one.path} == {LOG: True, b"old": False, b"old/log": False}
+
+
+def test_a_directory_is_not_opened_before_a_file_in_it_that_waits(slow_to_settle: Replica) -> None:
+    """Else other hosts show the file's old content to users who could never read it here."""
+    a, path = slow_to_settle, TreePath(b"closed")
+    (a.root / "closed").mkdir(0o700)
+    (a.root / "log").rename(a.root / "closed/log")
+    a.take(a.store.look_at([path], at_once=True)[0])
+    (a.root / "closed/log").write_bytes(os.urandom(SIZE // 2))
+    (a.root / "closed").chmod(0o755)
+    assert a.store.look_at([path])[0] == []
+    a.store.take_up(replace(a.store.options, settle_ns=0))
+    assert [one.path for one in a.store.look_at(a.store.unsettled)[0]] == [path, b"closed/log"]
