@@ -58,7 +58,7 @@ class Segment:
         return len(self.reports) + len(self.wants)
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.slow
 def test_what_all_have_lost_is_asked_for_by_few() -> None:
     segment = Segment(50, lost=2)

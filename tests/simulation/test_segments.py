@@ -65,7 +65,7 @@ def test_a_large_file_reaches_near_hosts_at_their_own_rate_and_crosses_once() ->
     assert not world.joined_segments.counters["dropped"]
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.slow
 @pytest.mark.parametrize("loss", [0, 0.005])
 def test_nine_receivers_keep_the_wide_links_busy(loss: float) -> None:
