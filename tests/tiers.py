@@ -80,8 +80,6 @@ def pytest_runtest_makereport(item, call):
 def pytest_terminal_summary(terminalreporter):
     """Say in one line what was left out."""
     reasons = [report.longrepr[2] for report in terminalreporter.stats.get("skipped", ())]
-    needs = sorted({reason.partition(_LEFT_OUT)[2] for reason in reasons} - {""})
-    if needs:
-        terminalreporter.write_line(
-            f"Left out: {len(reasons)} tests that need {', '.join(needs)}. Run as root for all."
-        )
+    if needs := [reason.partition(_LEFT_OUT)[2] for reason in reasons if _LEFT_OUT in reason]:
+        names = ", ".join(sorted(set(needs)))
+        terminalreporter.write_line(f"Left out: {len(needs)} tests that need {names}. Root runs them all.")
