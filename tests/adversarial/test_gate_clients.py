@@ -107,6 +107,7 @@ def test_a_thousand_clients_take_little_memory_and_others_are_answered(gate: Gat
     assert gate.seconds() < CLIENTS * MOST_SECONDS
 
 
+@pytest.mark.system
 def test_a_thousand_clients_that_wait_for_messages_take_little_memory(gate: Gate) -> None:
     """They are root's, and the agent is silent.."""
     body = b'{"msg_type":"MSG_RECV_REQ","saddr":1,"daddr":5000,"wait_ms":60000}' + b" " * 20_000
@@ -115,7 +116,7 @@ def test_a_thousand_clients_that_wait_for_messages_take_little_memory(gate: Gate
         for number in range(CLIENTS):
             client = opened.enter_context(socket.create_connection(("127.0.0.1", gate.broker), timeout=60))
             client.sendall(head % len(body) + body)
-            if number % 200 == 199:
+            if number % 20 == 19:  # so that the gate has read all requests at the end
                 _expect_page(gate)
         assert gate.memory() < MOST_BYTES
 

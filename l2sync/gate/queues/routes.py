@@ -43,6 +43,7 @@ async def _body(request: Request) -> bytes:
     if kind != "application/json":
         raise Refusal(400, "send the request with Content-Type: application/json")
     try:
-        return await request.body()
+        # Not `request.body()`, which would keep it in memory for as long as the client waits for a message.
+        return b"".join([part async for part in request.stream()])
     except HTTPException as error:  # it is too long
         raise Refusal(error.status_code, error.detail.strip()) from None
