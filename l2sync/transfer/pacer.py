@@ -20,9 +20,9 @@ from l2sync.frames import Repair
 
 MS = 1_000_000
 SECOND = 1_000_000_000
-_MIN_QUANTUM, _MAX_QUANTUM = 4096, 1536 << 10
-_QUANTUM_TIME = 5 * MS
-"""Data is sent in quanta: the bytes of this time (ns), within these bounds.
+_MIN_QUANTUM, _SAFE_QUANTUM, _MAX_QUANTUM = 4096, 64 << 10, 1536 << 10
+_QUANTUM_TIME, _BUCKET_TIME = 2 * MS, 5 * MS
+"""Data is sent in quanta: the bytes of the first time (ns), or of the second as far as any switch's queue holds them.
 
 Each burst wakes the sender, has a salt of its own, and is one unit of work for each receiver.
 """
@@ -307,7 +307,7 @@ class Pacer:
             self._tokens = float(self.settings.burst)
         self._tokens = min(
             self._tokens + self.rate * (now - self._filled) / SECOND,
-            max(self.settings.burst, self.rate * 2 * _QUANTUM_TIME / SECOND),
+            max(self.settings.burst, self.rate * _BUCKET_TIME / SECOND),
         )
         self._filled = now
         left = self._window_left(now)
@@ -320,7 +320,8 @@ class Pacer:
 
     def _refilled(self) -> int:
         """When there are tokens for a quantum (ns)."""
-        quantum = min(max(min(_MIN_QUANTUM, self.settings.burst), self.rate * _QUANTUM_TIME / SECOND), _MAX_QUANTUM)
+        least = max(_MIN_QUANTUM, min(self.rate * _BUCKET_TIME / SECOND, _SAFE_QUANTUM))
+        quantum = min(max(min(least, self.settings.burst), self.rate * _QUANTUM_TIME / SECOND), _MAX_QUANTUM)
         short = quantum - self._tokens
         return (self._filled or 0) + (int(short * SECOND / max(self.rate, 1.0)) + 1 if short >= 1 else 0)
 
