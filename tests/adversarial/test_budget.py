@@ -134,6 +134,7 @@ def test_unfinished_messages_of_many_names_are_bounded_together_and_end_by_time(
     }
 
 
+@pytest.mark.system
 @pytest.mark.slow
 def test_fragments_before_which_something_lacks_are_bounded_together_and_end_by_time() -> None:
     world, names = many_names(24)

@@ -15,6 +15,7 @@ from .sizes import held
 from .worlds import accused, attacked, content, honest, named, node, work_goes_on
 
 
+@pytest.mark.system
 @pytest.mark.slow
 def test_locks_on_everything_for_ever_are_named_and_end_with_a_ban() -> None:
     world, mallory = attacked()
@@ -67,6 +68,8 @@ def test_who_lies_of_how_far_its_stream_goes_is_named_and_holds_work_up_once() -
     assert world.now - began < 10 * SECOND
 
 
+@pytest.mark.system
+@pytest.mark.slow
 def test_a_thousand_names_cost_little_are_noticed_and_stop_nobody() -> None:
     world, mallory = attacked()
     sizes = [held(node(host)) for host in honest(world)]
@@ -86,6 +89,7 @@ def test_a_thousand_names_cost_little_are_noticed_and_stop_nobody() -> None:
     assert {p.name for p in node(world.hosts[0]).ctx.online()} == {h.name for h in world.hosts[1:]}
 
 
+@pytest.mark.system
 @pytest.mark.slow
 def test_who_takes_another_members_id_again_and_again_puts_nobody_out_for_long() -> None:
     world, mallory = attacked()

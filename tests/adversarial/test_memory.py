@@ -49,6 +49,7 @@ def test_compressed_bombs_are_not_unpacked() -> None:
     assert {"bomb updtree"} <= accused(world)
 
 
+@pytest.mark.system
 @pytest.mark.slow
 def test_lists_of_entries_without_end_are_dropped() -> None:
     world, mallory = attacked()
@@ -82,6 +83,7 @@ def test_digests_that_wait_for_a_batch_are_bounded_and_wait_for_seconds(monkeypa
     assert held(one) < size + (64 << 10)
 
 
+@pytest.mark.system
 @pytest.mark.slow
 def test_data_that_never_completes_anything_is_dropped() -> None:
     """Each generation says one part of another chunk: all of it has to be kept, and none of it is ever whole."""

@@ -126,6 +126,7 @@ def test_recordings_of_an_earlier_cluster_change_nothing_in_a_later_one() -> Non
     assert work_goes_on(world, b"after")
 
 
+@pytest.mark.system
 @pytest.mark.slow
 def test_replayed_hellos_from_any_address_are_answered_seldom() -> None:
     world, heard = recorded()
@@ -145,6 +146,7 @@ def test_replayed_hellos_from_any_address_are_answered_seldom() -> None:
     assert world.joined()
 
 
+@pytest.mark.system
 @pytest.mark.slow
 def test_junk_and_mutations_leave_nothing_behind() -> None:
     world, heard = recorded()

@@ -36,6 +36,15 @@ def says(host: JoinedHost, *words: str) -> bool:
 
 
 @pytest.mark.quick
+def test_a_file_crosses_between_two_segments_each_way(place: Path) -> None:
+    with JoinedCluster([1, 1], place) as cluster:
+        cluster.join()
+        one, other = cluster.agents
+        assert arrives("there", one, [other]) and arrives("back", other, [one])
+        cluster.settle()
+        cluster.judge()
+
+
 def test_content_crosses_once_and_each_host_tells_what_is_joined(place: Path) -> None:
     # given a segment with more hosts than keep links
     with JoinedCluster([1, 4], place) as cluster:

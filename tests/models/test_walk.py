@@ -111,6 +111,7 @@ def test_nodes_that_join_have_the_ids_that_the_model_has_after_every_move(
     assert moves > 8 * len(seeds(pytestconfig))
 
 
+@pytest.mark.system
 @pytest.mark.slow
 @pytest.mark.parametrize("world", ["-DCRASHES=0", "-DCRASHES=2 -DINSTANCES=3"])
 def test_members_of_a_quorum_have_what_the_model_has_after_every_move(

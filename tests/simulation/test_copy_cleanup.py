@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from l2sync.modtree import TreePath
 from l2sync.testing.world import SECOND, Host, World
 
@@ -43,6 +45,8 @@ def apart(world: World, *groups: list[Host]) -> None:
     world.segment.partition(*([host.port for host in group] for group in groups))
 
 
+@pytest.mark.system
+@pytest.mark.slow
 def test_pid_files_that_come_and_go_on_three_hosts_leave_no_heap() -> None:
     world = world_of(3)
     for start in range(4):
@@ -158,6 +162,8 @@ def test_hosts_that_are_apart_clear_away_the_same() -> None:
     assert copies(world) == [[]] * 3
 
 
+@pytest.mark.system
+@pytest.mark.slow
 def test_a_copy_of_what_stands_again_outlasts_a_newer_version_that_had_beaten_it_elsewhere() -> None:
     """Given a version that lost, and stands again as its winner was deleted by who had not heard of it."""
     world = World(6)

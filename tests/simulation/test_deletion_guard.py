@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from random import Random
 
+import pytest
+
 from l2sync.frames import Verdict
 from l2sync.modtree import TreePath
 from l2sync.node.api import Answer
@@ -144,6 +146,8 @@ def test_a_move_of_everything_is_no_deletion_in_one_look_or_in_two() -> None:
             assert not any(note.event == "deletion_waits" for host in world.hosts for note in host.notes)
 
 
+@pytest.mark.system
+@pytest.mark.slow
 def test_a_storm_of_renames_on_all_nodes_is_never_held() -> None:
     for seed in range(2):
         world, rng = filled(files=40), Random(seed)

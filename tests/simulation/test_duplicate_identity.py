@@ -89,6 +89,8 @@ def test_the_copy_takes_part_once_the_original_is_gone() -> None:
     assert contents(b)[b"new"] == b"1"
 
 
+@pytest.mark.system
+@pytest.mark.slow
 def test_copies_of_one_host_that_meet_after_a_partition_lose_nothing() -> None:
     world = filled()
     a, b = world.hosts

@@ -25,6 +25,7 @@ def test_200_nodes_on_10_segments_join_and_get_a_file() -> None:
     assert set(idle.sent) == {"ping"} and idle.sent.total() <= 200 * 2
 
 
+@pytest.mark.system
 def test_the_pings_after_a_change_do_not_each_cost_a_look_at_all_peers() -> None:
     steps = ManySegments(40, 2, met=True).steps()
     next(steps)

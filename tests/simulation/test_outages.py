@@ -162,6 +162,8 @@ def test_a_tree_heals_wherever_the_work_on_it_fails(point: tuple[Any, str], monk
     assert at_all, "it never came to this point"
 
 
+@pytest.mark.system
+@pytest.mark.slow
 def test_a_tree_that_fails_time_and_again_is_tried_less_and_less_often_and_at_once_when_a_user_says_so(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -121,6 +121,7 @@ def test_a_lock_is_held_by_all_where_nothing_to_all_gets_through() -> None:
     copied(world, 100_000)
 
 
+@pytest.mark.system
 @pytest.mark.slow
 def test_the_way_configured_is_taken_up_again_when_the_storm_is_over() -> None:
     world = stormy(3, broadcast_limit=50)
@@ -130,6 +131,7 @@ def test_the_way_configured_is_taken_up_again_when_the_storm_is_over() -> None:
     settled(world)
 
 
+@pytest.mark.system
 @pytest.mark.slow
 def test_a_card_that_filters_multicast_is_named_and_the_others_do_not_wait_for_it() -> None:
     world = World(4, rules=Rules(rate=100_000_000))
@@ -143,6 +145,7 @@ def test_a_card_that_filters_multicast_is_named_and_the_others_do_not_wait_for_i
     assert any(deaf.name in text and "multicast" in text for text in suspects(world.hosts[0]))
 
 
+@pytest.mark.system
 @pytest.mark.slow
 def test_congestion_is_not_taken_for_a_filter() -> None:
     world = World(4, seed=1, rules=Rules(rate=100_000_000, loss=0.3))
@@ -154,6 +157,7 @@ def test_congestion_is_not_taken_for_a_filter() -> None:
     assert all(way(host) == "broadcast" and not suspects(host) for host in world.hosts)
 
 
+@pytest.mark.system
 @pytest.mark.slow
 def test_a_chain_goes_on_without_a_node_that_dies_in_it() -> None:
     world = stormy(5, broadcast_limit=20, multicast_limit=20)
@@ -171,6 +175,7 @@ def test_a_chain_goes_on_without_a_node_that_dies_in_it() -> None:
     }
 
 
+@pytest.mark.system
 @pytest.mark.slow
 def test_who_joins_while_frames_go_from_node_to_node_is_in_the_chain_then() -> None:
     world = stormy(4, broadcast_limit=60, multicast_limit=60)

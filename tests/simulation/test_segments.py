@@ -97,6 +97,7 @@ def test_a_far_host_that_lacks_frames_begins_a_test_of_the_route_only_if_that_la
     assert bool(sender.cluster.cluster_state.counters["trials"]) == lasting
 
 
+@pytest.mark.system
 @pytest.mark.slow
 def test_a_small_change_overtakes_what_a_slow_segment_still_lacks() -> None:
     world = Segments(delay=20 * MS, rate=4_000_000)
@@ -106,6 +107,7 @@ def test_a_small_change_overtakes_what_a_slow_segment_still_lacks() -> None:
     assert arrival(world, world.hosts[1], b"small") < 2 * SECOND
 
 
+@pytest.mark.system
 @pytest.mark.slow
 def test_far_hosts_wait_for_their_turn_however_long_the_near_ones_take() -> None:
     # given a rate at which each pass takes longer than a lock may be without progress
@@ -143,6 +145,7 @@ def test_nothing_crosses_for_a_near_host_that_was_left_behind() -> None:
     assert world.joined_segments.bytes_between[0, 1] < 1_800_000
 
 
+@pytest.mark.system
 @pytest.mark.slow
 def test_a_far_host_that_has_dropped_a_batch_does_not_stop_it(monkeypatch: pytest.MonkeyPatch) -> None:
     # given a batch with more generations than the sender keeps open, which near hosts have committed

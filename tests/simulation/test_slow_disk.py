@@ -42,6 +42,8 @@ def test_a_disk_that_hangs_holds_up_no_change_between_the_others() -> None:
     assert world.run(60 * SECOND, lambda: world.in_sync() and world.same())
 
 
+@pytest.mark.system
+@pytest.mark.slow
 def test_a_disk_that_was_too_slow_has_everything_in_the_end() -> None:
     """Given a host that has passed over changes, since too many waited for its disk, then it gets them later."""
     world = World(3)

@@ -84,6 +84,7 @@ def test_what_comes_while_a_receivers_disk_is_busy_is_not_lost() -> None:
     assert contents(world.hosts[2]) == {b"video": content}
 
 
+@pytest.mark.system
 @pytest.mark.slow
 def test_a_scan_that_finds_very_much_is_versioned_in_portions_before_it_counts_as_scanned() -> None:
     world = World(2)
@@ -294,6 +295,7 @@ def test_a_node_that_dies_at_any_step_of_a_batch_holds_nobody_up(kind: Kind, vic
     assert not any(b"conflict" in path for path in contents(c))
 
 
+@pytest.mark.system
 @pytest.mark.slow
 def test_a_receiver_that_dies_within_a_large_file_does_not_stop_the_rest() -> None:
     world = World(4, 1, Rules(rate=1_000_000_000))

@@ -42,6 +42,7 @@ def built(checkout: Path) -> dict[str, str]:
     return {path.name: path.read_text() for path in (checkout / "build/lib/l2sync").glob("*.py")}
 
 
+@pytest.mark.system
 @pytest.mark.root  # only root is sure to have a compiler
 @pytest.mark.parametrize(("compiler", "path"), [("gcc", "compiled"), ("false", "python")])
 def test_the_c_module_is_built_where_a_compiler_is(checkout: Path, monkeypatch, compiler: str, path: str) -> None:
@@ -63,6 +64,7 @@ def test_a_module_that_was_removed_is_not_installed_again(checkout: Path) -> Non
     assert "former.py" not in built(checkout)
 
 
+@pytest.mark.system
 def test_the_version_names_the_commit_and_tells_of_changes(checkout: Path) -> None:
     commit = git(checkout, "rev-parse", "--short=8", "HEAD")
     if os.geteuid() == 0:

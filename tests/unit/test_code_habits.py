@@ -25,5 +25,6 @@ def test_no_test_replaces_a_private_name() -> None:
 
 
 def test_no_tool_needs_the_tests() -> None:
-    """What both need is in l2sync/testing."""
-    assert lines_like(TESTS, "tools") == lines_like(TESTS, "l2sync") == []
+    """What both need is in l2sync/testing. Only the generators print what the tests assert."""
+    others = [line for line in lines_like(TESTS, "tools") if not line.startswith("tools/generators/")]
+    assert others == lines_like(TESTS, "l2sync") == []

@@ -32,9 +32,9 @@ def schedules(*words: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(command, capture_output=True, text=True, check=False)
 
 
-@pytest.mark.seeds(quick=1, deep=20, step=100)
+@pytest.mark.seeds(quick=1, deep=40, step=50)
 def test_nothing_that_a_user_does_between_two_calls_gains_him_anything(seed: int) -> None:
-    found = schedules("--from", str(seed), "--seeds", "100")
+    found = schedules("--from", str(seed), "--seeds", "50")
     assert found.returncode == 0, found.stdout + found.stderr
 
 
@@ -42,8 +42,8 @@ def test_nothing_that_a_user_does_between_two_calls_gains_him_anything(seed: int
 @pytest.mark.parametrize(
     "plant",
     [
-        pytest.param("attributes-by-name", marks=pytest.mark.quick),
-        "links-not-counted",
+        "attributes-by-name",
+        pytest.param("links-not-counted", marks=pytest.mark.quick),
         "listed-unseen",
         "replaced-unseen",
     ],

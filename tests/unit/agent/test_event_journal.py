@@ -240,6 +240,7 @@ def test_it_is_bounded_and_says_what_it_has_dropped(tmp_path: Path, monkeypatch:
     assert (tmp_path / "events.db").stat().st_size < 200_000
 
 
+@pytest.mark.system
 @pytest.mark.slow
 def test_a_busy_day_stays_within_the_bound(tmp_path: Path) -> None:
     """Given 1,000 changed paths in each minute, and a host that comes and goes."""

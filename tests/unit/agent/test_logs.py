@@ -138,6 +138,8 @@ def logged_events() -> Iterator[tuple[str, set[str]]]:
                         yield name, {word.arg for word in call.keywords if word.arg}
 
 
+@pytest.mark.system
+@pytest.mark.slow
 def test_every_event_has_a_sentence_and_the_fields_for_it() -> None:
     events = list(logged_events())
     assert len(events) > 50

@@ -133,6 +133,7 @@ def test_a_path_that_fails_is_tried_again_less_and_less_often_and_at_once_when_i
     assert pending.due(now + 60 * MS) == [PATHS[0]]
 
 
+@pytest.mark.system
 @pytest.mark.slow
 def test_where_everything_fails_it_is_the_tree_and_not_each_path() -> None:
     pending, now, scans = PendingScans(Debouncer(50 * MS)), 0, 0

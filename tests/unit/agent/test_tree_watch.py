@@ -115,6 +115,7 @@ async def test_catching_up_needs_no_settling(tmp_path: Path):
         assert await t.watch.catch_up() == 0
 
 
+@pytest.mark.system
 @pytest.mark.slow
 async def test_a_root_that_vanishes_pauses_the_tree_and_deletes_nothing(tmp_path: Path):
     async with tree(tmp_path) as t:

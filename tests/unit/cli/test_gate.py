@@ -69,6 +69,7 @@ def test_a_second_gate_is_told_that_the_port_is_in_use(tmp_path: Path, l2sync: R
     assert (code, error) == (78, f"l2sync: {address} is in use by another program, or by another gate\n")
 
 
+@pytest.mark.system
 @pytest.mark.slow
 @pytest.mark.parametrize("how", [signal.SIGINT, signal.SIGTERM])
 def test_a_signal_ends_it_without_a_complaint(how: int, tmp_path: Path, agent: FakeAgent) -> None:
@@ -85,6 +86,7 @@ def test_a_signal_ends_it_without_a_complaint(how: int, tmp_path: Path, agent: F
     assert gate.returncode == 0 and "Traceback" not in rest
 
 
+@pytest.mark.system
 @pytest.mark.slow
 def test_a_reload_takes_new_settings_and_refuses_wrong_ones(tmp_path: Path, agent: FakeAgent) -> None:
     """Given a gate, when its section has a fault at a reload, then it goes on; when that is right again, it changes."""
@@ -131,6 +133,7 @@ def test_a_configuration_that_the_gate_may_not_read_is_told(tmp_path: Path) -> N
     assert "Permission denied; make it readable for the user who runs this" in done.stderr
 
 
+@pytest.mark.system
 @pytest.mark.slow
 def test_a_port_that_is_taken_costs_only_the_broker(tmp_path: Path, agent: FakeAgent) -> None:
     """It is told, with what to do. When the settings name another port, its clients are served."""

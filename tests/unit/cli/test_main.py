@@ -104,6 +104,7 @@ def test_run_names_every_fault_and_is_not_to_be_restarted(l2sync: Run, tmp_path:
         assert f"{config}: {key}: " in err
 
 
+@pytest.mark.system
 @pytest.mark.slow
 def test_no_command_needs_the_packages_of_the_gate_to_tell_its_use() -> None:
     """They may be missing on hosts without a gate."""

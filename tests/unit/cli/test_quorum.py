@@ -71,6 +71,7 @@ def test_who_is_queued_runs_the_command_when_the_lock_is_held(agent: FakeAgent, 
     assert agent.asked[1:3] == [RenewLeaseQuery(17, 1)] * 2
 
 
+@pytest.mark.system
 @pytest.mark.slow
 def test_a_queued_request_outlives_an_election(agent: FakeAgent, l2sync: Run) -> None:
     """The answer to its renewal then comes when a lock of this time would have been given up."""
@@ -102,6 +103,7 @@ def test_without_a_majority_the_exit_status_is_3_and_it_says_who_is_away(
     assert l2sync(*words) == (3, "", f"l2sync: {NO_MAJORITY}\n")
 
 
+@pytest.mark.system
 @pytest.mark.slow
 def test_a_command_is_killed_when_the_lock_cannot_be_renewed(agent: FakeAgent, l2sync: Run) -> None:
     agent.answer = lambda query: lease(17) if isinstance(query, LeaseQuery) else failure("no_majority", NO_MAJORITY)
@@ -127,6 +129,7 @@ def test_a_command_is_ended_when_the_host_wakes_up_after_its_lock_has_ended(
     waking.join()
 
 
+@pytest.mark.system
 @pytest.mark.slow
 def test_a_command_that_has_ended_keeps_its_status_though_the_scan_after_it_takes_long(
     agent: FakeAgent, l2sync: Run, tmp_path: Path

@@ -15,6 +15,8 @@ KINDS = {row.message: kind for kind, row in frames.FRAME_KINDS.items()}
 TWINNED = [*MESSAGES.values(), *PAYLOADS.values(), frames.StreamPrefix(70000, frames.MORE)]
 
 
+@pytest.mark.system
+@pytest.mark.slow
 @given(strategies.bodies)
 def test_a_body_comes_out_as_it_went_in(message):
     assert frames.parse_message(KINDS[type(message)], message.pack()) == message

@@ -134,6 +134,7 @@ def test_the_sniffer_puts_fragments_together(sniffer):
     assert "stream 0 again" in told[-1]
 
 
+@pytest.mark.system
 @pytest.mark.slow
 def test_the_sniffer_reads_a_capture_and_skips_what_is_not_ours(tmp_path):
     others = [Ether(ETHERNET + b"XX" + bytes(60)), Ether(ETHERNET + b"short"), Ether(type=0x0800) / Raw(bytes(40))]

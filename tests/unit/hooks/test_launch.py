@@ -121,6 +121,7 @@ async def test_what_cannot_run_says_why(place: Path) -> None:
         assert outcome.status == 127 and why in b"".join(written)
 
 
+@pytest.mark.system
 async def test_a_hook_that_hangs_is_ended_with_all_its_children(place: Path) -> None:
     script = f"trap '' TERM; (trap '' TERM; setsid sleep 1000) & echo $! >{place}/up; while :; do sleep 0.1; done"
     began = time.monotonic()

@@ -97,6 +97,7 @@ def host(tmp_path: Path) -> Iterator[Host]:
     made.agent.stop()
 
 
+@pytest.mark.system
 def test_a_batch_is_one_run(host: Host) -> None:
     host.hook("all", f"tr '\\0' ' ' >>{host.place}/runs; echo >>{host.place}/runs")
     host.hook("conf", f"tr '\\0' ' ' >>{host.place}/conf; echo >>{host.place}/conf", more='paths = ["*.conf"]')
@@ -112,6 +113,7 @@ def test_a_batch_is_one_run(host: Host) -> None:
     assert host.runs() == ["a b.conf c ", "d "] and host.runs("conf") == ["b.conf "]
 
 
+@pytest.mark.system
 def test_batches_during_a_run_share_the_next_one(host: Host) -> None:
     host.hook("slow", f"tr '\\0' ' ' >>{host.place}/runs; echo >>{host.place}/runs; sleep 1")
     host.up()
@@ -127,6 +129,7 @@ def test_batches_during_a_run_share_the_next_one(host: Host) -> None:
     assert wait(lambda: host.runs()[2:] == ["e "], 20), "nothing is repeated after a restart"
 
 
+@pytest.mark.system
 def test_a_failing_hook_is_told_and_repeated_while_others_go_on(host: Host) -> None:
     host.hook("bad", f"echo x >>{host.place}/bad; echo reason; test -e {host.place}/mended")
     host.hook("good", f"echo x >>{host.place}/runs")
@@ -140,6 +143,7 @@ def test_a_failing_hook_is_told_and_repeated_while_others_go_on(host: Host) -> N
     assert wait(lambda: host.states() == {"ready"}, 20) and len(host.runs("bad")) == 2
 
 
+@pytest.mark.system
 def test_a_reload_changes_only_what_has_changed(host: Host) -> None:
     host.hook("one", f"echo one >>{host.place}/runs; sleep 2; echo end >>{host.place}/runs")
     host.up()
@@ -159,6 +163,7 @@ def test_a_reload_changes_only_what_has_changed(host: Host) -> None:
     assert len(host.agent.hooks) == 2, "the former ones go on"
 
 
+@pytest.mark.system
 def test_a_second_signal_ends_a_run_at_once(host: Host) -> None:
     """Who presses Ctrl-C twice does not want to wait for a long run."""
     host.hook("long", f"echo begun >>{host.place}/runs; sleep 50")
@@ -172,6 +177,7 @@ def test_a_second_signal_ends_a_run_at_once(host: Host) -> None:
     assert host.end(signal.SIGINT) == 0 and time.monotonic() - began < 15
 
 
+@pytest.mark.system
 def test_a_second_runner_is_refused(host: Host) -> None:
     host.hook("one", "true")
     host.up()
@@ -209,6 +215,7 @@ def test_nothing_is_lost_whatever_is_killed(host: Host) -> None:
             state = line
 
 
+@pytest.mark.system
 def test_a_journal_that_was_lost_means_all_paths(host: Host) -> None:
     host.hook("one", f"echo $L2SYNC_EVENT $L2SYNC_ALL_PATHS >>{host.place}/runs")
     host.agent.last = 5000

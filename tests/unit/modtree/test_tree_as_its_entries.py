@@ -33,6 +33,7 @@ def told(tree: ModTree, peer: ModTree) -> list[object]:
     return [by_place, tree.entries(), len(tree), tree.alive, tree.size, tree.conflicts]
 
 
+@pytest.mark.system
 @pytest.mark.slow
 @settings(max_examples=250)
 @given(STEPS)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -10,6 +11,8 @@ from l2sync.modtree import ROOT, Entry, ModTree, ancestors, paths_after, steps
 from .make import entries
 
 
+@pytest.mark.system
+@pytest.mark.slow
 @given(st.lists(entries(), max_size=15), st.integers(1, 6))
 def test_part_after_part_comes_to_every_path_below_the_root_once_and_in_order(found: list[Entry], most: int) -> None:
     tree = ModTree(found)

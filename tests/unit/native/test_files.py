@@ -93,6 +93,7 @@ def mounted(tmp_path):
     subprocess.run(["umount", place], check=True)
 
 
+@pytest.mark.system
 @pytest.mark.root
 def test_a_file_that_does_not_fit_is_removed_and_the_next_one_written(native, mounted):
     with opened(mounted) as fd:
@@ -100,6 +101,7 @@ def test_a_file_that_does_not_fit_is_removed_and_the_next_one_written(native, mo
     assert large is None and small and os.listdir(mounted) == ["small"]
 
 
+@pytest.mark.system
 @pytest.mark.root
 def test_a_file_system_that_is_mounted_at_a_name_is_not_asked(native, directory, mounted):
     assert native.read_signatures(directory, [b"mounted"]) == [b""]

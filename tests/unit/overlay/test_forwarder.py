@@ -46,6 +46,7 @@ def check_each_once(net: Net, first: int, segments: int) -> None:
         assert net.crossings[frame] == segments - 1
 
 
+@pytest.mark.system
 @pytest.mark.slow
 @settings(max_examples=25, deadline=None)
 @given(topologies(), st.integers(0, 1000))

@@ -267,6 +267,7 @@ def test_an_index_that_cannot_be_read_pauses_the_tree(
     assert TreePath(b"f") in a.entries
 
 
+@pytest.mark.system
 @pytest.mark.slow
 def test_a_random_tree_survives_random_changes(pair: Pair) -> None:
     a, b = pair

@@ -128,6 +128,7 @@ def test_wrong_usage_is_named(arguments: list[str], complaint: str, capsys: pyte
     assert complaint in capsys.readouterr().err
 
 
+@pytest.mark.system
 @pytest.mark.slow
 def test_a_picture_is_drawn_of_the_sweeps(tmp_path: Path) -> None:
     pytest.importorskip("matplotlib")

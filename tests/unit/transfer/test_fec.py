@@ -8,8 +8,15 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from l2sync.transfer import fec
-from l2sync.transfer.fec import MOST_SOURCE, MOST_SYMBOLS, BadGeneration, pack_records, restore, symbols_of
+from l2sync.transfer.fec import (
+    MOST_SOURCE,
+    MOST_SYMBOLS,
+    BadGeneration,
+    is_compressed,
+    pack_records,
+    restore,
+    symbols_of,
+)
 
 NUMBERS = st.integers(-2, MOST_SYMBOLS + 50)
 SIZES = st.one_of(st.integers(1, 40), st.sampled_from([1399, 1400, 8960]))
@@ -32,6 +39,7 @@ def test_spans_around_a_gap_restore_a_generation(k: int, lost: int, at: int) -> 
     assert restore(k, 7, spans) == content
 
 
+@pytest.mark.system
 @pytest.mark.slow
 @given(
     st.one_of(st.integers(-1, 300), st.sampled_from([MOST_SYMBOLS - 1, MOST_SYMBOLS, MOST_SYMBOLS + 1])),
@@ -79,17 +87,11 @@ def test_the_largest_generations_are_restored(k: int) -> None:
     assert restore(k, 1, {first: symbols_of(content, k, first, k)}) == content
 
 
-def test_of_incompressible_content_only_a_sample_is_compressed(monkeypatch: pytest.MonkeyPatch) -> None:
-    compressor, sizes = vars(fec)["_COMPRESSOR"], []
-
-    class Counting:
-        def compress(self, data):
-            sizes.append(len(data))
-            return compressor.compress(data)
-
-    monkeypatch.setattr(fec, "_COMPRESSOR", Counting())
-    assert len(pack_records([(0, 0, Random(1).randbytes(260_000))], True, 1440, doubtful=True)) > 260_000
-    assert sum(sizes) < 5000
+def test_of_doubtful_content_only_a_sample_is_tried() -> None:
+    """Distant repeats show the difference: the whole would shrink, and a sample doesn't."""
+    records = [(0, 0, Random(1).randbytes(70_000) * 3)]
+    assert is_compressed(pack_records(records, True, 1440))
+    assert not is_compressed(pack_records(records, True, 1440, doubtful=True))
 
 
 @pytest.mark.parametrize("at", range(0, 200_000, 25_000))

@@ -7,6 +7,7 @@ import sys
 from pathlib import Path
 
 import msgspec
+import pytest
 import schemathesis
 from schemathesis.core.result import Ok
 
@@ -19,6 +20,8 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[4] / "tools"))
 from generators import api
 
 
+@pytest.mark.system
+@pytest.mark.slow
 def test_the_description_can_be_loaded_and_has_each_operation() -> None:
     operations = api.operations()
     described = json.loads(msgspec.json.encode(openapi(operations, "/l2sync/v1")))

@@ -82,6 +82,7 @@ async def statuses(url: str, user: int) -> list[int]:
     return [int(line) for line in done.stdout.split()]
 
 
+@pytest.mark.system
 @pytest.mark.root
 @pytest.mark.slow
 async def test_a_user_of_this_host_may_do_over_http_what_he_may_do_over_the_control_socket(tmp_path: Path) -> None:
@@ -327,6 +328,8 @@ _NAMES = st.sampled_from(
 _GUARDED = app()
 
 
+@pytest.mark.system
+@pytest.mark.slow
 @given(st.lists(st.tuples(_NAMES, _TEXTS), max_size=8), st.sampled_from(["GET", "POST", "HEAD", "OPTIONS", "\xff"]))
 def test_no_header_lets_a_stranger_in(headers: list[tuple[str, str]], method: str) -> None:
     """Given somebody at another host without a token, whatever he sends, he is refused."""

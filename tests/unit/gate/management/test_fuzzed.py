@@ -67,6 +67,7 @@ def site() -> Site:
     return Site(management_routes(agent))
 
 
+@pytest.mark.system
 @pytest.mark.slow
 @settings(max_examples=500, deadline=None, suppress_health_check=list(HealthCheck))
 @given(route=st.sampled_from(ROUTES), body=BODIES, headers=HEADERS, query=st.dictionaries(st.just("vm_id"), st.text()))

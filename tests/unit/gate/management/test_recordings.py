@@ -114,6 +114,7 @@ async def test_it_answers_as_the_server_but_for_known_differences(name: str) -> 
     assert not [one for one in await differences(name) if one.startswith("unknown")]
 
 
+@pytest.mark.system
 @pytest.mark.slow
 async def test_each_listed_difference_still_occurs() -> None:
     seen = set.union(*[await differences(name) for name in load()])

@@ -63,6 +63,7 @@ async def test_a_request_that_is_repeated_is_answered_once_at_a_time(
     assert pair.asked == [b"x"]
 
 
+@pytest.mark.system
 @pytest.mark.slow
 async def test_all_hosts_together_have_one_limit(nursery: trio.Nursery, autojump_clock: MockClock) -> None:
     pair, endless = Pair(nursery, lambda packet: not packet.endswith(b"c")), bytes(10 << 20) + b"c"

@@ -61,6 +61,7 @@ async def test_a_message_for_a_client_that_has_gone_is_given_back(tmp_path: Path
         assert (await bench.ask("RECV"))["payload"] == "a"
 
 
+@pytest.mark.system
 @pytest.mark.slow
 async def test_hundreds_of_waiting_clients_keep_nobody_waiting(tmp_path: Path) -> None:
     async with broker(tmp_path) as bench, trio.open_nursery() as nursery:
@@ -93,6 +94,7 @@ async def test_clients_of_many_queues_take_turns(tmp_path: Path, monkeypatch: py
         assert got == ["x"] * 12
 
 
+@pytest.mark.system
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(5))
 async def test_no_message_is_held_for_a_client_that_has_gone(tmp_path: Path, seed: int) -> None:
@@ -100,19 +102,21 @@ async def test_no_message_is_held_for_a_client_that_has_gone(tmp_path: Path, see
     chance, got = random.Random(seed), list[int]()
 
     async def client(receiving: Receiving, number: int) -> None:
-        # The first one is patient, so that a message is received however slow the machine is.
-        await trio.sleep(chance.random() / 10 if number else 0)
-        with trio.move_on_after(chance.random() if number else 60):
+        await trio.sleep(chance.random() / 10)
+        with trio.move_on_after(chance.random()):
             query = ReceiveMessageQuery(number % 3, f"client {number}", wait_s=30, max_deliveries=number % 2)
             got.append((await receiving.receive(query)).token)
 
     async with running(tmp_path / "sock") as agent, trio.open_nursery() as nursery:
         receiving = Receiving(tmp_path / "sock")
         nursery.start_soon(receiving.run)
+        # One client stays, so that a message is held however slow the machine is.
+        agent.answer(SendMessageQuery(0, b"x"))
+        got.append((await receiving.receive(ReceiveMessageQuery(0, "patient", wait_s=60))).token)
         async with trio.open_nursery() as clients:
             for number in range(300):
                 clients.start_soon(client, receiving, number)
-            for number in range(200):
+            for number in range(199):
                 await trio.sleep(0.001)
                 agent.answer(SendMessageQuery(number % 3, b"x"))
         nursery.cancel_scope.cancel()

@@ -84,6 +84,7 @@ def test_what_a_command_has_left_behind_ends_though_the_lock_is_renewed_just_the
         assert process.poll() == 3
 
 
+@pytest.mark.system
 def test_a_command_that_was_told_to_end_does_not_go_on_when_the_lock_is_renewed_late(tmp_path: Path) -> None:
     with running(STUBBORN.format(tmp_path / "up")) as process:
         assert wait((tmp_path / "up").exists, 10)

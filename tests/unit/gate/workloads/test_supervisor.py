@@ -145,6 +145,7 @@ async def test_what_a_host_does_not_understand_ends_there_and_its_last_run_is_ke
         assert (await store.last_run("shop")).ended_at
 
 
+@pytest.mark.system
 async def test_a_workload_goes_on_though_it_cannot_be_measured(tmp_path: Path) -> None:
     class Unmeasured(ProcessEngine):
         async def start(self, *given: Any) -> Any:
@@ -164,6 +165,7 @@ async def test_a_workload_goes_on_though_it_cannot_be_measured(tmp_path: Path) -
         assert supervisor.keepers["shop"].running is not None
 
 
+@pytest.mark.system
 async def test_many_workloads_that_end_at_once_leave_connections_to_renew_their_locks() -> None:
     class Busy(QuorumSettings):
         flushes = most = 0

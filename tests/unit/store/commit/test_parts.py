@@ -41,6 +41,8 @@ def entry(path: bytes, chunks: list[Chunk] | None = None, kind: Kind = Kind.FILE
     return Entry(TreePath(path), kind, size=size, chunks=pack_chunks(chunks), version=version, author="a", dot=(5, 1))
 
 
+@pytest.mark.system
+@pytest.mark.slow
 @given(st.integers(0, MOST_SIZE), st.integers(0, MOST_SIZE))
 def test_a_file_has_a_bounded_number_of_chunks_of_a_bounded_length(size: int, before: int) -> None:
     length = chunk_size(size)

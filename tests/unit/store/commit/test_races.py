@@ -389,6 +389,7 @@ def test_a_target_that_no_file_system_can_hold_fails_alone(synced: Pair) -> None
     assert (b.root / "f").read_text() == "theirs"
 
 
+@pytest.mark.system
 @pytest.mark.slow
 def test_a_directory_swapped_for_a_link_again_and_again_leads_nowhere(synced: Pair, tmp_path: Path) -> None:
     a, b = synced

@@ -42,6 +42,7 @@ def test_a_failed_transaction_leaves_no_trace(tmp_path: Path, monkeypatch: pytes
     assert (index.row(TreePath(b"a")), heard, index.outbox.after(0)) == (None, [], [])
 
 
+@pytest.mark.system
 @pytest.mark.slow
 @given(st.lists(st.one_of(st.integers(0, 5), st.none()), max_size=20), st.integers(0, 25))
 def test_what_was_not_taken_is_there_or_a_batch_says_that_anything_may_have_changed(

@@ -40,6 +40,7 @@ REQUESTS = st.builds(
 PARTS = st.lists(REQUESTS | VALUES.map(json.dumps).map(str.encode) | st.binary(), min_size=1, max_size=3).map(tuple)
 
 
+@pytest.mark.system
 @pytest.mark.slow
 @settings(max_examples=300, deadline=None, suppress_health_check=list(HealthCheck))
 @given(parts=PARTS, ours=st.booleans())
