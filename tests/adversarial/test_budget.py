@@ -198,6 +198,8 @@ def test_who_sends_much_and_finishes_it_is_neither_dropped_nor_accused() -> None
     others that have to make room."""
     world, names = many_names(16)
     first = world.hosts[0]
+    # At an unlimited rate the window alone would exceed this small budget, before the others hold any of it.
+    node(first).outgoing_batches.pacing.limit(8_000_000)
     world.write(first, b"large", Random(1).randbytes(3 * BUDGET))
     for _ in range(400):
         for name in names:
