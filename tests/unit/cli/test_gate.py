@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 import os
-import shutil
 import signal
 import socket
 import subprocess
 import sys
-import tempfile
 from collections.abc import Callable
 from pathlib import Path
 from typing import IO
@@ -16,6 +14,7 @@ from typing import IO
 import pytest
 
 from .conftest import FakeAgent
+from .unprivileged import COMMAND as UNPRIVILEGED
 
 Run = Callable[..., tuple[int, str, str]]
 
@@ -121,14 +120,8 @@ def _read_until(lines: IO[str], word: str) -> str:
 def test_a_configuration_that_the_gate_may_not_read_is_told(tmp_path: Path) -> None:
     file = configured(tmp_path, "")
     file.chmod(0o600)
-    place = tempfile.mkdtemp(prefix="l2s-gate-")  # not in tmp_path, which is root's alone
-    try:
-        shutil.move(file, place)
-        os.chmod(place, 0o755)
-        command = [sys.executable, "-m", "l2sync.cli", "gate", "--config", f"{place}/{file.name}"]
-        done = subprocess.run(command, capture_output=True, text=True, check=False, user=5, group=5, extra_groups=[])
-    finally:
-        shutil.rmtree(place)
+    os.chown(file, 5, 5)
+    done = subprocess.run([*UNPRIVILEGED, "gate", "--config", file], capture_output=True, text=True, check=False)
     assert (done.returncode, done.stdout) == (78, "")
     assert "Permission denied; make it readable for the user who runs this" in done.stderr
 

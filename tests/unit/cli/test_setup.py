@@ -7,7 +7,6 @@ import os
 import re
 import shlex
 import subprocess
-import sys
 import tempfile
 from collections.abc import Callable
 from pathlib import Path
@@ -24,6 +23,8 @@ from l2sync.agent.host.key_file import read_keys, write_key
 from l2sync.cli.base.gate_settings import read_gate_settings
 from l2sync.cli.setup import init
 from l2sync.cli.setup.host_checks import host_faults
+
+from .unprivileged import COMMAND as UNPRIVILEGED
 
 Run = Callable[..., tuple[int, str, str]]
 
@@ -86,12 +87,13 @@ def test_init_keeps_a_key_that_was_copied_here(l2sync: Run, tmp_path: Path, flag
 @pytest.mark.root
 @pytest.mark.parametrize("mode", [0o755, 0o700], ids=["the file", "its directory"])
 def test_a_user_who_may_not_read_the_key_is_told_so_and_not_of_an_option(mode: int) -> None:
-    code = "import os, sys; from l2sync.cli.main import run; os.setuid(12345); sys.exit(run(sys.argv[1:]))"
     with tempfile.TemporaryDirectory(prefix="l2s-init-") as place:
         write_key(Path(place, "key"))
+        for owned in (Path(place, "key"), place):
+            os.chown(owned, 12345, 12345)
         os.chmod(place, mode)
         flags = ["--config", f"{place}/c.toml", "--key-file", f"{place}/key", "--cluster", "web", "--interface", "lo"]
-        command = [sys.executable, "-c", code, "init", *flags, "--tree", "www=/srv/www"]
+        command = [*UNPRIVILEGED, "init", *flags, "--tree", "www=/srv/www"]
         done = subprocess.run(command, check=False, capture_output=True, text=True)
     assert done.returncode and "--key-file" not in done.stderr and "Traceback" not in done.stderr
     assert f"{place}/key: " in done.stderr and "ermission denied" in done.stderr

@@ -9,6 +9,7 @@ import pytest
 
 from l2sync.link import LinkDown, PacketLink
 from l2sync.link.ethernet.bpf import Port, Sieve, accepts, assemble, instructions
+from l2sync.testing.agents import wait
 from l2sync.testing.lab import INTERFACE
 
 from .harness import ETHERTYPE, TAG, PacketBench, is_down, payload, reopen
@@ -97,8 +98,15 @@ class TestOnRealSockets:
         assert packet_bench.links[1].send(payload(1))
         packet_bench.links[0].send(payload(2))
         host.plug_cable()
-        packet_bench.links[0].send(payload(3))
-        assert [data for data, _ in packet_bench.collect(1, 1)] == [payload(3)]
+        received = []
+
+        def arrives() -> bool:
+            packet_bench.links[0].send(payload(3))
+            received.extend(data for data, _ in packet_bench.collect(1, 0))
+            return bool(received)
+
+        assert wait(arrives), "the kernel brings a port up in the background"
+        assert set(received) == {payload(3)}
 
     def test_what_the_receive_buffer_cannot_hold_is_counted(self, packet_bench: PacketBench) -> None:
         link = packet_bench.links[1]
