@@ -26,7 +26,7 @@ def run(tmp_path):
     shutil.copy(ROOT / "tools/test", tmp_path / "tools")
 
     def call(*words, status=0):
-        environment = {"PATH": f"{tmp_path}/bin:/usr/bin:/bin", "STATUS": str(status)}
+        environment = {"PATH": f"{tmp_path}/bin:/usr/bin:/bin", "STATUS": str(status), "TMPDIR": str(tmp_path)}
         return subprocess.run([tmp_path / "tools/test", *words], env=environment, capture_output=True, text=True)
 
     return call
