@@ -392,7 +392,7 @@ async def test_what_is_known_of_others_is_written_as_soon_as_it_can_be(autojump_
         b.remember = remember
         b.poke(api.RememberIds({"a": 1}))
         await until(lambda: b.driver.effect_runner.stuck is not None)
-        await until(lambda: b.remembered == [{"a": 1}])
+        await until(lambda: b.driver.effect_runner.stuck is None)
         await trio.sleep(10)
         assert b.remembered == [{"a": 1}] and b.driver.effect_runner.stuck is None
 
