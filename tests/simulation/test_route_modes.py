@@ -147,8 +147,9 @@ def test_a_card_that_filters_multicast_is_named_and_the_others_do_not_wait_for_i
 
 @pytest.mark.system
 @pytest.mark.slow
-def test_congestion_is_not_taken_for_a_filter() -> None:
-    world = World(4, seed=1, rules=Rules(rate=100_000_000, loss=0.3))
+@pytest.mark.parametrize("seed", [0, 1])
+def test_congestion_is_not_taken_for_a_filter(seed: int) -> None:
+    world = World(4, seed=seed, rules=Rules(rate=100_000_000, loss=0.3))
     world.start()
     settled(world)
     copied(world, 1_500_000)

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from enum import Enum
-from statistics import median
+from math import comb
+from statistics import median_low
 
 from l2sync.frames import FRAME_KINDS, Tally
 
@@ -15,6 +16,8 @@ MEASURING = frozenset(kind for kind, row in FRAME_KINDS.items() if row.one_addre
 """Frames that test whether an address works. So they go to that address only."""
 UNCOUNTED = frozenset(kind for kind, row in FRAME_KINDS.items() if not row.counted)
 """Frames to all nodes that a relay chain doesn't pass on, and that aren't counted when reception is measured."""
+_SIGNIFICANCE = 0.001
+"""A mode fails only if random loss would give so large a difference less often than this."""
 
 
 class FanOut(Enum):
@@ -58,20 +61,24 @@ class ProbeResult:
 
 
 def judge(trial: PathProbe) -> ProbeResult:
-    """Evaluate a path probe. At each receiver, a mode fails if it delivered less than half as much as the best one."""
+    """Evaluate a path probe. At each receiver, a mode fails if it delivered less than half as much as the best one.
+
+    A receiver does not count if random loss may explain such a difference.
+    """
     alone = [tally.unicast for session, tally in trial.answers.items() if session in trial.sampled]
-    usual = median(alone) if alone else 0
+    usual = median_low(alone) if alone else 0
     deaf: dict[FanOut, list[int]] = {FanOut.BROADCAST: [], FanOut.MULTICAST: []}
     judged = 0
     for session, tally in trial.answers.items():
         unicast = tally.unicast if session in trial.sampled else usual
         best = max(tally.broadcast, tally.multicast, unicast)
-        if best < trial.count / 2:
+        arrived = {FanOut.BROADCAST: tally.broadcast, FanOut.MULTICAST: tally.multicast}
+        failing = [way for way, got in arrived.items() if got < best / 2]
+        if best < trial.count / 2 or any(_p_value(arrived[way], best, trial.count) > _SIGNIFICANCE for way in failing):
             continue
         judged += 1
-        for way, got in ((FanOut.BROADCAST, tally.broadcast), (FanOut.MULTICAST, tally.multicast)):
-            if got < best / 2:
-                deaf[way].append(session)
+        for way in failing:
+            deaf[way].append(session)
     works = {way for way, sessions in deaf.items() if judged and len(sessions) <= judged // 20}
     if judged and usual >= trial.count / 2:
         works.add(FanOut.CHAIN)
@@ -81,6 +88,12 @@ def judge(trial: PathProbe) -> ProbeResult:
     }
     nothing = frozenset(way for way, any_heard in heard.items() if not any_heard)
     return ProbeResult(judged, {way: tuple(found) for way, found in deaf.items()}, nothing, frozenset(works))
+
+
+def _p_value(fewer: int, more: int, count: int) -> float:
+    """Fisher's exact test, one-sided: how likely two bursts of ``count`` frames differ so much at equal loss rates."""
+    total = min(fewer, count) + min(more, count)
+    return sum(comb(count, k) * comb(count, total - k) for k in range(min(fewer, count) + 1)) / comb(2 * count, total)
 
 
 def choose(verdict: ProbeResult, first: FanOut, now: FanOut) -> FanOut:

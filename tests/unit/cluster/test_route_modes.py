@@ -12,10 +12,10 @@ from l2sync.frames import Tally
 COUNT = 24
 
 
-def verdict(*arrived: tuple[int, int, int], sampled: int = 4) -> ProbeResult:
+def verdict(*arrived: tuple[int, int, int], sampled: int = 4, count: int = COUNT) -> ProbeResult:
     """Of peers that got so many by unicast, broadcast and multicast; only the first few were sent unicast."""
     sessions = frozenset(range(len(arrived)))
-    trial = PathProbe(1, COUNT, frozenset(range(min(sampled, len(arrived)))), sessions, [], 0)
+    trial = PathProbe(1, count, frozenset(range(min(sampled, len(arrived)))), sessions, [], 0)
     for session, (unicast, broadcast, multicast) in enumerate(arrived):
         trial.answers[session] = Tally(1, 0, 1400, unicast if session < sampled else 0, broadcast, multicast)
     return judge(trial)
@@ -37,6 +37,17 @@ def verdict(*arrived: tuple[int, int, int], sampled: int = 4) -> ProbeResult:
 )
 def test_the_first_way_that_works_for_all_is_taken(arrived: list[tuple[int, int, int]], taken: FanOut) -> None:
     assert choose(verdict(*arrived), FanOut.BROADCAST, FanOut.BROADCAST) is taken
+
+
+@pytest.mark.parametrize("arrived", [(7, 6, 2), (8, 6, 3), (8, 3, 8), (5, 1, 4)], ids=str)
+def test_a_difference_that_random_loss_explains_decides_nothing(arrived: tuple[int, int, int]) -> None:
+    found = verdict(arrived, count=8)
+    assert not any(found.unreachable.values())
+    assert all(choose(found, FanOut.BROADCAST, now) is now for now in FanOut)
+
+
+def test_a_short_probe_finds_a_mode_that_is_blocked() -> None:
+    assert choose(verdict((8, 0, 7), count=8), FanOut.BROADCAST, FanOut.BROADCAST) is FanOut.MULTICAST
 
 
 def test_the_way_configured_comes_first() -> None:
