@@ -56,7 +56,8 @@ async def test_hooks_are_as_the_runner_says_only_while_there_is_one() -> None:
     assert reports.hooks() == (HookInfo("nginx", "not running", 7, 1, "status 1"),)
 
 
-async def test_a_reload_answers_whoever_runs_the_hooks(tmp_path: Path) -> None:
+async def test_a_reload_answers_whoever_runs_the_hooks(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(server, "is_root", lambda stream: True)
     async with agent(tmp_path) as bench:
         reports = bench.control_service.hook_reports
         reports.configure(1)

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import os
-import pwd
 import signal
 import subprocess
 import sys
@@ -13,11 +11,12 @@ from pathlib import Path
 import pytest
 
 from l2sync.schema.requests import success
+from tests.own_user import own_name
 
 from .conftest import STATUS, FakeAgent
 
 Run = Callable[..., tuple[int, str, str]]
-ME = pwd.getpwuid(os.geteuid()).pw_name
+ME = own_name()
 
 
 @pytest.fixture

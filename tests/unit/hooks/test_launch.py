@@ -20,9 +20,10 @@ from l2sync.hooks.launch import Busy, Launcher, Outcome
 from l2sync.hooks.schedule import Schedule, Work
 from l2sync.schema.events import Event, EventsTold
 from l2sync.testing.agents import wait
+from tests.own_user import own_name
 
 pytestmark = pytest.mark.slow
-ME = pwd.getpwuid(os.geteuid()).pw_name
+ME = own_name()
 needs_root = pytest.mark.root
 
 

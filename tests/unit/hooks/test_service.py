@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import os
-import pwd
 import random
 import signal
 import subprocess
@@ -15,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from l2sync.testing.agents import wait
+from tests.own_user import own_name
 
 from .journal import JournalAgent
 
@@ -56,7 +55,7 @@ class Host:
 
     def hook(self, name: str, script: str, tree: str = "www", more: str = "") -> None:
         """Configure a hook. ``script``: without quotes."""
-        me = pwd.getpwuid(os.geteuid()).pw_name
+        me = own_name()
         with open(self.config, "a") as file:
             file.write(HOOK.format(name=name, tree=tree, user=me, script=script, more=more))
 

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import os
-import pwd
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
@@ -12,8 +10,9 @@ import pytest
 
 from l2sync.agent.config.file import load_config
 from l2sync.hooks.settings import hook_faults
+from tests.own_user import own_name
 
-ME = pwd.getpwuid(os.geteuid()).pw_name
+ME = own_name()
 CONFIG = """\
 [cluster]
 name = "c"

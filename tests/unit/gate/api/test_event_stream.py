@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+import os
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -18,12 +19,15 @@ from structlog.testing import capture_logs
 
 from l2sync.gate.api.event_stream import EventStream, TellFunction
 from l2sync.gate.http import body_limit
+from l2sync.gate.http.local_users import user_name
 from l2sync.gate.http.roles import Role, needs
 from l2sync.gate.http.server import build_app, open_sockets, serve
 from l2sync.gate.http.settings import HttpSettings
 from l2sync.gate.shared_turns import caller_name
 from tests.unit.agent.fakes import until
 from tests.unit.gate.http.test_server import make_certificates
+
+ME = user_name(os.geteuid()).encode()
 
 
 class Teller:
@@ -56,15 +60,20 @@ async def served(teller: Teller, settings: HttpSettings) -> AsyncIterator[str]:
         nursery.cancel_scope.cancel()
 
 
+def http_streams() -> set[HTTPStream]:
+    return {one for one in gc.get_objects() if type(one) is HTTPStream}
+
+
 @pytest.mark.parametrize("tls", [False, True], ids=["plain", "TLS"])
 async def test_an_answer_goes_on_without_its_request(tmp_path: Path, tls: bool) -> None:
     teller, settings = Teller(), make_certificates(tmp_path) if tls else HttpSettings(listen=("127.0.0.1:0",))
     verify = settings.client_tls() if tls else True
+    of_other_tests = http_streams()
     async with served(teller, settings) as url, httpx2.AsyncClient(verify=verify, trust_env=False) as client:
         async with client.stream("GET", url) as answer:
             parts = answer.aiter_raw()
-            assert await anext(parts) == (b"certificate host" if tls else b"root")
-            assert not [one for one in gc.get_objects() if type(one) is HTTPStream]
+            assert await anext(parts) == (b"certificate host" if tls else ME)
+            assert http_streams() <= of_other_tests
             teller.may_end.set()
             assert [part async for part in parts] == [b"end"]
         teller.may_end = trio.Event()
@@ -82,8 +91,8 @@ async def test_each_version_of_http_gets_the_answer_in_its_form() -> None:
     teller = Teller()
     teller.may_end.set()
     async with served(teller, HttpSettings(listen=("127.0.0.1:0",))) as url:
-        assert await ask(b"GET / HTTP/1.0") == b"rootend"
-        assert await ask(b"GET / HTTP/1.1") == b"4\r\nroot\r\n3\r\nend\r\n0\r\n\r\n"
+        assert await ask(b"GET / HTTP/1.0") == ME + b"end"
+        assert await ask(b"GET / HTTP/1.1") == b"%x\r\n%s\r\n3\r\nend\r\n0\r\n\r\n" % (len(ME), ME)
         assert await ask(b"HEAD / HTTP/1.1") == b""
 
 

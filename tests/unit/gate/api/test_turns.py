@@ -38,9 +38,11 @@ async def test_who_asks_for_what_takes_long_keeps_nobody_else_waiting(tmp_path: 
     (tmp_path / "tokens").write_bytes(write_tokens({name: token for name, (_, token) in made.items()}))
     async with gate(tmp_path, tokens=str(tmp_path / "tokens")) as bench, trio.open_nursery() as nursery:
         bench.node.answer = lambda request: []  # it never ends
+        ended = []
 
         async def ask(text: str) -> None:
-            await bench.client.get("/l2sync/v1/why?path=t:x", headers={"Authorization": f"Bearer {text}"})
+            await bench.client.get("/l2sync/v1/why?path=t:x", headers={"Authorization": f"Bearer {text}"}, timeout=None)
+            ended.append(text)
 
         for text, _ in made.values():
             for _ in range(20):
@@ -48,6 +50,6 @@ async def test_who_asks_for_what_takes_long_keeps_nobody_else_waiting(tmp_path: 
         while len(bench.agent.of(api.WhyRequest)) < 12:  # noqa: ASYNC110
             await trio.sleep(0.01)
         await trio.sleep(0.1)
-        with trio.fail_after(2):
-            assert await bench.get("conflicts", tree="t") == []
+        assert await bench.get("conflicts", tree="t") == []
+        assert not ended
         nursery.cancel_scope.cancel()
