@@ -28,6 +28,12 @@ _FOUND = "?"
 _MOST_AUTHOR = 255
 MOVED = 1 << 40
 """A flag in the size of a tombstone, beside the time: the path was moved, and its content isn't lost (decision 83)."""
+POINTER_STRIDE = 256
+"""The counter of a write is a multiple of this if the write is a pointer, and only then (decision 121).
+
+Earlier releases keep such a counter as any other. One in so many of their own writes passes for a pointer, which can
+only delay it.
+"""
 _RECORD = struct.Struct(">32sI")
 CONTENT_NAME = b"user.l2sync.content"
 """An extended attribute that exists only in entries, never on files: see `with_name`."""
@@ -48,7 +54,7 @@ class Kind(IntEnum):
     SOCKET = 7
 
 
-TOMBSTONE, FILE, DIR = Kind.TOMBSTONE, Kind.FILE, Kind.DIR
+TOMBSTONE, FILE, DIR, LINK = Kind.TOMBSTONE, Kind.FILE, Kind.DIR, Kind.LINK
 """For code that runs for each entry: looking up a member of an enumeration takes as long as a function call."""
 
 
@@ -178,6 +184,13 @@ class Entry(Observation, frozen=True, dict=True):
     def moved(self) -> bool:
         """Whether the path was deleted by a move to another path in the tree."""
         return self.deleted and bool(self.size & MOVED)
+
+    @property
+    def is_pointer(self) -> bool:
+        """Whether this is a symbolic link or a part of a rename, which becomes visible only after all older changes."""
+        if self.kind is LINK or (self.kind is TOMBSTONE and self.size & MOVED):
+            return True
+        return self.dot[1] % POINTER_STRIDE == 0 and self.dot[1] > 0
 
     @property
     def found(self) -> bool:
