@@ -30,6 +30,8 @@ class Observed:
     """The number of the `Rescan` that this answers. That scan began after all disk work asked for before."""
     unwitnessed: frozenset[TreePath] = frozenset()
     """Paths that vanished while no agent watched them. They don't count as deleted by a user (decision 73)."""
+    renamed: frozenset[TreePath] = frozenset()
+    """The observed paths that got their name by a rename within the tree, and those below a renamed directory."""
 
 
 @dataclass(frozen=True, slots=True)
