@@ -26,6 +26,7 @@ _CAPABILITIES = {
     "CAP_DAC_OVERRIDE": (1, True, "files of other users cannot be read and written"),
     "CAP_FOWNER": (3, True, "modes and times of other users' files cannot be set"),
     "CAP_FSETID": (4, False, "set-group-id bits are lost"),
+    "CAP_LEASE": (28, False, "files that other users have open for writing can be replaced or removed"),
     "CAP_NET_ADMIN": (12, False, "the receive buffer stays small, so frames are lost and sent again"),
     "CAP_NET_RAW": (13, True, "frames cannot be sent or received"),
 }
