@@ -56,6 +56,19 @@ from .membership import (
 from .path_probe import MOST_PARTS, Asking, Chain, Part, Probe, Probed, ProbePath, Tally
 from .path_query import MOST_BELOW, MOST_NOTES, Below, Note, Query, Remark, Report, Standing
 from .ping_ack import Ack, KnownKey, Ping, TreeState
+from .ping_extensions import (
+    ALL_FEATURES,
+    NO_OPTIONS,
+    Feature,
+    TreeNote,
+    TreeOption,
+    features_in,
+    features_state,
+    note_in,
+    note_state,
+    note_tag,
+    tree_tag,
+)
 from .registry import FRAME_KINDS, FROM_ANYBODY, STREAMED, UNHURRIED, FrameKind, Owner, parse_message
 from .schema import Message
 from .survey import Outline, Outlook, Survey, Surveyed
@@ -90,6 +103,7 @@ from .updtree import (
 )
 
 __all__ = [
+    "ALL_FEATURES",
     "CROSSED",
     "DATA_OVERHEAD",
     "ETHERTYPE",
@@ -109,6 +123,7 @@ __all__ = [
     "MOST_NOTES",
     "MOST_PARTS",
     "NOID",
+    "NO_OPTIONS",
     "OVERHEAD",
     "PREFIX_SIZE",
     "SALT_SIZE",
@@ -135,6 +150,7 @@ __all__ = [
     "Done",
     "Echo",
     "Entries",
+    "Feature",
     "Form",
     "FrameKind",
     "Header",
@@ -177,6 +193,8 @@ __all__ = [
     "Surveyed",
     "SymbolSpan",
     "Tally",
+    "TreeNote",
+    "TreeOption",
     "TreeState",
     "Unlockall",
     "Updtree",
@@ -184,6 +202,8 @@ __all__ = [
     "Want",
     "Welcome",
     "cluster_tag",
+    "features_in",
+    "features_state",
     "format_key",
     "fragment",
     "group_address",
@@ -191,6 +211,9 @@ __all__ = [
     "keep_on_segment",
     "key_check",
     "load_keys",
+    "note_in",
+    "note_state",
+    "note_tag",
     "pack_data",
     "pack_header",
     "pack_prefix",
@@ -202,5 +225,6 @@ __all__ = [
     "parse_message",
     "parse_prefix",
     "split_data",
+    "tree_tag",
     "unpack_updtree",
 ]

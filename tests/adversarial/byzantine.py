@@ -17,11 +17,11 @@ from l2sync.frames import (
     fragment,
     pack_prefix,
     pack_updtree,
+    tree_tag,
 )
 from l2sync.frames.fragments import MORE
 from l2sync.modtree import Entry, pack_entry
 from l2sync.node import Node
-from l2sync.node.tree.shared_tree import tree_tag
 from l2sync.testing.world import KEY, Host, World
 
 WWW = tree_tag("www")

@@ -6,10 +6,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from l2sync.frames import NOID, Kind, Survey
+from l2sync.frames import NOID, Kind, Survey, tree_tag
 from l2sync.modtree import ModTree, TreePath, walk_after
 from l2sync.node.queries import survey
-from l2sync.node.tree.shared_tree import tree_tag
 from l2sync.testing.world import MS, SECOND, World
 from tests.simulation.test_preview import visitor, visits
 from tests.simulation.test_world import settled

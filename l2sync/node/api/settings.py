@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import Literal, NamedTuple, TypeAlias
 
+from l2sync.frames import NO_OPTIONS, TreeOption
 from l2sync.modtree import ModTree, TreePath
 
 BatchKey: TypeAlias = tuple[int, int]
@@ -71,6 +72,8 @@ class TreeSetup:
     """Why the tree has stopped, with its index unread, until `TakeUp`; None if it works."""
     kept: KeptBack | None = None
     """The deletions that were held when the last run ended."""
+    options: TreeOption = NO_OPTIONS
+    """The options on which nodes must agree. The tree is synced only with nodes that have the same."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,7 +9,7 @@ from enum import IntEnum, IntFlag
 from random import Random
 
 from l2sync.cluster import Cluster, LockEntry, Peer, PeerState, SelfState
-from l2sync.frames import Kind, LocalError, TreeState
+from l2sync.frames import ALL_FEATURES, Feature, Kind, LocalError, TreeState, features_in
 from l2sync.node.api import SECOND, Effect, NodeSettings, Notify
 from l2sync.node.tree.shared_tree import SharedTree
 
@@ -66,6 +66,8 @@ class Context:
     """The time (ns) of the call to the node that is at work."""
     timed_at: int = 0
     """The time (ns) of the last `handle_timer`. Deadlines count from here, so asking for them does not move them."""
+    features: Feature = ALL_FEATURES
+    """The features that this node announces. Tests set fewer before the start, to stand for an older agent."""
     _acquainted: bool = False
     by_tag: dict[int, SharedTree] = field(default_factory=dict)
 
@@ -102,6 +104,11 @@ class Context:
 
     def online(self) -> Iterator[Peer]:
         return (peer for peer in self.cluster.peers.values() if peer.state is PeerState.ONLINE)
+
+    def supports(self, peer: Peer | int, feature: Feature) -> bool:
+        """Whether a peer, or the one with this id, announces a feature. False before its first ping, and if offline."""
+        known = self.cluster.peers.get(peer) if isinstance(peer, int) else peer
+        return known is not None and feature in features_in(known.trees)
 
     def acquainted(self) -> bool:
         """Whether all nodes that were online when this one joined have announced their trees.

@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from l2sync.base.wakeups import Wake
 from l2sync.cluster import Event, Joined
-from l2sync.frames import TreeState
+from l2sync.frames import TreeNote, TreeState, features_state, note_state
 from l2sync.node.api import DiskEvent
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context, TreeFlag, TreeReadiness
@@ -72,6 +72,10 @@ class DigestAnnouncer(Component):
             TreeState(shared.tag, shared.digest, shared.tree.alive, _readiness(shared), shared.replica)
             for shared in self.ctx.trees.values()
         ]
+        notes = ((shared.note_tag, TreeNote(shared.setup.options)) for shared in self.ctx.trees.values())
+        states += [note_state(tag, note) for tag, note in notes if note != TreeNote()]
+        if self.ctx.features:
+            states.append(features_state(self.ctx.features))
         self.ctx.cluster.announce(states, now)
 
 

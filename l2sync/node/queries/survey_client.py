@@ -20,10 +20,10 @@ from l2sync.frames import (
     Surveyed,
     group_address,
     parse_header,
+    tree_tag,
 )
 from l2sync.modtree import ROOT, Entry, InvalidPath, TreePath
 from l2sync.node.api import MS, SECOND
-from l2sync.node.tree.shared_tree import tree_tag
 
 from .survey import MOST_UNTOLD, from_outline
 

@@ -8,9 +8,9 @@ from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 
 import msgspec
-from blake3 import blake3
 
 from l2sync.base.transitions import Transitions
+from l2sync.frames import note_tag, tree_tag
 from l2sync.modtree import (
     MOVED,
     Entry,
@@ -37,11 +37,6 @@ from .path_failures import PathFailures
 from .stale_rejoin import StaleRejoin
 from .unsent_changes import UnsentChanges, UnsentWalk
 from .write_counter import WriteCounter
-
-
-def tree_tag(name: str) -> int:
-    """The number that names a tree in frames. Trees of one name are the same tree on every node."""
-    return int.from_bytes(blake3(name.encode()).digest(length=8), "big")
 
 
 class InitialScan(Enum):
@@ -96,13 +91,16 @@ class SharedTree:
     delta_bases: DeltaBases = field(default_factory=DeltaBases)
     tree: ModTree = field(init=False)
     tag: int = 0
+    """The number that names the tree in frames. It depends on the tree's name and options."""
+    note_tag: int = 0
     write_counter: WriteCounter = field(init=False)
 
     def __post_init__(self) -> None:
         self.holds = Holds(self.setup.name, self.setup.kept)
         self.deletion_guard = DeletionGuard(self.setup.max_delete_percent, self.setup.spares, self.setup.brake_least)
         self.path_failures = PathFailures(self.settings)
-        self.tag = tree_tag(self.setup.name)
+        self.tag = tree_tag(self.setup.name, self.setup.options)
+        self.note_tag = note_tag(self.setup.name)
         self.write_counter = WriteCounter(self.setup.replica, self.setup.counter)
         self.unsent = UnsentChanges(UnsentWalk(self.counter))
         self.tree = self.setup.known

@@ -4,11 +4,21 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from l2sync.frames import NOID, STREAMED, UNICAST, Entries, Keyring, Kind, pack_prefix, pack_updtree, parse_header
+from l2sync.frames import (
+    NOID,
+    STREAMED,
+    UNICAST,
+    Entries,
+    Keyring,
+    Kind,
+    pack_prefix,
+    pack_updtree,
+    parse_header,
+    tree_tag,
+)
 from l2sync.frames import parse_prefix as split_prefix
 from l2sync.frames.fragments import MORE
 from l2sync.modtree import pack_entry
-from l2sync.node.tree.shared_tree import tree_tag
 from l2sync.testing.frame_examples import MESSAGES, PAYLOADS
 from l2sync.testing.world import KEY, SECOND, World
 

@@ -1,0 +1,92 @@
+"""Extensions of a ping: the sender's protocol features, and the options and the pause of each of its trees.
+
+A ping has no spare field, and its parser refuses trailing bytes. So each extension is a `TreeState` under a tag that
+is no tree's. Agents that don't know the extension skip it, as they skip any tree that they don't have.
+"""
+
+from collections.abc import Iterable
+from enum import IntFlag
+from typing import NamedTuple
+
+from blake3 import blake3
+
+from .ping_ack import TreeState
+
+
+class Feature(IntFlag):
+    """What a node's protocol has beyond that of the first release. At most 32 bits; none is ever used again."""
+
+    CATCH_UP = 0x01
+    """It brings a node that is behind up to date in the order of the changes."""
+
+
+ALL_FEATURES = Feature(sum(Feature))
+"""The features of this agent."""
+
+
+class TreeOption(IntFlag):
+    """Options of a tree on which nodes must agree to sync it. At most 16 bits; none is ever used again."""
+
+    OWNERS_BY_NAME = 0x01
+    """``owners = "name"``"""
+    CONFLICTS_ASIDE = 0x02
+    """``conflicts = "aside"``"""
+
+
+NO_OPTIONS = TreeOption(0)
+
+
+class TreeNote(NamedTuple):
+    """What a node announces of a tree besides its state. It is left out of pings if all fields have their defaults."""
+
+    options: TreeOption = NO_OPTIONS
+    paused_until: int | None = None
+    """When a user's pause ends, in seconds since 1970; 0: when he resumes the tree; None: no user has paused it."""
+
+
+def _tag(data: bytes) -> int:
+    return int.from_bytes(blake3(data).digest(length=8), "big")
+
+
+def tree_tag(name: str, options: TreeOption = NO_OPTIONS) -> int:
+    """The number that names a tree in frames.
+
+    It depends on the options, so that no node takes an entry from one whose entries mean something else.
+    """
+    return _tag(name.encode() + (b"\0options" + options.to_bytes(4, "big") if options else b""))
+
+
+def note_tag(name: str) -> int:
+    """The tag of the `TreeNote` of a tree. No tree has it, because no name has a NUL."""
+    return _tag(name.encode() + b"\0note")
+
+
+_FEATURES_TAG = _tag(b"\0features")
+_NO_DIGEST = bytes(16)
+_PAUSED = 0x01
+
+
+def features_state(features: Feature) -> TreeState:
+    """The extension that announces a node's features."""
+    return TreeState(_FEATURES_TAG, _NO_DIGEST, int(features), 0)
+
+
+def features_in(states: tuple[TreeState, ...]) -> Feature:
+    """The features that a ping's tree states announce, without those that this agent doesn't know."""
+    bits = next((state.entries for state in reversed(states) if state.tree == _FEATURES_TAG), 0)
+    return Feature(bits & int(ALL_FEATURES))
+
+
+def note_state(tag: int, note: TreeNote) -> TreeState:
+    """The extension that announces a tree's note. ``tag``: the tree's `note_tag`."""
+    return TreeState(
+        tag, _NO_DIGEST, int(note.options), _PAUSED * (note.paused_until is not None), note.paused_until or 0
+    )
+
+
+def note_in(states: Iterable[TreeState], tag: int) -> TreeNote:
+    """The note that a ping's tree states have under this `note_tag`; the default one if they have none."""
+    for state in states:
+        if state.tree == tag:
+            return TreeNote(TreeOption(state.entries & 0xFFFF), state.replica if state.state & _PAUSED else None)
+    return TreeNote()
