@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import struct
 import time
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Set
 from contextlib import AbstractContextManager, suppress
 from pathlib import Path
 
@@ -297,15 +297,18 @@ class TreeStore:
             self._batches.interrupted.adopt(beneath)
             return self._scans.scan(beneath, paths)
 
-    def look_at(self, paths: Iterable[TreePath], at_once: bool = False) -> tuple[list[Observation], bool]:
+    def look_at(
+        self, paths: Iterable[TreePath], at_once: bool = False, attributes_only: Set[TreePath] = frozenset()
+    ) -> tuple[list[Observation], bool]:
         """As `scan`, but return only the first portion of what new directories hold, and whether there is more: see
         `look_on`.
 
         ``at_once``: report large files too that are being written. Else these are reported less often.
+        ``attributes_only``: directories among the paths that need not be listed, as the watcher tells.
         """
         with self._access.trusted() as beneath:
             self._batches.interrupted.adopt(beneath)
-            return self._scans.at(beneath, paths, at_once, self.options.settle_ns)
+            return self._scans.at(beneath, paths, at_once, self.options.settle_ns, attributes_only)
 
     def look_on(self, anew: bool) -> tuple[list[Observation], bool]:
         """Scan the whole tree, in portions where the index knows nothing yet.

@@ -6,7 +6,7 @@ sync, because the path may have changed.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Set
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
@@ -33,6 +33,8 @@ class Scan:
     everything: bool
     paths: dict[TreePath, int] = field(default_factory=dict)
     whole: int | None = None
+    attributes_only: Set[TreePath] = frozenset()
+    """The directories among the paths that need not be listed."""
 
     @property
     def owed(self) -> int | None:
@@ -52,6 +54,8 @@ class PendingScans:
         self.settler = Debouncer() if settler is None else settler
         self._paths: dict[TreePath, int] = {}
         """For each pending path whose scan has not begun: since when it has been pending (ns)."""
+        self._attributes_only: set[TreePath] = set()
+        """The directories among them of which only changes of attributes were reported."""
         self._whole: int | None = None
         """The same for the whole tree."""
         self._whole_at = 0
@@ -64,9 +68,16 @@ class PendingScans:
 
     # --- reports ----------------------------------------------------------------------------------
 
-    def report(self, paths: Iterable[TreePath], now: int, rest: int = 0) -> None:
-        """Note paths that may have changed. ``rest``: the time that they need to settle (ns), if longer than usual."""
+    def report(
+        self, paths: Iterable[TreePath], now: int, rest: int = 0, attributes_only: Set[TreePath] = frozenset()
+    ) -> None:
+        """Note paths that may have changed. ``rest``: the time that they need to settle (ns), if longer than usual.
+
+        ``attributes_only``: see `Touched`.
+        """
         paths = list(paths)
+        self._attributes_only.difference_update(path for path in paths if path not in attributes_only)
+        self._attributes_only.update(path for path in paths if path in attributes_only and path not in self._paths)
         for path in paths:
             self._paths.setdefault(path, now)
         self.settler.touched(paths, now, rest)
@@ -110,10 +121,12 @@ class PendingScans:
         """Begin a scan of these paths, or of the whole tree (None). End it with `succeed`, `fail` or `break_off`."""
         if paths is None:
             scan = Scan(now, True, self._paths, self._whole)
-            self._paths, self._whole = {}, None
+            self._paths, self._whole, self._attributes_only = {}, None, set()
             self.settler.clear()
         else:
             scan = Scan(now, False, {path: self._paths.pop(path, now) for path in paths})
+            scan.attributes_only = self._attributes_only.intersection(paths)
+            self._attributes_only -= scan.attributes_only
             self.settler.forget(paths)
         self._under_way.append(scan)
         return scan
@@ -153,6 +166,7 @@ class PendingScans:
         if len(self._failures) > _MANY:
             since = min(self._paths.values())
             self._paths.clear()
+            self._attributes_only.clear()
             self._failures.clear()
             self.settler.clear()
             self._at_once = None
@@ -173,6 +187,7 @@ class PendingScans:
         self._whole_at = now + self._whole_failure.wait
 
     def _put_back(self, paths: dict[TreePath, int]) -> None:
+        self._attributes_only.difference_update(paths)
         for path, since in paths.items():
             self._paths[path] = min(since, self._paths.get(path, since))
 

@@ -112,7 +112,9 @@ class TreeScans:
             done(len(look.found) if isinstance(look, Look) else look)
 
         def look_at() -> tuple[list[Observation], bool]:
-            return (self._store.scan(None), False) if wanted is None else self._store.look_at(wanted, at_once)
+            if wanted is None:
+                return self._store.scan(None), False
+            return self._store.look_at(wanted, at_once, scan.attributes_only)
 
         self._post_look(look_at, finish)
 

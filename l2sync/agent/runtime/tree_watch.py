@@ -243,9 +243,9 @@ class TreeWatch:
             self.tree_executor.scans.begin(None)
         self._warn_of_limit()
         ours = self.tree_executor.own_writes.touching(touched.paths)
-        self.pending.report(touched.paths - touched.open - ours, now)
+        self.pending.report(touched.paths - touched.open - ours, now, attributes_only=touched.attributes_only)
         self.pending.report(touched.open - ours, now, _CLOSING)
-        self.pending.report(ours, now, _ECHO)
+        self.pending.report(ours, now, _ECHO, touched.attributes_only)
         self._awake()
 
     def _mute(self, placing: bool) -> None:

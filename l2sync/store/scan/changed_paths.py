@@ -5,10 +5,11 @@ from __future__ import annotations
 import os
 import sqlite3
 
-from l2sync.modtree import Kind, TreePath, excess_of_size, unfit
+from l2sync.modtree import Kind, Observation, TreePath, excess_of_size, unfit
 from l2sync.store.fs.chunker import May, Unsettled
 from l2sync.store.fs.stat import lets_in_others, signature, signed_inode
 from l2sync.store.fs.tree_root import Beneath
+from l2sync.store.fs.xattrs import access_list
 from l2sync.store.index.index import Index, Row
 
 from .conclusions import Conclusions
@@ -25,6 +26,14 @@ Larger files after that wait for the next scan.
 """
 _LARGE = 16 << 20
 """From this size on (bytes), a file waits when `MOST_LISTS` is exceeded."""
+_PUBLIC = 0o555
+"""Mode bits that let owner, group and others list and enter a directory."""
+
+
+def _is_opened(before: Observation, seen: Observation) -> bool:
+    """Whether a directory may now show its content to somebody who could not see it before."""
+    public = before.kind is Kind.DIR and before.mode & _PUBLIC == _PUBLIC and access_list(before) is None
+    return not public and lets_in_others(before, seen)
 
 
 class ChangedPaths:
@@ -66,7 +75,7 @@ class ChangedPaths:
                     self._conclusions.conceal(path)  # even on the same inode: its old content is gone
                     raise Unsettled
                 seen, sig = self._reader.read(path, kind, status, directory, before, may)
-                if before is not None and kind is Kind.DIR and lets_in_others(before, seen):
+                if before is not None and kind is Kind.DIR and _is_opened(before, seen):
                     self._conclusions.opened.add(path)
         except Unsettled:
             if kind is Kind.DIR or signed_inode(known) != status.st_ino:

@@ -73,8 +73,8 @@ class PathScan(IncrementalScan):
         self._known_inside = known_inside
 
     def _begin(self, beneath: Beneath) -> _Portions:
-        some = _Some(beneath, self._index, self._ignore, self._options)
-        some.known_inside, self._known_inside = self._known_inside, ()
+        some = _Some(beneath, self._index, self._ignore, self._options, self._known_inside)
+        self._known_inside = ()
         return some.run(self._paths)
 
 
@@ -97,12 +97,17 @@ class _First(_Portioned):
 
 
 class _Some(_Portioned):
-    def __init__(self, beneath: Beneath, index: Index, ignore: IgnoreMatcher, options: ScanOptions) -> None:
-        super().__init__(beneath, index, ignore, options)
+    def __init__(
+        self,
+        beneath: Beneath,
+        index: Index,
+        ignore: IgnoreMatcher,
+        options: ScanOptions,
+        attributes_only: Container[TreePath],
+    ) -> None:
+        super().__init__(beneath, index, ignore, options, attributes_only)
         self._later: dict[TreePath, Owned] = {}
         """New directories. They are scanned after everything else."""
-        self.known_inside: Container[TreePath] = ()
-        """Directories whose content is known to match the index."""
 
     def run(self, paths: Iterable[TreePath]) -> _Portions:
         with Directories(self._beneath, fixed=True) as directories:
@@ -122,8 +127,7 @@ class _Some(_Portioned):
 
     def _look_into(self, path: TreePath, was_there: bool, seen: Owned) -> None:
         if was_there:
-            if path not in self.known_inside:
-                super()._look_into(path, was_there, seen)
+            super()._look_into(path, was_there, seen)
         else:
             self._later[path] = seen
 

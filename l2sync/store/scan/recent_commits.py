@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import os
 from collections import deque
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Set
 from typing import NamedTuple
 
 from l2sync.modtree import Entry, Kind, TreePath, name, parent, split_path
@@ -88,13 +88,15 @@ class RecentCommits:
             if path:
                 self._names.pop(parent(path), None)
 
-    def unchanged(self, paths: set[TreePath], beneath: Beneath) -> Unchanged:
-        """Find the paths that are as a commit has left them."""
-        found, tops = Unchanged(set(), set()), set[TreePath]()
+    def unchanged(
+        self, paths: set[TreePath], beneath: Beneath, attributes_only: Set[TreePath] = frozenset()
+    ) -> Unchanged:
+        """Find the paths that are as a commit has left them. The directories in ``attributes_only`` are not listed."""
+        found, tops = Unchanged(set(), paths.intersection(attributes_only)), set[TreePath]()
         if not len(self) or not beneath.plain:
             return found
         with Directories(beneath) as directories:
-            for path in self._names.keys() & paths:
+            for path in self._names.keys() & paths - attributes_only:
                 tops.update(self._check_inside(path, directories, found))
             by_directory: dict[TreePath, list[TreePath]] = {}
             for path in self._signatures.keys() & paths - found.paths - self._folders:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import errno
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Set
 
 from l2sync.modtree import Entry, Kind, Observation, TreePath, ancestors
 from l2sync.store.fs.fsync import make_durable
@@ -73,14 +73,16 @@ class ScanSession:
         Nobody saw a user delete them (decision 73).
         """
 
-    def scan(self, beneath: Beneath, paths: Iterable[TreePath] | None) -> list[Observation]:
-        """Scan these paths (None: the whole tree). Raises Paused, OSError."""
+    def scan(
+        self, beneath: Beneath, paths: Iterable[TreePath] | None, attributes_only: Set[TreePath] = frozenset()
+    ) -> list[Observation]:
+        """Scan these paths (None: the whole tree). ``attributes_only``: see `Scanner`. Raises Paused, OSError."""
         paths = None if paths is None else set(paths)
         if self._ignore.refresh(beneath, paths):
             paths = None
             self.ignored.changed()
         self.placed.clear()
-        scanner = Scanner(beneath, self._index, self._ignore, self._options())
+        scanner = Scanner(beneath, self._index, self._ignore, self._options(), attributes_only)
         if paths is None:
             found = scanner.whole()
             self._update_carried(beneath)
@@ -101,7 +103,12 @@ class ScanSession:
         return noted
 
     def at(
-        self, beneath: Beneath, paths: Iterable[TreePath], at_once: bool = False, settle_ns: int = 0
+        self,
+        beneath: Beneath,
+        paths: Iterable[TreePath],
+        at_once: bool = False,
+        settle_ns: int = 0,
+        attributes_only: Set[TreePath] = frozenset(),
     ) -> tuple[list[Observation], bool]:
         """As `scan`, but return only the first portion of what new directories hold, and whether there is more: see
         `on`.
@@ -109,12 +116,14 @@ class ScanSession:
         ``at_once``: somebody waits for the result, so nothing is put off. ``settle_ns``: see `ScanOptions`.
         """
         paths = set(paths)
+        # A directory that could not be listed may have become readable.
+        attributes_only = {path for path in attributes_only if path not in self.unreadable}
         if self._look is not None:
-            return self.scan(beneath, paths), False
+            return self.scan(beneath, paths, attributes_only), False
         if self._ignore.refresh(beneath, paths):
             self.ignored.changed()
             return self.scan(beneath, None), False
-        known = self.placed.unchanged(paths, beneath)
+        known = self.placed.unchanged(paths, beneath, attributes_only)
         wanted = (paths | known.inside) - known.paths
         self.placed.looked_at(wanted - known.inside)
         look = PathScan(beneath, self._index, self._ignore, self._options(at_once, settle_ns), wanted, known.inside)

@@ -42,7 +42,16 @@ class Scanner:
     It chooses the paths to be compared with the index, and finds those that are missing.
     """
 
-    def __init__(self, beneath: Beneath, index: Index, ignore: IgnoreMatcher, options: ScanOptions) -> None:
+    def __init__(
+        self,
+        beneath: Beneath,
+        index: Index,
+        ignore: IgnoreMatcher,
+        options: ScanOptions,
+        attributes_only: Container[TreePath] = (),
+    ) -> None:
+        """``attributes_only``: directories that are not listed if the index knows them, unless they were opened."""
+        self._attributes_only = attributes_only
         self._beneath = beneath
         self._index = index
         self._ignore = ignore
@@ -96,7 +105,8 @@ class Scanner:
 
     def _scan_paths(self, paths: Iterable[TreePath], directories: Directories) -> None:
         wanted = {path for path in paths if not self._listing.leaves_out(path)}
-        tops = {path for path in wanted if path == ROOT or parent(path) not in wanted}
+        listed = {path for path in wanted if path not in self._attributes_only}
+        tops = {path for path in wanted if path == ROOT or parent(path) not in listed}
         known = self._index.signatures(tops | directories_above(tops))
         self._known = {path: sig for path, _, sig in known}
         self._ahead = set(tops) if len(tops) <= _MOST_ROWS else set()
@@ -228,7 +238,7 @@ class Scanner:
         """Walk a new directory. Of a known one, compare the children."""
         if not was_there:
             self._walk(path, seen)
-        else:
+        elif path not in self._attributes_only:
             self._compare(path, seen)
 
     def _compare(self, path: TreePath, seen: Owned) -> None:

@@ -33,6 +33,8 @@ _EVENT = 24
 """Bytes that FIONREAD counts for each event."""
 _OPENS = fanotify.CREATE | fanotify.MODIFY
 _MOVES = fanotify.MOVED_FROM | fanotify.MOVED_TO
+_ALTERS = fanotify.ONDIR | fanotify.ATTRIB | fanotify.MODIFY
+"""Events of a directory's attributes. Setting its modification time alone is reported as MODIFY."""
 _SELF = b"."
 
 
@@ -108,7 +110,7 @@ class FileSystemWatcher(Watcher):
                 self._forget()
             else:
                 self._take(event, touched, writing)
-        return Touched(frozenset(touched), overflow, frozenset(writing))
+        return self._with_altered(Touched(frozenset(touched), overflow, frozenset(writing)))
 
     def _take(self, event: Event, touched: set[TreePath], writing: set[TreePath]) -> None:
         mask, handle, child = event
@@ -126,6 +128,9 @@ class FileSystemWatcher(Watcher):
                 # All directories below have other paths now, and one that came in may have been muted before.
                 self._forget()
             if path == PRIVATE or self._ignored(path):
+                return
+            if not mask & ~_ALTERS:
+                self._altered.add(path)
                 return
             if mask & fanotify.MOVED_TO:
                 touched.update(self._walk(path))

@@ -32,6 +32,8 @@ _MASK = (
 )
 _ENTERS = flags.CREATE | flags.MOVED_TO
 _OPENS = flags.CREATE | flags.MODIFY
+_ALTERS = (flags.ISDIR | flags.ATTRIB, flags.ISDIR | flags.MODIFY)
+"""Events of a directory's attributes. Setting its modification time alone is reported as MODIFY."""
 
 
 class InotifyWatcher(Watcher):
@@ -136,7 +138,7 @@ class InotifyWatcher(Watcher):
             # A directory could not be watched, for want of memory or descriptors. The events that were read must not be
             # lost.
             overflow = True
-        return Touched(frozenset(touched), overflow, frozenset(writing))
+        return self._with_altered(Touched(frozenset(touched), overflow, frozenset(writing)))
 
     def close(self) -> None:
         """Stop watching."""
@@ -151,7 +153,9 @@ class InotifyWatcher(Watcher):
             self._ended(event.wd)
             return False
         path = self._path_of(event.wd, os.fsencode(event.name), touched)
-        if path is not None:
+        if path is not None and event.mask in _ALTERS:
+            self._altered.add(path)
+        elif path is not None:
             touched.add(path)
             if event.mask & flags.ISDIR:
                 self._directory_moved(path, event.mask, touched)

@@ -8,7 +8,7 @@ import select
 import threading
 from abc import ABC, abstractmethod
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import ClassVar
 
@@ -28,12 +28,14 @@ FEW = 4096
 class Touched:
     """Changed paths, to be scanned. After an ``overflow`` events were lost, so the whole tree must be scanned.
 
-    ``open``: those that somebody is still writing, as far as events show.
+    ``open``: those that somebody is still writing, as far as events show. ``attributes_only``: directories of which
+    only the attributes have changed. What is in them has events of its own, so they need not be listed.
     """
 
     paths: frozenset[TreePath]
     overflow: bool = False
     open: frozenset[TreePath] = frozenset()
+    attributes_only: frozenset[TreePath] = frozenset()
 
 
 def child_in(directory: TreePath, name: bytes, touched: set[TreePath]) -> TreePath | None:
@@ -75,6 +77,8 @@ class Watcher(ABC):
         self._either.register(self._again, select.EPOLLIN)
         self._events = -1
         """The descriptor of the kernel's events."""
+        self._altered: set[TreePath] = set()
+        """Directories whose attributes have changed, by the events that are being handled."""
         self._closing = threading.Lock()
         self._closed = False
         if isinstance(ignored, IgnoredDirectories):
@@ -122,6 +126,11 @@ class Watcher(ABC):
             self._either.close()
             os.close(self._again)
         self._beneath.close()
+
+    def _with_altered(self, touched: Touched) -> Touched:
+        """Add the directories whose attributes have changed. One that has other events too must be listed."""
+        altered, self._altered = frozenset(self._altered - touched.paths), set()
+        return replace(touched, paths=touched.paths | altered, attributes_only=altered) if altered else touched
 
     def _patterns_changed(self) -> None:
         """Note that other directories are ignored now. Called in the tree's thread: it only makes `fileno` readable."""

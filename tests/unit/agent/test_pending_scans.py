@@ -156,3 +156,16 @@ def test_a_path_is_due_after_the_configured_time(settle: int) -> None:
     pending = PendingScans(Debouncer(settle))
     pending.report(PATHS[:1], SECOND)
     assert pending.next_deadline() == SECOND + settle
+
+
+def test_a_directory_is_listed_unless_all_reports_were_of_its_attributes() -> None:
+    pending = PendingScans()
+    before, only, after = paths = [TreePath(name) for name in (b"before", b"only", b"after")]
+    pending.report([before], 0)
+    pending.report(paths, 0, attributes_only=set(paths))
+    pending.report([after], 0)
+    scan = pending.begin(paths, 1)
+    assert scan.attributes_only == {only}
+    pending.report([only], 2, attributes_only={only})
+    pending.succeed(scan, [only], 3)
+    assert not pending.begin([only], 4).attributes_only, "it changed while it was scanned"

@@ -285,7 +285,7 @@ def failing(t: Tree, monkeypatch: pytest.MonkeyPatch) -> set[bytes]:
     monkeypatch.setattr(pending_scans, "FIRST_WAIT", 10 * MS)
     bad, look_at = set[bytes](), t.store.look_at
 
-    def look(paths: Iterable[TreePath], at_once: bool = False) -> tuple[list[Observation], bool]:
+    def look(paths: Iterable[TreePath], *options: object) -> tuple[list[Observation], bool]:
         if bad.intersection(paths):
             raise OverflowError("int too big to convert")
         return look_at(paths)
@@ -341,7 +341,7 @@ async def test_what_changes_all_the_time_is_still_to_be_looked_at(tmp_path: Path
     async with tree(tmp_path) as t:
         look_at, growing = t.store.look_at, [True]
 
-        def look(paths: Iterable[TreePath], at_once: bool = False) -> tuple[list[Observation], bool]:
+        def look(paths: Iterable[TreePath], *options: object) -> tuple[list[Observation], bool]:
             found = look_at(paths)
             if growing:
                 t.store.unsettled.add(TreePath(b"log"))

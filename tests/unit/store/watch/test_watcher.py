@@ -231,3 +231,17 @@ def test_a_directory_that_is_named_with_the_one_above_it_is_listed_too(replica: 
     a.scan()
     (a.root / "x/y/f").write_text("made before y was watched")
     assert [entry.path for entry in a.scan(b"x", b"x/y")] == [b"x/y", b"x/y/f"]
+
+
+def test_a_directory_needs_no_listing_if_only_its_attributes_have_changed(watcher: Watcher, root: Path) -> None:
+    os.chmod(root / "d", 0o700)
+    os.utime(root)
+    subprocess.run(["touch", "-m", root / "d" / "e"], check=True)
+    touched = watcher.read()
+    assert touched.paths == touched.attributes_only == {b"", b"d", b"d/e"}
+    os.chmod(root / "d", 0o755)
+    os.rename(root / "d" / "e", root.parent / "e")
+    os.rename(root.parent / "e", root / "d" / "e")
+    os.utime(root / "d" / "e")
+    touched = watcher.read()
+    assert touched.paths == {b"d", b"d/e"} and touched.attributes_only == {b"d"}
