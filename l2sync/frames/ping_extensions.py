@@ -18,6 +18,8 @@ class Feature(IntFlag):
 
     CATCH_UP = 0x01
     """It brings a node that is behind up to date in the order of the changes."""
+    WITHDRAW_ENTRIES = 0x08
+    """It commits a batch without the entries that a ``gone`` message names."""
 
 
 ALL_FEATURES = Feature(sum(Feature))

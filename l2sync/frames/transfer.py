@@ -265,7 +265,7 @@ _DONE = struct.Struct(">IBH")
         "stage" / Choice(Stage) * "what the sender has done; gone: the origin can no longer read the chunks",
         "failed"
         / Listed(Row("path" / Octets * "the path", "reason" / Text * "the reason, for people"))
-        * "the entries that failed",
+        * "the entries that failed; with gone: those that are withdrawn, none for the whole batch",
     )
 )
 @dataclass(frozen=True, slots=True)

@@ -33,8 +33,8 @@ class BatchMessages(Component):
         match message:
             case Updtree():
                 self._updtree(sender, message, now)
-            case Done(batch, Stage.GONE):
-                self._incoming_batches.gone((sender.session, batch))
+            case Done(batch, Stage.GONE, withdrawn):
+                self._incoming_batches.gone((sender.session, batch), {path for path, _ in withdrawn}, now)
             case Done():
                 self._outgoing_batches.done(sender.id, message, now)
             case Repair():

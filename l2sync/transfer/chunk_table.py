@@ -16,6 +16,8 @@ class ChunkTable:
     index: dict[bytes, int] = field(default_factory=dict)
     places: list[tuple[int, int]] = field(default_factory=list)
     """A place of each chunk: the index of an entry in the batch, and the offset in its file in bytes."""
+    withdrawn: set[int] = field(default_factory=set)
+    """The chunks that the origin no longer sends, whoever asks."""
 
     def __len__(self) -> int:
         return len(self.chunks)

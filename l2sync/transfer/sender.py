@@ -129,7 +129,7 @@ class BatchSender:
             self._add(index)
 
     def _add(self, index: int) -> None:
-        if index not in self._wanted:
+        if index not in self._wanted and index not in self.table.withdrawn:
             self._wanted[index] = None
             self._unasked[index] = None
             self.left += self.table.chunks[index].length
@@ -188,8 +188,17 @@ class BatchSender:
             self._supplied[index] = data
 
     def gone(self) -> list[int]:
-        """The chunks that could not be read."""
-        return self._gone
+        """The chunks that could not be read since the last call."""
+        gone, self._gone = self._gone, []
+        return gone
+
+    def withdraw(self, indexes: Iterable[int]) -> None:
+        """Send no more of these chunks. What was sent of them is still repaired, since it shares generations."""
+        for index in indexes:
+            self.table.withdrawn.add(index)
+            if index == next(iter(self._wanted), None):
+                self._offset = 0
+            self._drop(index)
 
     def _drop(self, index: int) -> None:
         if index in self._wanted:

@@ -101,7 +101,7 @@ def test_a_file_that_cannot_be_read_holds_up_nothing_else_of_its_batch() -> None
     assert contents(b).keys() == contents(c).keys() == {b"d/good", b"other"}
     (listed,) = failing(world, a)
     assert (listed.path, listed.reason, listed.doing) == ("d/bad", "Input/output error", "read")
-    assert a.node is not None and a.node.counters["batches_abandoned"] == 1
+    assert a.node is not None and a.node.counters["batches_abandoned"] == 0
     a.disk.cannot_read.clear()
     settled(world, 60)
 

@@ -30,6 +30,7 @@ from .loss_reports import LossReports
 from .receive_budget import ReceiveBudget
 from .shared_chunks import SharedChunks
 from .staging_requests import StagingRequests
+from .withdrawal import do_without
 
 _MOST_BATCHES_PER_PEER = 64
 _SPANS_AT_ONCE = 8
@@ -197,11 +198,17 @@ class IncomingBatches(Component):
             else:
                 self.commits.queue(batch, now)
 
-    def gone(self, key: BatchKey) -> None:
-        """The origin no longer has the content. A later batch will bring a newer version."""
+    def gone(self, key: BatchKey, paths: set[bytes], now: int) -> None:
+        """The origin no longer has the content of these paths (none: of any). A later batch brings newer versions."""
         batch = self.batches.get(key)
-        if batch is not None and not batch.staged:
+        if batch is None or batch.staged:
+            return
+        if not paths or batch.batch_receiver is None:
             self.commits.drop(batch)
+            return
+        do_without(batch, paths)
+        if batch.complete:
+            self.commits.complete(batch, now)
 
     def evict(self, session: int) -> None:
         """Drop all batches of a session that are not being committed, since memory is short. It sends them again."""

@@ -8,7 +8,7 @@ from enum import Enum, auto
 
 from l2sync.base.transitions import Transitions
 from l2sync.frames import Stage
-from l2sync.modtree import Entry
+from l2sync.modtree import Entry, TreePath
 from l2sync.node.api import BatchKey, ChunkRead
 from l2sync.node.tree.shared_tree import SharedTree
 from l2sync.transfer import BatchSender, ChunkTable
@@ -104,6 +104,8 @@ class OutgoingBatch:
     current_pass: Pass = Pass.ONLY
     reminded_at: int = 0
     """When far receivers were last told that content is still to come (ns)."""
+    withdrawn: set[TreePath] = field(default_factory=set)
+    """The paths of the entries whose content could not be read. Receivers may commit the batch without them."""
     _next_wants: dict[int, list[tuple[int, int]]] = field(default_factory=dict)
     """What the receivers that wait for their pass have asked for."""
     _generations: dict[Pass, int] = field(default_factory=dict)

@@ -12,6 +12,7 @@ from l2sync.frames import (
     NOID,
     Done,
     Entries,
+    Feature,
     Kind,
     Message,
     Purpose,
@@ -33,6 +34,7 @@ from .batch_pacing import BatchPacing
 from .incoming_batch import FEW_ENTRIES
 from .outgoing_batch import OfferState, OutgoingBatch, Pass, Progress
 from .refused_paths import RefusedPaths
+from .withdrawal import announce_withdrawal, withdraw_unreadable
 
 _BURST = 1600 << 10
 """The most bytes that are sent at a time. Each burst costs a turn of all the node's timers."""
@@ -237,25 +239,32 @@ class OutgoingBatches(Component):
             self.chunks_read(event, now)
 
     def chunks_read(self, event: ChunksRead, now: int) -> None:
-        """Chunks were read from disk. If one can't be read, the batch ends and its path is scanned again."""
+        """Chunks were read from disk. If one can't be read, its entry is withdrawn and its path scanned again."""
         batch = self.batches.get(event.key[1])
         if batch is None or event.key[0] != self.ctx.cluster.session:
             return
         for index, data in event.chunks:
             batch.batch_sender.supply(index, data)
-        if batch.batch_sender.gone():
-            self._abandon(batch, now)
-        else:
+        if gone := batch.batch_sender.gone():
+            self._give_up_entries(batch, withdraw_unreadable(batch, gone), now)
+        if batch.number in self.batches:
             self._read(batch)
 
-    def _abandon(self, batch: OutgoingBatch, now: int) -> None:
-        lost = {batch.entries[batch.table.places[index][0]].path for index in batch.batch_sender.gone()}
-        self.ctx.counters["batches_abandoned"] += 1
-        released = batch.released
-        self._withdraw(batch, now)
-        if not released:
-            batch.shared.offer([e.path for e in batch.entries if e.path not in lost], now)
-        self.ctx.emit(Rescan(batch.shared.name, tuple(sorted(lost))))
+    def _give_up_entries(self, batch: OutgoingBatch, lost: list[TreePath], now: int) -> None:
+        """Go on without these entries. If a receiver can't, end the batch, and send its other entries in a new one."""
+        if not lost:
+            return
+        self.refused_paths.note_withdrawn(batch.shared, lost)
+        others = [entry.path for entry in batch.entries if entry.path not in batch.withdrawn]
+        if others and all(self.ctx.supports(peer, Feature.WITHDRAW_ENTRIES) for peer in batch.lacking()):
+            announce_withdrawal(self.ctx, batch, lost, now)
+        else:
+            self.ctx.counters["batches_abandoned"] += bool(others)
+            batch.shared.peers_in_sync.difference_update(batch.lacking())
+            if not batch.released:
+                batch.shared.offer(others, now)
+            self._withdraw(batch, now)
+        self.ctx.emit(Rescan(batch.shared.name, tuple(lost)))
 
     def _read(self, batch: OutgoingBatch) -> None:
         if self.pacing.may_read(batch) and (reads := batch.reads(self.ctx.settings.read_ahead)):

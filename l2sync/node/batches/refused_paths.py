@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from l2sync.frames import Done, Stage
 from l2sync.modtree import TreePath
 from l2sync.node.tree.shared_tree import SharedTree
@@ -17,6 +19,14 @@ class RefusedPaths:
 
     def __init__(self) -> None:
         self._by_peer: dict[int, dict[tuple[str, TreePath], str]] = {}
+        self._withdrawn: dict[tuple[str, TreePath], None] = {}
+        """Paths whose last version was withdrawn from its batch, oldest first."""
+
+    def note_withdrawn(self, shared: SharedTree, paths: Iterable[TreePath]) -> None:
+        """The entries of these paths were withdrawn from a batch, so that peers may lack them."""
+        self._withdrawn.update(((shared.name, path), None) for path in paths)
+        for key in list(self._withdrawn)[:-_MOST_REFUSED]:
+            del self._withdrawn[key]
 
     def note(self, peer: int, batch: OutgoingBatch, message: Done) -> None:
         """A peer has staged or committed a batch, but for the paths that its message names."""
@@ -24,6 +34,8 @@ class RefusedPaths:
         if message.stage is Stage.COMMITTED:
             for entry in batch.entries:
                 known.pop((batch.shared.name, entry.path), None)
+                if self._withdrawn and entry.path not in batch.withdrawn:
+                    self._withdrawn.pop((batch.shared.name, entry.path), None)
         sent = {bytes(entry.path): entry.path for entry in batch.entries} if message.failed else {}
         for raw, reason in message.failed:
             if raw in sent and len(known) < _MOST_REFUSED:
@@ -35,8 +47,9 @@ class RefusedPaths:
         return {path: reason for (tree, path), reason in known if tree == shared.name}
 
     def has(self, shared: SharedTree, path: TreePath) -> bool:
-        """Whether any peer could not put this path in place."""
-        return any((shared.name, path) in refused for refused in self._by_peer.values())
+        """Whether any peer could not put this path in place, or did not get its content."""
+        key = shared.name, path
+        return key in self._withdrawn or any(key in refused for refused in self._by_peer.values())
 
     def forget(self, peer: int) -> None:
         """A peer is offline."""

@@ -7,6 +7,7 @@ from blake3 import blake3
 from l2sync.modtree import ROOT, Entry, Kind, TreePath, as_written, name, parent
 from l2sync.modtree.merge import is_conflict_copy
 
+from .busy import no_batch_given_up
 from .host import Host
 from .ledger import Instance, Thing, Violation, thing_of
 from .store import look_of
@@ -31,6 +32,7 @@ def judge(world: World) -> None:
     _nothing_lost_apart(world)
     _as_the_rules_say(world)
     _gone_for_good(world)
+    no_batch_given_up(world)
 
 
 def _gone_for_good(world: World) -> None:

@@ -7,6 +7,7 @@ from random import Random
 
 from l2sync.cluster.paths.relay_routes import MOST_BETWEEN
 
+from .busy import busy_operations
 from .plan import Operation, Scenario
 
 _DIRECTORIES = ("", "", "a", "a", "b", "a/x", "b/y", "a/x/deep")
@@ -61,6 +62,9 @@ class Maker:
         if (trees := Random(f"trees {self.seed}")).random() < 0.3 and self.hosts < 9 and not self.light:
             batch = trees.choice((5, 12, 40))
             self._whole_trees(trees)
+        if self.seed % 10 == 7 and not self.light:
+            busy = Random(f"busy {self.seed}")
+            self.operations += busy_operations(busy, self.hosts, 500 + busy.randrange(self.length), 2000)
         self.operations.sort(key=lambda op: op.at)
         return Scenario(
             seed=self.seed,

@@ -14,9 +14,10 @@ import msgspec
 from l2sync.cluster.base import state
 from l2sync.cluster.delivery import messenger
 from l2sync.cluster.lock import lock_manager
-from l2sync.frames import Header
+from l2sync.frames import Feature, Header
 from l2sync.frames import Kind as FrameKind
 from l2sync.modtree import Entry, Order, Resolution, conflict_path
+from l2sync.node.base import context
 from l2sync.node.batches import commit_stages, merge_plan
 from l2sync.node.tree import shared_tree
 
@@ -81,6 +82,7 @@ def _as_its_original(loser: Entry) -> Entry:
 
 _check_grants = lock_manager.LockManager.check
 _observe = shared_tree.SharedTree.observe
+_supports = context.Context.supports
 _owe_ack = messenger.Messenger.owe_ack
 
 
@@ -94,6 +96,10 @@ def _nothing(*_: object, **__: object) -> None:
 
 def _none_of_them(*_: object) -> list[Entry]:
     return []
+
+
+def _cannot_withdraw(self: context.Context, peer: Any, feature: Feature) -> bool:
+    return feature is not Feature.WITHDRAW_ENTRIES and _supports(self, peer, feature)
 
 
 def _no(*_: object) -> bool:
@@ -131,9 +137,13 @@ PLANTS: dict[str, Plant] = {
         "a session that was taken for over is never heard again", state.ClusterState, "over", _retired
     ),
     "adopt-nothing": Plant("what a crash cut short is not adopted", store.Store, "_adopt", _none_of_them),
+    "keep-no-bytes": Plant("the hashed bytes of a busy file are not kept", store.Store, "keep_bytes", _nothing),
+    "give-up-batches": Plant("a file that changes ends its whole batch", context.Context, "supports", _cannot_withdraw),
 }
 """Seed 0 finds each, except: overwrite 1, names-not-synced 4, count-any-ack 10, less-for-less-or-equal 12 and
 copies-share-dots 26. A change of the protocol may need other seeds.
+
+`busy.make_busy(0)` finds keep-no-bytes and give-up-batches.
 
 Recorded cases find copies-too-late, trust-old-state and no-graves (tests/simulation/test_swarm.py). None of 208 seeds
 finds show-unfinished: it needs a second fault, because nodes commit nothing that is incomplete.

@@ -94,6 +94,8 @@ class Store:
         """What these were found to have put in place; the node is to hear of it."""
         self.kept: dict[TreePath, Inode] = {}
         """What others have deleted, by the path it was at."""
+        self.busy: dict[TreePath, dict[bytes, bytes]] = {}
+        """Files that changed while they were sent, with the chunks that scans have hashed since."""
         self.privileged = True
         self.full = False
         self.unreadable: dict[TreePath, str] = {}
@@ -148,11 +150,18 @@ class Store:
             self.adopted += self._adopt(self.cut_short)
             self.cut_short.clear()
         found = self.differences(paths)
+        self.keep_bytes(found)
         bad = dict(self.unreadable)
         yield
         self.make_durable(found)
         yield
         return api.Observed(self.name, tuple(found), paths is None, bad, looked=paths)
+
+    def keep_bytes(self, found: list[Observation]) -> None:
+        for seen in found:
+            if seen.path in self.busy and seen.kind is Kind.FILE:
+                data = self.volume.live[seen.path].data
+                self.busy[seen.path].update(zip((one.hash for one in chunks_of(data)), pieces_of(data), strict=True))
 
     def persist(self, entries: tuple[Entry, ...], counter: int) -> Steps:
         yield
@@ -261,7 +270,7 @@ class Store:
         if inode is None or any(covers(bad, read.path) for bad in self.unreadable):
             return None
         data = inode.data[read.offset : read.offset + read.length]
-        return data if blake3(data).digest() == read.digest else None
+        return data if self.is_chunk(data, read.digest) else self.busy.setdefault(read.path, {}).get(read.digest)
 
     def check_room(self) -> None:
         if self.full:
@@ -318,6 +327,7 @@ class Store:
             self.renew(fresh, 0)
         self.cut_short.clear()
         self.adopted.clear()
+        self.busy.clear()
         self.index.keep_journals()
         self._adopt()
         known = {label for label, _ in self.index.leftover}

@@ -12,7 +12,7 @@ from l2sync.modtree import ROOT, InvalidPath, Kind, TreePath, ancestors, covers,
 from l2sync.node import api
 from l2sync.node.tree.shared_tree import SharedTree
 
-from . import builders, wide
+from . import builders, busy, wide
 from .host import TREE, Host
 from .index import Index
 from .ledger import Thing, thing_of
@@ -47,6 +47,7 @@ class Users:
         self.stranger = Stranger(world)
         self._doers: dict[str, object] = dict.fromkeys(DEEDS, self.stranger)
         self._doers |= dict.fromkeys(builders.DEEDS, builders.Builders(self))
+        self._doers |= dict.fromkeys(busy.DEEDS, busy.BusyWriters(self))
         self._doers |= dict.fromkeys(wide.DEEDS, wide.WideLinks(world))
 
     def do(self, op: Operation) -> None:

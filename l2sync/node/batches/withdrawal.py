@@ -1,0 +1,70 @@
+"""Takes single entries out of a batch, when their files no longer have the content that was announced (decision 123).
+
+The origin names their paths in a ``gone`` message. The chunks keep their numbers, and the rest of the batch goes on.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+
+from l2sync.frames import Done, Kind, Stage
+from l2sync.modtree import Entry, TreePath
+from l2sync.node.base.context import Context
+from l2sync.node.base.size_limited import portions
+
+from .incoming_batch import IncomingBatch
+from .outgoing_batch import OutgoingBatch
+
+_MAX_PATHS = 1000
+_MAX_PATH_BYTES = 64 << 10
+"""Limits of the paths in one message."""
+
+
+def withdraw_unreadable(batch: OutgoingBatch, gone: Collection[int]) -> list[TreePath]:
+    """Withdraw the entries from whose files these chunks could not be read. Returns the newly withdrawn paths.
+
+    A chunk that another entry has too is read from that one's file. Chunks that no entry needs any more are not sent.
+    """
+    table = batch.table
+    lost = sorted({batch.entries[table.places[index][0]].path for index in gone} - batch.withdrawn)
+    batch.withdrawn.update(lost)
+    places: dict[bytes, tuple[int, int]] = {}
+    for place, entry in enumerate(batch.entries):
+        offset = 0
+        for chunk, times in entry.chunk_runs() if entry.path not in batch.withdrawn else ():
+            places.setdefault(chunk.hash, (place, offset))
+            offset += times * chunk.length
+    batch.batch_sender.withdraw(index for index, chunk in enumerate(table.chunks) if chunk.hash not in places)
+    # Other chunks keep their places until they fail: a read that is under way would be blamed on the wrong file.
+    moved = [index for index in gone if index not in table.withdrawn]
+    for index in moved:
+        table.places[index] = places[table.chunks[index].hash]
+    batch.batch_sender.push(moved)
+    return lost
+
+
+def announce_withdrawal(ctx: Context, batch: OutgoingBatch, paths: Iterable[TreePath], now: int) -> None:
+    """Tell the receivers to commit the batch without these entries. Those of the first release drop all of it."""
+    batch.shared.peers_in_sync.clear()  # to have committed this batch no longer means to have all
+    for some in portions(paths, len, _MAX_PATHS, _MAX_PATH_BYTES):
+        ctx.cluster.send(Kind.DONE, Done(batch.number, Stage.GONE, tuple((path, "") for path in some)).pack(), now)
+
+
+def do_without(batch: IncomingBatch, paths: Collection[bytes]) -> None:
+    """Take withdrawn entries out of an incoming batch, and wait no longer for the chunks that only they need.
+
+    An entry whose content is complete stays: it is a version like any other.
+    """
+    assert batch.table is not None and batch.batch_receiver is not None
+    ranges = batch.batch_receiver.missing_ranges()
+    missing = {chunk.hash for first, last in ranges for chunk in batch.chunks[first : last + 1]}
+    withdrawn = {one.path: one for one in batch.relevant if one.path in paths and _hashes([one]) & missing}
+    if not withdrawn:
+        return
+    batch.relevant = tuple(entry for entry in batch.relevant if entry.path not in withdrawn)
+    for digest in _hashes(withdrawn.values()) - _hashes(batch.relevant):
+        batch.batch_receiver.cancel(batch.table.index[digest])
+
+
+def _hashes(entries: Iterable[Entry]) -> set[bytes]:
+    return {chunk.hash for entry in entries for chunk, _ in entry.chunk_runs()}
