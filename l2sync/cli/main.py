@@ -32,6 +32,8 @@ SECTIONS = {
         "approve": ("commands.approve", "apply a held deletion on all nodes"),
         "restore": ("commands.restore", "restore a version, or the files of a mass deletion"),
         "resolve": ("commands.resolve", "resolve conflicts: keep one version, or all"),
+        "pause": ("commands.pause", "stop syncing a tree on this host, for maintenance"),
+        "resume": ("commands.resume", "end the pause of a tree"),
         "rescan": ("commands.rescan", "scan a whole tree for changes"),
     },
     "By majority": {

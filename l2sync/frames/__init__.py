@@ -58,6 +58,7 @@ from .path_query import MOST_BELOW, MOST_NOTES, Below, Note, Query, Remark, Repo
 from .ping_ack import Ack, KnownKey, Ping, TreeState
 from .ping_extensions import (
     ALL_FEATURES,
+    NO_NOTE,
     NO_OPTIONS,
     Feature,
     TreeNote,
@@ -123,6 +124,7 @@ __all__ = [
     "MOST_NOTES",
     "MOST_PARTS",
     "NOID",
+    "NO_NOTE",
     "NO_OPTIONS",
     "OVERHEAD",
     "PREFIX_SIZE",

@@ -20,6 +20,8 @@ class Feature(IntFlag):
     """It brings a node that is behind up to date in the order of the changes."""
     WITHDRAW_ENTRIES = 0x08
     """It commits a batch without the entries that a ``gone`` message names."""
+    TREE_OPTIONS = 0x8000
+    """It announces the options and the pauses of its trees, and reads those of others."""
 
 
 ALL_FEATURES = Feature(sum(Feature))
@@ -44,6 +46,9 @@ class TreeNote(NamedTuple):
     options: TreeOption = NO_OPTIONS
     paused_until: int | None = None
     """When a user's pause ends, in seconds since 1970; 0: when he resumes the tree; None: no user has paused it."""
+
+
+NO_NOTE = TreeNote()
 
 
 def _tag(data: bytes) -> int:
@@ -91,4 +96,4 @@ def note_in(states: Iterable[TreeState], tag: int) -> TreeNote:
     for state in states:
         if state.tree == tag:
             return TreeNote(TreeOption(state.entries & 0xFFFF), state.replica if state.state & _PAUSED else None)
-    return TreeNote()
+    return NO_NOTE

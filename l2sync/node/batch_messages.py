@@ -5,10 +5,12 @@ from __future__ import annotations
 from l2sync.frames import Ask, Digests, Done, Entries, Message, Repair, Stage, Updtree, unpack_updtree
 
 from .base.component import Component, Sender
-from .base.context import Context
+from .base.context import Context, exclusion
 from .batches.incoming_batches import IncomingBatches
 from .batches.outgoing_batches import OutgoingBatches
 from .convergence.anti_entropy import AntiEntropy
+from .safety.excluded_peers import decline, refusal
+from .tree.shared_tree import SharedTree
 
 
 class BatchMessages(Component):
@@ -36,18 +38,32 @@ class BatchMessages(Component):
             case Done(batch, Stage.GONE, withdrawn):
                 self._incoming_batches.gone((sender.session, batch), {path for path, _ in withdrawn}, now)
             case Done():
-                self._outgoing_batches.done(sender.id, message, now)
+                if not self._is_excluded(sender.id, message.batch):
+                    self._outgoing_batches.done(sender.id, message, now)
             case Repair():
                 if not sender.to_all or message.origin == self.ctx.cluster.source_id:
                     self._outgoing_batches.repair(sender.id, message, now)
                 else:
                     self._incoming_batches.loss_reports.overhear(message, now)
 
+    def _is_excluded(self, number: int, batch: int) -> bool:
+        """Whether a peer has only overheard a batch of this node, because it is excluded from the batch's tree."""
+        known = self._outgoing_batches.batches.get(batch)
+        if known is None or number in known.audience or (peer := self.ctx.cluster.peers.get(number)) is None:
+            return False
+        return exclusion(peer, known.shared) is not None
+
     def _updtree(self, sender: Sender, message: Updtree, now: int) -> None:
-        shared = self.ctx.by_tag.get(message.tree)
-        if shared is None:
+        shared, reason = self.ctx.by_tag.get(message.tree), refusal(self.ctx, sender.id, message.tree)
+        if shared is None and reason is None:
             return
         payload = unpack_updtree(message)
+        if reason is not None and isinstance(payload, Entries) and payload.entries and not payload.first:
+            decline(self.ctx, sender.id, message.batch, payload, reason, now)
+        elif shared is not None:
+            self._pass_on(sender, message, shared, payload, now)
+
+    def _pass_on(self, sender: Sender, message: Updtree, shared: SharedTree, payload: Message, now: int) -> None:
         if isinstance(payload, Entries):
             self.ctx.cluster.progress(sender.session, message.batch, now)
             self._incoming_batches.entries(sender.id, (sender.session, message.batch), shared, payload, now)

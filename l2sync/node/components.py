@@ -25,6 +25,7 @@ from .queries.transfer_progress import TransferProgress
 from .safety.deletion_hold import HoldManager
 from .safety.deletion_restore import DeletionRestore
 from .safety.duplicate_identity import DuplicateIdentities
+from .safety.excluded_peers import ExcludedPeers
 from .safety.kept_deletions import KeptDeletions
 from .safety.local_undo import LocalUndo
 from .safety.tombstone_gc import TombstoneGc
@@ -66,6 +67,7 @@ class Components:
             self.quorum_carrier,
             self.tombstone_gc,
             DuplicateIdentities(ctx),
+            ExcludedPeers(ctx),
             deletion_restore,
             self.kept_deletions,
             hold,

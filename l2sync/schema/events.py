@@ -11,7 +11,7 @@ from typing import Annotated, Literal, TypeAlias
 import msgspec
 
 EventKind: TypeAlias = Literal[
-    "batch", "in_sync", "out_of_sync", "conflict", "held", "trouble", "peer", "master", "workload", "agent"
+    "batch", "in_sync", "out_of_sync", "conflict", "held", "trouble", "peer", "master", "workload", "agent", "pause"
 ]
 """``batch``: changes were committed to a tree on this host, also those that were made here. None is missing, and
 none comes twice, whenever the agent is killed.
@@ -20,6 +20,7 @@ none comes twice, whenever the agent is killed.
 has a new conflict copy. ``held``: a mass deletion, or a tree, is held until somebody decides. ``trouble``: a path, a
 tree or the agent has a new problem. ``peer``: a host has come or gone. ``master``: the quorum has another master, or
 none. ``workload``: a workload was started or stopped, or has failed. ``agent``: the agent was started.
+``pause``: a user has paused a tree on some host, or that pause has ended.
 """
 MOST_PATHS = 1000
 """The most paths of one event. A batch with more of them is told in several events."""

@@ -47,7 +47,8 @@ class NodeAccount(msgspec.Struct, frozen=True):
     """What one node has at the path.
 
     ``state``: same (the newest version that any node reported), older, concurrent (neither older nor newer than
-    another node's version), none (the node doesn't know the path), no tree, silent (no answer in time), unreachable.
+    another node's version), none (the node doesn't know the path), no tree, other options (it has the tree with other
+    options), silent (no answer in time), unreachable.
     """
 
     name: str = ""

@@ -28,6 +28,8 @@ MAX_LINE = 1 << 20
 MAX_GATE_LINE = 24 << 20
 """The same for a request of the gate. It may carry the whole state of a quorum."""
 Seconds = Annotated[float, msgspec.Meta(ge=0, le=1e9)]
+MAX_PAUSE_DAYS = 30
+PauseSeconds = Annotated[int, msgspec.Meta(ge=0, le=MAX_PAUSE_DAYS * 86400)]
 Keep: TypeAlias = Literal["ours", "theirs", "newest", "this", "both"]
 """The version of a file in conflict to keep: one written on this node, on another node, or last; the one at the very
 path that is named; or all."""
@@ -106,6 +108,19 @@ class DecideQuery(msgspec.Struct, frozen=True, tag="decide", tag_field="request"
     for_s: int = 0
 
 
+class PauseQuery(msgspec.Struct, frozen=True, tag="pause", tag_field="request"):
+    """Pause a tree on this host: for ``for_s`` seconds, or until it is resumed (0)."""
+
+    where: Named
+    for_s: PauseSeconds = 0
+
+
+class ResumeQuery(msgspec.Struct, frozen=True, tag="resume", tag_field="request"):
+    """End the pause of a tree on this host. Code ``not_held``: no user has paused it here."""
+
+    where: Named
+
+
 class BanQuery(msgspec.Struct, frozen=True, tag="ban", tag_field="request"):
     """Ban a node or, unless ``banned``, lift its ban (empty name: all bans).
 
@@ -182,6 +197,8 @@ Query: TypeAlias = (
     | LocalQuery
     | WhyQuery
     | DecideQuery
+    | PauseQuery
+    | ResumeQuery
     | BanQuery
     | ForgetQuery
     | ReloadQuery

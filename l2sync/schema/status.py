@@ -120,6 +120,17 @@ class RefusalInfo(msgspec.Struct, frozen=True):
     count: int = 0
 
 
+class ExcludedInfo(msgspec.Struct, frozen=True):
+    """An online node with which a tree is not synced. ``text`` says why, and what to do."""
+
+    node: str = ""
+    text: str = ""
+    paused: bool = False
+    """Whether a user has paused the tree there. If not, the tree has other options there."""
+    until: int = 0
+    """When that pause ends, in seconds since 1970; 0: when a user resumes the tree."""
+
+
 class TreeInfo(msgspec.Struct, frozen=True):
     """A tree. ``pending``: the number of entries still to be sent to other nodes, or to be put in place here.
 
@@ -158,6 +169,10 @@ class TreeInfo(msgspec.Struct, frozen=True):
     """The size of that file system in bytes."""
     refused: tuple[RefusalInfo, ...] = ()
     """What other nodes don't take."""
+    paused_until: int | None = None
+    """Set if a user has paused the tree here: when the pause ends, in seconds since 1970; 0: when he resumes it."""
+    excluded: tuple[ExcludedInfo, ...] = ()
+    """The online nodes with which the tree is not synced. If it is in sync with all others, its state is "partial"."""
 
 
 class LockInfo(msgspec.Struct, frozen=True):

@@ -78,7 +78,7 @@ class TreeStore:
         """
         index = Index(index_place(state_dir, name))
         try:
-            store = cls(index, RootGuard(root, index), options, node_name, name)
+            store = cls(index, RootGuard(root, index, name), options, node_name, name)
             try:
                 with suppress(Paused):
                     store._begin()
@@ -160,6 +160,17 @@ class TreeStore:
             self.held = paused.held
             return paused.reason
         return None
+
+    @property
+    def paused_until(self) -> int | None:
+        """When a user's pause ends, in seconds since 1970; 0: never by itself; None: there is none. Any thread."""
+        return self.guard.paused_until
+
+    def pause(self, until: int | None) -> None:
+        """Set `paused_until`, also for later runs. Raises Paused if the index can't be written."""
+        self.freeing.finish()
+        with self._access.index_errors():
+            self.guard.pause(until)
 
     def take_news(self) -> list[str]:
         """What was done, since the last call, about private directories that somebody had moved or removed."""

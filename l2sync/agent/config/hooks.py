@@ -21,7 +21,7 @@ from .table_reader import TableReader, parse_toml
 
 MOST_HOOKS = 500
 """Each has a connection to the agent, which takes a thousand."""
-_OF_TREES = frozenset({"batch", "in_sync", "out_of_sync", "conflict", "held", "trouble"})
+_OF_TREES = frozenset({"batch", "in_sync", "out_of_sync", "conflict", "held", "trouble", "pause"})
 """The events that can concern a tree."""
 
 
@@ -44,6 +44,7 @@ class HookSection(msgspec.Struct, frozen=True):
     `batch`: changes were committed on this host, or made here. `in_sync`, `out_of_sync`: the tree is equal, or no
     longer equal, on all online hosts. `conflict`: a file has a new conflict copy. `held`: a mass deletion or a tree
     waits for a decision. `trouble`: a path, a tree or the agent has a new problem. `peer`: a host has come or gone.
+    `pause`: a user has paused a tree on some host, or that pause has ended.
     `master`: the quorum has another master, or none. `workload`: a workload was started or stopped, or has failed.
     `agent`: the agent was started.
     """

@@ -159,7 +159,7 @@ _HOOKS = """
 #paths = ["*.conf"]
 # The command and its arguments, without a shell. To try it: l2sync hooks --once NAME
 #run = ["systemctl", "reload", "nginx"]
-# The events: batch, in_sync, out_of_sync, conflict, held, trouble, peer, master, workload, agent.
+# The events: batch, in_sync, out_of_sync, conflict, held, pause, trouble, peer, master, workload, agent.
 #on = ["batch"]
 # Who runs it.
 #user = "root"

@@ -34,12 +34,14 @@ async def flush(
 ) -> str:
     """Wait until all online nodes have what was written to the trees of these names; returns the result in words.
 
-    Raises Refusal if the time is over before.
+    Raises Refusal if the time is over before, or a user has paused one of the trees.
     """
     missing = ""
     with trio.move_on_after(float("inf") if query.timeout_s is None else query.timeout_s):
         trees = agent_status.trees()
         small = {one.name for one in trees if one.entries <= _FEW and one.state != "scanning"}
+        if paused := [one for one in trees if one.name in names and one.paused_until is not None]:
+            raise Refusal("failed", "\n".join(f"{one.name}: {one.paused_reason}" for one in paused))
         for name in names:
             await _see_all(watches[name], name, name in small)
         while True:

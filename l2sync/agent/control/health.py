@@ -62,13 +62,18 @@ def _of_others(status: Status, now: float) -> Iterable[ProblemInfo]:
         yield ProblemInfo("away", _away(one, now), node=one.name)
     if who.here + 1 < who.min_nodes:
         yield ProblemInfo("few", f"{count(who.here + 1, 'node')} online, but min_nodes is {who.min_nodes}")
+    excluded = {one.node for tree in status.trees for one in tree.excluded}
     for peer in status.peers:
-        if peer.in_sync is False:
+        if peer.in_sync is False and peer.name not in excluded:
             yield ProblemInfo("behind", f"the trees of {peer.name} differ from this node's", node=peer.name)
 
 
 def _of_tree(tree: TreeInfo) -> Iterable[ProblemInfo]:
-    code = {"in sync": "", "syncing": "behind"}.get(tree.state, tree.state)
+    for one in tree.excluded:
+        yield ProblemInfo("maintenance" if one.paused else "options", f"{tree.name}: {one.text}", tree.name, one.node)
+    code = {"in sync": "", "partial": "", "syncing": "behind"}.get(tree.state, tree.state)
+    if tree.paused_until is not None:
+        code = "maintenance"
     if code:
         entries = count(tree.pending, "entry", "entries")
         what = tree.paused_reason or ("being scanned" if code == "scanning" else f"{entries} pending")

@@ -39,6 +39,7 @@ from l2sync.schema.requests import (
     LockQuery,
     LogQuery,
     Named,
+    PauseQuery,
     Query,
     Reply,
     Rescanned,
@@ -46,6 +47,7 @@ from l2sync.schema.requests import (
     Resolved,
     ResolveQuery,
     RestoreQuery,
+    ResumeQuery,
     UnlockQuery,
     VersionsQuery,
     WhyQuery,
@@ -64,6 +66,7 @@ from .hook_reports import HookReports
 from .kept_versions import bring_back, kept_versions
 from .overlay_requests import OverlayRequests
 from .path_names import PathNames, Refusal
+from .pause import pause, resume
 from .queue_requests import QueueRequests
 from .quorum_requests import QuorumRequests
 from .status_events import MOST_NAMED, Look
@@ -151,6 +154,8 @@ class ControlService:
                 return success(self._local(tree))
             case DecideQuery(where, for_s):
                 return success(text=await self._approve(where, for_s))
+            case PauseQuery() | ResumeQuery():
+                return success(text=await self._pause(query))
             case WhyQuery():
                 return success(await self._why(query))
             case VersionsQuery():
@@ -197,6 +202,12 @@ class ControlService:
     async def _flush(self, query: FlushQuery) -> str:
         names = self.naming.trees(query.tree)
         return await flush(query, names, self.driver, self.watches, self.agent_status)
+
+    async def _pause(self, query: PauseQuery | ResumeQuery) -> str:
+        name = self.naming.tree_of(query.where)
+        if isinstance(query, PauseQuery):
+            return await pause(self.watches[name], query.for_s)
+        return await resume(self.watches[name], next(one for one in self.agent_status.trees() if one.name == name))
 
     async def _forget(self, node: str) -> None:
         if node in self.agent_status.attendance.expect:

@@ -16,7 +16,9 @@ ENDED_S = 60.0
 """A problem has ended when it was gone for this long (s). So one that comes and goes is told once."""
 MOST_NAMED = 10
 """The most failing paths and the most conflict copies of a tree that have an event each. More have one together."""
-_TOLD_OTHERWISE = frozenset(("alone", "away", "behind", "held", "joining", "local", "scanning", "waiting"))
+_TOLD_OTHERWISE = frozenset(
+    ("alone", "away", "behind", "held", "joining", "local", "maintenance", "scanning", "waiting")
+)
 """Problems that other kinds of events tell, or that are none."""
 
 _SYNC = "in_sync"
@@ -122,6 +124,7 @@ def _facts(look: Look, told: Told) -> Iterator[tuple[Key, _Fact]]:
     for tree in status.trees:
         yield Key(_SYNC, tree.name), _sync(tree, tree.name in look.in_sync, status)
         yield from _held(tree)
+        yield from _pauses(tree, status, told)
         yield from _failing(tree, told)
         yield from _conflicts(tree, look.conflicts.get(tree.name, ()), told)
     for problem in status.problems:
@@ -149,6 +152,20 @@ def _held(tree: TreeInfo) -> Iterator[tuple[Key, _Fact]]:
             yield Key("held", tree.name, held.by), _Fact("held", f"{tree.name}: held on {held.by}: {held.text}", 0)
     if tree.state == "held" and not tree.held:
         yield Key("held", tree.name), _Fact("held", f"{tree.name}: {tree.paused_reason}", 0)
+
+
+def _pauses(tree: TreeInfo, status: Status, told: Told) -> Iterator[tuple[Key, _Fact]]:
+    paused = {one.node: (one.until, one.text) for one in tree.excluded if one.paused}
+    if tree.paused_until is not None:
+        paused[status.node.name] = tree.paused_until, tree.paused_reason or ""
+    for node, (until, text) in paused.items():
+        yield Key("pause", tree.name, node), _Fact(str(until), f"{tree.name}: {text}", 0, shown="paused")
+    online = {status.node.name, *(peer.name for peer in status.peers if peer.state == "online")}
+    for key, state in told.items():
+        if key.kind == "pause" and key.tree == tree.name and key.subject not in paused:
+            # A host that restarts is still paused. It takes a moment to say so.
+            ended = _Fact("", f"{tree.name}: resumed on {key.subject}", shown="resumed")
+            yield key, ended if key.subject in online else _Fact(state)
 
 
 def _failing(tree: TreeInfo, told: Told) -> Iterator[tuple[Key, _Fact]]:

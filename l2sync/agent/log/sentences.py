@@ -19,6 +19,8 @@ _SAYINGS = {
     "tree_released": "{tree} is no longer held: {reason}",
     "tree_paused": "{tree} is paused: {reason}",
     "tree_resumed": "{tree} is no longer paused",
+    "peer_excluded": "{tree}: {reason}",
+    "peer_resumed": "{tree} is synced with {peer} again",
     "tree_warning": "{tree}: {reason}",
     "deletion_waits": "{tree}: a mass deletion waits in case the files come back: {reason}",
     "brake_opened": "{tree}: {by} allows mass deletions for {seconds} s",

@@ -52,14 +52,14 @@ class DiskJobs:
             return
         self.paused_reason, self._held = reason, held
         if reason is not None:
-            self.report(api.TreePaused(self.name, reason, held))
+            self.tell_paused()
         else:
             self.report(api.TreeResumed(self.name, self.store.lost))
 
     def tell_paused(self) -> None:
-        """Report to the node again that the tree is paused, if it is."""
+        """Report to the node that the tree is paused, if it is."""
         if self.paused_reason is not None:
-            self.report(api.TreePaused(self.name, self.paused_reason, self._held))
+            self.report(api.TreePaused(self.name, self.paused_reason, self._held, self.store.paused_until))
 
     def post(
         self,

@@ -310,21 +310,29 @@ class TreeWatch:
     async def _check_health(self) -> None:
         while True:
             await self._coalesced_timers.sleep(HEALTH_S if self.tree_executor.jobs.paused_reason is None else PAUSED_S)
-            held = remounted = False
-            try:
-                reason, remounted, news = await self.tree_executor.worker.run(self._ask_store)
-                for what in news:
-                    self._log.warning("private_directory_restored", reason=what)
-                held = self.tree_executor.store.held
-            except OSError as error:
-                reason = str(error)
-            if reason is not None:
-                self.tree_executor.jobs.set_paused(reason, held)
-            elif self.tree_executor.jobs.paused_reason is not None:
-                self.tree_executor.jobs.set_paused(None)
-                await self._begin()
-            elif remounted:
-                await self._begin()
+            await self.check_health()
+
+    async def check_health(self) -> None:
+        """Pause the tree if it can't be used. If it can be used again, watch it anew and scan all of it."""
+        held = remounted = False
+        try:
+            reason, remounted, news = await self.tree_executor.worker.run(self._ask_store)
+            for what in news:
+                self._log.warning("private_directory_restored", reason=what)
+            held = self.tree_executor.store.held
+        except OSError as error:
+            reason = str(error)
+        if reason is not None:
+            self.tree_executor.jobs.set_paused(reason, held)
+            if self.tree_executor.store.paused_until is not None and self.watcher is not None:
+                async with self._reading:
+                    self._close_watcher()  # so that the tree's file system can be unmounted
+                self._opened.set()
+        elif self.tree_executor.jobs.paused_reason is not None:
+            self.tree_executor.jobs.set_paused(None)
+            await self._begin()
+        elif remounted:
+            await self._begin()
 
     def _ask_store(self) -> tuple[str | None, bool, list[str]]:
         """Check the tree. It runs in the worker's thread.

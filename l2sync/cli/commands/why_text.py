@@ -17,6 +17,7 @@ _REMARKS = {
     "unreadable": "It cannot be read: {text}{again}.",
     "ignored": "It is ignored by {text}. Changes made there are not sent to other nodes.",
     "paused": "The tree is paused: {text}.",
+    "options": "The tree is {text}.",
     "scanning": "The tree is being scanned.",
     "changed": "It has changed on disk since the last scan.",
     "unsupported": "It is {text} there, which is not synced.",
@@ -70,6 +71,8 @@ def _state(node: NodeAccount, newest: VersionInfo | None) -> str:
             return "does not know this path."
         case "no tree":
             return "does not have this tree."
+        case "other options":
+            return "has this tree with other options."
         case "silent":
             return "did not answer in time."
         case "unreachable":

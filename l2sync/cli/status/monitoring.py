@@ -26,7 +26,7 @@ class Level(IntEnum):
     CRITICAL = 2
 
 
-_CRITICAL = {"held", "paused", "refused", "link", "index"}
+_CRITICAL = {"held", "paused", "refused", "link", "index", "options"}
 _QUIET = {"away", "local", "waiting"}
 """Problems that are no warning by themselves. A node that is away becomes one after ``--max-away``."""
 

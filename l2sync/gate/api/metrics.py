@@ -112,7 +112,15 @@ def _of_trees(trees: Iterable[TreeInfo]) -> Iterator[Metric]:
         return _table(f"tree_{name}", text, "tree", ((tree.name, value(tree)) for tree in trees))
 
     yield each("in_sync", "Whether the tree is in sync.", lambda tree: tree.state == "in sync")
-    yield each("paused", "Whether it is left alone until a problem is solved.", lambda tree: bool(tree.paused_reason))
+    yield each(
+        "paused", "Whether a problem or a user has stopped its sync here.", lambda tree: bool(tree.paused_reason)
+    )
+    yield each("maintenance_nodes", "Online nodes, also this one, on which a user has paused it.", _maintenance_nodes)
+    yield each(
+        "mismatched_nodes",
+        "Online nodes on which it has other options.",
+        lambda tree: sum(not one.paused for one in tree.excluded),
+    )
     yield each("held", "How many mass deletions, or whole trees, wait for a decision.", lambda tree: len(tree.held))
     yield each("entries", "Files, directories and links.", lambda tree: tree.entries)
     yield each("size_bytes", "The content of all files.", lambda tree: tree.bytes)
@@ -122,6 +130,10 @@ def _of_trees(trees: Iterable[TreeInfo]) -> Iterator[Metric]:
     yield each("local_changes", "Changes in a receive-only tree.", lambda tree: tree.local_changes)
     yield each("disk_free_bytes", "Free space of its file system.", lambda tree: tree.disk_free)
     yield each("disk_size_bytes", "The size of its file system.", lambda tree: tree.disk_size)
+
+
+def _maintenance_nodes(tree: TreeInfo) -> int:
+    return (tree.paused_until is not None) + sum(one.paused for one in tree.excluded)
 
 
 def _of_traffic(counters: dict[str, int]) -> Iterator[Metric]:

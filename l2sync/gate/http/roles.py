@@ -31,7 +31,7 @@ class Role(enum.IntEnum):
     READ = 1
     """May see everything that the service shows."""
     OPERATE = 2
-    """May act on what is there: approve, restore, resolve, flush, scan, start and stop."""
+    """May act on what is there: approve, restore, resolve, flush, scan, pause, start and stop."""
     ADMIN = 3
     """May change what runs, who is a member, and the settings."""
 

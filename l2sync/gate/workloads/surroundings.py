@@ -13,7 +13,7 @@ from l2sync.schema.requests import StatusQuery
 from l2sync.schema.status import Status, TreeInfo
 from l2sync.schema.workloads import DECLARED, LAST_RUN, LOCK, Engine, Run, Workload
 
-from .placement import Situation, heir
+from .placement import IN_SYNC, Situation, heir
 from .runner import boot_time
 from .store import declared, last_run
 
@@ -65,6 +65,8 @@ class Surroundings:
         tree = self.tree(name)
         if tree is not None and self.status.node.id is None:
             return "this host has not joined the others yet"
+        if tree is not None and tree.state == "partial":
+            return IN_SYNC  # a host that is excluded from the tree counts as one that is offline
         return None if tree is None else tree.state
 
 

@@ -143,6 +143,8 @@ class TreePaused:
     reason: str
     held: bool = False
     """Whether only a user's decision ends the pause: the tree is empty, or is not the one that the index knows."""
+    until: int | None = None
+    """Set if a user has paused the tree: the end of the pause in seconds since 1970, or 0 if it has none."""
 
 
 @dataclass(frozen=True, slots=True)

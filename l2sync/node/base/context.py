@@ -9,7 +9,7 @@ from enum import IntEnum, IntFlag
 from random import Random
 
 from l2sync.cluster import Cluster, LockEntry, Peer, PeerState, SelfState
-from l2sync.frames import ALL_FEATURES, Feature, Kind, LocalError, TreeState, features_in
+from l2sync.frames import ALL_FEATURES, Feature, Kind, LocalError, TreeNote, TreeState, features_in, note_in
 from l2sync.node.api import SECOND, Effect, NodeSettings, Notify
 from l2sync.node.tree.shared_tree import SharedTree
 
@@ -47,6 +47,14 @@ def readiness(state: TreeState) -> int:
     return state.state & 0x07
 
 
+def exclusion(peer: Peer, shared: SharedTree) -> TreeNote | None:
+    """A peer's note on a tree if it has other options, or a user has paused it there; None if nothing excludes it."""
+    note = note_in(peer.trees, shared.note_tag)
+    if note.options == shared.setup.options:
+        return None if note.paused_until is None else note
+    return note if any(state.tree == shared.name_tag for state in peer.trees) else None
+
+
 @dataclass(slots=True)
 class Context:
     """The shared state of one node. It does nothing by itself."""
@@ -73,6 +81,10 @@ class Context:
 
     def __post_init__(self) -> None:
         self.by_tag = {shared.tag: shared for shared in self.trees.values()}
+
+    def by_name_tag(self, tag: int) -> SharedTree | None:
+        """The tree with this `SharedTree.name_tag`; None if there is none."""
+        return next((shared for shared in self.trees.values() if shared.name_tag == tag), None)
 
     def day(self, now: int) -> int | None:
         """The time of day at ``now`` in seconds since 1970; None if it was never set."""
@@ -128,10 +140,10 @@ class Context:
         return self.cluster.membership.state is SelfState.MEMBER and all(peer.pinged for peer in self.online())
 
     def sharing(self, shared: SharedTree) -> Iterator[tuple[Peer, TreeState]]:
-        """The online peers that have this tree, each with the state that it last announced."""
+        """The online peers that have this tree, each with the state that it last announced. See `exclusion`."""
         for peer in self.online():
             for state in peer.trees:
-                if state.tree == shared.tag:
+                if state.tree == shared.tag and (not readiness(state) or exclusion(peer, shared) is None):
                     yield peer, state
 
     def in_step(self, shared: SharedTree) -> bool:

@@ -189,7 +189,7 @@ class BatchComposer:
         The others stay unsent. In one batch, entries that wait for a lock would hold up all others, and with
         them a command that holds the lock and flushes.
         """
-        users = self.ctx.cluster.lock_manager.users(shared.tag)
+        users = self.ctx.cluster.lock_manager.users(shared.name_tag)
         if not users:
             return entries, None
         locked = {

@@ -121,7 +121,7 @@ class OutgoingBatches(Component):
         told = pieces(new.packed)
         few = len(told) == 1 and len(new.entries) <= FEW_ENTRIES
         at_once = bool(pushed) and not any(b.batch_sender.unsent for b in self.batches.values())
-        number = self.ctx.cluster.lock(shared.tag, new.lock_paths, Purpose.BATCH, now, _announcing(few))
+        number = self.ctx.cluster.lock(shared.name_tag, new.lock_paths, Purpose.BATCH, now, _announcing(few))
         batch_sender = BatchSender(number, table, self.room, audience=audience)
         key = (self.ctx.cluster.session, number)
         batch = OutgoingBatch(key, shared, new.entries, table, batch_sender, audience, now, reminded_at=now)

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 
 from l2sync.base.wakeups import Wake
 from l2sync.cluster import Event, Joined
-from l2sync.frames import TreeNote, TreeState, features_state, note_state
+from l2sync.frames import NO_NOTE, TreeNote, TreeState, features_state, note_state
 from l2sync.node.api import DiskEvent
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context, TreeFlag, TreeReadiness
@@ -72,11 +72,20 @@ class DigestAnnouncer(Component):
             TreeState(shared.tag, shared.digest, shared.tree.alive, _readiness(shared), shared.replica)
             for shared in self.ctx.trees.values()
         ]
-        notes = ((shared.note_tag, TreeNote(shared.setup.options)) for shared in self.ctx.trees.values())
-        states += [note_state(tag, note) for tag, note in notes if note != TreeNote()]
+        for shared in self.ctx.trees.values():
+            states += _extensions(shared)
         if self.ctx.features:
             states.append(features_state(self.ctx.features))
         self.ctx.cluster.announce(states, now)
+
+
+def _extensions(shared: SharedTree) -> Iterator[TreeState]:
+    """What pings say of a tree that has options, or that a user has paused."""
+    if (note := TreeNote(shared.setup.options, shared.holds.paused_until)) != NO_NOTE:
+        yield note_state(shared.note_tag, note)
+    if note.options:
+        # To an older agent the tree looks paused here. If it looked absent, that agent would claim to be in sync.
+        yield TreeState(shared.name_tag, shared.digest, shared.tree.alive, TreeReadiness.PAUSED, shared.replica)
 
 
 def _readiness(shared: SharedTree) -> int:
@@ -88,7 +97,7 @@ def _readiness(shared: SharedTree) -> int:
 
 
 def _stand(shared: SharedTree) -> TreeReadiness:
-    if shared.holds.whole_tree is not None:
+    if shared.holds.whole_tree is not None and shared.holds.paused_until is None:
         return TreeReadiness.HELD
     if shared.paused is not None:
         return TreeReadiness.PAUSED

@@ -7,11 +7,12 @@ from dataclasses import dataclass, field
 
 from l2sync.base.display_path import display_path
 from l2sync.cluster import Event, PeerOffline, PeerState
-from l2sync.frames import MOST_BELOW, MOST_NOTES, NOID, Kind, Message, Query, Report, Standing
+from l2sync.frames import MOST_BELOW, MOST_NOTES, NOID, Kind, Message, Note, Query, Remark, Report, Standing
 from l2sync.modtree import TreePath, tree_path
 from l2sync.node.api import Answer, CancelRequest, DiskEvent, Explain, Explained, Request, WhyRequest
 from l2sync.node.base.component import Component, Sender
 from l2sync.node.base.context import Context
+from l2sync.node.safety.excluded_peers import excluded, refusal
 from l2sync.node.tree.shared_tree import SharedTree
 from l2sync.schema.path_report import Explanation, NodeAccount, RemarkInfo, TroubleInfo
 
@@ -127,7 +128,9 @@ class PathQueries(Component):
         path = tree_path(query.path)
         shared = self.ctx.by_tag.get(query.tree)
         if shared is None:
-            self.ctx.cluster.send(Kind.REPORT, Report(query.number, False).pack(), now, peer)
+            reason = refusal(self.ctx, peer, query.tree)
+            remarks = () if reason is None else (Remark(Note.PAUSED, reason),)
+            self.ctx.cluster.send(Kind.REPORT, Report(query.number, bool(remarks), None, remarks).pack(), now, peer)
         elif sum(look.session == session for look in self._looks.values()) >= _MOST_LOOKS_PER_PEER:
             self.ctx.counters["queries_refused"] += 1
         else:
@@ -213,10 +216,14 @@ class PathQueries(Component):
         return _account(self.ctx.name, cluster.id if cluster.id != NOID else None, question.mine, newest, here=True)
 
     def _accounts(self, question: _PathQuery, newest: Standing | None, now: int) -> Iterator[NodeAccount]:
+        mismatches = {one.node: one.text for one in excluded(self.ctx, question.shared) if not one.paused}
         for peer in sorted(self.ctx.cluster.peers.values(), key=lambda one: (one.name, one.session)):
             report = question.reports.get(peer.session)
             if report is None and peer.state is not PeerState.ONLINE:
                 yield NodeAccount(peer.name, peer.id, False, "unreachable", last_seen_s=(now - peer.last_seen) / 1e9)
+            elif peer.name in mismatches:
+                remark = RemarkInfo("options", mismatches[peer.name])
+                yield NodeAccount(peer.name, peer.id, False, "other options", remarks=(remark,))
             else:
                 yield _account(peer.name, peer.id, report, newest)
 

@@ -29,6 +29,7 @@ from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context, TreeFlag, TreeReadiness, readiness
 from l2sync.node.batches.incoming_batches import IncomingBatches
 from l2sync.node.batches.outgoing_batches import OutgoingBatches
+from l2sync.node.safety.excluded_peers import excluded
 from l2sync.node.tree.path_failures import entries_told
 from l2sync.node.tree.shared_tree import SharedTree
 
@@ -129,7 +130,7 @@ class Requests(Component):
         if len(self._locks) >= _MOST_LOCKS or len(request.paths) > _MOST_PATHS:
             return f"at most {_MOST_LOCKS} locks at a time, of {_MOST_PATHS} paths each"
         try:
-            self._locks[request.request] = self.ctx.cluster.lock(shared.tag, request.paths, Purpose.USER, now)
+            self._locks[request.request] = self.ctx.cluster.lock(shared.name_tag, request.paths, Purpose.USER, now)
         except LocalError as error:
             return str(error)
         return None
@@ -188,7 +189,12 @@ class Requests(Component):
                 continue
             if all(self._flushed(self.ctx.trees[name], agreed) for name, agreed in flush.agreed.items()):
                 del self._flushes[flush.request]
-                self.ctx.emit(Answer(flush.request, True))
+                left_out = [line for name in flush.agreed for line in self._excluded(self.ctx.trees[name])]
+                self.ctx.emit(Answer(flush.request, not left_out, "\n".join(left_out)))
+
+    def _excluded(self, shared: SharedTree) -> list[str]:
+        """Sentences on the online peers with which a tree is not synced. A flush waits for the others, then fails."""
+        return [f"{shared.name}: {one.text}" for one in excluded(self.ctx, shared)]
 
     def _flushed(self, shared: SharedTree, agreed: set[int]) -> bool:
         if shared.paused is not None or not shared.scanned or shared.holds.deletions is not None:
@@ -213,7 +219,9 @@ class Requests(Component):
         for shared in self.ctx.trees.values():
             if tree is not None and shared.name != tree:
                 continue
-            if shared.paused is not None:
+            if shared.holds.paused_until is not None:
+                lines.append(f"{shared.name}: {shared.paused}")
+            elif shared.paused is not None:
                 lines.append(f"{shared.name}: paused here: {shared.paused}")
             elif (text := shared.question or shared.holds.waits) is not None:
                 lines.append(f"{shared.name}: {text}")
@@ -223,7 +231,7 @@ class Requests(Component):
                 lines.append(f"{shared.name}: many files are being deleted here; waiting until that has ended")
             if shared.receives_only and (line := self._unsent_changes(shared)):
                 lines.append(line)
-            lines += self._behind_locks(shared)
+            lines += self._excluded(shared) + self._behind_locks(shared)
             for peer, state in self.ctx.sharing(shared):
                 if state.digest != shared.digest:
                     lines.append(f"{shared.name}: {peer.name} {self._what(shared, peer.id, state.entries)}")

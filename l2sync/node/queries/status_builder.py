@@ -11,9 +11,10 @@ from l2sync.cluster import Peer, PeerState
 from l2sync.frames import NOID, OVERHEAD, KnownKey
 from l2sync.modtree import ROOT, TreePath, covers
 from l2sync.node.api import SECOND
-from l2sync.node.base.context import Context
+from l2sync.node.base.context import Context, exclusion
 from l2sync.node.batches.incoming_batches import IncomingBatches
 from l2sync.node.batches.outgoing_batches import OutgoingBatches
+from l2sync.node.safety.excluded_peers import excluded
 from l2sync.node.safety.version_mismatch import VersionMismatches
 from l2sync.node.tree.path_failures import entries_told
 from l2sync.node.tree.shared_tree import SharedTree
@@ -112,8 +113,9 @@ class StatusBuilder:
         rtt = peer.rtt_ns
         online = peer.state is PeerState.ONLINE
         digests = {state.tree: state.digest for state in peer.trees}
-        shared = [s for s in self.ctx.trees.values() if s.tag in digests]
-        equal = tuple(s.name for s in shared if digests[s.tag] == s.digest) if online else ()
+        shared = [s for s in self.ctx.trees.values() if s.name_tag in digests]
+        synced = (s for s in shared if online and exclusion(peer, s) is None)
+        equal = tuple(s.name for s in synced if digests.get(s.tag) == s.digest)
         return PeerInfo(
             peer.id,
             peer.name,
@@ -132,8 +134,10 @@ class StatusBuilder:
     def _tree_info(self, shared: SharedTree, now: int, in_sync: bool) -> TreeInfo:
         """``in_sync``: whether all trees are in sync, so that this one has no transfer under way."""
         pending = self.outgoing_batches.pending(shared) + self.incoming_batches.pending(shared)
-        state = "scanning"
-        if shared.holds.whole_tree is not None or (shared.holds.by_peers and shared.holds.disk_pause is None):
+        state, left_out = "scanning", tuple(excluded(self.ctx, shared))
+        if shared.holds.paused_until is not None:
+            state = "paused"
+        elif shared.holds.whole_tree is not None or (shared.holds.by_peers and shared.holds.disk_pause is None):
             state = "held"
         elif shared.paused is not None:
             state = "paused"
@@ -142,7 +146,7 @@ class StatusBuilder:
         elif shared.holds.waits is not None:
             state = "waiting"
         elif shared.scanned:
-            state = "in sync" if not pending and self.ctx.in_step(shared) else "syncing"
+            state = "syncing" if pending or not self.ctx.in_step(shared) else "partial" if left_out else "in sync"
         failing = tuple(
             FailureInfo(display_path(path), failure.reason, doing, max(0, round((failure.retry_at - now) / 1e9)))
             for path, doing, failure in islice(shared.path_failures.all(), _FAILING_TOLD)
@@ -162,9 +166,11 @@ class StatusBuilder:
             direction=shared.setup.direction,
             local_changes=shared.local_only.count(shared.tree) if shared.receives_only else 0,
             held=tuple(self._held(shared)),
-            progress=None if in_sync or state == "in sync" else self.transfer_progress.of(shared, now),
+            progress=None if in_sync or state in ("in sync", "partial") else self.transfer_progress.of(shared, now),
             open_s=max(0, -(-(shared.deletion_guard.open_until - now) // SECOND)),
             refused=tuple(self._refused(shared)),
+            paused_until=shared.holds.paused_until,
+            excluded=left_out,
         )
 
     def _refused(self, shared: SharedTree) -> Iterable[RefusalInfo]:
@@ -197,7 +203,7 @@ class StatusBuilder:
         names[self.ctx.cluster.session] = self.ctx.name
         locks = self.ctx.cluster.locks
         for lock in locks:
-            shared = self.ctx.by_tag.get(lock.tree)
+            shared = self.ctx.by_name_tag(lock.tree)
             if tree is not None and not (shared is tree and _bears_on(lock.paths, path)):
                 continue
             yield LockInfo(

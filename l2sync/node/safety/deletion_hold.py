@@ -164,8 +164,9 @@ class HoldManager(Component):
         elif not event.held and self._waits_for_disk(shared):
             self._release(shared, "it is paused for another reason")
         if not event.held and shared.holds.disk_pause != event.reason:
-            self.ctx.notify("tree_paused", "error", tree=shared.name, reason=event.reason)
-        shared.holds.disk_pause = event.reason
+            name, level = ("tree_paused", "error") if event.until is None else ("tree_warning", "warning")
+            self.ctx.notify(name, level, tree=shared.name, reason=event.reason)
+        shared.holds.disk_pause, shared.holds.paused_until = event.reason, event.until
 
     def disk_resumed(self, shared: SharedTree) -> None:
         """The disk can be used again. A decision is carried out after the scan that follows."""
@@ -173,7 +174,7 @@ class HoldManager(Component):
             self._release(shared, "the cause is gone")
         elif shared.holds.disk_pause is not None:
             self.ctx.notify("tree_resumed", tree=shared.name)
-        shared.holds.disk_pause = None
+        shared.holds.disk_pause = shared.holds.paused_until = None
 
     def _waits_for_disk(self, shared: SharedTree) -> bool:
         hold = shared.holds.whole_tree

@@ -76,12 +76,16 @@ class Holds:
     """Other nodes that hold the whole tree, by session: what each said of it (`HoldManager`)."""
     disk_pause: str | None = None
     """Why the tree's disk can't be used; None if it can (`HoldManager`)."""
+    paused_until: int | None = None
+    """Set if that is a user's pause: its end in seconds since 1970, or 0 if it has none (`HoldManager`)."""
     duplicate_identity: tuple[int, str] | None = None
     """The session that writes under this node's replica number, and what to do about it (`DuplicateIdentities`)."""
 
     @property
     def paused(self) -> str | None:
         """Why nothing is read from the tree or written to it, in words; None if nothing prevents that."""
+        if self.paused_until is not None:
+            return self.disk_pause
         if self.duplicate_identity is not None:
             return self.duplicate_identity[1]
         if self.whole_tree is not None:

@@ -92,6 +92,8 @@ class SharedTree:
     tree: ModTree = field(init=False)
     tag: int = 0
     """The number that names the tree in frames. It depends on the tree's name and options."""
+    name_tag: int = 0
+    """Its tag without options. Locks use it, so that they also hold between nodes whose options differ."""
     note_tag: int = 0
     write_counter: WriteCounter = field(init=False)
 
@@ -100,7 +102,7 @@ class SharedTree:
         self.deletion_guard = DeletionGuard(self.setup.max_delete_percent, self.setup.spares, self.setup.brake_least)
         self.path_failures = PathFailures(self.settings)
         self.tag = tree_tag(self.setup.name, self.setup.options)
-        self.note_tag = note_tag(self.setup.name)
+        self.name_tag, self.note_tag = tree_tag(self.setup.name), note_tag(self.setup.name)
         self.write_counter = WriteCounter(self.setup.replica, self.setup.counter)
         self.unsent = UnsentChanges(UnsentWalk(self.counter))
         self.tree = self.setup.known

@@ -10,6 +10,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
+from l2sync.base.pause_text import pause_text
 from l2sync.modtree import PRIVATE
 from l2sync.store.fs.openat import Swapped
 from l2sync.store.fs.tree_root import Beneath
@@ -40,6 +41,7 @@ _WORDS = {
 At other paths, these errors may concern that path alone.
 """
 _HOME = "home"
+_PAUSED = "paused_until"
 _MOST_NEWS = 16
 _SAME_ROOT = "the root is the same directory as before"
 _NOTE = os.O_WRONLY | os.O_NONBLOCK | os.O_NOFOLLOW | os.O_CLOEXEC
@@ -94,8 +96,12 @@ def _probe(private: int) -> None:
 class RootGuard:
     """Holds the root open, and checks before each operation that it is still the tree that the index knows."""
 
-    def __init__(self, root: Path, index: Index) -> None:
+    def __init__(self, root: Path, index: Index, name: str = "") -> None:
+        """``name``: the tree's, for messages."""
         self.root = root
+        self._name = name
+        self.paused_until = int(until) if (until := index.meta(_PAUSED)) else None
+        """Set while a user has paused the tree: the end in seconds since 1970, or 0 if there is none."""
         self._index = index
         self._beneath: Beneath | None = None
         self._full = False
@@ -137,6 +143,13 @@ class RootGuard:
         self._mark(beneath)
         self.wrote()
 
+    def pause(self, until: int | None) -> None:
+        """Set `paused_until`, durably. A paused tree's root is closed, so that it can be unmounted."""
+        self._index.set_meta(_PAUSED, "" if until is None else str(until))
+        self.paused_until = until
+        if until is not None:
+            self.close()
+
     def note(self, error: OSError) -> None:
         """Note an error that one path has met. If it may concern the tree, the next `check` finds out."""
         self._full |= no_room(error)
@@ -154,6 +167,10 @@ class RootGuard:
             self._beneath = None
 
     def _opened(self) -> Beneath:
+        if self.paused_until is not None:
+            if not self.paused_until or time.time() < self.paused_until:
+                raise Paused(pause_text(self._name, self.paused_until))
+            self.pause(None)
         try:
             if self._beneath is not None and self._beneath.identity != identity_at(self.root):
                 self.close()

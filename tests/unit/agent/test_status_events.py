@@ -7,7 +7,17 @@ from hypothesis import strategies as st
 
 from l2sync.agent.control.status_events import CALM_S, ENDED_S, MOST_NAMED, Look, StatusEvents
 from l2sync.schema.events import Event
-from l2sync.schema.status import FailureInfo, HeldInfo, NodeInfo, PeerInfo, ProblemInfo, Status, TreeInfo, WorkloadState
+from l2sync.schema.status import (
+    ExcludedInfo,
+    FailureInfo,
+    HeldInfo,
+    NodeInfo,
+    PeerInfo,
+    ProblemInfo,
+    Status,
+    TreeInfo,
+    WorkloadState,
+)
 
 LOOK = st.builds(
     lambda in_sync, peers, conflicts, failing, held, master, running: Look(
@@ -49,6 +59,19 @@ def play(steps: list[tuple[Look, int, bool]]) -> list[tuple[float, Look, list[Ev
         source = StatusEvents(source.told) if restarted else source
         played.append((now, look, source.look(look, now, round(now * 1000))))
     return played
+
+
+def test_a_pause_is_told_once_although_its_host_restarts() -> None:
+    def look(online: bool, paused: bool) -> Look:
+        excluded = (ExcludedInfo("web2", "paused on web2", paused=True),) * paused
+        peers = (PeerInfo(name="web2", state="online"),) * online
+        return Look(Status(peers=peers, trees=(TreeInfo("www", state="partial", excluded=excluded),)))
+
+    paused, away, resumed = look(True, True), look(False, False), look(True, False)
+    steps = [(paused, 1), (away, 1), (away, 70), (resumed, 1), (paused, 1), (resumed, 1), (resumed, 5)]
+    played = play([(one, wait, False) for one, wait in steps])
+    told = [(now, event.state) for now, _, events in played for event in events if event.kind == "pause"]
+    assert told == [(1, "paused"), (80, "resumed")]
 
 
 def test_each_start_of_the_agent_is_told_once() -> None:

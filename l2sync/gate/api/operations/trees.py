@@ -23,12 +23,15 @@ from l2sync.schema.requests import (
     LocalChange,
     LocalQuery,
     LogQuery,
+    PauseQuery,
+    PauseSeconds,
     Rescanned,
     RescanQuery,
     Resolved,
     ResolveQuery,
     Restored,
     RestoreQuery,
+    ResumeQuery,
     VersionsQuery,
     WhyQuery,
 )
@@ -110,6 +113,12 @@ class ToApprove(Place, frozen=True, forbid_unknown_fields=True):
     for_s: Annotated[int, msgspec.Meta(ge=0, le=_WEEK_S)] = 0
 
 
+class ToPause(Place, frozen=True, forbid_unknown_fields=True):
+    """A tree. ``for_s``: seconds after which the pause ends; 0: when the tree is resumed."""
+
+    for_s: PauseSeconds = 0
+
+
 class ToRestore(Place, frozen=True, forbid_unknown_fields=True):
     """A file, a directory, or a tree. ``version``: the ``id`` of a kept version; default: the newest."""
 
@@ -189,6 +198,16 @@ class Trees:
     async def approve(self, given: ToApprove) -> Done:
         """Apply what is held on all nodes: usually a mass deletion."""
         return Done((await self._agent.request(DecideQuery(given.named(), given.for_s))).text)
+
+    @operation("POST", "/pause", Role.OPERATE)
+    async def pause(self, given: ToPause) -> Done:
+        """Stop syncing a tree on this node, for maintenance."""
+        return Done((await self._agent.request(PauseQuery(given.named(), given.for_s))).text)
+
+    @operation("POST", "/resume", Role.OPERATE)
+    async def resume(self, given: Place) -> Done:
+        """End the pause of a tree on this node."""
+        return Done((await self._agent.request(ResumeQuery(given.named()))).text)
 
     @operation("GET", "/log", Role.READ, large=True)
     async def log(self, given: LogAsked) -> Log:

@@ -38,6 +38,11 @@ export async function restoreTree(tree, holders) {
   if (done) notice(done.text || `${tree.name}: restored`);
 }
 
+export async function resume(tree) {
+  const done = await act("/resume", { tree });
+  if (done) notice(done.text || `${tree}: resumed`);
+}
+
 export async function rescan(tree) {
   notice(`Scanning ${tree ?? "all trees"}`);
   const done = await act("/rescan", tree ? { tree } : {});

@@ -1,7 +1,7 @@
 // What somebody should know or decide, as a list of items. Each has a tone, a subject, a text and buttons.
 
-import { approve, ban, forget, rescan, restoreTree } from "./actions.js";
-import { reasonsOf, TONES } from "./situation.js";
+import { approve, ban, forget, rescan, restoreTree, resume } from "./actions.js";
+import { isPausedByUser, reasonsOf, TONES } from "./situation.js";
 import { amount, count, moment, names, since, span } from "./words.js";
 
 const DOING = { apply: "cannot be updated", read: "cannot be read" };
@@ -17,7 +17,10 @@ export function attention(status) {
 
 function ofTree(status, tree) {
   const items = tree.held.length ? [held(tree)] : [];
-  if (!tree.held.length && !["in sync", "syncing", "scanning", "waiting"].includes(tree.state)) {
+  for (const one of tree.excluded ?? []) items.push({ tone: one.paused ? "warn" : "bad", subject: tree.name, text: one.text });
+  if (isPausedByUser(tree)) {
+    items.push({ tone: "warn", subject: tree.name, text: tree.paused_reason, buttons: [["Resume", () => resume(tree.name)]] });
+  } else if (!tree.held.length && !["in sync", "partial", "syncing", "scanning", "waiting"].includes(tree.state)) {
     items.push({ tone: "bad", subject: tree.name, text: tree.paused_reason ?? reasonsOf(status, tree)[0] ?? tree.state });
   }
   items.push(...failures(tree));

@@ -7,7 +7,7 @@ import { mark, part } from "./parts.js";
 import { queuesPart } from "./queues.js";
 import { quorumPart } from "./quorum.js";
 import { segmentsPart } from "./segments.js";
-import { isStuck, reasonsOf, stateOf } from "./situation.js";
+import { isStuck, pausedOn, reasonsOf, stateOf } from "./situation.js";
 import { update } from "./state.js";
 import { amount, count, moment, span } from "./words.js";
 import { workloadsPart } from "./workloads.js";
@@ -57,8 +57,9 @@ function trees(status) {
 function treeRow(status, tree) {
   const stuck = isStuck(tree);
   const calm = status.attendance.here ? "good" : "wait"; // alone, a tree is in sync with nothing
-  const tone = stuck ? "bad" : tree.state === "in sync" ? calm : "busy";
-  const sentences = stuck || tree.held.length ? [] : reasonsOf(status, tree);
+  const paused = pausedOn(status, tree).length > 0;
+  const tone = stuck ? "bad" : paused ? "warn" : tree.state === "in sync" ? calm : "busy";
+  const sentences = stuck || paused || tree.held.length ? [] : reasonsOf(status, tree);
   const size = `${count(tree.entries, "entry", "entries")}, ${amount(tree.bytes)}`;
   const free = tree.disk_size ? `${amount(tree.disk_free)} free` : "";
   const way = { receive: "only receives changes", send: "only sends changes" }[tree.direction];

@@ -4,7 +4,7 @@ import { amount, count, moment, names, since, span } from "./words.js";
 
 /** Tones, from calm to alarming. Each has an image, which is also the icon of the browser's tab. */
 export const TONES = ["good", "busy", "warn", "bad"];
-const PASSING = new Set(["in sync", "syncing", "scanning", "waiting"]);
+const PASSING = new Set(["in sync", "partial", "syncing", "scanning", "waiting"]);
 
 /** The tone, the headline and the sentence below it. `lost`: why nothing new is heard; null: all is well. */
 export function situation(status, lost) {
@@ -14,6 +14,8 @@ export function situation(status, lost) {
   if (!attendance.here && attendance.others) return alone(status);
   const stuck = status.trees.find(isStuck);
   if (stuck) return { tone: "bad", headline: `Not in sync: ${stuckText(stuck)}`, lead: `${causes(stuck)} ${awayText(status)}`.trim() };
+  const paused = status.trees.find((tree) => pausedOn(status, tree).length);
+  if (paused) return { tone: "warn", headline: `${paused.name} is paused on ${names(pausedOn(status, paused))}`, lead: awayText(status) };
   if (!status.in_sync) return busy(status);
   if (!attendance.others) return { tone: "warn", headline: "No other host has been seen yet", lead: setUpText(status) };
   const headline = `In sync on ${attendance.here + 1} of ${count(attendance.others + 1, "host")}`;
@@ -22,13 +24,31 @@ export function situation(status, lost) {
 
 /** Whether a tree needs somebody before it can be in sync. */
 export function isStuck(tree) {
+  if (isPausedByUser(tree)) return false;
+  if (mismatched(tree).length) return true;
   return tree.failing_count > 0 || tree.refused.length > 0 || !PASSING.has(tree.state) || tree.held.some((one) => !one.waiting);
+}
+
+/** Whether a user has paused a tree on this host. */
+export function isPausedByUser(tree) {
+  return typeof tree.paused_until === "number";
+}
+
+/** The hosts on which a user has paused a tree. */
+export function pausedOn(status, tree) {
+  const others = (tree.excluded ?? []).filter((one) => one.paused).map((one) => one.node);
+  return isPausedByUser(tree) ? [status.node.name, ...others] : others;
+}
+
+function mismatched(tree) {
+  return (tree.excluded ?? []).filter((one) => !one.paused).map((one) => one.node);
 }
 
 /** The state of a tree in a word or two. */
 export function stateOf(tree) {
   if (PASSING.has(tree.state) && tree.failing_count) return `${count(tree.failing_count, "file")} failing`;
   if (PASSING.has(tree.state) && tree.refused.length) return `waits for ${names(tree.refused.map((one) => one.node))}`;
+  if (tree.state === "partial") return `not synced with ${names(tree.excluded.map((one) => one.node))}`;
   return tree.state;
 }
 
@@ -75,6 +95,7 @@ function stuckText(tree) {
     return `${tree.name} cannot ${doing} ${count(tree.failing_count, "file")}`;
   }
   if (tree.refused.length) return `${tree.name} waits for ${names(tree.refused.map((one) => one.node))}`;
+  if (mismatched(tree).length) return `${tree.name} has other options on ${names(mismatched(tree))}`;
   return `${tree.name} is ${tree.state}${tree.paused_reason ? `, because ${tree.paused_reason}` : ""}`;
 }
 

@@ -4,13 +4,23 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
 from msgspec.structs import replace
 
 from l2sync.gate.api.metrics import Metrics
 from l2sync.schema.overlay import SegmentInfo
 from l2sync.schema.queues import QueueInfo
 from l2sync.schema.quorum import LeaseInfo, MemberInfo, QuorumInfo
-from l2sync.schema.status import AttendanceInfo, HeldInfo, NodeInfo, PeerInfo, ProblemInfo, Status, TreeInfo
+from l2sync.schema.status import (
+    AttendanceInfo,
+    ExcludedInfo,
+    HeldInfo,
+    NodeInfo,
+    PeerInfo,
+    ProblemInfo,
+    Status,
+    TreeInfo,
+)
 from tests.unit.cli.screens import JOINED
 
 from .bench import gate
@@ -100,6 +110,16 @@ async def test_strangers_learn_whether_it_is_well_and_no_more(tmp_path: Path) ->
         ready = await bench.client.get("/readyz", headers=stranger)
         assert (ready.status_code, ready.json()) == (200, {"code": "ok", "text": "in sync"})
         assert (await bench.client.get("/metrics", headers=stranger)).status_code == 401
+
+
+@pytest.mark.parametrize(("paused", "code", "metric"), [(True, 200, "maintenance"), (False, 503, "mismatched")])
+async def test_only_a_pause_elsewhere_leaves_it_ready(tmp_path: Path, paused: bool, code: int, metric: str) -> None:
+    async with gate(tmp_path) as bench:
+        status = bench.node.status
+        tree = TreeInfo("u", state="partial", excluded=(ExcludedInfo("web2", "why", paused),))
+        bench.node.status = lambda now: replace(status(now), trees=(tree,), in_sync=False, reasons=("u: why",))
+        assert (await bench.client.get("/readyz")).status_code == code
+        assert f'l2sync_tree_{metric}_nodes{{tree="u"}} 1.0' in (await bench.client.get("/metrics")).text
 
 
 async def test_who_asks_for_its_health_again_and_again_costs_the_agent_little(tmp_path: Path) -> None:
