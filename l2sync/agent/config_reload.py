@@ -20,6 +20,7 @@ _OF_TREES = (
     "privileged",
     "allow_identity",
     "settle_ms",
+    "close_wait_s",
     "max_delete_percent",
     "brake_grace_s",
     "brake_ignore",

@@ -35,3 +35,5 @@ class TreeOptions:
     keep_deleted_ns: int = 0
     """For how long at least files that other nodes delete are kept, so that a mass deletion can be undone."""
     keep_versions_bytes: int = 1 << 30
+    close_wait_ns: int = 0
+    """For how long at most a new file waits until it is no longer open for writing; 0: not at all."""

@@ -63,6 +63,9 @@ class TreeStore:
         guard.relieve = self._versions.give_up
         self._scans = ScanSession(index, guard, self._mounts, self.ignore_rules, options.devices, self._versions)
         self._scans.receive = options.receive
+        self.open_files = self._scans.open_files
+        """The files that scans have found open for writing."""
+        self.open_files.limit_ns = options.close_wait_ns
         self.ignored = self._scans.ignored
         """The ignored directories, for the watcher."""
         self._batches = Batches(index, guard, self.trust, self.ignore_rules, self._versions, self._scans, self.freeing)
@@ -100,6 +103,7 @@ class TreeStore:
         self.ignore_rules.configure(options.ignore, options.ignore_file)
         self.ignored.changed()
         self._scans.devices = options.devices
+        self.open_files.limit_ns = options.close_wait_ns
         self._versions.keep_ns, self._versions.most = options.keep_versions_ns, options.keep_versions_bytes
         self._versions.deleted_ns = options.keep_deleted_ns
 

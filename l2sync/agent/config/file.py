@@ -193,6 +193,14 @@ class TreeSection(msgspec.Struct, frozen=True):
     A file that changes continuously is sent every two seconds; above 64 MiB less often (every 32 s for 1 GiB), because
     receivers copy all of it each time. It is sent at once after a second without a change, and for `l2sync flush`.
     """
+    close_wait_s: Annotated[int, msgspec.Meta(ge=0, le=86400)] = 30
+    """Seconds for which a new file waits at most until its writer closes it, so that no other host sees a half-written
+    upload; 0 turns this off. It applies also to a file that replaces another, or was truncated. Meanwhile `l2sync
+    status` names the file, and `l2sync flush` waits for it.
+
+    After this time the file is sent as it grows. So set it above your slowest upload. A new log that stays open appears
+    on other hosts only then; appends to a known file, and the next file of a rotated log, never wait.
+    """
     max_delete_percent: Annotated[int, msgspec.Meta(ge=0, le=100)] = 50
     """The percentage of the tree that may be deleted within a minute; 100 turns the guard off.
 
@@ -299,6 +307,7 @@ _REMEDIES = {
     "tree.brake_ignore": 'give a list of gitignore patterns, such as brake_ignore = ["node_modules/", "build/"]',
     "tree.tombstone_days": "give a number of days, at least 1, such as tombstone_days = 90",
     "tree.settle_ms": "give a number of milliseconds from 0 to 2000, such as settle_ms = 50",
+    "tree.close_wait_s": "give a number of seconds from 0 to 86400, such as close_wait_s = 30; 0 means no wait",
     "tree.keep_versions_days": "give a whole number of days, such as keep_versions_days = 30; 0 keeps none",
     "tree.keep_versions_size": 'give bytes with K, M, G or T, such as keep_versions_size = "10G"',
     "tree.watch": 'write watch = "auto", "fanotify" or "inotify"',

@@ -131,6 +131,8 @@ path = {path}
 #tombstone_days = 90
 # Milliseconds for which a file must not change before it is sent.
 #settle_ms = 50
+# Seconds for which a new file waits at most until its writer closes it. Set it above your slowest upload.
+#close_wait_s = 30
 # Days for which files are kept that other hosts replace or delete: see `l2sync versions`.
 #keep_versions_days = 0
 # The space that these files may take.

@@ -45,6 +45,7 @@ def tree_options(tree: TreeSection) -> TreeOptions:
         receive=tree.direction == "receive",
         cross_mounts=tree.cross_mounts,
         settle_ns=tree.settle_ms * MS,
+        close_wait_ns=tree.close_wait_s * SECOND,
         keep_versions_ns=tree.keep_versions_days * DAY,
         keep_deleted_ns=0 if tree.max_delete_percent == 100 else KEPT_S * SECOND,
         keep_versions_bytes=parse_size(tree.keep_versions_size) or 0,

@@ -6,13 +6,15 @@ sync, because the path may have changed.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Set
+from collections.abc import Collection, Iterable, Mapping, Set
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from l2sync.base.display_path import display_path
 from l2sync.modtree import TreePath
 from l2sync.store import Debouncer
+
+from .unclosed_files import UnclosedFiles
 
 SECOND = 1_000_000_000
 FIRST_WAIT = 2 * SECOND
@@ -52,6 +54,8 @@ class PendingScans:
 
     def __init__(self, settler: Debouncer | None = None) -> None:
         self.settler = Debouncer() if settler is None else settler
+        self.unclosed = UnclosedFiles()
+        """The pending files that wait until their writer closes them."""
         self._paths: dict[TreePath, int] = {}
         """For each pending path whose scan has not begun: since when it has been pending (ns)."""
         self._attributes_only: set[TreePath] = set()
@@ -80,6 +84,7 @@ class PendingScans:
         self._attributes_only.update(path for path in paths if path in attributes_only and path not in self._paths)
         for path in paths:
             self._paths.setdefault(path, now)
+        self.unclosed.reported(paths, now)
         self.settler.touched(paths, now, rest)
 
     def report_all(self, now: int) -> None:
@@ -149,6 +154,19 @@ class PendingScans:
         self._put_back({path: min(since, scan.paths.get(path, since)) for path in unsettled})
         self.settler.touched(unsettled, now)
 
+    def await_close(self, scan: Scan, waiting: Mapping[TreePath, int], now: int) -> None:
+        """After `succeed`, keep files pending that wait until they are closed. ``waiting``: until when at most (ns)."""
+        self.unclosed.update(waiting, now)
+        if not waiting:
+            return
+        since = scan.began if scan.owed is None else min(scan.began, scan.owed)
+        for path in waiting:
+            if path not in self._paths:
+                self.settler.touched([path], now, self.unclosed.poll_interval(path, now))
+            elif path not in scan.paths:
+                continue
+            self._put_back({path: scan.paths.get(path, since)})
+
     def fail(self, scan: Scan, reason: str, now: int) -> None:
         """End a scan that failed. Its paths stay pending, and are tried again after growing waits."""
         self._under_way.remove(scan)
@@ -213,10 +231,11 @@ class PendingScans:
         if self._whole is not None or any(scan.whole is not None for scan in self._under_way):
             return "the whole tree is being scanned"
         waiting = len(self._paths) + sum(len(scan.paths) for scan in self._under_way)
-        if not waiting:
-            return None
+        scanned = [self._paths, *(scan.paths for scan in self._under_way)]
+        waiting -= sum(path in paths for paths in scanned for path in self.unclosed)
         count = "1 reported change is" if waiting == 1 else f"{waiting} reported changes are"
-        return f"{count} still to be scanned{self._example()}"
+        changes = f"{count} still to be scanned{self._example()}" if waiting else None
+        return "; ".join(filter(None, (self.unclosed.summary(), changes))) or None
 
     def _example(self) -> str:
         for path, failure in self._failures.items():

@@ -276,6 +276,7 @@ class TreeExecutor:
                 mode, owner = stat.S_IMODE(status.st_mode), (status.st_uid, status.st_gid)
                 size = status.st_size if seen.kind is Kind.FILE else 0
                 look = api.DiskLook(seen.kind, mode, *owner, size, status.st_mtime_ns, seen.what)
-            self.jobs.report(api.Explained(self.name, effect.token, seen.ignored, look, seen.error))
+            unfinished = self.scans.unfinished(effect.path)
+            self.jobs.report(api.Explained(self.name, effect.token, seen.ignored, look, seen.error, unfinished))
 
         (self.looker or self.worker).post(lambda: self.store.explain(effect.path), finish)

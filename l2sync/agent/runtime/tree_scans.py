@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -27,7 +27,9 @@ class Look(NamedTuple):
     unsettled: set[TreePath]
     unreadable: dict[TreePath, str]
     unwitnessed: frozenset[TreePath]
-    adopted: tuple[Entry, ...] = ()
+    adopted: tuple[Entry, ...]
+    waiting: Mapping[TreePath, int]
+    """The files that wait until they are closed, each with the end of its wait (ns)."""
 
 
 @dataclass(slots=True)
@@ -151,6 +153,7 @@ class TreeScans:
             self.pending.fail(scan, reason_of(look), now)
         else:
             self.pending.succeed(scan, look.unsettled, now)
+            self.pending.await_close(scan, look.waiting, now)
         if self.pending.next_deadline() is not None:
             self.on_pending()
 
@@ -161,7 +164,8 @@ class TreeScans:
             found, more = scan()
             store = self._store
             unsettled, unreadable = set(store.unsettled), dict(store.unreadable)
-            return Look(found, more, unsettled, unreadable, store.unwitnessed, store.take_adopted())
+            waiting = store.open_files.waiting
+            return Look(found, more, unsettled, unreadable, store.unwitnessed, store.take_adopted(), waiting)
 
         def finished(result: outcome.Outcome[Look]) -> None:
             try:
@@ -197,7 +201,7 @@ class TreeScans:
         if self._jobs.paused_reason is None and news:
             self._unreadable = look.unreadable
             if looked is not None:
-                looked = tuple(path for path in looked if path not in look.unsettled)
+                looked = tuple(path for path in looked if path not in look.unsettled and path not in look.waiting)
             told = (look.unreadable, look.more, looked, number, look.unwitnessed)
             self._jobs.report(api.Observed(self._jobs.name, tuple(look.found), whole, *told))
         if whole:
@@ -226,6 +230,10 @@ class TreeScans:
             self._end(portions.scan, RuntimeError("the tree was restarted"))
             portions.done(RuntimeError("the tree was restarted"))
         self._unreadable = {}
+
+    def unfinished(self, path: TreePath) -> str | None:
+        """Why a file at or below this path isn't sent yet, in words that follow "It is"; None if none waits."""
+        return self.pending.unclosed.explain(path, self._clock())
 
     def owe_all(self) -> None:
         """The whole tree has to be scanned."""

@@ -110,6 +110,8 @@ class Explained:
     ignored: str | None = None
     look: DiskLook | None = None
     error: str | None = None
+    unfinished: str | None = None
+    """Set if a file at or below the path waits until its writer closes it: the words that follow "It is"."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -53,6 +53,8 @@ class PathState:
             yield Remark(Note.UNSUPPORTED, seen.look.what)
         elif seen.error is not None:
             yield Remark(Note.UNREADABLE, seen.error)
+        elif seen.unfinished is not None:
+            yield Remark(Note.PENDING, seen.unfinished)
         elif (
             shared.paused is None and path not in shared.local_only.known and _differs(shared.tree.get(path), seen.look)
         ):

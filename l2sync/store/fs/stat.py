@@ -115,6 +115,11 @@ def signed_inode(signed: bytes) -> int:
     return int.from_bytes(signed[:8], "big")
 
 
+def signed_size(signed: bytes) -> int:
+    """The size in a signature; 0 for a directory or an empty signature."""
+    return int.from_bytes(signed[8:16], "big")
+
+
 def signed_owner(signed: bytes) -> tuple[int, int, int] | None:
     """Mode, user and group in a signature; None if the signature is empty."""
     if not signed:

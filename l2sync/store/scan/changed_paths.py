@@ -62,6 +62,10 @@ class ChangedPaths:
         if kind is Kind.FILE and (reason := excess_of_size(status.st_size)) is not None:
             self._conclusions.leave_out(path, reason)
             return
+        open_files = self._options.open_files
+        if kind is Kind.FILE and open_files is not None and open_files.must_wait(path, status, directory, row):
+            self._conclusions.await_close(path, replaces=before is not None)
+            return
         if kind is Kind.FILE and self._is_postponed(status, row):
             self._conclusions.put_off(path)
             return

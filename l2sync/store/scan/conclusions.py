@@ -98,6 +98,12 @@ class Conclusions:
         self.found.unsettled.add(path)
         self._skipped.add(path)
 
+    def await_close(self, path: TreePath, replaces: bool) -> None:
+        """Leave out a file that is still being written. ``replaces``: other hosts have something else at its path."""
+        self._skipped.add(path)
+        if replaces:
+            self._concealed.add(path)
+
     def conceal(self, path: TreePath) -> None:
         """Note that a path may differ from the index, but could not be scanned."""
         self._concealed.add(path)

@@ -8,6 +8,8 @@ from typing import TypeAlias
 
 from l2sync.modtree import Observation, TreePath
 
+from .open_files import OpenFiles
+
 Told: TypeAlias = Mapping[TreePath, tuple[bytes, Observation]]
 """What earlier scans have reported, each with its signature."""
 
@@ -30,3 +32,5 @@ class ScanOptions:
     """Whether somebody waits for the result. Then large files that are being written are reported, too."""
     settle_ns: int = 0
     """For how long a large file with new content must not have been written."""
+    open_files: OpenFiles | None = None
+    """Decides which files wait until they are closed; None: none do."""

@@ -18,6 +18,7 @@ from l2sync.store.root.root_guard import RootGuard
 
 from .conclusions import PASSING
 from .incremental_scan import IncrementalScan, InitialScan, PathScan
+from .open_files import OpenFiles
 from .recent_commits import RecentCommits
 from .rewrite_limit import WITHHELD, RewriteLimit
 from .scan_options import ScanOptions
@@ -49,6 +50,8 @@ class ScanSession:
         """Signature and observation of each path that was reported, until the index has the entry."""
         self.placed = RecentCommits()
         """What recent commits have put in place."""
+        self.open_files = OpenFiles(index, lambda path: self.seen.get(path, (b"",))[0])
+        """The files that are open for writing."""
         self._index = index
         self._guard = guard
         self._mounts = mounts
@@ -97,6 +100,7 @@ class ScanSession:
         self._report_gone(paths, found, beneath)
         if paths is not None:
             self._note_errors(paths, found)
+        self.open_files.scanned(paths, beneath)
         noted = self._recorded(found, beneath)
         if blind is not None:
             self._index.set_blind(blind)
@@ -132,6 +136,7 @@ class ScanSession:
             return self.scan(beneath, None), False
         self._report_gone(paths, found, beneath)
         self._note_errors(paths, found)
+        self.open_files.scanned(paths, beneath)
         self._look = look if more else None
         return self._recorded(found, beneath), more
 
@@ -153,6 +158,7 @@ class ScanSession:
         found, more = look.portion(beneath)
         self.unsettled |= found.unsettled
         self.unreadable |= found.unreadable
+        self.open_files.scanned(frozenset(), beneath)
         if more:
             self._look = look
         else:
@@ -190,6 +196,7 @@ class ScanSession:
             overdue=self._rewrite_limit.long(WITHHELD),
             at_once=at_once,
             settle_ns=0 if at_once else settle_ns,
+            open_files=None if self.receive else self.open_files,
         )
 
     def _note_errors(self, paths: set[TreePath], found: ScanResult) -> None:

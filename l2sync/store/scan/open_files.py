@@ -1,0 +1,134 @@
+"""Keeps new files out of scans while they are open for writing, so that no host sees them half-written (decision 122).
+
+The kernel is asked at each scan, so it doesn't matter how a file was found, or whether its events were seen.
+"""
+
+from __future__ import annotations
+
+import os
+import time
+from collections.abc import Callable, Set
+from typing import NamedTuple
+
+from l2sync.base.bounded_dict import BoundedDict
+from l2sync.modtree import Kind, TreePath, name, parent
+from l2sync.store.fs.chunker import READ
+from l2sync.store.fs.open_directories import Directories
+from l2sync.store.fs.stat import is_regular, signed_ctime, signed_inode, signed_size
+from l2sync.store.fs.tree_root import Beneath
+from l2sync.store.fs.writers import is_open_for_writing
+from l2sync.store.index.index import Index, Row
+from l2sync.store.root.root_identity import birth_time
+
+_MAX_LOGS = 4096
+_REOPEN_NS = 10_000_000_000
+"""For how long the name of a rotated log may be vacant, and its next file still counts as that log."""
+
+
+class _Wait(NamedTuple):
+    inode: int
+    since: int
+    """When the new content began, on the monotonic clock (ns)."""
+
+
+class OpenFiles:
+    """The files of one tree that scans have found open for writing.
+
+    A file with new content waits until it is closed, or for ``limit_ns``: one that was just created, also in place of
+    another, or truncated. Any other open file is a *log*: it is read as it is, and so are its successors after a
+    rotation.
+    """
+
+    def __init__(self, index: Index, reported: Callable[[TreePath], bytes]) -> None:
+        """``reported`` returns the signature of a path that was reported and isn't in the index yet; else nothing."""
+        self.limit_ns = 0
+        """The longest wait; 0: no file waits."""
+        self._index = index
+        self._reported = reported
+        self._waits: dict[TreePath, _Wait] = {}
+        self._met: set[TreePath] = set()
+        """The waiting files that the current scan has met."""
+        self._logs = BoundedDict[TreePath, int | None](_MAX_LOGS)
+        """For each log: None, or since when its name has been vacant (ns)."""
+
+    @property
+    def waiting(self) -> dict[TreePath, int]:
+        """The waiting files, each with the end of its wait on the monotonic clock (ns)."""
+        return {path: wait.since + self.limit_ns for path, wait in self._waits.items()}
+
+    @property
+    def logs(self) -> frozenset[TreePath]:
+        """The files that were open when they were last read."""
+        return frozenset(self._logs)
+
+    def must_wait(self, path: TreePath, status: os.stat_result, directory: int, row: Row | None) -> bool:
+        """Whether a changed regular file is left out of this scan. Raises sqlite3.Error.
+
+        ``directory``: descriptor of its directory. ``row``: the path's row in the index.
+        """
+        if not self.limit_ns or time.time_ns() - status.st_mtime_ns >= self.limit_ns:
+            return False
+        birth = _birth_if_open(path, directory)
+        if birth is None:
+            return False
+        since = None if self._is_log(path) else self._new_since(path, status, birth, row)
+        if since is None or time.monotonic_ns() - since >= self.limit_ns:
+            self._logs[path] = None
+            return False
+        self._waits[path] = _Wait(status.st_ino, since)
+        self._met.add(path)
+        return True
+
+    def scanned(self, paths: Set[TreePath] | None, beneath: Beneath) -> None:
+        """End a scan of these paths (None: of the whole tree): forget the files among them that are closed or gone."""
+        met, self._met = self._met, set()
+        for path in (self._waits.keys() if paths is None else self._waits.keys() & paths) - met:
+            del self._waits[path]
+        if logs := list(self._logs if paths is None else self._logs.keys() & paths):
+            with Directories(beneath) as directories:
+                for path in logs:
+                    self._check_log(path, directories)
+
+    def _is_log(self, path: TreePath) -> bool:
+        if path not in self._logs:
+            return False
+        vacant = self._logs[path]
+        return vacant is None or time.monotonic_ns() - vacant < _REOPEN_NS
+
+    def _check_log(self, path: TreePath, directories: Directories) -> None:
+        try:
+            status = directories.stat(path)
+            if status is None and self._is_log(path):
+                self._logs[path] = self._logs[path] or time.monotonic_ns()
+            elif (
+                status is None or not is_regular(status) or _birth_if_open(path, directories.get(parent(path))) is None
+            ):
+                del self._logs[path]
+        except OSError:
+            del self._logs[path]
+
+    def _new_since(self, path: TreePath, status: os.stat_result, birth: int, row: Row | None) -> int | None:
+        """When the file's content began, on the monotonic clock (ns); None if it continues content that is known."""
+        if (wait := self._waits.get(path)) is not None and wait.inode == status.st_ino:
+            return wait.since
+        if row is not None and (row.kind is Kind.DIR or (row.alive and not row.signature)):
+            return None  # the content of a directory is reported as deleted now, and a file's past is unknown
+        known = [self._reported(path), *(mate.signature for mate in self._index.sharing(status.st_ino).values())]
+        # Inode numbers are reused at once. A file that was born after a signature was taken is another one.
+        same = [sig for sig in known if signed_inode(sig) == status.st_ino and birth <= (signed_ctime(sig) or 0)]
+        if any(signed_size(sig) <= status.st_size for sig in same):
+            return None
+        age = max(0, time.time_ns() - birth) if birth and not same else 0
+        return time.monotonic_ns() - age
+
+
+def _birth_if_open(path: TreePath, directory: int) -> int | None:
+    """The birth time of a file that is open for writing, in ns since 1970 (0: unknown); None if it isn't open."""
+    try:
+        fd = os.open(name(path), READ, dir_fd=directory)
+        try:
+            return birth_time(fd) if is_open_for_writing(fd) else None
+        finally:
+            os.close(fd)
+    except OSError:
+        return None  # reading the file meets the same error, and reports it
