@@ -6,15 +6,17 @@ evenly. Digests are kept for each value of the hash's first byte. A comparison d
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Set
+from collections.abc import Container, Iterable, Iterator, Set
 from dataclasses import dataclass, field
+from functools import partial
 from typing import NamedTuple
 
 from blake3 import blake3
 
 from .codec import pack_entry
-from .compact.block import NO_ENTRY, Children, Row
+from .compact.block import Children, Row, name_hash
 from .compact.records import Records
+from .compact.sorted_block import NO_ENTRY, digest_input
 from .entry import FILE, MOVED, TOMBSTONE, Entry, Kind, as_written, lingering
 from .merge import in_conflict, is_conflict_copy
 from .paths import ROOT, TreePath, child_path, join_path, name, parent, split_path
@@ -117,6 +119,11 @@ class ModTree:
         own = self._directories.get(directory)
         return iter(()) if own is None else own.names()
 
+    def children_after(self, directory: TreePath, last: bytes = b"") -> Iterator[bytes]:
+        """The names in a directory that follow ``last``, deleted ones included, in order."""
+        own = self._directories.get(directory)
+        return iter(()) if own is None else own.names_after(last)
+
     def has_children(self, path: TreePath) -> bool:
         """Whether any entry is below a path, be it a tombstone."""
         return path in self._directories and bool(self._directories[path])
@@ -177,18 +184,19 @@ class ModTree:
 
     def piece(self, path: TreePath, prefix: bytes = b"") -> Piece:
         """Make the piece with which a peer can compare its tree, for one directory and one prefix of name hashes."""
-        names = self._names(path, prefix)
+        own = self._directories.get(path)
+        total = 0 if own is None else own.count(prefix)
         root = ((b"", self.entry_digest(ROOT)[:_SHORT], bytes(_SHORT)),) if path == ROOT and not prefix else ()
-        if len(names) <= FEW or len(prefix) >= _MOST_NIBBLES:
+        if total <= FEW or len(prefix) >= _MOST_NIBBLES:
             listed = tuple(
                 (child, self.entry_digest(place)[:_SHORT], self.subtree_digest(place)[:_SHORT])
-                for child in sorted(names)
+                for child in sorted(self._names(path, prefix))
                 for place in (child_path(path, child),)
             )
-            return Piece(path, prefix, len(names), (), root + listed)
+            return Piece(path, prefix, total, (), root + listed)
         digests = sorted(self._prefix_digests(path, prefix).items())
         buckets = tuple((nibble, digest[:_SHORT]) for nibble, digest in digests)
-        return Piece(path, prefix, len(names), buckets, root)
+        return Piece(path, prefix, total, buckets, root)
 
     def differences(self, piece: Piece) -> Differences:
         """Compare a peer's piece with this tree."""
@@ -216,8 +224,7 @@ class ModTree:
             if nibble in theirs:
                 found.deeper.append((piece.path, prefix))
             else:
-                for child in self._names(piece.path, prefix):
-                    self._offer_all(child_path(piece.path, child), found)
+                self._offer_all(piece.path, prefix, (), found)
 
     def _compare_names(
         self, piece: Piece, theirs: list[tuple[bytes, bytes, bytes]], found: Differences, whole: bool
@@ -239,9 +246,7 @@ class ModTree:
             if below and self.subtree_digest(path)[:_SHORT] != subtree:
                 found.deeper.append((path, b""))
         if whole:
-            for child in self._names(piece.path, piece.prefix):
-                if child not in seen:
-                    self._offer_all(child_path(piece.path, child), found)
+            self._offer_all(piece.path, piece.prefix, seen, found)
 
     def _settles_below(self, path: TreePath, entry: bytes, subtree: bytes) -> bool:
         """Whether a deleted directory lingers on only one of two nodes, because they differ below it.
@@ -258,8 +263,13 @@ class ModTree:
         own = self._directories.get(path)
         return (self._digest_with(path, other, own) if own else other)[:_SHORT] != subtree
 
-    def _offer_all(self, path: TreePath, found: Differences) -> None:
-        found.offer += self.paths(path, max(0, MOST_OFFERED - len(found.offer)))
+    def _offer_all(self, directory: TreePath, prefix: bytes, but: Container[bytes], found: Differences) -> None:
+        """Offer the children under a prefix with all that is below them, until `MOST_OFFERED` paths are offered."""
+        for child in self._names(directory, prefix):
+            if len(found.offer) >= MOST_OFFERED:
+                return
+            if child not in but:
+                found.offer += self.paths(child_path(directory, child), MOST_OFFERED - len(found.offer))
 
     # --- digests ----------------------------------------------------------------------------------
 
@@ -305,7 +315,7 @@ class ModTree:
     def _bucket_digests(self, path: TreePath, own: Children) -> dict[int, bytes]:
         found = {
             byte: rows if isinstance(rows, bytes) else self._digest_of(path, rows, own.deeper)
-            for byte, rows in own.buckets().items()
+            for byte, rows in own.buckets(partial(self._known_digest, path)).items()
         }
         own.know(found)
         return found
@@ -316,11 +326,12 @@ class ModTree:
 
     def _part_of_digest(self, path: TreePath, child: bytes, digest: bytes, deeper: Set[bytes]) -> bytes:
         """What a child adds to the digest of its bucket. ``digest``: that of its entry."""
-        if child in deeper:
-            below = self._directories[child_path(path, child)].digest
-            assert below is not None, "it was made known"
-            digest = below
-        return len(child).to_bytes(2, "big") + child + digest
+        return digest_input(child, self._known_digest(path, child) if child in deeper else digest)
+
+    def _known_digest(self, path: TreePath, child: bytes) -> bytes:
+        below = self._directories[child_path(path, child)].digest
+        assert below is not None, "it was made known"
+        return below
 
     def _prefix_digests(self, path: TreePath, prefix: bytes) -> dict[int, bytes]:
         """The digests of the children under a prefix, by their next nibble."""
@@ -335,10 +346,10 @@ class ModTree:
                 present = [byte for byte in sorted(digests) if byte >> 4 == nibble]
                 found[nibble] = blake3(b"".join(bytes((b,)) + digests[b] for b in present)).digest()
             return found
-        for nibble in range(16):
-            if rows := own.rows_under(prefix + b"%x" % nibble):
-                found[nibble] = self._digest_of(path, rows, own.deeper)
-        return found
+        groups: dict[int, list[Row]] = {}
+        for row in own.rows_under(prefix):
+            groups.setdefault(int(name_hash(row[0]).hex()[len(prefix)], 16), []).append(row)
+        return {nibble: self._digest_of(path, rows, own.deeper) for nibble, rows in groups.items()}
 
     def _names(self, path: TreePath, prefix: bytes) -> list[bytes]:
         own = self._directories.get(path)

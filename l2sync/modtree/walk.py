@@ -22,18 +22,20 @@ def paths_after(tree: ModTree, last: TreePath, most: int) -> list[TreePath]:
 def walk_after(tree: ModTree, last: TreePath) -> Iterator[TreePath]:
     """Iterate over all paths with an entry after ``last``, in order. Paths that change meanwhile may be missed."""
     place = ROOT
-    waiting: list[tuple[TreePath, list[bytes]]] = []
-    """The directories above the current path, each with the children that are still to be visited, in reverse order."""
+    waiting: list[tuple[TreePath, Iterator[bytes]]] = []
+    """The directories above the current path, each with the children that are still to be visited."""
     for step in steps(last):
-        waiting.append((place, sorted((name for name in tree.children(place) if name > step), reverse=True)))
+        waiting.append((place, tree.children_after(place, step)))
         place = child_path(place, step)
-    waiting.append((place, sorted(tree.children(place), reverse=True)))
+    waiting.append((place, tree.children_after(place)))
     while waiting:
         directory, names = waiting[-1]
-        if not names:
+        child = next(names, None)
+        if child is None:
             waiting.pop()
             continue
-        path = child_path(directory, names.pop())
+        path = child_path(directory, child)
         if path in tree:
             yield path
-        waiting.append((path, sorted(tree.children(path), reverse=True)))
+        if tree.has_children(path):
+            waiting.append((path, tree.children_after(path)))

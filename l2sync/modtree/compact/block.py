@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+import heapq
+import struct
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from itertools import chain
-from typing import TypeAlias
+from typing import TypeAlias, cast
 
 from blake3 import blake3
+
+from .sorted_block import DIGEST, NO_ENTRY, SortedBlock
 
 _NAME_HASH = 8
 _MOST_IN_ONE = 256
@@ -14,14 +18,13 @@ _MOST_IN_ONE = 256
 
 It isn't divided earlier, because a block takes 300 bytes even if it is nearly empty."""
 _MOST_IN_PART = 512
-"""If one of the 16 blocks has more children than this, the directory is divided into 256 blocks."""
+"""If one of the 16 blocks has more children than this, the directory is divided into 256 sorted blocks."""
 _BUCKETS = 256
-DIGEST = 32
+_each_digest = struct.Struct(f"{DIGEST}s" * _BUCKETS).unpack
 Row: TypeAlias = tuple[bytes, bytes, bytes]
 """The name, the record and the digest of a child."""
 Buckets: TypeAlias = dict[int, list[Row] | bytes]
 """By the first byte of the names' hashes: the digest of these children if it is known, else the children."""
-NO_ENTRY = bytes(DIGEST)
 _NONE: frozenset[bytes] = frozenset()
 _END = b"/"
 """The separator between names. No name contains it, so a search for a name between two separators is exact."""
@@ -60,6 +63,10 @@ class Block:
         """The names of all children."""
         return bytes(self._names).split(_END)[1:-1]
 
+    def names_after(self, name: bytes) -> Iterator[bytes]:
+        """The names that follow a name, in order."""
+        return iter(sorted(one for one in self.names() if one > name))
+
     def digest(self, at: int) -> bytes:
         """The digest of the entry at a position."""
         return bytes(self._digests[at * DIGEST : (at + 1) * DIGEST])
@@ -96,17 +103,19 @@ class Children:
     Invariant: while the digest of a directory is unknown, so are those of all directories above it.
     """
 
-    __slots__ = ("_bits", "_known", "_parts", "_stale", "_whole", "deeper", "digest")
+    __slots__ = ("_bits", "_known", "_parts", "_stale", "_stale_below", "_whole", "deeper", "digest")
 
     def __init__(self) -> None:
         self._whole: Block | None = Block()
-        self._parts: dict[int, Block] = {}
+        self._parts: dict[int, Block | SortedBlock] = {}
         self._bits = 0
         """The number of bits of a name's hash that choose its block."""
         self._known: bytearray | None = None
         """The digests of a divided directory's buckets. Zeros stand for an unknown digest, or an empty bucket."""
         self._stale = 0
         """A bit mask of the blocks with an unknown digest."""
+        self._stale_below: set[bytes] | None = None
+        """The children in `deeper` whose sorted block lacks their subtree's digest; None without sorted blocks."""
         self.digest: bytes | None = None
         """The digest of the directory and everything below it; None while it is unknown."""
         self.deeper: set[bytes] | frozenset[bytes] = _NONE
@@ -115,7 +124,7 @@ class Children:
     def __bool__(self) -> bool:
         return bool(self._whole) if self._whole is not None else bool(self._parts)
 
-    def find(self, name: bytes) -> tuple[Block, int] | None:
+    def find(self, name: bytes) -> tuple[Block | SortedBlock, int] | None:
         """The block of a child, and its position there; None if there is no such child."""
         block = self._whole if self._whole is not None else self._parts.get(self._part(name))
         at = -1 if block is None else block.find(name)
@@ -128,7 +137,7 @@ class Children:
         if self._whole is not None:
             self._whole.add(name, record, digest)
             return
-        part = self._parts.setdefault(self._part(name), Block())
+        part = self._block_for(name)
         part.add(name, record, digest)
         if self._bits == 4 and len(part) > _MOST_IN_PART:
             self._divide(8)
@@ -157,6 +166,8 @@ class Children:
         self.digest = None
         if self._known is None:
             return told
+        if self._stale_below is not None and name in self.deeper:
+            self._stale_below.add(name)
         byte = first_byte(name)
         self._stale |= 1 << (byte >> 8 - self._bits)
         place = slice(byte * DIGEST, (byte + 1) * DIGEST)
@@ -166,6 +177,8 @@ class Children:
 
     def deepen(self, name: bytes) -> None:
         """Note that a child has something below it."""
+        if self._stale_below is not None:
+            self._stale_below.add(name)
         if isinstance(self.deeper, set):
             self.deeper.add(name)
         else:
@@ -175,6 +188,10 @@ class Children:
         """Note that a child has nothing below it any more."""
         if isinstance(self.deeper, set):
             self.deeper.discard(name)
+        if self._stale_below is not None and (found := self.find(name)) is not None:
+            self._stale_below.discard(name)
+            block, at = found
+            block.set(at, block.records[at], block.digest(at))
 
     @property
     def undivided(self) -> bool:
@@ -185,6 +202,8 @@ class Children:
         """The children in `deeper` whose digests may have to be computed before this directory's."""
         if self._whole is not None or not self.deeper:
             return self.deeper
+        if self._stale_below is not None:
+            return self._stale_below
         return [name for block in self._stale_blocks() for name in block.names() if name in self.deeper]
 
     def names(self) -> Iterator[bytes]:
@@ -192,18 +211,23 @@ class Children:
         for block in self._blocks():
             yield from block.names()
 
+    def names_after(self, name: bytes) -> Iterator[bytes]:
+        """The names that follow a name, in order."""
+        return heapq.merge(*[block.names_after(name) for block in self._blocks()])
+
     def rows(self) -> Iterator[Row]:
         """Name, record and digest of each child, in no particular order."""
-        return chain.from_iterable(map(Block.rows, self._blocks()))
+        return chain.from_iterable(block.rows() for block in self._blocks())
 
-    def buckets(self) -> Buckets:
-        """The buckets of the directory, each as its digest if that is known, else as its children."""
+    def buckets(self, subtree_digest: Callable[[bytes], bytes]) -> Buckets:
+        """The buckets of the directory, each as its digest if that is known, else as its children.
+
+        ``subtree_digest`` gives the digest of a child in `deeper`.
+        """
         found: Buckets = {}
+        self._digest_sorted_blocks(subtree_digest)
         if self._known is not None:
-            for byte in range(_BUCKETS):
-                digest = bytes(self._known[byte * DIGEST : (byte + 1) * DIGEST])
-                if digest != NO_ENTRY:
-                    found[byte] = digest
+            found = {byte: digest for byte, digest in enumerate(_each_digest(self._known)) if digest != NO_ENTRY}
         unknown: dict[int, list[Row]] = {}
         for block in self._stale_blocks():
             for row in block.rows():
@@ -213,12 +237,25 @@ class Children:
         found.update(unknown)
         return found
 
+    def _digest_sorted_blocks(self, subtree_digest: Callable[[bytes], bytes]) -> None:
+        if self._stale_below is None or not self._stale:
+            return
+        blocks = cast(dict[int, SortedBlock], self._parts)
+        for name in self._stale_below:
+            blocks[first_byte(name)].set_subtree_digest(name, subtree_digest(name))
+        self._stale_below = set()
+        self.know({byte: block.bucket_digest() for byte, block in blocks.items() if self._stale >> byte & 1})
+
     def know(self, digests: Mapping[int, bytes]) -> None:
-        """Store the digests of all buckets. An undivided directory doesn't keep them."""
-        if self._known is not None:
+        """Store the digests of all buckets that were unknown. An undivided directory doesn't keep them."""
+        if self._known is not None and self._stale:
             for byte, digest in digests.items():
                 self._known[byte * DIGEST : (byte + 1) * DIGEST] = digest
             self._stale = 0
+
+    def count(self, prefix: bytes) -> int:
+        """The number of names whose hashes start with these nibbles."""
+        return sum(map(len, self._blocks(prefix))) if self._decides(prefix) else len(self.under(prefix))
 
     def under(self, prefix: bytes) -> list[bytes]:
         """The names whose hashes start with these nibbles (hexadecimal digits)."""
@@ -230,10 +267,17 @@ class Children:
         rows = [row for block in self._blocks(prefix) for row in block.rows()]
         return rows if self._decides(prefix) else [row for row in rows if _starts(row[0], prefix)]
 
-    def _stale_blocks(self) -> list[Block]:
+    def _stale_blocks(self) -> list[Block | SortedBlock]:
         if self._whole is not None:
             return [self._whole]
-        return [block for part, block in self._parts.items() if self._stale >> part & 1]
+        return [block for part, block in self._parts.items() if self._stale >> part & 1] if self._stale else []
+
+    def _block_for(self, name: bytes) -> Block | SortedBlock:
+        number = self._part(name)
+        block = self._parts.get(number)
+        if block is None:
+            block = self._parts[number] = Block() if self._stale_below is None else SortedBlock()
+        return block
 
     def _part(self, name: bytes) -> int:
         return first_byte(name) >> 8 - self._bits
@@ -241,8 +285,9 @@ class Children:
     def _divide(self, bits: int) -> None:
         rows, self._parts = list(self.rows()), {}
         self._whole, self._bits = None, bits
+        self._stale_below = set(self.deeper) if bits == 8 else None
         for row in rows:
-            self._parts.setdefault(self._part(row[0]), Block()).add(*row)
+            self._block_for(row[0]).add(*row)
         # The digests of buckets stay valid. But `_stale` has a bit for each block, so all blocks are marked anew.
         self._known = self._known or bytearray(_BUCKETS * DIGEST)
         self._stale = (1 << (1 << bits)) - 1
@@ -251,9 +296,11 @@ class Children:
         """Whether the prefix alone chooses the blocks, so that their names needn't be checked."""
         return len(prefix) * 4 <= self._bits
 
-    def _blocks(self, prefix: bytes = b"") -> list[Block]:
+    def _blocks(self, prefix: bytes = b"") -> list[Block | SortedBlock]:
         if self._whole is not None:
             return [self._whole]
+        if not prefix:
+            return list(self._parts.values())
         form, known = (b"%x", prefix[:1]) if self._bits == 4 else (b"%02x", prefix[:2])
         return [block for part, block in self._parts.items() if (form % part).startswith(known)]
 
