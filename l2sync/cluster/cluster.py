@@ -346,9 +346,17 @@ class Cluster:
 
     def handle_timer(self, now: int) -> None:
         """Do everything whose time has come."""
+        self.cluster_state.stalls.timer_ran(self.liveness.next_deadline(), now)
         for component in self._timed:
             component.handle_timer(now)
         self.lock_manager.check()
+
+    def keep_alive(self, trees: tuple[TreeState, ...] | None, now: int) -> None:
+        """Send what keeps peers from taking this node offline: the acks that it owes, and a ping with ``trees``."""
+        if self.id != NOID:
+            self.messenger.ack_all(now)
+            if trees is not None:
+                self.liveness.emit_ping(trees)
 
     def next_deadline(self) -> int | None:
         """When `handle_timer` has to be called next (ns); None if nothing is due."""

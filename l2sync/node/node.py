@@ -17,7 +17,7 @@ from l2sync.base.deadlines import earliest
 from l2sync.base.wakeups import Urgency, Wake
 from l2sync.cluster import BanRecord, Cluster, ClusterSettings, Delivered, Event, FanOut, PeerOffline
 from l2sync.consensus import Send as SendToQuorum
-from l2sync.frames import NOID, OVERHEAD, Keyring, KnownKey, group_address
+from l2sync.frames import NOID, OVERHEAD, Keyring, KnownKey, TreeState, group_address
 from l2sync.modtree import ROOT, TreePath
 from l2sync.schema.status import Status
 
@@ -89,6 +89,10 @@ class Node:
         """Events of the cluster that have not been handled yet."""
         self._said = False
         """Whether a frame of this run was handled that may have consequences, so that `_after` has to run."""
+        self._taken_trees: tuple[TreeState, ...] | None = None
+        """The states of the trees in the last ping that the driver has taken."""
+        self._sent_trees: tuple[TreeState, ...] | None = None
+        """The same for the last ping that it is known to have sent. So these states are durable."""
         self._deadline: int | None = None
         self._deadline_known = False
         """Whether ``_deadline`` still holds. Each call to the node ends that, but for those of the quorum."""
@@ -263,10 +267,26 @@ class Node:
 
         The order is kept because a node announces only what its index holds already.
         """
+        self._sent_trees, self._taken_trees = self._taken_trees, self.cluster.liveness.told_trees
         effects, self.ctx.effects = self.ctx.effects, []
         if len(effects) > 1:
             effects.sort(key=lambda effect: effect.duty)
         return effects
+
+    def keep_alive(self, now: int) -> list[Effect]:
+        """Return frames that may overtake all other effects, while the driver waits for the disk: acks, and a ping.
+
+        They announce nothing that isn't durable. After two thirds of ``claim_patience`` without `handle_timer` there
+        are none: peers must take this node offline before they give up waiting for the messages that its acks name.
+        """
+        if now - self.ctx.timed_at > self.cluster.cluster_state.settings.claim_patience * 2 // 3:
+            return []
+        self.frame_sender.flush()
+        waiting = len(self.ctx.effects)
+        self.cluster.keep_alive(self._sent_trees, now)
+        self.frame_sender.flush()
+        frames, self.ctx.effects[waiting:] = self.ctx.effects[waiting:], []
+        return frames
 
     # --- what follows -----------------------------------------------------------------------------
 

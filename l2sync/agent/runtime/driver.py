@@ -1,11 +1,12 @@
 """The driver: passes disk events, requests and the time to a node, and carries out the node's effects in order.
 
 The node gets the time only when all its earlier effects are done. So a link that takes no more frames slows the node
-down, and no queue grows.
+down, and no queue grows. While an effect waits for the disk, only pings and acks overtake it.
 """
 
 from __future__ import annotations
 
+import math
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -28,6 +29,8 @@ _TURN = 3_000_000
 """The driver works for this long (ns) before it lets other tasks run."""
 _LULL = 20_000_000
 """If nothing has come in for this long (ns), a deadline that the node no longer names is dropped."""
+KEEP_ALIVE_S = 0.5
+"""While effects wait for the disk, a ping and the acks that are owed are sent this often (s)."""
 
 
 class Driver:
@@ -67,6 +70,9 @@ class Driver:
         """When the node was last asked for its deadline (ns)."""
         self._left: list[api.Effect] = []
         """Effects that were taken from the node, but not carried out yet. They come before all later ones."""
+        self._disk_wait = trio.CancelScope()
+        """The scope in which `_keep_alive` sleeps. It has a deadline only while effects wait for the disk."""
+        self._waits_for_disk = False
         self._acting = False
         self._idle = trio.Event()
         self._waiters: dict[int, Callable[[api.Answer], None]] = {}
@@ -79,6 +85,7 @@ class Driver:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self.reader.run, self._act)
             nursery.start_soon(self.reader.keep_up, self._act)
+            nursery.start_soon(self._keep_alive)
             nursery.start_soon(self._run_loop)
 
     def tell_wall(self) -> None:
@@ -254,13 +261,37 @@ class Driver:
         self.node.handle_timer(self._clock())
         return True
 
+    async def _carry_out(self, effects: list[api.Effect]) -> None:
+        if any(isinstance(effect, SLOW) for effect in effects):
+            self._waits_for_disk, self._disk_wait.deadline = True, trio.current_time() + KEEP_ALIVE_S
+        await self.effect_runner.carry_out(effects)
+        if self._waits_for_disk:
+            self._waits_for_disk, self._disk_wait.deadline = False, math.inf
+
+    async def _keep_alive(self) -> None:
+        """Keep peers from taking this node offline while a write to an index waits, as behind a long scan.
+
+        Not if the write fails: then peers should go on without this node.
+        """
+        while True:
+            with self._disk_wait:
+                await trio.sleep_forever()
+            self._disk_wait = trio.CancelScope()
+            if not self._waits_for_disk:
+                continue
+            self._disk_wait.deadline = trio.current_time() + KEEP_ALIVE_S
+            if self.effect_runner.stuck is None:
+                with self._contained():
+                    for frame in self.node.keep_alive(self._clock()):
+                        self.effect_runner.carry_out_now(frame)  # if the link has no room, it is lost
+
     async def _run_loop(self) -> None:
         turn = self._clock()
         while True:
             if self._failure is not None:
                 raise self._failure
             effects, self._left = self._left or self.node.take_effects(), []
-            await self.effect_runner.carry_out(effects)
+            await self._carry_out(effects)
             if self._clock() - turn > _TURN:
                 await trio.lowlevel.checkpoint()
                 turn = self._clock()

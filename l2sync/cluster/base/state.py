@@ -18,6 +18,7 @@ from .memory_budget import Budget
 from .peer import Peer, PeerState
 from .route_modes import JOINING, MEASURING, UNCOUNTED, FanOut
 from .settings import ClusterSettings
+from .stalls import Stalls
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,6 +125,7 @@ class ClusterState:
     """The memory that peers' incomplete messages and batches take here."""
     doubtful: set[int] = field(default_factory=set)
     """Sessions that miss many frames, perhaps because the frames are too large. `PathMtu` probes them."""
+    stalls: Stalls = field(default_factory=Stalls)
     trials: int = 0
     sent_to_all: SentToAll = field(default_factory=SentToAll)
 

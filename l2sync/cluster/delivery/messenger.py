@@ -271,6 +271,11 @@ class Messenger(Component):
         """Send the delayed ack to this peer at once, because its user waits for it (`Wake.AWAITED_ACK`)."""
         peer.acks.hurry(now)
 
+    def ack_all(self, now: int) -> None:
+        """Send all delayed acks now, except those that confirm a register."""
+        for peer in [peer for peer in self._ack_due.values() if not peer.acks.registration]:
+            self._answer(peer, now)
+
     def _answer(self, peer: Peer, now: int) -> None:
         """Send a delayed ack now: another frame goes to the peer anyway, so it wakes up once for both."""
         if peer.acks.due_at is not None and self.cluster_state.id != NOID:
@@ -303,7 +308,8 @@ class Messenger(Component):
         self._end_unfinished(now)
         lost: dict[int, Peer] = {}
         for pending in self.tracker.due(now):
-            if now - pending.first_sent >= self.cluster_state.settings.answer_timeout:
+            waited = self.cluster_state.stalls.running_time(pending.first_sent, now)
+            if waited >= self.cluster_state.settings.answer_timeout:
                 for session in list(pending.unacked_by):
                     silent = self.cluster_state.sessions.get(session)
                     if silent is not None and silent.state is PeerState.ONLINE:

@@ -30,6 +30,8 @@ class Liveness:
         self.messenger = messenger
         self._pending_peers = pending_peers
         self.trees: tuple[TreeState, ...] = ()
+        self.told_trees: tuple[TreeState, ...] | None = None
+        """The states of the trees in the last regular ping; None before the first."""
         self.mtu = 0
         self.keys: tuple[KnownKey, ...] = ()
         """The keys that this node has, for its pings."""
@@ -114,6 +116,12 @@ class Liveness:
         self._pinged_last = now
         self._ping_at = now + interval * 9 // 10 + self.cluster_state.rng.randrange(max(interval // 5, 1))
         if self.cluster_state.id != NOID:
+            self.told_trees = self.trees
+        self.emit_ping(self.trees)
+
+    def emit_ping(self, trees: tuple[TreeState, ...]) -> None:
+        """Send a ping with these states of the trees. The time of the next one stays."""
+        if self.cluster_state.id != NOID:
             cluster_state, self._told_hears = self.cluster_state, self.cluster_state.hears
             hears = cluster_state.hears.to_bytes((cluster_state.hears.bit_length() + 7) // 8, "little")
             seen = cluster_state.view, cluster_state.heard, hears
@@ -121,7 +129,7 @@ class Liveness:
                 cluster_state.lamport,
                 cluster_state.broadcast_next,
                 self.mtu,
-                self.trees,
+                trees,
                 self.keys,
                 *seen,
                 self.version,
@@ -135,7 +143,7 @@ class Liveness:
         self._check_at = now + interval // 2 if silent or self._ping_at is None else None
         limit = interval * self.cluster_state.settings.pings_missed
         for peer in list(self.cluster_state.peers.values()):
-            silent_for = now - peer.last_seen
+            silent_for = self.cluster_state.stalls.running_time(peer.last_seen, now)
             if peer.state is PeerState.OFFLINE or silent_for <= limit:
                 pass
             elif silent_for > 2 * limit or not self.vouched(peer):

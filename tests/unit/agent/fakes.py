@@ -181,6 +181,9 @@ class FakeNode:
         effects, self.effects = self.effects, []
         return effects
 
+    def keep_alive(self, now: int) -> list[api.Effect]:
+        return [api.Send(b"alive", None)]
+
     def status(self, now: int) -> Status:
         return Status(NodeInfo(0, "me", "0" * 16, "0"), self.peers, self.trees, self.in_sync, (), (), {"bad_forged": 1})
 

@@ -119,6 +119,18 @@ async def test_an_index_that_cannot_be_written_holds_everything_until_it_can(aut
         assert b.link.sent == [b"after"] and b.driver.effect_runner.stuck is None
 
 
+async def test_while_the_index_is_written_peers_hear_that_the_node_is_alive(autojump_clock: object):
+    async with bench() as b:
+        tree_executor = SlowExecutor()
+        b.driver.tree_executors["t"] = cast(TreeExecutor, tree_executor)
+        b.poke(api.Persist("t", (), 1), api.Send(b"after", None))
+        await trio.sleep(2.2)
+        assert b.link.sent == [b"alive"] * 4
+        tree_executor.allowed.set()
+        await trio.sleep(10)
+        assert b.link.sent[4:] == [b"after"]
+
+
 async def test_disk_work_goes_to_the_executor_of_its_tree():
     async with bench() as b:
         tree_executor, other = SlowExecutor(), SlowExecutor()
