@@ -227,13 +227,19 @@ class Index(Database):
         return found
 
     def _chunks(self, wanted: list[int]) -> Iterator[tuple[int, bytes, int]]:
-        """Short hash, path and offset of each chunk that has one of these hashes."""
-        query = "SELECT hash, path, offset FROM chunk CROSS JOIN entry ON entry.id=entry WHERE hash IN "
+        """Short hash, path and offset of chunks with these hashes: of each at least `_CANDIDATES`, or all."""
+        query = "SELECT hash, path, offset FROM chunk CROSS JOIN entry ON entry.id=entry WHERE hash IN ({}) LIMIT ?"
         step = 1 if len(wanted) <= _ONE_BY_ONE else _HASHES_A_STEP
-        query += "(" + ", ".join("?" * step) + ")"
+        together, alone = query.format(", ".join("?" * step)), query.format("?")
         for at in range(0, len(wanted), step):
-            some: list[int | None] = [*wanted[at : at + step]]
-            yield from self._db.execute(query, some + [None] * (step - len(some)))  # padded: one prepared statement
+            some = wanted[at : at + step]
+            padding = [None] * (step - len(some))  # so that there is one prepared statement
+            found = self._db.execute(together, [*some, *padding, step * _CANDIDATES + 1]).fetchall()
+            if len(found) <= step * _CANDIDATES:
+                yield from found
+            else:  # any number of files may have the same content
+                for one in some:
+                    yield from self._db.execute(alone, (one, _CANDIDATES))
 
     def sharing(self, inode: int) -> dict[TreePath, Row]:
         """The rows of the paths that were names of this inode when they were last scanned, on any file system."""
@@ -318,10 +324,11 @@ class Index(Database):
         if digests is not None:
             rows = {path: row for path, row in rows.items() if row.digest == digests[path]}
         changed = [path for path, row in rows.items() if row.alive]
+        links = [(label, row.id) for row in rows.values() if (label := row.entry().link_group)]
         gone = [item for row in rows.values() for item in chunk_rows(row.id, row.entry())]
         with self.transaction():
             self._db.executemany("DELETE FROM chunk WHERE hash=? AND entry=? AND offset=?", gone)
-            self._db.executemany("DELETE FROM link WHERE entry=?", [(row.id,) for row in rows.values()])
+            self._db.executemany("DELETE FROM link WHERE label=? AND entry=?", links)
             self._db.executemany("DELETE FROM entry WHERE path=?", [(path,) for path in rows])
             told = self.outbox.write(changed) if changed else None
         if told is not None:

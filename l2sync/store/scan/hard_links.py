@@ -48,11 +48,11 @@ def labels(names: Iterable[Name], taken: Callable[[bytes, list[TreePath]], bool]
     for one in sorted(names, key=lambda one: one.path):
         inodes.setdefault(one.inode, []).append(one)
     found: dict[TreePath, bytes] = {}
+    kept = _kept_labels(inodes)
     for inode, together in inodes.items():
         paths = [one.path for one in together]
-        kept = {one.label for one in together if one.label and _keeps(inode, one.label, inodes)}
-        if kept:
-            label = max(kept, key=lambda label: (sum(one.label == label for one in together), label))
+        if inode in kept:
+            label = max(kept[inode])[1]
         elif len(together) > 1:
             label = _fresh(paths, taken)
         else:
@@ -61,21 +61,34 @@ def labels(names: Iterable[Name], taken: Callable[[bytes, list[TreePath]], bool]
     return found
 
 
-def _keeps(inode: Hashable, label: bytes, inodes: dict[Hashable, list[Name]]) -> bool:
-    """Whether an inode keeps a label. A new inode leaves the label to those that had it before.
+class _Claim(NamedTuple):
+    """An inode's claim to a label: its names with it that stayed, all of them, and the first. The greatest wins."""
 
-    Several of these may keep it if their content or attributes differ. Else the one with most of the paths does.
+    stayed: int
+    names: int
+    first: TreePath
+
+
+def _kept_labels(inodes: dict[Hashable, list[Name]]) -> dict[Hashable, list[tuple[int, bytes]]]:
+    """The labels that each inode may keep, each after the number of its names that have it.
+
+    A new inode leaves a label to those that had it before. Several of these may keep it if their content or attributes
+    differ. Else the one with most of the paths does.
     """
-    claims = {}
-    for number, together in inodes.items():
-        mine = [one for one in together if one.label == label]
-        if mine:
-            claims[number] = (sum(one.stayed for one in mine), len(mine), mine[0].path, together[0].state)
-    own = claims[inode]
-    if not own[0] and any(stayed for stayed, *_ in claims.values()):
-        return False
-    rivals = [number for number, claim in claims.items() if claim[3] == own[3] or not own[0]]
-    return inode == max(rivals, key=lambda number: (claims[number][:2], claims[number][2]))
+    claims: dict[bytes, dict[Hashable, _Claim]] = {}
+    for inode, together in inodes.items():
+        for one in together:
+            if one.label:
+                rivals = claims.setdefault(one.label, {})
+                stayed, count, first = rivals.get(inode, (0, 0, one.path))
+                rivals[inode] = _Claim(stayed + one.stayed, count + 1, first)
+    kept: dict[Hashable, list[tuple[int, bytes]]] = {}
+    for label, rivals in claims.items():
+        ranked = sorted(rivals, key=rivals.__getitem__)
+        best_by_state = {inodes[inode][0].state: inode for inode in ranked if rivals[inode].stayed}
+        for inode in best_by_state.values() or ranked[-1:]:
+            kept.setdefault(inode, []).append((rivals[inode].names, label))
+    return kept
 
 
 def _fresh(paths: list[TreePath], taken: Callable[[bytes, list[TreePath]], bool]) -> bytes:
@@ -115,11 +128,12 @@ class LinkedNames:
     def linked_names(self) -> dict[TreePath, Row]:
         """Other paths that shared an inode or a label with these, with their rows in the index."""
         found: dict[TreePath, Row] = {}
-        for path, sighting in self._met.items():
-            found |= self._sharing(path, signed_inode(sighting.signature))
-            label = _label(sighting.row)
-            if label:
-                found |= self._index.labelled(label)
+        # Each inode and each label is looked up once, however many of its names were met.
+        inodes = {self._inode(path, sighting.signature): path for path, sighting in self._met.items()}
+        for path in inodes.values():
+            found |= self._sharing(path, signed_inode(self._met[path].signature))
+        for label in {_label(sighting.row) for sighting in self._met.values()} - {b""}:
+            found |= self._index.labelled(label)
         return {path: row for path, row in found.items() if path not in self._met and not self._beneath.closed(path)}
 
     def _sharing(self, path: TreePath, inode: int) -> dict[TreePath, Row]:
@@ -157,7 +171,7 @@ class LinkedNames:
         return self._top(path), signed_inode(signature)
 
     def _taken(self, label: bytes, paths: list[TreePath]) -> bool:
-        return any(path not in paths for path in self._index.labelled(label))
+        return bool(self._index.labelled(label).keys() - paths)
 
 
 def _label(row: Row | None) -> bytes:

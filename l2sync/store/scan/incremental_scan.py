@@ -22,7 +22,7 @@ from .scan_result import ScanResult
 from .scanner import Scanner
 
 PORTION = 2000
-"""Number of observations after which a portion ends, at the end of the directory that is being scanned."""
+"""Number of observations after which a portion ends. It may have up to 1,000 more."""
 _Portions = Generator[ScanResult, None, ScanResult]
 
 
@@ -79,6 +79,18 @@ class PathScan(IncrementalScan):
 
 
 class _Portioned(Scanner):
+    _in_portions = False
+    """Whether the walk that is under way may return portions."""
+
+    def _portion_is_full(self) -> bool:
+        return self._in_portions and len(self._conclusions.found.observations) >= PORTION
+
+    def _walk_in_portions(self, top: TreePath, seen: Owned) -> Iterator[ScanResult]:
+        for _ in self._walking(top, seen):
+            if self._portion_is_full():
+                self._ahead = set()  # the index changes between portions
+                yield self._changes.take_portion()
+
     def _nothing_known_in(self, directory: TreePath) -> bool:
         return not self._index.any_below(directory)
 
@@ -89,9 +101,8 @@ class _First(_Portioned):
         self._known = self._missing_check.known([ROOT])
         root = os.fstat(self._beneath.fd)
         self.compare(ROOT, root)
-        for _ in self._walking(ROOT, owned(root)):
-            if len(self._conclusions.found.observations) >= PORTION:
-                yield self._changes.take_portion()
+        self._in_portions = True
+        yield from self._walk_in_portions(ROOT, owned(root))
         self._done()
         return self._changes.take_portion()
 
@@ -112,11 +123,10 @@ class _Some(_Portioned):
     def run(self, paths: Iterable[TreePath]) -> _Portions:
         with Directories(self._beneath, fixed=True) as directories:
             self._scan_paths(paths, directories)
-        moved = bool(self._conclusions.gone or self._kind_changed)
+        self._in_portions = not (self._conclusions.gone or self._kind_changed)
         for top, seen in self._later.items():
-            for _ in self._walking(top, seen):
-                if not moved and len(self._conclusions.found.observations) >= PORTION:
-                    yield self._changes.take_portion()
+            yield from self._walk_in_portions(top, seen)
+        self._in_portions = False
         with Directories(self._beneath, fixed=True) as directories:
             self._scan_linked_names(directories)
         self._done()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import stat
 from collections.abc import Iterator
 from typing import TypeAlias
 
@@ -18,6 +19,8 @@ _RESERVED = f"it is not synced: file systems that ignore case treat its name as 
 
 Owned: TypeAlias = tuple[int, int, int, int, int]
 """Device, inode, mode, user and group of a directory."""
+Names: TypeAlias = Iterator[tuple[bytes, bool]]
+"""Names in a directory, each with whether it is a directory."""
 
 
 def owned(status: os.stat_result) -> Owned:
@@ -60,35 +63,45 @@ class Listing:
             raise Swapped(os.fsdecode(path))
         return fd
 
-    def children(self, path: TreePath, fd: int) -> Iterator[tuple[TreePath, os.stat_result]]:
-        """What is in an open directory, with its status. Raises OSError."""
+    def children(self, path: TreePath, fd: int, names: Names) -> Iterator[tuple[TreePath, os.stat_result]]:
+        """The children of an open directory that have these names, with their status. Raises OSError."""
         prefix = path + b"/" if path else b""
-        with os.scandir(fd) as listing:
-            for item in listing:
-                child = TreePath(prefix + os.fsencode(item.name))
-                try:
-                    directory = item.is_dir(follow_symlinks=False)
-                    if self._ignore(child, directory):
-                        self._conclusions.skip(child)
-                        continue
-                    if is_too_long(child):
-                        self._conclusions.leave_out(child, TOO_LONG)
-                        continue
-                    if not prefix and leads_to_private(child):
-                        if item.inode() in self._private:
-                            self._conclusions.skip(child)
-                        else:
-                            self._conclusions.leave_out(child, _RESERVED)
-                        continue
-                    top = None if self._beneath.plain else self._beneath.top_status(child)
-                    status = top or item.stat(follow_symlinks=False)
-                    if self.is_private(status):
-                        self._conclusions.skip(child)
-                        continue
-                except OSError as error:
-                    self._conclusions.note_error(child, error)
+        for name, directory in names:
+            child = TreePath(prefix + name)
+            try:
+                if self._ignore(child, directory):
+                    self._conclusions.skip(child)
                     continue
-                yield child, status
+                if is_too_long(child):
+                    self._conclusions.leave_out(child, TOO_LONG)
+                    continue
+                if not prefix and leads_to_private(child):
+                    if _lstat(name, fd).st_ino in self._private:
+                        self._conclusions.skip(child)
+                    else:
+                        self._conclusions.leave_out(child, _RESERVED)
+                    continue
+                top = None if self._beneath.plain else self._beneath.top_status(child)
+                status = top or _lstat(name, fd)
+                replaced = stat.S_ISDIR(status.st_mode) != directory  # since its name was read
+                if self.is_private(status) or (replaced and self._ignore(child, not directory)):
+                    self._conclusions.skip(child)
+                    continue
+            except OSError as error:
+                self._conclusions.note_error(child, error)
+                continue
+            yield child, status
+
+
+def names_in(fd: int) -> Names:
+    """The names in an open directory. Raises OSError."""
+    with os.scandir(fd) as listing:
+        for item in listing:
+            yield os.fsencode(item.name), item.is_dir(follow_symlinks=False)
+
+
+def _lstat(name: bytes, directory: int) -> os.stat_result:
+    return os.stat(name, dir_fd=directory, follow_symlinks=False)
 
 
 def _moved(beneath: Beneath) -> list[TreePath]:

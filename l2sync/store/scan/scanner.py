@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Container, Iterable, Iterator
 from itertools import islice
+from typing import NamedTuple
 
 from l2sync.modtree import (
     ROOT,
@@ -23,17 +24,27 @@ from l2sync.store.index.index import Index, Row
 
 from .changed_paths import ChangedPaths
 from .conclusions import Conclusions
-from .listing import Listing, Owned, owned
+from .listing import Listing, Names, Owned, names_in, owned
 from .missing_set import MissingCheck, MissingSet
 from .scan_options import ScanOptions
 from .scan_result import ScanResult
 
 _AT_ONCE = 1000
 """Number of a directory's children that are compared with the index at a time."""
+_MANY = 16
+"""From this number of children on, the rows of the new ones are read together."""
 _MOST_ROWS = 1000
 """The most rows of the index that are read ahead."""
 MOST_SEARCHED = 100_000
 """If a scan of some paths visits more than this, a scan of the whole tree takes less memory."""
+
+
+class _Unlisted(NamedTuple):
+    """A directory that a walk has yet to list. ``names``: those that are left, if its listing has begun."""
+
+    path: TreePath
+    seen: Owned
+    names: Names | None = None
 
 
 class Scanner:
@@ -74,7 +85,7 @@ class Scanner:
         self._rows: dict[TreePath, Row] | None = None
         """The index's rows of the paths in `_ahead`, once one of them is needed."""
         self._ahead: set[TreePath] = set()
-        """Named paths whose rows are read together. Each row is used once, because the index may change meanwhile."""
+        """Paths whose rows are read together. Each row is used once, because the index may change meanwhile."""
         self._kind_changed: set[TreePath] = set()
         """Paths whose kind has changed."""
         self._index_empty_here = False
@@ -109,8 +120,10 @@ class Scanner:
         tops = {path for path in wanted if path == ROOT or parent(path) not in listed}
         known = self._index.signatures(tops | directories_above(tops))
         self._known = {path: sig for path, _, sig in known}
-        self._ahead = set(tops) if len(tops) <= _MOST_ROWS else set()
-        for path in sorted(wanted):
+        ordered = sorted(wanted)
+        for at, path in enumerate(ordered):
+            if at % _MOST_ROWS == 0:
+                self._ahead, self._rows = tops.intersection(ordered[at : at + _MOST_ROWS]), None
             if self._covered(path):
                 continue
             if path not in self._visited:
@@ -266,43 +279,71 @@ class Scanner:
     def _walking(
         self, top: TreePath, seen: Owned, into: Callable[[TreePath, Owned], bool] | None = None
     ) -> Iterator[TreePath]:
-        """Scan all below a directory that was checked as ``seen``. Yields each directory after its listing.
+        """Scan all below a directory that was checked as ``seen``. Yields each directory after its listing, or a part.
 
         ``into``: says of each directory whether to enter it; None: enter all.
         """
-        waiting = [] if self._cannot_report(top) else [(top, seen)]
+        waiting: list[_Unlisted] = [] if self._cannot_report(top) else [_Unlisted(top, seen)]
         while waiting:
-            path, seen = waiting.pop()
+            directory = waiting.pop()
             if self._missing_check is None:
-                self._listed.add(path)
+                self._listed.add(directory.path)
             try:
-                fd = self._listing.open(path, seen)
+                fd = self._listing.open(directory.path, directory.seen)
             except OSError as error:
-                self._conclusions.note_error(path, error)
-                if path in self._conclusions.found.unsettled:
-                    self._conclusions.withdraw(path)
+                self._conclusions.note_error(directory.path, error)
+                if directory.path in self._conclusions.found.unsettled:
+                    self._conclusions.withdraw(directory.path)
                 continue
             try:
-                listing = self._list(path, fd)
-                self._index_empty_here = self._nothing_known_in(path)
-                while some := self._next(listing):
-                    if self._missing_check is not None:
-                        self._known = self._missing_check.known(child for child, _ in some)
-                    for child, status in some:
-                        if child not in self._visited:
-                            self.compare(child, status, fd)
-                        elif child in self._directories and self._directories[child] != owned(status):
-                            self._conclusions.note_error(child, Swapped(os.fsdecode(child)))
-                        if kind_of(status) is not Kind.DIR or self._cannot_report(child):
-                            continue
-                        if into is None or into(child, owned(status)):
-                            waiting.append((child, owned(status)))
+                self._list(directory, fd, into, waiting)
             except OSError as error:
-                self._conclusions.note_error(path, error)
+                self._conclusions.note_error(directory.path, error)
             finally:
                 self._index_empty_here = False
                 os.close(fd)
-            yield path
+            yield directory.path
+
+    def _list(
+        self, directory: _Unlisted, fd: int, into: Callable[[TreePath, Owned], bool] | None, waiting: list[_Unlisted]
+    ) -> None:
+        """Compare the children of an open directory. Raises OSError.
+
+        Directories to be entered are added to ``waiting``. So is this one, with its other names, if a portion is full:
+        no descriptor stays open between portions, and the directory is checked again.
+        """
+        path = directory.path
+        meets_rules = directory.names is None and path != ROOT and self._ignore.meet(path, fd)
+        if meets_rules and self._missing_check is None and path in self._known:
+            self._conclusions.found.too_little = True
+        self._index_empty_here = self._nothing_known_in(path)
+        names = names_in(fd) if directory.names is None else directory.names
+        listing = self._listing.children(path, fd, names)
+        while some := self._next(listing):
+            self._read_ahead([child for child, _ in some])
+            for child, status in some:
+                if child not in self._visited:
+                    self.compare(child, status, fd)
+                elif child in self._directories and self._directories[child] != owned(status):
+                    self._conclusions.note_error(child, Swapped(os.fsdecode(child)))
+                if kind_of(status) is not Kind.DIR or self._cannot_report(child):
+                    continue
+                if into is None or into(child, owned(status)):
+                    waiting.append(_Unlisted(child, owned(status)))
+            if len(some) == _AT_ONCE and self._portion_is_full():
+                waiting.append(directory._replace(names=directory.names or iter(list(names))))
+                return
+
+    def _read_ahead(self, paths: list[TreePath]) -> None:
+        """Prepare the comparison of a directory's next children with the index."""
+        if self._missing_check is not None:
+            self._known = self._missing_check.known(paths)
+        if len(paths) >= _MANY and not self._index_empty_here:
+            self._ahead, self._rows = {path for path in paths if path not in self._known}, None
+
+    def _portion_is_full(self) -> bool:
+        """Whether a walk is to yield now, even in the middle of a directory."""
+        return False
 
     def _cannot_report(self, directory: TreePath) -> bool:
         """Whether a directory can't be reported now.
@@ -320,11 +361,6 @@ class Scanner:
     def _nothing_known_in(self, directory: TreePath) -> bool:
         """Whether the index is known to have nothing below a directory, tombstones included."""
         return False
-
-    def _list(self, path: TreePath, fd: int) -> Iterator[tuple[TreePath, os.stat_result]]:
-        if path != ROOT and self._ignore.meet(path, fd) and self._missing_check is None and path in self._known:
-            self._conclusions.found.too_little = True
-        yield from self._listing.children(path, fd)
 
     # --- comparing --------------------------------------------------------------------------------
 
@@ -351,7 +387,7 @@ class Scanner:
         self._changes.read(path, kind, status, directory, row, self._known.get(path, b""))
 
     def _row(self, path: TreePath) -> Row | None:
-        """The index's row of a path. Those of all paths that were named are read at once, which takes far less time."""
+        """The index's row of a path. Those of the next paths are read at once, which takes far less time."""
         if path not in self._ahead:
             return self._index.row(path)
         if self._rows is None:
