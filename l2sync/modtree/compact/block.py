@@ -17,7 +17,7 @@ _MOST_IN_ONE = 256
 """A directory with more children than this is divided into 16 blocks, by the hashes of their names.
 
 It isn't divided earlier, because a block takes 300 bytes even if it is nearly empty."""
-_MOST_IN_PART = 512
+MAX_IN_PART = 512
 """If one of the 16 blocks has more children than this, the directory is divided into 256 sorted blocks."""
 _BUCKETS = 256
 _each_digest = struct.Struct(f"{DIGEST}s" * _BUCKETS).unpack
@@ -139,7 +139,7 @@ class Children:
             return
         part = self._block_for(name)
         part.add(name, record, digest)
-        if self._bits == 4 and len(part) > _MOST_IN_PART:
+        if self._bits == 4 and len(part) > MAX_IN_PART:
             self._divide(8)
 
     def add_if_easy(self, name: bytes, record: bytes, digest: bytes) -> bool:

@@ -29,7 +29,7 @@ from .missing_set import MissingCheck, MissingSet
 from .scan_options import ScanOptions
 from .scan_result import ScanResult
 
-_AT_ONCE = 1000
+AT_ONCE = 1000
 """Number of a directory's children that are compared with the index at a time."""
 _MANY = 16
 """From this number of children on, the rows of the new ones are read together."""
@@ -330,7 +330,7 @@ class Scanner:
                     continue
                 if into is None or into(child, owned(status)):
                     waiting.append(_Unlisted(child, owned(status)))
-            if len(some) == _AT_ONCE and self._portion_is_full():
+            if len(some) == AT_ONCE and self._portion_is_full():
                 waiting.append(directory._replace(names=directory.names or iter(list(names))))
                 return
 
@@ -356,7 +356,7 @@ class Scanner:
 
     def _next(self, listing: Iterator[tuple[TreePath, os.stat_result]]) -> list[tuple[TreePath, os.stat_result]]:
         self._beneath.renew()  # a file system that was mounted since must not be read (decision 50)
-        return list(islice(listing, _AT_ONCE))
+        return list(islice(listing, AT_ONCE))
 
     def _nothing_known_in(self, directory: TreePath) -> bool:
         """Whether the index is known to have nothing below a directory, tombstones included."""

@@ -17,7 +17,7 @@ from .make import file, folder, written
 @pytest.fixture(autouse=True)
 def divided_early(monkeypatch: pytest.MonkeyPatch) -> None:
     """Directories get sorted blocks at about 1,500 children instead of 7,500."""
-    monkeypatch.setattr(block, "_MOST_IN_PART", 100)
+    monkeypatch.setattr(block, "MAX_IN_PART", 100)
 
 
 def defined_digest(entries: dict[bytes, Entry], path: bytes, below: list[list[bytes]]) -> bytes:
