@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import errno
 import os
-from collections.abc import Iterable, Mapping
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping
 from typing import TypeAlias
 
 from l2sync.modtree import Entry, Kind, TreePath, name, parent
@@ -128,19 +129,29 @@ class LinkPlan:
             mate is not None and (mate.entry.deleted or _alike(entry, mate)) for mate in self._linked_names(giver)
         )
 
-    def _linked_names(self, job: Job) -> list[Job | None]:
+    def _linked_names(self, job: Job) -> Iterator[Job | None]:
         """The jobs of the other names of an inode; None stands for a name without a job."""
+        return (self._jobs.get(path) for path in self._names(job) if path != job.path)
+
+    def _names(self, job: Job) -> set[TreePath]:
+        """The names that the index has for the inode at a job's path; none if it is no hard link."""
         key = shared_key(job.before)
-        return [self._jobs.get(path) for path in self._together.get(key, set()) - {job.path}] if key else []
+        return self._together.get(key, set()) if key else set()
 
     def _part(self) -> None:
         """Find the jobs that need an inode of their own: attributes change in place only if all names change alike."""
         for path, row in self._rows.items():
             self._together.setdefault(row.entry().look(), set()).add(path)
+        becoming = {
+            key: Counter(shared_key(self._jobs[path].entry) for path in paths if path in self._jobs)
+            for key, paths in self._together.items()
+        }
         for job in self._jobs.values():
             if job.keeps_content and job.entry.kind is not Kind.DIR:
                 # A name that is removed later must still match its signature, so its inode can't change now.
-                job.parts = not all(mate is not None and _alike(job.entry, mate) for mate in self._linked_names(job))
+                names, key = self._names(job), shared_key(job.entry)
+                alike = becoming[job.before.look()][key] if names and job.before and key else 0
+                job.parts = not names <= {job.path} and alike < len(names)
                 job.parts = job.parts or not self._stays(job)
 
     def _stays(self, job: Job) -> bool:
@@ -162,7 +173,8 @@ class LinkPlan:
 
     def known_names(self, job: Job, status: os.stat_result) -> bool:
         """Whether the index knows all names of an inode. A name elsewhere would change with them."""
-        return status.st_nlink == len(self._linked_names(job)) + 1
+        names = self._names(job)
+        return status.st_nlink == len(names) + (job.path not in names)
 
     def _choose(self) -> None:
         """Choose each inode's leader: a name that stays, else one that keeps its inode, else one that is staged."""
