@@ -29,7 +29,7 @@ from l2sync.store import Debouncer, TreeStore, Watcher, fails_check, index_place
 
 from .config.errors import ConfigError, Fault
 from .config.file import Config, TreeSection
-from .config.tree_settings import limits, tree_options
+from .config.tree_settings import limits, shared_options, tree_options
 from .control.change_log import ChangeLog
 from .control.event_journal import EventJournal
 from .control.event_source import EventSource
@@ -368,6 +368,8 @@ def open_tree(
         return _load(tree, state_dir, node_name, suspicion)
     except Exception as error:
         place = index_place(state_dir, tree.name)
+        if not place.exists():
+            place = index_place(state_dir, tree.name, tree.owners == "name")
         # Damaged lengths can make SQLite run out of memory. But memory may really be short, so the index is checked.
         if not is_damage(error) and not (isinstance(error, MemoryError) and fails_check(place)):
             raise
@@ -407,6 +409,7 @@ def _setup(tree: TreeSection, store: TreeStore, suspicion: str | None) -> TreeSe
         direction=tree.direction,
         outage=suspicion,
         kept=kept_back(store),
+        options=shared_options(tree),
     )
 
 

@@ -5,18 +5,21 @@ It needs no agent on this host.
 
 from __future__ import annotations
 
+import grp
+import os
+import pwd
 import sqlite3
 from pathlib import Path
 
 import msgspec
 
-from l2sync.modtree import Entry
+from l2sync.modtree import Entry, name_id
 from l2sync.node.queries.merge_preview import Side, What, found_here, meet
 from l2sync.node.queries.survey_client import CannotSurvey
 from l2sync.store import glance, index_place
 
 from .config.file import Config, TreeSection
-from .config.tree_settings import tree_options
+from .config.tree_settings import shared_options, tree_options
 from .control.client import Client, NoAgent
 from .survey import visit
 
@@ -35,6 +38,8 @@ class Version(msgspec.Struct, frozen=True):
     uid: int
     gid: int
     author: str
+    owner: str = ""
+    """``user:group``: by name if the tree has owners by name, else by number."""
 
 
 class Differing(msgspec.Struct, frozen=True):
@@ -84,8 +89,11 @@ def preview(config: Config, tree: TreeSection) -> Preview:
     if not config.cluster.interfaces:
         raise CannotPreview("this host has no interface, and a preview needs another host on its Ethernet segment")
     try:
-        there = visit(config, tree.name)
-        here = glance(Path(tree.path), index_place(Path(config.node.state_dir), tree.name), tree_options(tree))
+        there = visit(config, tree.name, shared_options(tree))
+        index = index_place(Path(config.node.state_dir), tree.name)
+        if not index.exists():
+            index = index_place(Path(config.node.state_dir), tree.name, tree.owners == "name")
+        here = glance(Path(tree.path), index, tree_options(tree), config.node.name)
     except CannotSurvey as error:
         raise CannotPreview(str(error)) from None
     except (OSError, sqlite3.Error) as error:
@@ -94,6 +102,7 @@ def preview(config: Config, tree: TreeSection) -> Preview:
     company = tree.direction != "send" and any(host.entries > 1 for host in there.hosts)
     mine = found_here(here.known, here.seen, config.node.name, here.replica, company)
     found = meet(mine, there.entries, tree.direction)
+    names = _account_names() if tree.owners == "name" else None
     return Preview(
         tree,
         there.source,
@@ -104,7 +113,7 @@ def preview(config: Config, tree: TreeSection) -> Preview:
         tuple(found.going),
         found.equal,
         tuple(
-            Differing(one.path, one.what, one.winner, one.copy, _version(one.here), _version(one.there))
+            Differing(one.path, one.what, one.winner, one.copy, _version(one.here, names), _version(one.there, names))
             for one in found.differing
         ),
         {bytes(path): why for path, why in here.passed_over.items()},
@@ -114,6 +123,13 @@ def preview(config: Config, tree: TreeSection) -> Preview:
     )
 
 
-def _version(entry: Entry) -> Version:
+def _account_names() -> dict[int, str]:
+    """The names of this host's users and groups, by the ids that stand for them in entries. A survey has no names."""
+    names = [*(user.pw_name for user in pwd.getpwall()), *(group.gr_name for group in grp.getgrall())]
+    return {0: "0"} | {name_id(os.fsencode(name)): name for name in names}
+
+
+def _version(entry: Entry, names: dict[int, str] | None) -> Version:
     kind = entry.kind.name.lower()
-    return Version(kind, entry.size, entry.mtime_ns, entry.mode, entry.uid, entry.gid, entry.host)
+    owner = ":".join(str(one) if names is None else names.get(one, "(unknown)") for one in (entry.uid, entry.gid))
+    return Version(kind, entry.size, entry.mtime_ns, entry.mode, entry.uid, entry.gid, entry.host, owner)

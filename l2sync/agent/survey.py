@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from l2sync.frames import Keyring
+from l2sync.frames import Keyring, TreeOption
 from l2sync.link import LinkDown
 from l2sync.node.queries.survey_client import CannotSurvey, SurveyClient
 
@@ -21,7 +21,7 @@ from .runtime.open_link import open_link
 _AT_ONCE = 256
 
 
-def visit(config: Config, tree: str) -> SurveyClient:
+def visit(config: Config, tree: str, options: TreeOption) -> SurveyClient:
     """Read all entries of a tree from the cluster; returns the client that has them, and the hosts that answered.
 
     Raises CannotSurvey if nobody can answer, and ConfigError for a key that can't be used.
@@ -35,7 +35,7 @@ def visit(config: Config, tree: str) -> SurveyClient:
     except PermissionError:
         raise CannotSurvey("raw Ethernet sockets are not permitted: run it as root") from None
     session, nonce = secrets.randbits(64), secrets.token_bytes(8)
-    visitor = SurveyClient(config.node.name, config.cluster.name, tree, ring, session, nonce, link.mtu)
+    visitor = SurveyClient(config.node.name, config.cluster.name, tree, ring, session, nonce, link.mtu, options)
     try:
         _run(visitor, link, lambda: visitor.called)
         visitor.read(time.monotonic_ns())

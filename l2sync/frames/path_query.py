@@ -82,6 +82,8 @@ class Note(IntEnum):
     SCANNING = 7
     CHANGED = 8
     UNSUPPORTED = 9
+    OWNER = 10
+    """The version's ``user:group``. Only in trees with owners by name, which older agents don't ask about."""
 
 
 @declared(

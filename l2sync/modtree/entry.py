@@ -37,6 +37,8 @@ only delay it.
 _RECORD = struct.Struct(">32sI")
 CONTENT_NAME = b"user.l2sync.content"
 """An extended attribute that exists only in entries, never on files: see `with_name`."""
+OWNER_NAMES = b"trusted.l2sync.owners"
+"""Another attribute that exists only in entries: the names of their users and groups. See `owner_names`."""
 _OF_LIST = 16
 """The length of the digest at its start (bytes), which names the list of chunks that it belongs to."""
 
@@ -237,8 +239,7 @@ def to_entry(seen: Observation, old: Entry | None, replica: int, counter: int, a
     mode, uid, gid, mtime, xattrs = seen.mode, seen.uid, seen.gid, seen.mtime_ns, seen.xattrs
     if seen.deleted and old is not None:
         mode, uid, gid, mtime = old.mode, old.uid, old.gid, old.mtime_ns
-        if old.kind in (Kind.DIR, Kind.TOMBSTONE):  # without its access list, the mode could allow too much
-            xattrs = old.xattrs
+        xattrs = tombstone_xattrs(old)
     return Entry(
         path=seen.path,
         kind=seen.kind,
@@ -256,6 +257,21 @@ def to_entry(seen: Observation, old: Entry | None, replica: int, counter: int, a
         author=author,
         dot=(replica, counter),
     )
+
+
+def tombstone_xattrs(old: Observation) -> Xattrs:
+    """The attributes that a path's tombstone keeps, since it may turn into a directory.
+
+    These are all of a directory: without its access list, the mode could allow too much. Else only the owners' names.
+    """
+    if old.kind is DIR or old.kind is TOMBSTONE:
+        return old.xattrs
+    return owner_xattrs(old)
+
+
+def owner_xattrs(entry: Observation) -> Xattrs:
+    """The attribute `OWNER_NAMES` alone, if the entry has it. It has to go wherever the entry's uid and gid go."""
+    return entry.xattrs and tuple(one for one in entry.xattrs if one[0] == OWNER_NAMES)
 
 
 def only_time(one: Observation, other: Observation) -> bool:

@@ -10,7 +10,7 @@ from typing import NamedTuple
 import msgspec
 from blake3 import blake3
 
-from .entry import MOVED, Entry, Kind
+from .entry import MOVED, Entry, Kind, owner_xattrs
 from .paths import MAX_NAME, TreePath, child_path, name, parent
 from .version import Order, VersionVector
 
@@ -121,6 +121,7 @@ def _of_replaced(versions: list[Entry]) -> Entry:
         mode=newest.mode,
         uid=newest.uid,
         gid=newest.gid,
+        xattrs=owner_xattrs(newest),
         mtime_ns=newest.mtime_ns,
         version=vector.advance(*dot),
         author=newest.author,
@@ -180,6 +181,7 @@ def moved_aside(loser: Entry) -> Entry:
         mode=0o755 if loser.kind is Kind.LINK else loser.mode & 0o777,
         uid=loser.uid,
         gid=loser.gid,
+        xattrs=owner_xattrs(loser),
         mtime_ns=loser.mtime_ns,
         version=loser.version.advance(*dot),
         author=loser.author,
@@ -212,6 +214,7 @@ def cleared(copy: Entry) -> Entry:
         mode=copy.mode,
         uid=copy.uid,
         gid=copy.gid,
+        xattrs=owner_xattrs(copy),
         mtime_ns=copy.mtime_ns,
         size=min(max(0, copy.mtime_ns // 1_000_000_000), MOVED - 1),
         version=copy.version.advance(*dot),

@@ -25,6 +25,8 @@ class VersionInfo(msgspec.Struct, frozen=True):
     author: str = ""
     id: str = ""
     seen: dict[str, int] = {}
+    owner: str = ""
+    """``user:group``, if the tree has owners by name. Then ``uid`` and ``gid`` are hashes of these names, or 0."""
 
 
 class RemarkInfo(msgspec.Struct, frozen=True):

@@ -28,6 +28,8 @@ class TreeOptions:
     """
     receive: bool = False
     """Whether the tree only receives: scans make no versions, so local changes never reach the index."""
+    owners_by_name: bool = False
+    """Whether entries name their users and groups. Else they have this host's numbers."""
     settle_ns: int = 50 * MS
     settle_most_ns: int = 2000 * MS
     keep_versions_ns: int = 0

@@ -75,6 +75,7 @@ class TreeAccess:
     @contextmanager
     def entered(self, beneath: Beneath) -> Iterator[None]:
         """Hold the file systems open that are mounted within the tree and belong to it."""
+        self._index.owners.begin()
         self._mounts.enter(beneath)
         try:
             self._trust.look(beneath)

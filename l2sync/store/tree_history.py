@@ -74,7 +74,10 @@ class TreeHistory:
     def keep_one(self, path: TreePath, winner: Entry, standing: Entry | None, copies: Sequence[Entry]) -> Settled:
         """Resolve a conflict: one version stands at the path. Raises CannotResolve, Paused."""
         with self._resolver() as resolver:
-            return resolver.keep_one(path, winner, standing, copies)
+            # The resolver tells versions by identity, so each is translated once.
+            local = {one.path: self._index.owners.local(one) for one in (standing, *copies) if one is not None}
+            others = [local[one.path] for one in copies]
+            return resolver.keep_one(path, local[winner.path], standing and local[standing.path], others)
 
     def keep_all(self, copies: Iterable[Entry]) -> Settled:
         """Resolve a conflict: its copies get other names. In the result, each changed path is followed by its new one.
@@ -82,7 +85,7 @@ class TreeHistory:
         Raises CannotResolve, Paused.
         """
         with self._resolver() as resolver:
-            return resolver.keep_all(copies)
+            return resolver.keep_all(map(self._index.owners.local, copies))
 
     @contextmanager
     def _resolver(self) -> Iterator[Resolver]:

@@ -7,6 +7,7 @@ import struct
 import time
 from collections.abc import Iterable, Iterator, Mapping, Set
 from contextlib import AbstractContextManager, suppress
+from dataclasses import replace
 from pathlib import Path
 
 from l2sync.modtree import Chunk, Entry, ModTree, Observation, Target, TreePath, ancestors, covers, unpack_entry
@@ -18,6 +19,7 @@ from .history.quarantine import set_aside
 from .history.versions import Versions
 from .ignore.matcher import IgnoreMatcher
 from .index.index import Index
+from .index.owner_switch import open_index, take_over
 from .options import TreeOptions
 from .root.mounts import Mounts, View
 from .root.privileges import Privileges
@@ -79,7 +81,10 @@ class TreeStore:
 
         A root that can't be used raises nothing: `health` reports it. Raises sqlite3.Error and OSError for the index.
         """
-        index = Index(index_place(state_dir, name))
+        place = index_place(state_dir, name, options.owners_by_name)
+        if options.owners_by_name:
+            take_over(index_place(state_dir, name), place)
+        index = open_index(place, options.owners_by_name, None if options.receive else node_name)
         try:
             store = cls(index, RootGuard(root, index, name), options, node_name, name)
             try:
@@ -96,7 +101,7 @@ class TreeStore:
         return store
 
     def take_up(self, options: TreeOptions) -> None:
-        """Change the options, except `receive` and `cross_mounts`. The next scan may find other things than before."""
+        """Change the options, except `receive`, `owners_by_name` and `cross_mounts`. Scans may then find more."""
         if options.privileged != self.options.privileged:
             self.trust.configure(options.privileged)
         self.options = options
@@ -183,6 +188,10 @@ class TreeStore:
         self._mounts.news.clear()
         return news
 
+    def accounts_added(self) -> bool:
+        """Whether a user or group has appeared since the last call, for lack of which a path has failed."""
+        return self.index.owners.accounts_added()
+
     def remounted(self) -> bool:
         """Whether something was mounted or unmounted within the tree since the last call. See `mounts`."""
         if self._mounts.stale:
@@ -265,7 +274,8 @@ class TreeStore:
 
     def explain(self, path: TreePath) -> Seen:
         """What stands at a path now, and whether it is ignored. Any thread, at any time."""
-        return look_at(self.guard.root, self.ignore_rules, self.options.devices, path, self._mounts.view)
+        seen = look_at(self.guard.root, self.ignore_rules, self.options.devices, path, self._mounts.view)
+        return seen if seen.status is None else replace(seen, named_ids=self.index.owners.named_ids(seen.status))
 
     @property
     def unsettled(self) -> set[TreePath]:
@@ -345,7 +355,7 @@ class TreeStore:
 
         They are in the index already. The node must learn of them before it gets the results of the same scan.
         """
-        return self._batches.interrupted.take_adopted()
+        return tuple(self.index.owners.all_portable(list(self._batches.interrupted.take_adopted())))
 
     def persist(self, entries: Iterable[Entry], counter: int, silent: bool = False) -> None:
         """Write entries and the counter to the index, durably, with the signatures that the last scan read.
@@ -353,7 +363,7 @@ class TreeStore:
         ``silent``: nobody has changed them now, so that no event tells of them.
         """
         with self._access.index_errors():
-            self.index.put(self._scans.take_signed(entries), counter, silent=silent)
+            self.index.put(self._scans.take_signed(self.index.owners.own(entries)), counter, silent=silent)
             self.guard.wrote()
             with suppress(Paused):  # the next operation raises it
                 self.guard.changed()
@@ -367,7 +377,9 @@ class TreeStore:
         """Stage a batch as far as local files hold its content. Returns the numbers of the chunks that are missing."""
         self.freeing.finish()
         with self._access.trusted() as beneath:
-            return self._batches.prepare(beneath, key, entries, chunks)
+            entries, refused = self.index.owners.incoming(entries, self.index.entry)
+            staged = self._batches.prepare(beneath, key, entries, chunks)
+            return StagingResult(staged.missing, staged.failed | refused)
 
     def store(self, key: BatchKey, chunks: Iterable[tuple[int, bytes | memoryview]]) -> None:
         """Write received chunks to the staging area.
@@ -382,7 +394,11 @@ class TreeStore:
         """Put the targets in place on disk, and record them in the index. The ``last`` commit of a batch ends it."""
         self.freeing.finish()
         with self._access.trusted() as beneath:
-            return self._batches.commit(beneath, key, targets, last, self.options.devices)
+            targets, refused = self.index.owners.targets(targets, self.index.entry)
+            result = self._batches.commit(beneath, key, targets, last, self.options.devices)
+            result.applied = self.index.owners.all_portable(result.applied)
+            result.failed.update(refused)
+            return result
 
     def discard(self, key: BatchKey) -> None:
         """Forget a batch. Its received chunks are kept for a while, in case another batch needs the same content."""
@@ -415,6 +431,6 @@ class TreeStore:
         self.index.close()
 
 
-def index_place(state_dir: Path, name: str) -> Path:
-    """Path of the index of the tree ``name``."""
-    return state_dir / "trees" / f"{name}.db"
+def index_place(state_dir: Path, name: str, owners_by_name: bool = False) -> Path:
+    """Path of the index of the tree ``name``. No tree's name has a plus sign."""
+    return state_dir / "trees" / f"{name}{'+names' * owners_by_name}.db"

@@ -156,6 +156,18 @@ class TreeSection(msgspec.Struct, frozen=True):
     Changes that were sent before the setting changed stay. After a change from `receive` to `both`, the node sends all
     local changes at its next start.
     """
+    owners: Literal["number", "name"] = "number"
+    """Whether users and groups are matched between hosts by `"number"` or by `"name"`, also in POSIX ACLs. Id 0 is
+    always id 0. All hosts must have the same value.
+
+    With `"name"`, a path fails if its owner has no name on the host that wrote it, or no account on one that receives
+    it. So does all below such a directory. It is synced within seconds after the account is made. The service has no IP
+    sockets, so the accounts of a directory server have to come through a local daemon such as sssd, nslcd or nscd.
+
+    After a change to `"name"`, each host reads the paths again that it wrote last, and sends them with its names. Other
+    paths keep their numbers until they are touched. After a change back, the tree's state counts as lost, and the
+    numbers of the first host win. Pause the tree while you give an account another id.
+    """
     privileged: bool | None = None
     """Whether other nodes may bring files that can give root's rights: setuid and setgid files, device nodes,
     `security.*` and `trusted.*` attributes (such as file capabilities), and anything that root owns. By default they
@@ -299,6 +311,7 @@ _REMEDIES = {
     "tree.ignore_file": 'write ignore_file = "root", "any" or "none"',
     "tree.devices": "write devices = true or devices = false",
     "tree.direction": 'write direction = "both", "receive" or "send"',
+    "tree.owners": 'write owners = "number" or "name", the same on all hosts',
     "tree.privileged": "write privileged = true or privileged = false; or remove it to use the default",
     "tree.allow_identity": "write allow_identity = true or allow_identity = false",
     "tree.cross_mounts": "write cross_mounts = true or cross_mounts = false",

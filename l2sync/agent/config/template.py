@@ -114,6 +114,8 @@ path = {path}
 #devices = false
 # "both", "receive" (changes made here are not sent) or "send" (changes of other hosts are not taken).
 #direction = "both"
+# Whether users and groups are matched by "number" or by "name". The same on all hosts.
+#owners = "number"
 # Whether other hosts may bring set-id bits, devices, file capabilities and files of root.
 # Default: yes, if only root can write to the tree's root directory.
 #privileged = false

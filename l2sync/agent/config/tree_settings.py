@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TypedDict
 
+from l2sync.frames import TreeOption
 from l2sync.modtree import TreePath
 from l2sync.node.api import SECOND
 from l2sync.node.safety.kept_deletions import KEPT_S
@@ -35,6 +36,12 @@ def limits(tree: TreeSection) -> Limits:
     )
 
 
+def shared_options(tree: TreeSection) -> TreeOption:
+    """The settings on which all hosts must agree."""
+    chosen = {TreeOption.OWNERS_BY_NAME: tree.owners == "name"}
+    return TreeOption(sum(option for option, is_set in chosen.items() if is_set))
+
+
 def tree_options(tree: TreeSection) -> TreeOptions:
     """The settings for the store."""
     return TreeOptions(
@@ -43,6 +50,7 @@ def tree_options(tree: TreeSection) -> TreeOptions:
         devices=tree.devices,
         privileged=tree.privileged,
         receive=tree.direction == "receive",
+        owners_by_name=tree.owners == "name",
         cross_mounts=tree.cross_mounts,
         settle_ns=tree.settle_ms * MS,
         close_wait_ns=tree.close_wait_s * SECOND,

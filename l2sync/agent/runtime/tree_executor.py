@@ -275,7 +275,7 @@ class TreeExecutor:
             if (status := seen.status) is not None:
                 mode, owner = stat.S_IMODE(status.st_mode), (status.st_uid, status.st_gid)
                 size = status.st_size if seen.kind is Kind.FILE else 0
-                look = api.DiskLook(seen.kind, mode, *owner, size, status.st_mtime_ns, seen.what)
+                look = api.DiskLook(seen.kind, mode, *owner, size, status.st_mtime_ns, seen.what, seen.named_ids)
             unfinished = self.scans.unfinished(effect.path)
             self.jobs.report(api.Explained(self.name, effect.token, seen.ignored, look, seen.error, unfinished))
 

@@ -337,12 +337,12 @@ class TreeWatch:
     def _ask_store(self) -> tuple[str | None, bool, list[str]]:
         """Check the tree. It runs in the worker's thread.
 
-        Returns the reason why the tree can't be used (or None), whether a mount in it has changed, and what was
-        repaired in the private directory.
+        Returns the reason why the tree can't be used (or None), whether a mount in it has changed or a missing
+        account has appeared, and what was repaired in the private directory.
         """
         store = self.tree_executor.store
         reason = store.health()
-        return reason, reason is None and store.remounted(), store.take_news()
+        return reason, reason is None and (store.remounted() or store.accounts_added()), store.take_news()
 
 
 async def _to_its_end(read: Callable[[], Touched]) -> Touched:

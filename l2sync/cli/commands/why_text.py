@@ -92,7 +92,7 @@ def _described(version: VersionInfo) -> str:
     what = _KINDS.get(version.kind, version.kind)
     size = f" of {version.size:,} bytes" if version.kind == "file" else ""
     size += f" ({amount(version.size)})" if version.kind == "file" and version.size >= 1024 else ""
-    owner = f"{version.uid}:{version.gid}"
+    owner = printable(version.owner) or f"{version.uid}:{version.gid}"
     return f"{what}{size}, mode {version.mode:04o}, owner {owner}, modified {_time(version.mtime_ns)}"
 
 

@@ -125,7 +125,7 @@ def _changes(one: Differing, direction: str) -> str:
     here, there = one.here, one.there
     parts = [f"mode {here.mode:04o} here, {there.mode:04o} there"] * (here.mode != there.mode)
     if (here.uid, here.gid) != (there.uid, there.gid):
-        parts.append(f"owner {here.uid}:{here.gid} here, {there.uid}:{there.gid} there")
+        parts.append(f"owner {_owner(here)} here, {_owner(there)} there")
     if not parts:
         return _TIME if here.mtime_ns != there.mtime_ns else "extended attributes"
     wins = "each host keeps its own" if direction == "send" else "yours wins" if one.winner == "here" else "theirs wins"
@@ -152,7 +152,11 @@ def _outcome(one: Differing, direction: str) -> tuple[str, ...]:
 
 def _version(one: Version) -> str:
     what = amount(one.size) if one.kind == "file" else _KINDS.get(one.kind, "a special file")
-    return f"{date_time(one.mtime_ns)}, {what}, {one.mode:04o} {one.uid}:{one.gid}"
+    return f"{date_time(one.mtime_ns)}, {what}, {one.mode:04o} {_owner(one)}"
+
+
+def _owner(one: Version) -> str:
+    return printable(one.owner) or f"{one.uid}:{one.gid}"
 
 
 def _notes(found: Preview) -> Iterator[str]:

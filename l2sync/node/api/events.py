@@ -99,6 +99,8 @@ class DiskLook:
     size: int
     mtime_ns: int
     what: str = ""
+    named_ids: tuple[int, int] | None = None
+    """With owners by name: the ids that stand for the names of ``uid`` and ``gid`` in entries."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -206,7 +206,7 @@ class PathQueries(Component):
             question.shared.name,
             display_path(question.path),
             tuple(nodes),
-            version_info(newest) if newest is not None else None,
+            next((version_info(one) for one in reports if one is not None and one.standing is newest), None),
             tuple(self.status_builder.locks(question.shared, question.path)),
             same and not any(node.state == "silent" for node in nodes),
         )
@@ -243,10 +243,11 @@ def _account(
         number,
         here,
         state,
-        version_info(report.standing) if report.standing is not None else None,
+        version_info(report),
         tuple(
             RemarkInfo(remark.about.name.lower(), remark.text, remark.again_s if remark.again_s >= 0 else None)
             for remark in report.remarks[:MOST_NOTES]
+            if remark.about is not Note.OWNER
         ),
         tuple(
             TroubleInfo(display_path(one.path), one.about.name.lower(), one.text) for one in report.below[:MOST_BELOW]

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from itertools import islice
 
-from l2sync.frames import MOST_BELOW, MOST_NOTES, Below, Note, Remark
-from l2sync.modtree import Entry, Kind, TreePath, covers
+from l2sync.frames import MOST_BELOW, MOST_NOTES, Below, Note, Remark, TreeOption
+from l2sync.modtree import Entry, Kind, TreePath, covers, names_in, owner_text
 from l2sync.node.api import DiskLook, Explained
 from l2sync.node.base.context import Context
 from l2sync.node.batches.incoming_batches import IncomingBatches
@@ -34,6 +34,8 @@ class PathState:
         return some, len(found)
 
     def _remarks(self, shared: SharedTree, path: TreePath, seen: Explained, now: int) -> Iterator[Remark]:
+        if shared.setup.options & TreeOption.OWNERS_BY_NAME and (entry := shared.tree.get(path)) is not None:
+            yield Remark(Note.OWNER, owner_text(entry))
         if shared.paused is not None:
             yield Remark(Note.PAUSED, shared.paused)
         elif not shared.scanned:
@@ -118,5 +120,6 @@ def _differs(entry: Entry | None, look: DiskLook | None) -> bool:
         return look is not None
     if look is None:
         return True
-    same = (look.kind, look.mode, look.uid, look.gid) == (entry.kind, entry.mode, entry.uid, entry.gid)
+    owners = look.named_ids if names_in(entry) else (look.uid, look.gid)
+    same = (look.kind, look.mode, owners) == (entry.kind, entry.mode, (entry.uid, entry.gid))
     return not same or look.mtime_ns != entry.mtime_ns or (entry.kind is Kind.FILE and look.size != entry.size)

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 import msgspec
 from blake3 import blake3
 
-from l2sync.frames import Standing
+from l2sync.frames import Note, Report, Standing
 from l2sync.modtree import Entry, Kind, Order, VersionVector, pack_entry
 from l2sync.schema.path_report import VersionInfo
 
@@ -33,8 +33,10 @@ def standing(entry: Entry) -> Standing:
     )
 
 
-def version_info(standing: Standing) -> VersionInfo:
-    """Convert a reported version to the form of ``l2sync why``."""
+def version_info(report: Report) -> VersionInfo | None:
+    """Convert a report's version to the form of ``l2sync why``; None if it has none."""
+    if (standing := report.standing) is None:
+        return None
     kind = Kind(standing.kind).name.lower() if standing.kind in set(Kind) else f"kind {standing.kind}"
     return VersionInfo(
         kind,
@@ -46,6 +48,7 @@ def version_info(standing: Standing) -> VersionInfo:
         standing.author,
         f"{standing.replica:016x}-{standing.counter}",
         {f"{replica:016x}": counter for replica, counter in standing.version},
+        next((remark.text for remark in report.remarks if remark.about is Note.OWNER), ""),
     )
 
 

@@ -10,6 +10,7 @@ from collections import Counter
 from dataclasses import dataclass, field
 
 from l2sync.frames import (
+    NO_OPTIONS,
     NOID,
     OVERHEAD,
     Keyring,
@@ -18,6 +19,7 @@ from l2sync.frames import (
     RemoteError,
     Survey,
     Surveyed,
+    TreeOption,
     group_address,
     parse_header,
     tree_tag,
@@ -74,6 +76,7 @@ class SurveyClient:
     session: int
     nonce: bytes
     mtu: int
+    options: TreeOption = NO_OPTIONS
     out: list[tuple[bytes, bytes | None]] = field(default_factory=list)
     """Frames to send, each with its MAC address; None: broadcast."""
     entries: dict[TreePath, Entry] = field(default_factory=dict)
@@ -162,7 +165,8 @@ class SurveyClient:
                     return f"{host.name} " + told.format(me=self.name, tree=self.tree, text=host.text)
         if hosts:
             names = ", ".join(host.name for host in hosts)
-            return f"{names}: no tree is named {self.tree!r}; it must have the same name on all hosts"
+            remedy = "it must have the same name on all hosts, and the same `owners` and `conflicts`"
+            return f"{names}: no tree is named {self.tree!r}; {remedy}"
         if self.heard["forged"] or self.heard["unknown_key"]:
             return f"hosts of {cluster} are on this segment, but have another key: copy the key file from one of them"
         if self.heard["version"]:
@@ -232,7 +236,9 @@ class SurveyClient:
 
     def _question(self, echo: bytes) -> Survey:
         room = self.mtu - OVERHEAD
-        return Survey(self.name, self.nonce, echo, self._number, tree_tag(self.tree), room, self._after, self._skip)
+        return Survey(
+            self.name, self.nonce, echo, self._number, tree_tag(self.tree, self.options), room, self._after, self._skip
+        )
 
     def _say(self, question: Survey, to: int, address: bytes | None) -> None:
         frame = self.keyring.seal(Kind.SURVEY, NOID, to, self.session, self._serial, question.pack())

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 import msgspec
 
 from l2sync.base.display_path import display_path
-from l2sync.modtree import ROOT, Entry, Kind, ModTree, Observation, TreePath, VersionVector, parent
+from l2sync.modtree import ROOT, Entry, Kind, ModTree, Observation, TreePath, VersionVector, parent, tombstone_xattrs
 
 from .deletion_window import WINDOW, LossWindow
 from .moves import Moves
@@ -208,7 +208,7 @@ def unversioned(seen: Observation, old: Entry) -> Entry:
     made = Entry(**fields, version=VersionVector(), author=old.author)
     if not seen.deleted:
         return made
-    xattrs = old.xattrs if old.kind in (Kind.DIR, Kind.TOMBSTONE) else ()
+    xattrs = tombstone_xattrs(old)
     return msgspec.structs.replace(made, mode=old.mode, uid=old.uid, gid=old.gid, mtime_ns=old.mtime_ns, xattrs=xattrs)
 
 

@@ -10,6 +10,7 @@ attributes and times, and never by a name: ``/proc/self/fd/N`` is the inode of d
 from __future__ import annotations
 
 import contextlib
+import errno
 import os
 import stat
 from types import TracebackType
@@ -17,6 +18,7 @@ from types import TracebackType
 import msgspec
 
 from l2sync.modtree import Entry, Kind
+from l2sync.store.owners.owner_map import NO_OWNER
 
 from .openat import DIRECTORY, Swapped, open_beneath
 from .xattrs import CAPABILITY, Attributes, Xattrs
@@ -199,6 +201,8 @@ def _set(entry: Entry, file: int | bytes, status: os.stat_result, there: Attribu
     capabilities, because the kernel removes these when it changes. Access lists come before the mode: under a wider
     mode, the old list would grant more. The time is last.
     """
+    if NO_OWNER in (entry.uid, entry.gid):  # chown would leave the file with the owner that it has
+        raise OSError(errno.EINVAL, "its owner or its group does not exist on this host")
     mode, moves = stat.S_IMODE(status.st_mode), (status.st_uid, status.st_gid) != (entry.uid, entry.gid)
     if entry.kind is not Kind.LINK and (moves or mode != entry.mode):
         kept = narrowed(mode, entry.mode, moves)

@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 from blake3 import blake3
 
 from l2sync.modtree import Entry, Kind, TreePath, compact, expand, fault, looks_new, pack_entry, tree_path, unpack_entry
+from l2sync.store.owners.owner_map import OwnerMap
 
 from .database import Database
 from .index_rows import Change, chunk_rows, short_hash
@@ -35,6 +36,7 @@ class _Columns(NamedTuple):
     kind: Kind
     packed: bytes
     signature: bytes
+    owners: OwnerMap
 
 
 class Row(_Columns):
@@ -53,9 +55,9 @@ class Row(_Columns):
         return blake3(expand(self.packed)).digest()
 
     def entry(self) -> Entry:
-        """The entry. It was checked when it was put into the index, and when the index was opened."""
+        """The entry in its local form. It was checked when it was put into the index, and when the index was opened."""
         if self._entry is None:
-            self._entry = unpack_entry(expand(self.packed), sound=True)[0]
+            self._entry = self.owners.local(unpack_entry(expand(self.packed), sound=True)[0])
         return self._entry
 
 
@@ -73,10 +75,12 @@ class Index(Database):
     a power failure they only cost another scan.
     """
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, owners: OwnerMap | None = None) -> None:
         super().__init__(path)
+        self.owners = owners or OwnerMap()
+        """Translates entries: the file and `packed` have their portable form, all other methods the local one."""
         self._blind: set[TreePath] | None = None
-        self.journal = Journal(self)
+        self.journal = Journal(self, self.owners)
         try:
             if self.meta("replica") is None:
                 self.renew(None, 0)
@@ -135,7 +139,11 @@ class Index(Database):
     def row(self, path: TreePath) -> Row | None:
         """The row of one path; None if there is none."""
         found = self._db.execute("SELECT id, kind, packed, signature FROM entry WHERE path=?", (path,)).fetchone()
-        return None if found is None else Row(found[0], Kind(found[1]), found[2], found[3])
+        return None if found is None else Row(found[0], Kind(found[1]), found[2], found[3], self.owners)
+
+    def entry(self, path: TreePath) -> Entry | None:
+        """The entry of one path; None if there is none."""
+        return None if (row := self.row(path)) is None else row.entry()
 
     def rows(self, paths: Iterable[TreePath]) -> dict[TreePath, Row]:
         """The rows of many paths. Paths without a row are left out."""
@@ -148,7 +156,10 @@ class Index(Database):
                 return {}
         query = "SELECT path, id, kind, packed, signature FROM wanted_path CROSS JOIN entry USING(path)"
         found = self._joined(query, paths)
-        return {TreePath(path): Row(number, Kind(kind), packed, sig) for path, number, kind, packed, sig in found}
+        return {
+            TreePath(path): Row(number, Kind(kind), packed, sig, self.owners)
+            for path, number, kind, packed, sig in found
+        }
 
     def _narrowed(self, paths: set[TreePath]) -> set[TreePath]:
         """Those of the paths that may have a row. It helps if the index has few between them, as with new files."""
@@ -256,7 +267,10 @@ class Index(Database):
 
     def _found(self, query: str, value: bytes) -> dict[TreePath, Row]:
         rows = self._db.execute(query, (value,))
-        return {TreePath(path): Row(number, Kind(kind), packed, sig) for path, number, kind, packed, sig in rows}
+        return {
+            TreePath(path): Row(number, Kind(kind), packed, sig, self.owners)
+            for path, number, kind, packed, sig in rows
+        }
 
     # --- writing ----------------------------------------------------------------------------------
 
@@ -282,8 +296,8 @@ class Index(Database):
             row, journaled = old.get(entry.path), noted.get(entry.path) if noted else None
             if journaled is not None and journaled.entry is entry:
                 packed = journaled.packed  # the journal has checked it
-            elif fault(entry) is None:
-                packed = pack_entry(entry)
+            elif fault(portable := self.owners.portable(entry)) is None:
+                packed = pack_entry(portable)
             else:
                 continue
             if row is None:

@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterable, Iterator
 import msgspec
 
 from l2sync.modtree import Entry, TreePath, compact, expand, fault, pack_entry, unpack_entry
+from l2sync.store.owners.owner_map import OwnerMap
 
 from .database import Database
 
@@ -24,7 +25,8 @@ class Journal:
     Some batches end before their content is used. Their staged files are kept for a while, and so are their entries.
     """
 
-    def __init__(self, database: Database) -> None:
+    def __init__(self, database: Database, owners: OwnerMap) -> None:
+        self._owners = owners
         self._database = database
 
     def write(self, batch: str, entries: Iterable[Entry]) -> dict[TreePath, Noted]:
@@ -33,7 +35,9 @@ class Journal:
         The journal survives the end of the process. A power failure may lose it: then the next scan makes new versions
         of what the batch had put in place.
         """
-        noted = {entry.path: Noted(entry, pack_entry(entry)) for entry in entries if fault(entry) is None}
+        entries = list(entries)
+        forms = zip(entries, self._owners.all_portable(entries), strict=True)
+        noted = {entry.path: Noted(entry, pack_entry(portable)) for entry, portable in forms if fault(portable) is None}
         packed = b"".join([one.packed for one in noted.values()])
         self._database.lazily("INSERT INTO journal VALUES(?, ?)", [(batch, compact(packed))] if packed else [])
         return noted
@@ -42,7 +46,7 @@ class Journal:
         """The journaled entries of unfinished batches (None: of all)."""
         rows = self._database.execute("SELECT batch, packed FROM journal")
         chosen = [packed for batch, packed in rows if batches is None or batch in batches]
-        return [entry for packed in chosen for entry in unpack_all(packed)]
+        return [self._owners.local(entry) for packed in chosen for entry in unpack_all(packed)]
 
     def close(self, batch: str | None) -> None:
         """Delete the journal of a batch (None: all)."""
@@ -60,7 +64,7 @@ class Journal:
         """The entries of the batches whose staged files are kept, by batch."""
         found: dict[str, list[Entry]] = {}
         for batch, packed in self._database.execute("SELECT batch, packed FROM leftover"):
-            found.setdefault(batch, []).extend(unpack_all(packed))
+            found.setdefault(batch, []).extend(map(self._owners.local, unpack_all(packed)))
         return found
 
     def drop(self, batch: str) -> None:

@@ -37,6 +37,8 @@ class Seen:
     kind: Kind | None = None
     what: str = ""
     error: str | None = None
+    named_ids: tuple[int, int] | None = None
+    """With owners by name: the ids that stand for its owner and group in entries."""
 
 
 def look_at(root: Path, ignore: IgnoreMatcher, special: bool, path: TreePath, mounts: View | None = None) -> Seen:

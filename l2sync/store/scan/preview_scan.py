@@ -12,7 +12,7 @@ from l2sync.modtree import Entry, Observation, TreePath, unpack_entry
 from l2sync.store.fs.openat import DIRECTORY
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.ignore.matcher import IgnoreMatcher
-from l2sync.store.index.index import Index
+from l2sync.store.index.owner_switch import open_index
 from l2sync.store.options import TreeOptions
 from l2sync.store.root.marker import MARKER
 
@@ -34,9 +34,10 @@ class PreviewScan:
     """Whether the tree was kept in sync before, but its index is lost."""
 
 
-def glance(root: Path, index: Path, options: TreeOptions) -> PreviewScan:
+def glance(root: Path, index: Path, options: TreeOptions, author: str | None = None) -> PreviewScan:
     """Scan a tree as the agent would at its start. ``index``: the path of its index. No agent may run.
 
+    ``author``: this node's name.
     File systems that are mounted within the tree aren't scanned. Raises OSError, sqlite3.Error.
     """
     with tempfile.TemporaryDirectory(prefix="l2sync-") as place:
@@ -44,16 +45,19 @@ def glance(root: Path, index: Path, options: TreeOptions) -> PreviewScan:
         for end in ("", "-wal"):
             if os.path.exists(f"{index}{end}"):
                 shutil.copyfile(f"{index}{end}", f"{copy}{end}")
-        beneath, own = Beneath(root), Index(copy)
+        beneath, own = Beneath(root), open_index(copy, options.owners_by_name, author)
         try:
             beneath.home.only_look(os.open(place, DIRECTORY))
             ignore = IgnoreMatcher(options.ignore, options.ignore_file, own)
             ignore.refresh(beneath)
             found = Scanner(beneath, own, ignore, ScanOptions(options.devices, at_once=True)).whole()
             known = {entry.path: entry for entry in (unpack_entry(packed)[0] for packed in own.packed())}
-            passed_over = found.unreadable | dict.fromkeys(found.unsettled, "it is being changed at this moment")
+            seen, unnamed = own.owners.outgoing(found.observations)
+            passed_over = (
+                found.unreadable | unnamed | dict.fromkeys(found.unsettled, "it is being changed at this moment")
+            )
             lost = not known and os.path.lexists(os.path.join(os.fsencode(root), MARKER))
-            return PreviewScan(known, found.observations, own.replica, passed_over, lost)
+            return PreviewScan(known, seen, own.replica, passed_over, lost)
         finally:
             own.close()
             beneath.close()

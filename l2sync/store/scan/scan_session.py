@@ -68,6 +68,8 @@ class ScanSession:
         self._look: IncrementalScan | None = None
         """A scan in portions that isn't finished."""
         self._fresh = False
+        self._unnamed: set[TreePath] = set()
+        """The unreadable paths whose owner has no name."""
         self._closed_places: dict[TreePath, str] = {}
         """The problems with mounted file systems that were reported last."""
         self.unwitnessed: frozenset[TreePath] = frozenset()
@@ -238,7 +240,20 @@ class ScanSession:
         except OSError:
             return True  # it can't be read, so it is scanned again
 
+    def _portable(self, found: ScanResult) -> list[Observation]:
+        """The observations in their portable form. A path whose owner has no name counts as unreadable instead."""
+        portable, unnamed = self._index.owners.outgoing(found.observations)
+        for path in self._unnamed.intersection(found.signatures) if self._unnamed else ():
+            self.unreadable.pop(path, None)
+        self.unreadable = self.unreadable | unnamed
+        self._unnamed = self.unreadable.keys() & (self._unnamed | unnamed.keys())
+        if unnamed:
+            found.observations = [seen for seen in found.observations if seen.path not in unnamed]
+            found.signatures = {path: seen for path, seen in found.signatures.items() if path not in unnamed}
+        return portable
+
     def _recorded(self, found: ScanResult, beneath: Beneath) -> list[Observation]:
+        portable = self._portable(found)
         self._rewrite_limit.note(self.unsettled)
         if self._ignore.met:
             self._ignore.met = False
@@ -256,7 +271,7 @@ class ScanSession:
         make_durable(fresh, beneath)
         self.seen.update(found.signatures)
         self._index.set_signatures(found.refreshed)
-        return found.observations
+        return portable
 
     def _update_carried(self, beneath: Beneath) -> None:
         self.carried = sorted({one for system in beneath.systems for one in system.xattrs.lacking})

@@ -1,0 +1,1 @@
+"""Owners by name: translates between the ids of this host and the names in entries."""

@@ -1,0 +1,262 @@
+"""The two forms of an entry, and the translation between them (decision 127).
+
+The node, the frames and the index's file have the *portable* form, which is the same on all hosts. Everything else in
+the store has the *local* form, with this host's ids. So every check of rights is made on the ids that the kernel sees.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Iterable
+from typing import TypeVar
+
+from l2sync.modtree import (
+    OWNER_NAMES,
+    Account,
+    AccountKind,
+    Entry,
+    Kind,
+    Observation,
+    Target,
+    TreePath,
+    ancestors,
+    map_ids,
+    name_id,
+    names_in,
+    unfit,
+    with_names,
+)
+
+from .accounts import Accounts
+
+T = TypeVar("T", bound=Observation)
+NO_OWNER = 0xFFFFFFFF
+"""The local id of an account that this host lacks. No file has it, and it is never set on one."""
+_PORTABLE = "portable"
+"""The key under which a local entry keeps its portable form. Two names may have one id, so it can't be computed."""
+_MAX_MISSING = 64
+"""The most missing accounts that are looked up again with each health check."""
+_MAX_NAME_SHOWN = 64
+
+
+class NoAccount(OSError):
+    """An owner can't be translated. The text says why, and what to do."""
+
+
+class OwnerMap:
+    """The translation for ``owners = "number"``: both forms are the same."""
+
+    def begin(self) -> None:
+        """An operation begins: from now on, accounts count as they are now."""
+
+    def local(self, entry: Entry) -> Entry:
+        """The local form of a portable entry. Accounts that this host lacks become `NO_OWNER`."""
+        return entry
+
+    def portable(self, entry: Entry) -> Entry:
+        """The portable form of an entry that `local` has returned."""
+        return entry
+
+    def all_portable(self, entries: list[Entry]) -> list[Entry]:
+        """`portable` for many entries."""
+        return entries
+
+    def own(self, entries: Iterable[Entry]) -> Iterable[Entry]:
+        """The local forms of the entries that this node has written."""
+        return entries
+
+    def incoming(
+        self, entries: Iterable[Entry], known: Callable[[TreePath], Entry | None]
+    ) -> tuple[Iterable[Entry], dict[TreePath, str]]:
+        """The local forms of other nodes' entries, and the reasons for those that are refused.
+
+        ``known``: the local entry that the index has of a path.
+        """
+        return entries, {}
+
+    def targets(
+        self, targets: Iterable[Target], known: Callable[[TreePath], Entry | None]
+    ) -> tuple[Iterable[Target], dict[TreePath, str]]:
+        """As `incoming`, for the targets of a commit."""
+        return targets, {}
+
+    def outgoing(self, found: list[Observation]) -> tuple[list[Observation], dict[TreePath, str]]:
+        """The portable forms of what a scan found, parents first, and the reasons for those that have none."""
+        return found, {}
+
+    def named_ids(self, status: os.stat_result) -> tuple[int, int] | None:
+        """The ids that stand for the names of a file's owner and group; None with numbers. Any thread."""
+        return None
+
+    def accounts_added(self) -> bool:
+        """Whether an account that was missing has appeared since the last call."""
+        return False
+
+
+class NamedOwners(OwnerMap):
+    """The translation for ``owners = "name"``. The tree's thread uses it.
+
+    Entries from before the option was set have numbers. Those of the host ``author`` get the local id `NO_OWNER`. So
+    they differ from their files, and the next scan gives them new versions with names.
+    """
+
+    def __init__(self, author: str | None) -> None:
+        self._author = author
+        self._accounts = Accounts()
+        self._missing: set[Account | tuple[AccountKind, int]] = set()
+        """Names without an id, and ids without a name, for which paths have failed."""
+        self._closed: dict[TreePath, str] = {}
+        """Directories whose latest version was refused, with the reason. Their present owner may let in others."""
+
+    def begin(self) -> None:
+        self._accounts.forget()
+
+    def local(self, entry: Entry) -> Entry:
+        if not (entry.uid or entry.gid or entry.xattrs):
+            return entry
+        names, rename = names_in(entry), entry.host == self._author and not entry.deleted
+
+        def convert(kind: AccountKind, number: int) -> int:
+            if (name := names.get((kind, number))) is None:
+                return NO_OWNER if rename or names else number
+            found = self._accounts.id_of(Account(kind, name))
+            return NO_OWNER if found is None else found
+
+        local = with_names(map_ids(entry, convert), ())
+        local.__dict__[_PORTABLE] = entry
+        return local
+
+    def portable(self, entry: Entry) -> Entry:
+        return entry.__dict__.get(_PORTABLE) or self._named(entry)
+
+    def all_portable(self, entries: list[Entry]) -> list[Entry]:
+        return [self.portable(entry) for entry in entries]
+
+    def own(self, entries: Iterable[Entry]) -> Iterable[Entry]:
+        entries = list(entries)
+        for entry in entries if self._closed else ():
+            self._closed.pop(entry.path, None)
+        return [self.local(entry) for entry in entries]
+
+    def incoming(
+        self, entries: Iterable[Entry], known: Callable[[TreePath], Entry | None]
+    ) -> tuple[Iterable[Entry], dict[TreePath, str]]:
+        entries = list(entries)
+        refused = self._refused(entries, known)
+        return [self.local(entry) for entry in entries if entry.path not in refused], refused
+
+    def targets(
+        self, targets: Iterable[Target], known: Callable[[TreePath], Entry | None]
+    ) -> tuple[Iterable[Target], dict[TreePath, str]]:
+        targets = list(targets)
+        refused = self._refused([target.entry for target in targets], known)
+        taken = (target for target in targets if target.entry.path not in refused)
+        return [Target(self.local(one.entry), one.expected and self.local(one.expected)) for one in taken], refused
+
+    def _refused(self, entries: list[Entry], known: Callable[[TreePath], Entry | None]) -> dict[TreePath, str]:
+        refused = {one.path: why for one in entries if not one.deleted and (why := self._refusal(one, known))}
+        for entry in entries:
+            if entry.kind is Kind.DIR and entry.path in refused:
+                self._closed[entry.path] = refused[entry.path]
+            else:
+                self._closed.pop(entry.path, None)
+        below = {one.path: why for one in entries if not one.deleted and (why := _above(one.path, self._closed))}
+        return below | refused
+
+    def _refusal(self, entry: Entry, known: Callable[[TreePath], Entry | None]) -> str | None:
+        """Why an entry's owners can't be set here; None if they can."""
+        names, ids = names_in(entry), _ids(entry)
+        if not names.keys() >= set(ids):
+            before = None if names else known(entry.path)
+            if before is not None and not before.deleted and _ids(before) == ids:
+                return None  # nobody gets a right that he hasn't now
+            return f'{entry.host} wrote it before owners = "name" was set: touch it on a host where its owner is right'
+        for kind, number in ids:
+            if self._accounts.id_of(account := Account(kind, names[kind, number])) is None:
+                shown = account.name[:_MAX_NAME_SHOWN].decode(errors="backslashreplace")
+                return self._note_missing(account, f"there is no {kind} {shown!r} on this host: create it")
+        return None
+
+    def outgoing(self, found: list[Observation]) -> tuple[list[Observation], dict[TreePath, str]]:
+        named, failed, closed = list[Observation](), dict[TreePath, str](), dict[TreePath, str]()
+        for seen in found:
+            # Other hosts would put it into a directory that has its former owner.
+            if not seen.deleted and (reason := _above(seen.path, closed)):
+                failed[seen.path] = reason
+                continue
+            try:
+                named.append(self._named(seen))
+            except NoAccount as error:
+                failed[seen.path] = str(error)
+                if seen.kind is Kind.DIR:
+                    closed[seen.path] = str(error)
+        return named, failed
+
+    def _named(self, seen: T) -> T:
+        """The portable form by this host's accounts. Raises NoAccount."""
+        if not (seen.uid or seen.gid or seen.xattrs):
+            return seen
+        if any(key == OWNER_NAMES for key, _ in seen.xattrs):
+            raise NoAccount(f"its attribute {OWNER_NAMES.decode()} is reserved: remove it")
+        accounts = set[Account]()
+
+        def convert(kind: AccountKind, number: int) -> int:
+            if (name := self._accounts.name_of(kind, number)) is None:
+                text = f"{kind} {number} has no name on this host: create that {kind}, or change the owner or the ACL"
+                raise NoAccount(self._note_missing((kind, number), text))
+            accounts.add(Account(kind, name))
+            return name_id(name)
+
+        named = with_names(map_ids(seen, convert), accounts)
+        if len(accounts) > 2 and len(names_in(named)) < len(accounts):
+            raise NoAccount("two names in its access control list have the same hash: rename one of the accounts")
+        if seen.xattrs and (reason := unfit(named)) is not None:
+            raise NoAccount(reason)
+        return named
+
+    def _note_missing(self, what: Account | tuple[AccountKind, int], reason: str) -> str:
+        """Have `accounts_added` look for an account. Returns the reason for the failure."""
+        if len(self._missing) < _MAX_MISSING:
+            self._missing.add(what)
+        return "the name service does not answer: see /etc/nsswitch.conf" if self._accounts.stalled else reason
+
+    def named_ids(self, status: os.stat_result) -> tuple[int, int] | None:
+        accounts = Accounts()  # another cache, since this may be another thread
+
+        def named_id(kind: AccountKind, number: int) -> int:
+            name = accounts.name_of(kind, number) if number else None
+            return number if name is None else name_id(name)
+
+        return named_id("user", status.st_uid), named_id("group", status.st_gid)
+
+    def accounts_added(self) -> bool:
+        self._accounts.forget()
+        added = {one for one in self._missing if self._look_up(one) is not None}
+        self._missing -= added
+        return bool(added)
+
+    def _look_up(self, what: Account | tuple[AccountKind, int]) -> object:
+        return self._accounts.id_of(what) if isinstance(what, Account) else self._accounts.name_of(*what)
+
+
+def has_numbers(entry: Entry) -> bool:
+    """Whether a portable entry has an id without a name, other than 0."""
+    return not names_in(entry).keys() >= set(_ids(entry))
+
+
+def _ids(entry: Entry) -> list[tuple[AccountKind, int]]:
+    """All ids of an entry but 0, in order."""
+    found = list[tuple[AccountKind, int]]()
+
+    def note(kind: AccountKind, number: int) -> int:
+        found.append((kind, number))
+        return number
+
+    map_ids(entry, note)
+    return found
+
+
+def _above(path: TreePath, closed: dict[TreePath, str]) -> str | None:
+    """The reason why a path fails if it is below one of these directories; None if it is not."""
+    reason = next((closed[above] for above in ancestors(path) if above in closed), None) if closed and path else None
+    return reason and f"a directory above it fails: {reason}"
