@@ -99,6 +99,7 @@ from .updtree import (
     Payload,
     Piece,
     Updtree,
+    Waiting,
     pack_updtree,
     unpack_updtree,
 )
@@ -201,6 +202,7 @@ __all__ = [
     "Unlockall",
     "Updtree",
     "Verdict",
+    "Waiting",
     "Want",
     "Welcome",
     "cluster_tag",

@@ -22,6 +22,8 @@ class Feature(IntFlag):
     """It commits a batch without the entries that a ``gone`` message names."""
     TREE_OPTIONS = 0x8000
     """It announces the options and the pauses of its trees, and reads those of others."""
+    WAITING_PATHS = 0x40
+    """It reads the ``waiting`` payload of an updtree."""
 
 
 ALL_FEATURES = Feature(sum(Feature))

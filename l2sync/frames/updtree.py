@@ -1,4 +1,4 @@
-"""The message that compares trees and carries entries. It has a head and one of three payloads.
+"""The message that compares trees and carries entries. It has a head and a payload.
 
 The payload is compressed if that makes it smaller. A reader never unpacks more than `MAX_PAYLOAD` bytes.
 """
@@ -27,6 +27,7 @@ class Form(IntEnum):
     DIGESTS = 1
     ASK = 2
     ENTRIES = 3
+    WAITING = 8
 
 
 class Codec(IntEnum):
@@ -98,6 +99,21 @@ class Ask(Message):
     items: tuple[tuple[bytes, bool], ...]
 
 
+@declared(
+    Record(
+        "total" / Int32ub * "the number of paths that wait; 0: none any more",
+        "paths" / Listed(Octets) * "the first of them",
+    )
+)
+@dataclass(frozen=True, slots=True)
+class Waiting(Message):
+    """Names the paths that the sender doesn't update yet, because a process has them open for writing."""
+
+    FORM: ClassVar = Form.WAITING
+    total: int
+    paths: tuple[bytes, ...]
+
+
 _ENTRIES = struct.Struct(">BIH")
 _LENGTH = struct.Struct(">I")
 
@@ -141,11 +157,12 @@ class Entries(Message):
         return cls(bool(last), first, tuple(entries))
 
 
-Payload = Digests | Ask | Entries
-_PAYLOADS: dict[Form, type[Digests] | type[Ask] | type[Entries]] = {
+Payload = Digests | Ask | Entries | Waiting
+_PAYLOADS: dict[Form, type[Payload]] = {
     Form.DIGESTS: Digests,
     Form.ASK: Ask,
     Form.ENTRIES: Entries,
+    Form.WAITING: Waiting,
 }
 _UPDTREE = struct.Struct(">QIBB")
 
@@ -156,7 +173,7 @@ _UPDTREE = struct.Struct(">QIBB")
         "batch" / Int32ub * "the number of the batch with these entries; 0: none",
         "form" / Choice(Form) * "the kind of payload",
         "codec" / Choice(Codec) * "the compression",
-        "payload" / GreedyBytes * "one of the three payloads below",
+        "payload" / GreedyBytes * "one of the payloads below",
     )
 )
 @dataclass(frozen=True, slots=True)

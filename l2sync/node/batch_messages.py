@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from l2sync.frames import Ask, Digests, Done, Entries, Message, Repair, Stage, Updtree, unpack_updtree
+from l2sync.frames import Ask, Digests, Done, Entries, Message, Repair, Stage, Updtree, Waiting, unpack_updtree
 
 from .base.component import Component, Sender
 from .base.context import Context, exclusion
 from .batches.incoming_batches import IncomingBatches
 from .batches.outgoing_batches import OutgoingBatches
 from .convergence.anti_entropy import AntiEntropy
+from .convergence.files_in_use import FilesInUse
 from .safety.excluded_peers import decline, refusal
 from .tree.shared_tree import SharedTree
 
@@ -24,11 +25,13 @@ class BatchMessages(Component):
         outgoing_batches: OutgoingBatches,
         incoming_batches: IncomingBatches,
         anti_entropy: AntiEntropy,
+        files_in_use: FilesInUse,
     ) -> None:
         self.ctx = context
         self._outgoing_batches = outgoing_batches
         self._incoming_batches = incoming_batches
         self._anti_entropy = anti_entropy
+        self._files_in_use = files_in_use
 
     def receive(self, sender: Sender, message: Message, now: int) -> None:
         """Pass the message on. Raises RemoteError, MalformedEntry or InvalidPath if it is malformed."""
@@ -69,5 +72,7 @@ class BatchMessages(Component):
             self._incoming_batches.entries(sender.id, (sender.session, message.batch), shared, payload, now)
         elif isinstance(payload, Digests):
             self._anti_entropy.take(sender.id, shared, payload, now)
+        elif isinstance(payload, Waiting):
+            self._files_in_use.take(sender.session, shared, payload)
         elif isinstance(payload, Ask):
             self._anti_entropy.ask(shared, payload, now)

@@ -14,6 +14,7 @@ from .cluster_reports import ClusterReports
 from .convergence.anti_entropy import AntiEntropy
 from .convergence.copy_cleanup import CopyCleanup
 from .convergence.digest_announcer import DigestAnnouncer
+from .convergence.files_in_use import FilesInUse
 from .convergence.local_changes import LocalChanges
 from .queries.path_query import PathQueries
 from .queries.path_state import PathState
@@ -54,6 +55,7 @@ class Components:
         hold = HoldManager(ctx, self.tombstone_gc, deletion_restore, self.kept_deletions)
         self.digest_announcer = DigestAnnouncer(ctx, self.outgoing_batches.busy)
         anti_entropy = AntiEntropy(ctx, self.tombstone_gc, self.incoming_batches, self.outgoing_batches, self._busy)
+        files_in_use = FilesInUse(ctx)
         self.ctx = ctx
         self.arrange(
             # First the log: what a component says of an event follows the event.
@@ -61,7 +63,8 @@ class Components:
             # Batches before all that compares or holds trees: a comparison of a tree that is about to change is wasted.
             self.incoming_batches,
             self.outgoing_batches,
-            BatchMessages(ctx, *batches, anti_entropy),
+            BatchMessages(ctx, *batches, anti_entropy, files_in_use),
+            files_in_use,
             PathQueries(ctx, PathState(ctx, *batches), self.status_builder),
             SurveyResponder(ctx),
             self.quorum_carrier,

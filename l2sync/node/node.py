@@ -347,6 +347,10 @@ class Node:
         """Sentences that name the nodes that lack something, and what they lack."""
         return self.components.requests.lacking(tree) + self.components.requests.unread(tree)
 
+    def waiting_paths(self, tree: str | None) -> list[str]:
+        """Sentences that name the paths which wait for a file to be closed, here or on a peer."""
+        return self.components.requests.waiting_paths(tree)
+
     def disagreeing(self) -> list[str]:
         """Sentences that name the nodes that keep locks from being granted."""
         return self.components.requests.disagreeing()

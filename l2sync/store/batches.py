@@ -11,6 +11,7 @@ from l2sync.modtree import Chunk, Entry, Target, TreePath
 
 from .commit.applier import Applier
 from .commit.outcomes import CommitResult
+from .commit.waiting_paths import WaitingPaths
 from .fs.open_directories import Directories
 from .fs.tree_root import Beneath, System
 from .history.versions import Versions
@@ -58,6 +59,8 @@ class Batches:
         self._freeing = freeing
         self._staged: dict[BatchKey, StagedBatch] = {}
         self._reusable_staging = ReusableStaging(index)
+        self.waiting = WaitingPaths(index, scans.placed)
+        """The paths that wait for a file to be closed."""
         self.interrupted = InterruptedCommits(index, versions)
         """The commits that ended half-way."""
 
@@ -106,6 +109,7 @@ class Batches:
         # Before the disk is changed: after a crash, recovery finishes the commit by the journal (decision 27).
         batch.journaled |= self._index.journal.write(batch.label, _not_noted(targets, batch.journaled))
         interrupted = self.interrupted.journals
+        self.waiting.release(beneath, (target.entry.path for target in targets))
         try:
             with self._versions.keeping(beneath) as keeping:
                 rules, note = self._ignore, self._guard.note
@@ -114,7 +118,11 @@ class Batches:
             if applier.broken_off:
                 interrupted.add(rest := batch.label + _REST)
                 self._index.journal.write(rest, applier.broken_off)
-            closed = batch.label if last and batch.label not in interrupted else None
+            self.waiting.forget(entry.path for entry, _ in records)
+            self.waiting.note(beneath, applier.blocked)
+            # The content of waiting paths stays staged, so that it need not be sent again.
+            waiting = [path for path in self.waiting.paths if path in batch.files]
+            closed = batch.label if last and not waiting and batch.label not in interrupted else None
             # After the files are durable: else the index would name what a power failure undoes. Closes the journal,
             # too.
             self._index.put(records, batch=closed, known=applier.known, noted=batch.journaled)
@@ -128,7 +136,10 @@ class Batches:
         self._index.set_signatures(applier.refreshed.items())
         for entry, _ in records if self._scans.seen else ():
             self._scans.seen.pop(entry.path, None)
-        if last:
+        if last and waiting:
+            self._reusable_staging.forget(beneath, waiting)
+            self._end(key, keep=True)
+        elif last:
             self._staged.pop(key).close()
         self._reusable_staging.forget(beneath, (entry.path for entry, _ in records))
         self._versions.thin(beneath, time.time_ns())

@@ -20,6 +20,7 @@ from .history.versions import Versions
 from .ignore.matcher import IgnoreMatcher
 from .index.index import Index
 from .index.owner_switch import open_index, take_over
+from .live_databases import LiveDatabases
 from .options import TreeOptions
 from .root.mounts import Mounts, View
 from .root.privileges import Privileges
@@ -71,6 +72,7 @@ class TreeStore:
         self.ignored = self._scans.ignored
         """The ignored directories, for the watcher."""
         self._batches = Batches(index, guard, self.trust, self.ignore_rules, self._versions, self._scans, self.freeing)
+        self._databases = LiveDatabases(index, self.ignore_rules)
         self._access = TreeAccess(index, guard, self._mounts, self.trust, self.ignored, self._batches)
         self.history = TreeHistory(self._access, index, guard.root, self._versions, self.trust, node_name)
         """Kept versions and conflicts, for those who bring them back and settle them."""
@@ -165,6 +167,7 @@ class TreeStore:
                 beneath = self._access.check()
                 if self._versions.expired(time.time_ns()):
                     self._versions.thin(beneath, time.time_ns())
+                self._databases.check(beneath)
         except Paused as paused:
             self.held = paused.held
             return paused.reason
@@ -301,7 +304,7 @@ class TreeStore:
     @property
     def warnings(self) -> tuple[str, ...]:
         """Warnings about the tree as a whole. Any thread."""
-        return self.notes + self._access.notes + self.ignore_rules.warnings
+        return self.notes + self._access.notes + self.ignore_rules.warnings + self._databases.warnings
 
     @property
     def room(self) -> tuple[int, int]:
@@ -399,6 +402,19 @@ class TreeStore:
             result.applied = self.index.owners.all_portable(result.applied)
             result.failed.update(refused)
             return result
+
+    def closed(self, paths: Iterable[TreePath]) -> list[TreePath]:
+        """Those of the paths that no longer wait for a file to be closed. Raises Paused."""
+        with self._access.trusted() as beneath:
+            waiting = self._batches.waiting
+            waiting.release(beneath, list(waiting.paths))
+            return [path for path in paths if path not in waiting.paths]
+
+    def note_databases(self, paths: Iterable[TreePath]) -> None:
+        """Look for running databases among the paths of a scan: see `warnings`."""
+        if self._databases.note(paths):
+            with suppress(Paused), self._access.trusted() as beneath:
+                self._databases.check(beneath)
 
     def discard(self, key: BatchKey) -> None:
         """Forget a batch. Its received chunks are kept for a while, in case another batch needs the same content."""

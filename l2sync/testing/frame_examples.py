@@ -55,6 +55,7 @@ PAYLOADS: dict[str, frames.Payload] = {
     "digests": frames.Digests((PIECE,)),
     "ask": frames.Ask(((b"html/index.html", False), (b"html/img", True))),
     "entries": frames.Entries(last=True, first=40, entries=(b"<entry>", b"<another entry>")),
+    "waiting": frames.Waiting(2, (b"shop.db-shm", b"shop.db-wal")),
 }
 
 MESSAGES: dict[Kind, frames.Message] = {

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field, replace
 
 from blake3 import blake3
 
+from l2sync.base.in_use import IN_USE
 from l2sync.modtree import (
     ROOT,
     Chunk,
@@ -25,6 +26,7 @@ from l2sync.modtree import (
 )
 from l2sync.node.api import (
     SECOND,
+    CheckWriters,
     ChunkRead,
     ChunksRead,
     Commit,
@@ -54,6 +56,7 @@ from l2sync.node.api import (
     TakenUp,
     TakeUp,
     TreeSetup,
+    WritersChecked,
 )
 
 CHUNK = 1 << 16
@@ -85,6 +88,8 @@ class SimDisk:
     paused: str | None = None
     cannot_apply: dict[TreePath, str] = field(default_factory=dict)
     """Paths that can't be changed, with the reason."""
+    open_for_writing: set[TreePath] = field(default_factory=set)
+    """Files that are neither replaced nor removed."""
     cannot_read: dict[TreePath, str] = field(default_factory=dict)
     """Files that can't be read, with the reason."""
     ignored: dict[TreePath, str] = field(default_factory=dict)
@@ -255,6 +260,8 @@ class SimDisk:
                 return self.scan(None) if look else None
             case GiveBack(_, token, paths):
                 return self._give_back(paths), GaveBack(self.name, token, tuple(set(paths) - self.files.keys()))
+            case CheckWriters(_, paths):
+                return WritersChecked(self.name, tuple(path for path in paths if path not in self.open_for_writing))
             case Explain() if self.mute:
                 return None
             case Explain(_, token, path):
@@ -332,6 +339,9 @@ class SimDisk:
             if known is not None and not known.deleted and known.same_state(entry):
                 self.index[entry.path] = entry  # only the version is new, so a user's change on disk stays
                 applied.append(entry)
+                continue
+            if entry.path in self.open_for_writing:
+                failed[entry.path] = IN_USE
                 continue
             there = self._observe(entry.path).look()
             if there not in (look_of(self.index.get(entry.path)), look_of(entry)):

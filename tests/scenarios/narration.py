@@ -131,6 +131,8 @@ def _of_tree(batch: int, payload: fr.Payload) -> str:
     match payload:
         case fr.Entries(entries=entries):
             return f"batch {batch}: entries {_named(unpack_entry(packed)[0].path for packed in entries)}"
+        case fr.Waiting(paths=paths):
+            return f"waits for the writers of {_named(paths)}"
         case fr.Ask(items=items):
             return f"asks for {_named(path for path, _ in items)}"
     return f"digests of {_named(piece.path for piece in payload.pieces)}"

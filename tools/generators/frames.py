@@ -13,7 +13,12 @@ from l2sync.testing.frame_examples import CLUSTER, KEY, KEY_ID, SESSION, example
 
 from . import notice
 
-PAYLOADS: dict[str, type[schema.Message]] = {"digests": frames.Digests, "ask": frames.Ask, "entries": frames.Entries}
+PAYLOADS: dict[str, type[schema.Message]] = {
+    "digests": frames.Digests,
+    "ask": frames.Ask,
+    "entries": frames.Entries,
+    "waiting": frames.Waiting,
+}
 
 INTRODUCTION = """\
 # Frame formats

@@ -54,7 +54,7 @@ async def flush(
             who = agent_status.take().attendance
             missing = away(who, time.time())
             if not query.everybody or (who.here and not who.away):
-                return _flushed(who.here, who.others, missing)
+                return "; ".join([_flushed(who.here, who.others, missing), *driver.node.waiting_paths(query.tree)])
             missing = missing or "no other node was ever online"
             await trio.sleep(_AGAIN_S)
     trees = agent_status.trees()

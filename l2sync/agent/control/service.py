@@ -315,9 +315,15 @@ class ControlService:
     async def _undo(self, tree: str, path: TreePath) -> Reply:
         with contextlib.suppress(Exception):  # if this fails, the changes that are known already are still undone
             await self.watches[tree].catch_up()
+        executor = self.driver.tree_executors[tree]
+        executor.not_set_aside = {}
         _, answer = await self.driver.ask(lambda number: api.UndoRequest(number, tree, path))
         if not answer.ok:
             raise Refusal("failed", answer.detail)
+        if left := await executor.worker.run(lambda: executor.not_set_aside):
+            first, reason = min(left.items())
+            which = display_path(first) + (f" and {len(left) - 1:,} more" if len(left) > 1 else "")
+            raise Refusal("failed", f"{tree}: not undone: {which}: {reason}")
         return success(text=answer.detail)
 
     async def _why(self, query: WhyQuery) -> object:

@@ -43,6 +43,7 @@ DiskRequest = (
     | api.ContinueScan
     | api.TakeUp
     | api.Explain
+    | api.CheckWriters
 )
 
 
@@ -82,6 +83,8 @@ class TreeExecutor:
         self.in_use.set()
         self.on_placing: Callable[[bool], None] = lambda placing: None
         """Called with True before a small batch is committed, and with False before its result is reported."""
+        self.not_set_aside: dict[TreePath, str] = {}
+        """The paths that the last `SetAside` has left in the tree, with the reason. Set in the tree's thread."""
         self._staging: list[_Step] = []
         """The staging of a small batch. It waits for the commit, which follows at once."""
 
@@ -122,6 +125,12 @@ class TreeExecutor:
                 self._take_up()
             case api.Explain():
                 self._explain(effect)
+            case api.CheckWriters(tree, paths):
+                self.jobs.do(
+                    lambda: self.store.closed(paths),
+                    lambda closed: api.WritersChecked(tree, tuple(closed)),
+                    lambda _: api.WritersChecked(tree, ()),
+                )
             case api.AcceptRoot():
                 self.jobs.attempt("accept", self.store.accept)
             case api.Forget():
@@ -243,13 +252,24 @@ class TreeExecutor:
         )
 
     def _set_aside(self, effect: api.SetAside) -> None:
-        def work() -> None:
+        def work() -> dict[TreePath, str]:
             places, left = self.store.set_aside(effect.digests, effect.buried)
+            self.not_set_aside = left
             self.jobs.log.warning("set_aside", count=len(effect.digests) - len(left), place=", ".join(map(str, places)))
             for path, reason in sorted(left.items()):
                 self.jobs.log.warning("not_set_aside", path=path, reason=reason)
+            return left
 
-        self.jobs.attempt("set_aside", work)
+        def finish(result: outcome.Outcome[dict[TreePath, str]]) -> None:
+            try:
+                left = result.unwrap()
+            except Exception as error:
+                self.jobs.failed("set_aside", error)
+                return
+            if left and not effect.look:
+                self.scans.begin(left)  # they are local changes again, and no event says so
+
+        self.worker.post(work, finish)
         if effect.look:
             self.scans.begin(None)
 

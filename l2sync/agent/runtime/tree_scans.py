@@ -163,6 +163,7 @@ class TreeScans:
         def look() -> Look:
             found, more = scan()
             store = self._store
+            store.note_databases([*(one.path for one in found), *store.unsettled, *store.open_files.waiting])
             unsettled, unreadable = set(store.unsettled), dict(store.unreadable)
             waiting = store.open_files.waiting
             return Look(found, more, unsettled, unreadable, store.unwitnessed, store.take_adopted(), waiting)

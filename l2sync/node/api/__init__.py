@@ -8,6 +8,7 @@ order in which it was asked for. Its results come back through ``disk_reported``
 from .effects import (
     AcceptRoot,
     Answer,
+    CheckWriters,
     ChunkRead,
     Commit,
     ContinueScan,
@@ -51,6 +52,7 @@ from .events import (
     TakenUp,
     TreePaused,
     TreeResumed,
+    WritersChecked,
 )
 from .requests import (
     BanRequest,
@@ -77,6 +79,7 @@ __all__ = [
     "BanRequest",
     "BatchKey",
     "CancelRequest",
+    "CheckWriters",
     "ChunkRead",
     "ChunksRead",
     "Commit",
@@ -132,4 +135,5 @@ __all__ = [
     "UndoRequest",
     "UnlockRequest",
     "WhyRequest",
+    "WritersChecked",
 ]

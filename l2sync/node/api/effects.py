@@ -161,6 +161,15 @@ class Explain:
 
 
 @dataclass(frozen=True, slots=True)
+class CheckWriters:
+    """Test whether these paths still wait for a file that is open for writing. Answer: `WritersChecked`."""
+
+    duty: ClassVar = Duty.DISK
+    tree: str
+    paths: tuple[TreePath, ...]
+
+
+@dataclass(frozen=True, slots=True)
 class TakeUp:
     """Drop all unfinished work of this tree and read its index again. Answer: `TakenUp`; a full scan follows."""
 
@@ -343,6 +352,7 @@ Effect: TypeAlias = (
     | ContinueScan
     | TakeUp
     | Explain
+    | CheckWriters
     | ReplaceReplicaId
     | RememberIds
     | RememberBans

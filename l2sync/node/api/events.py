@@ -117,6 +117,14 @@ class Explained:
 
 
 @dataclass(frozen=True, slots=True)
+class WritersChecked:
+    """Answer to `CheckWriters`: the paths whose files have been closed."""
+
+    tree: str
+    closed: tuple[TreePath, ...]
+
+
+@dataclass(frozen=True, slots=True)
 class TakenUp:
     """Answer to `TakeUp`: what the index holds, as in `TreeSetup`; or, in ``error``, why it can't be read."""
 
@@ -167,6 +175,7 @@ DiskEvent: TypeAlias = (
     | Adopted
     | ChunksRead
     | Explained
+    | WritersChecked
     | GaveBack
     | TakenUp
     | TreePaused

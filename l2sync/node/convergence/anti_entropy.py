@@ -144,6 +144,8 @@ class AntiEntropy(Component):
         if now < self._settled_at(shared, current, current.differ_since):
             return
         current.is_theirs = min(_rank(peer, state) for peer, state in ready) < self._own_rank(shared)
+        if digests != current.fingerprint:  # a path that has waited for long must not delay a new difference
+            current.wait = min(current.wait, settings.reconcile_every)
         if current.is_theirs or now < current.last + current.wait:
             return
         # The same digests differ again, so something is in the way: compare less and less often.

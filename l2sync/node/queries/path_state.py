@@ -43,7 +43,8 @@ class PathState:
         if path in shared.local_only.known:
             yield Remark(Note.CHANGED, "and is not sent to other hosts: direction = receive")
         for told in shared.path_failures.of(path):
-            yield Remark(_about(told), told.failure.reason, _seconds(told.failure.retry_at - now))
+            again = told.failure.retry_s(now)
+            yield Remark(_about(told), told.failure.reason, -1 if again is None else again)
         yield from self._on_disk(shared, path, seen)
         yield from self._incoming(shared, path)
         yield from self._outgoing(shared, path)
@@ -99,10 +100,6 @@ class PathState:
 
 def _about(told: FailedPath) -> Note:
     return Note.FAILING if told.doing == "apply" else Note.UNREADABLE
-
-
-def _seconds(wait: int) -> int:
-    return max(0, round(wait / 1e9))
 
 
 def _how_many(entries: list[Entry], path: TreePath) -> str:

@@ -232,6 +232,7 @@ class Requests(Component):
             if shared.receives_only and (line := self._unsent_changes(shared)):
                 lines.append(line)
             lines += self._excluded(shared) + self._behind_locks(shared)
+            lines += self.waiting_paths(shared.name)
             for peer, state in self.ctx.sharing(shared):
                 if state.digest != shared.digest:
                     lines.append(f"{shared.name}: {peer.name} {self._what(shared, peer.id, state.entries)}")
@@ -260,6 +261,18 @@ class Requests(Component):
         """Sentences that name the files which can't be sent because they can't be read."""
         trees = (shared for shared in self.ctx.trees.values() if tree in (None, shared.name))
         return [line for shared in trees if (line := _unread(shared))]
+
+    def waiting_paths(self, tree: str | None) -> list[str]:
+        """Sentences that name the paths which wait for a file to be closed, here or on a peer."""
+        lines = []
+        for shared in (shared for shared in self.ctx.trees.values() if tree in (None, shared.name)):
+            failures = shared.path_failures
+            found = [("here", failures.waiting_here())]
+            for peer, state in self.ctx.sharing(shared) if failures.waiting_elsewhere else ():
+                if state.digest != shared.digest:
+                    found.append((f"on {peer.name}", failures.waiting_elsewhere.get(peer.session)))
+            lines += [f"{shared.name}: {waiting.sentence(where)}" for where, waiting in found if waiting is not None]
+        return lines
 
     def _behind_locks(self, shared: SharedTree) -> list[str]:
         """Sentences that name the locks for which changes of this node wait."""

@@ -148,7 +148,7 @@ class StatusBuilder:
         elif shared.scanned:
             state = "syncing" if pending or not self.ctx.in_step(shared) else "partial" if left_out else "in sync"
         failing = tuple(
-            FailureInfo(display_path(path), failure.reason, doing, max(0, round((failure.retry_at - now) / 1e9)))
+            FailureInfo(display_path(path), failure.reason, doing, failure.retry_s(now))
             for path, doing, failure in islice(shared.path_failures.all(), _FAILING_TOLD)
         )
         return TreeInfo(

@@ -1,22 +1,29 @@
 """The paths of one tree that have failed, and when each is tried again: no faulty file holds up others (decision 52).
 
 There are two kinds. A version that can't be put in place here is accepted again when its wait is over and a peer sends
-it. A path that can't be read here is scanned again.
+it. A path that can't be read here is scanned again. A version that waits for a file to be closed is of the first kind,
+and its wait is over when the disk says so.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
+from heapq import nsmallest
 from typing import Literal, NamedTuple
 
 from blake3 import blake3
 
+from l2sync.base.display_path import display_path
+from l2sync.base.in_use import IN_USE
 from l2sync.modtree import Entry, TreePath, pack_entry
 from l2sync.node.api import NodeSettings
 
 _UNTELLABLE = b"untellable"
 """Stands for a version: the path can be read, but its entry can't be sent."""
+_CLOSED = "it was open for writing, and is updated as soon as a peer sends it again"
+MAX_NAMED = 5
+"""Limit of the waiting paths that a sentence names."""
 Doing = Literal["apply", "read"]
 """What has failed: to put another node's version in place, or to read what is here."""
 
@@ -34,6 +41,27 @@ class PathFailure:
     retry_at: int
     deletion: bool = False
 
+    @property
+    def in_use(self) -> bool:
+        """Whether the path waits for a file to be closed. Then ``retry_at`` means nothing."""
+        return self.reason == IN_USE
+
+    def retry_s(self, now: int) -> int | None:
+        """Seconds until the next try; None if no time is set."""
+        return None if self.in_use else max(0, round((self.retry_at - now) / 1e9))
+
+
+class WaitingPaths(NamedTuple):
+    """The paths that wait for files to be closed on one node: the first ones by name, and the number of all."""
+
+    first: tuple[TreePath, ...]
+    total: int
+
+    def sentence(self, where: str) -> str:
+        """In words. ``where``: "here", or "on" and a node's name."""
+        more = f" and {self.total - len(self.first):,} more" if self.total > len(self.first) else ""
+        return f"open for writing {where}, so changes wait: {', '.join(map(display_path, self.first))}{more}"
+
 
 class FailedPath(NamedTuple):
     """A failure with its path and kind, for reports."""
@@ -50,6 +78,8 @@ class PathFailures:
     settings: NodeSettings
     failing: dict[TreePath, PathFailure] = field(default_factory=dict)
     unreadable: dict[TreePath, PathFailure] = field(default_factory=dict)
+    waiting_elsewhere: dict[int, WaitingPaths] = field(default_factory=dict)
+    """What waits on peers, by their sessions."""
 
     def __len__(self) -> int:
         return len(self.failing) + len(self.unreadable)
@@ -86,7 +116,23 @@ class PathFailures:
     def held_back(self, path: TreePath, version: bytes, now: int) -> bool:
         """Whether this version has failed here and its wait is not over."""
         failure = self.failing.get(path)
-        return failure is not None and failure.version == version and now < failure.retry_at
+        return failure is not None and failure.version == version and (failure.in_use or now < failure.retry_at)
+
+    def waiting(self) -> list[TreePath]:
+        """The paths that wait for a file to be closed."""
+        return [path for path, failure in self.failing.items() if failure.in_use]
+
+    def waiting_here(self) -> WaitingPaths | None:
+        """A summary of `waiting`; None if no path waits."""
+        paths = self.waiting()
+        return WaitingPaths(tuple(nsmallest(MAX_NAMED, paths)), len(paths)) if paths else None
+
+    def closed(self, paths: Iterable[TreePath], now: int) -> list[TreePath]:
+        """The files of these paths have been closed: accept their versions. Returns those that were waiting."""
+        ended = [path for path in paths if path in self.failing and self.failing[path].in_use]
+        for path in ended:
+            self.failing[path].reason, self.failing[path].retry_at = _CLOSED, now
+        return ended
 
     def applied(self, path: TreePath) -> None:
         """The path has got a new version: forget its failure."""

@@ -9,8 +9,21 @@ import contextlib
 import os
 from collections.abc import Callable, Iterable, Mapping
 
-from l2sync.modtree import Entry, Kind, Order, Target, TreePath, directories_above, name, parent, split_path
+from l2sync.modtree import (
+    ROOT,
+    Entry,
+    Kind,
+    Order,
+    Target,
+    TreePath,
+    covers,
+    directories_above,
+    name,
+    parent,
+    split_path,
+)
 from l2sync.store.fs.file_handle import FileHandle
+from l2sync.store.fs.in_use import InUse, has_writer
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.stat import SPECIAL, kind_of, signature
 from l2sync.store.fs.tree_root import Beneath
@@ -26,7 +39,7 @@ from .directories import NOT_EMPTY, CommitDirectories, Unsynced
 from .job import Job
 from .link_plan import LinkPlan
 from .new_files import NewFiles
-from .outcomes import CommitResult, Outcomes
+from .outcomes import Blocked, CommitResult, Outcomes
 from .precondition import Precondition, PreconditionCheck
 from .touched_directories import TouchedDirectories
 from .unshare import SharedInodes
@@ -93,6 +106,11 @@ class Applier:
     def broken_off(self) -> list[Entry]:
         """Entries whose job an error ended: see `Outcomes`."""
         return self._outcomes.broken_off
+
+    @property
+    def blocked(self) -> Mapping[TreePath, Blocked]:
+        """Paths that wait for a file to be closed."""
+        return self._outcomes.blocked
 
     @property
     def known(self) -> Mapping[TreePath, Row]:
@@ -205,6 +223,8 @@ class Applier:
                 self._outcomes.fail(job, "something that is not synced is there")
                 return False
             self._result.changed.append(job.path)
+            if job.path != ROOT and job.status is not None and self._has_writer(job):
+                self._outcomes.wait(job)  # else the version would be sent again and again while the scan waits, too
         elif verdict is Precondition.DONE and job.entry.kind is not Kind.DIR:
             if self._links.follows(job) and not self._links.joined(job):
                 return True  # the content is there, but as a separate file: it still has to be linked
@@ -215,6 +235,9 @@ class Applier:
             return True
         self._jobs.pop(job.path, None)
         return False
+
+    def _has_writer(self, job: Job) -> bool:
+        return has_writer(name(job.path), self._directories.get(parent(job.path)))
 
     def supply(self, job: Job) -> None:
         """Have a job's content in a staged file, if it needs one."""
@@ -246,6 +269,9 @@ class Applier:
         """Put one target in place, whatever stands there. Raises OSError or Raced."""
         was_directory = job.before is not None and job.before.kind is Kind.DIR
         if not was_directory and not self._may_proceed(job):
+            return
+        if was_directory and any(covers(job.path, path) for path in self._outcomes.blocked):
+            self._outcomes.change(job)  # the exchange would take the open file's path away for a moment
             return
         directory = self._written.enter(parent(job.path))
         if job.staged is None:
@@ -310,6 +336,8 @@ class Applier:
             self._written.needs_full_sync = True
             self._ended.append(job)
             return None
+        if job.status is not None and self._has_writer(job):
+            raise InUse  # before the link is made, which changes the leader's signature
         job.staged = self._links.stage(job)
         return self.place(job)
 

@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from l2sync.modtree import ROOT, Entry, Kind, TreePath, name, parent
 from l2sync.store.fs.chunker import READ, Read, Unsettled, hash_file
 from l2sync.store.fs.file_handle import FileHandle, make, same_thing
+from l2sync.store.fs.in_use import has_writer
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import Swapped
 from l2sync.store.fs.stat import SPECIAL, kind_of, same_attributes, same_content
@@ -122,6 +123,8 @@ class ContentSources:
                 continue  # the inode has one set of attributes, and the old name still shows it
             if not self._links.can_move_inode(giver, entry):
                 continue  # its other names would share the inode with this path
+            if has_writer(name(path), self._directories.get(parent(path))):
+                continue  # it keeps its name until it is closed
             staged = self._batch.fresh_name()
             try:
                 with FileHandle(name(path), self._directories.get(parent(path)), status) as held:

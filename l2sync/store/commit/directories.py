@@ -194,7 +194,8 @@ class CommitDirectories:
         """Remove what is left in a directory, if all of it is expendable. Returns whether that was done."""
         if self._beneath.holds_closed(job.path):
             return False
-        return clear(job.path, self._directories.get(job.path), self._ignore)
+        spare = self._batch.fresh_name(), self._batch.at(job.path)
+        return clear(job.path, self._directories.get(job.path), self._ignore, spare)
 
     def why_not_empty(self, job: Job) -> str | None:
         """Why a directory keeps what is in it; None if a scan would report that, so that the path counts as changed."""

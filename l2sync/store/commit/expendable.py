@@ -4,39 +4,50 @@ from __future__ import annotations
 
 import errno
 import os
+import stat
 from collections.abc import Iterator
 
 from l2sync.modtree import TreePath
 from l2sync.store.fs.descriptor import opened
-from l2sync.store.fs.openat import DIRECTORY, open_beneath
+from l2sync.store.fs.in_use import InUse, check_all_unused
+from l2sync.store.fs.openat import DIRECTORY, open_beneath, stat_beneath
 from l2sync.store.ignore.matcher import IgnoreMatcher
+from l2sync.store.staging.swap import Raced, take
 
 _DEEPEST = 128
 """Levels of directories that are emptied. Each takes an open descriptor."""
 
 
-def clear(path: TreePath, directory: int, ignore: IgnoreMatcher) -> bool:
+def clear(path: TreePath, directory: int, ignore: IgnoreMatcher, spare: tuple[bytes, int]) -> bool:
     """Empty an open directory of the tree if all that is left in it is expendable.
 
-    Returns whether it was emptied: else nothing is removed.
+    Returns whether it was emptied: else nothing is removed. ``spare``: an unused name in the staging area, and the
+    descriptor of its directory.
 
     It never follows a link, and never enters another file system or another owner's directory: a user who may write to
     this directory could have given another user's directory an expendable name. Raises OSError, also if a part can't be
-    removed.
+    removed; InUse if a file is open for writing; Raced.
     """
     owner = os.fstat(directory).st_uid
     if not all(ignore.expendable(TreePath(path + b"/" + child), below) for child, below in _children(directory)):
         return False
+    check_all_unused(b".", directory)
     for child, below in _children(directory):
         # Checked again, because another thing may have taken the name.
         if ignore.expendable(TreePath(path + b"/" + child), below):
-            _remove(child, below, directory, owner)
+            _remove(child, below, directory, owner, spare)
     return True
 
 
-def _remove(child: bytes, is_directory: bool, above: int, owner: int, depth: int = 1) -> None:
+def _remove(child: bytes, is_directory: bool, above: int, owner: int, spare: tuple[bytes, int], depth: int = 1) -> None:
     if not is_directory:
-        os.unlink(child, dir_fd=above)
+        status = stat_beneath(above, child)
+        if stat.S_ISDIR(status.st_mode):
+            raise Raced
+        try:
+            take(child, above, *spare, status)
+        except InUse:
+            raise Raced from None  # it was opened just now: the next commit finds its path
         return
     if depth > _DEEPEST:
         raise OSError(errno.ENAMETOOLONG, "ignored directories in it are nested too deeply to be removed")
@@ -44,7 +55,7 @@ def _remove(child: bytes, is_directory: bool, above: int, owner: int, depth: int
         if os.fstat(directory).st_uid != owner:
             raise OSError(errno.EPERM, "an ignored directory in it belongs to another user")
         for one, below in _children(directory):
-            _remove(one, below, directory, owner, depth + 1)
+            _remove(one, below, directory, owner, spare, depth + 1)
     os.rmdir(child, dir_fd=above)
 
 

@@ -6,8 +6,11 @@ import os
 import sqlite3
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
+from l2sync.base.in_use import IN_USE
 from l2sync.modtree import ROOT, Entry, Kind, TreePath, parent
+from l2sync.store.fs.in_use import InUse
 from l2sync.store.fs.openat import NOT_THERE, Swapped
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.index.index import Row
@@ -30,6 +33,13 @@ class CommitResult:
     failed: dict[TreePath, str] = field(default_factory=dict)
 
 
+class Blocked(NamedTuple):
+    """Why a path waits: ``file``, at or below it, is open for writing. ``mtime_ns``: of the version that waits."""
+
+    file: TreePath
+    mtime_ns: int
+
+
 class Outcomes:
     """The open jobs of one commit, by path, and the results of the others.
 
@@ -45,6 +55,8 @@ class Outcomes:
         self.result = CommitResult()
         self.ended: list[Job] = []
         """Jobs whose targets are in place."""
+        self.blocked: dict[TreePath, Blocked] = {}
+        """Paths that wait for a file to be closed. They count as failed."""
         self.broken_off: list[Entry] = []
         """Entries whose job an error ended.
 
@@ -67,6 +79,8 @@ class Outcomes:
             step(job)
         except (Raced, Swapped):
             self.change(job)
+        except InUse as error:
+            self.wait(job, error.below)
         except (ValueError, OverflowError) as error:  # the file system can't store such an entry
             self.fail(job, str(error))
         except (Paused, sqlite3.Error):
@@ -105,6 +119,12 @@ class Outcomes:
         """End a job because a user has changed its path. The path will be scanned."""
         self.result.changed.append(job.path)
         self.jobs.pop(job.path, None)
+
+    def wait(self, job: Job, below: bytes = b"") -> None:
+        """End a job because its file is open for writing, or the file at this path relative to its directory."""
+        file = TreePath(job.path + b"/" + below) if below else job.path
+        self.blocked[job.path] = Blocked(file, job.entry.mtime_ns)
+        self.fail(job, IN_USE)
 
     def fail(self, job: Job, reason: str) -> None:
         """End a job that can't be done."""

@@ -99,6 +99,10 @@ class FileHandle:
         os.chown(self.path, status.st_uid, status.st_gid)
         os.utime(self.path, ns=(status.st_atime_ns, status.st_mtime_ns))
 
+    def touch(self, mtime_ns: int) -> None:
+        """Set the modification time, in ns. Raises OSError, OverflowError."""
+        os.utime(self.path, ns=(self.status.st_atime_ns, mtime_ns))
+
     def link(self, child: bytes, directory: int) -> None:
         """Add a hard link to this inode. Raises OSError."""
         os.link(self.path, child, dst_dir_fd=directory, follow_symlinks=True)

@@ -9,9 +9,11 @@ from typing import NamedTuple
 
 from l2sync.modtree import PRIVATE, TreePath, ancestors, parent
 from l2sync.modtree import name as last_name
+from l2sync.store.fs.in_use import InUse, check_all_unused
 from l2sync.store.fs.openat import DIRECTORY, NOT_THERE, rename_beneath, sync_file_system
 from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.root.root_guard import pausing
+from l2sync.store.staging.swap import put_back
 
 ASIDE = PRIVATE + b"/aside"
 _KEEP = 1
@@ -58,7 +60,7 @@ def _set_aside(beneath: System, paths: Iterable[TreePath]) -> tuple[bytes, dict[
         try:
             _make(beneath, target)
             with _Opened(beneath, parent(path)) as above, _Opened(beneath, target) as new:
-                rename_beneath(last_name(path), above.fd, last_name(path), new.fd, _KEEP)
+                _move_unused(last_name(path), above.fd, new.fd)
         except OSError as error:
             if error.errno in NOT_THERE:
                 continue
@@ -67,6 +69,17 @@ def _set_aside(beneath: System, paths: Iterable[TreePath]) -> tuple[bytes, dict[
             left[path] = error.strerror or str(error)
     sync_file_system(beneath.fd)
     return place, left
+
+
+def _move_unused(child: bytes, directory: int, place: int) -> None:
+    """Move a child to another directory, unless a file at or below it is open for writing. Raises InUse, OSError."""
+    check_all_unused(child, directory)
+    rename_beneath(child, directory, child, place, _KEEP)
+    try:
+        check_all_unused(child, place)
+    except InUse:
+        put_back(child, place, child, directory)
+        raise
 
 
 def bring_aside(system: System, directory: int, child: bytes, wanted: bytes) -> None:

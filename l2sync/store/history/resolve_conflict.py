@@ -8,7 +8,9 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 
+from l2sync.base.display_path import display_path
 from l2sync.modtree import Entry, Kind, TreePath, name, parent, settled_path
+from l2sync.store.fs.in_use import InUse, has_writer
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.stat import same_attributes
 from l2sync.store.fs.tree_root import Beneath
@@ -82,7 +84,7 @@ class Resolver:
                 os.fsync(directory)
             if self._keeping is not None:
                 self._keeping.sync()
-        except Raced:
+        except (Raced, InUse):
             raise CannotResolve("it is being changed at this moment: try again") from None
         finally:
             batch.close()
@@ -113,6 +115,8 @@ class Resolver:
         status = directories.stat(entry.path)
         if status is None or not same_attributes(entry, status, directories.system(entry.path)):
             raise CannotResolve("it has changed meanwhile: see l2sync conflicts -l")
+        if has_writer(name(entry.path), directories.get(parent(entry.path))):
+            raise CannotResolve(f"{display_path(entry.path)} is open for writing: try again when it is closed")
         return status
 
     def _keep(self, path: TreePath, done: Settled) -> Keep | None:

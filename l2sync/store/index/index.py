@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import secrets
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -196,6 +196,12 @@ class Index(Database):
         """Path and signature of every existing path that has a signature, in no order."""
         query = "SELECT path, signature FROM entry WHERE kind<>0 AND length(signature)>0"
         return ((TreePath(path), sig) for path, sig in self._db.execute(query))
+
+    def ending_in(self, endings: Collection[bytes]) -> list[TreePath]:
+        """Every existing path that ends in one of these, each of at least four bytes. It reads all paths."""
+        query = f"SELECT path FROM entry WHERE substr(path, -4) IN ({', '.join('?' * len(endings))}) AND kind<>0"
+        found = self._db.execute(query, tuple(ending[-4:] for ending in endings))
+        return [TreePath(path) for (path,) in found if path.endswith(tuple(endings))]
 
     def any_below(self, directory: TreePath) -> bool:
         """Whether the index has anything below a directory, tombstones included."""

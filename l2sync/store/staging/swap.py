@@ -2,7 +2,8 @@
 
 Between a check and a rename, a user can save the file anew, and the rename would destroy that. So the two files are
 exchanged first. The old file is checked when nobody can reach it by name any more, and is put back if it isn't the
-expected one.
+expected one. A file that is open for writing is tested for both times: before, so that it keeps its name, and after,
+in case it was opened in between.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ from typing import TypeAlias
 
 from l2sync.modtree import Entry, Kind, TreePath, conflict_path
 from l2sync.store.fs.file_handle import FileHandle, same_thing
+from l2sync.store.fs.in_use import check_unused
 from l2sync.store.fs.openat import RENAME_EXCHANGE, RENAME_NOREPLACE, rename_beneath
 from l2sync.store.fs.stat import signature, without_ctime
 
@@ -55,11 +57,12 @@ def put(
 
     ``expected``: the status that was checked; None if nothing stood there. The old file goes to ``keep``, or is removed
     by ``freeing``. A directory is only replaced if it is empty: else this raises OSError ENOTEMPTY, and all is as
-    before. Raises Raced, OSError.
+    before. Raises Raced, InUse, OSError.
     """
     if expected is None:
         _put_new(staged, area, child, directory)
         return
+    check_unused(child, directory, expected)
     with FileHandle(staged, area) as ours:
         try:
             rename_beneath(staged, area, child, directory, RENAME_EXCHANGE)
@@ -97,8 +100,9 @@ def take(
     freeing: DeferredFree | None = None,
 ) -> None:
     """Remove a file or link that was checked as ``expected``: move it to the name ``spare``, check it again, then keep
-    or free it.
+    or free it. Raises Raced, InUse, OSError.
     """
+    check_unused(child, directory, expected)
     if not _move(child, directory, spare, area):
         judge(child, directory, expected)
         _destroy(child, directory, expected, keep)
@@ -114,8 +118,9 @@ def take(
 def set_aside(child: bytes, directory: int, spare: bytes, area: int, expected: os.stat_result) -> None:
     """Move a file or link that was checked as ``expected`` to the name ``spare``. `put_back` or `dispose` ends that.
 
-    Raises Raced and OSError; then all is as before.
+    Raises Raced, InUse and OSError; then all is as before.
     """
+    check_unused(child, directory, expected)
     if not _move(child, directory, spare, area):
         judge(child, directory, expected)
         os.rename(child, spare, src_dir_fd=directory, dst_dir_fd=area)
@@ -226,7 +231,7 @@ def _move(child: bytes, directory: int, spare: bytes, area: int) -> bool:
 
 
 def judge(child: bytes, directory: int, expected: os.stat_result) -> None:
-    """Raise Raced if a name no longer has what was expected, and OSError if it has nothing."""
+    """Raise Raced if a name no longer has what was expected, InUse if that has a writer, OSError if it has nothing."""
     found = os.stat(child, dir_fd=directory, follow_symlinks=False)
     if stat.S_ISDIR(expected.st_mode) and stat.S_ISDIR(found.st_mode):
         if not same_thing(found, expected):
@@ -234,6 +239,7 @@ def judge(child: bytes, directory: int, expected: os.stat_result) -> None:
         return  # its content needs no check, since only an empty directory is removed
     if without_ctime(signature(found)) != without_ctime(signature(expected)):
         raise Raced
+    check_unused(child, directory, found)
 
 
 def _destroy(

@@ -208,6 +208,9 @@ class FakeNode:
     def in_conflict(self, tree: str) -> list[Conflict]:
         return []
 
+    def waiting_paths(self, tree: str | None) -> list[str]:
+        return []
+
     def lacking(self, tree: str | None = None) -> list[str]:
         return self.lacks
 

@@ -37,6 +37,7 @@ pieces = st.builds(
 )
 payloads = st.one_of(
     st.builds(frames.Digests, tuples_of(pieces)),
+    st.builds(frames.Waiting, st.integers(0, 2**32 - 1), tuples_of(octets)),
     st.builds(frames.Ask, tuples_of(st.tuples(octets, st.booleans()))),
     st.builds(frames.Entries, st.booleans(), unsigned(32), tuples_of(octets)),
 )

@@ -54,14 +54,14 @@ def test_a_name_made_outside_after_the_look_is_not_changed(
 
 
 def test_a_file_given_away_is_a_fresh_one(theirs: Pair) -> None:
-    """Whoever has the old one open reads nothing of what its new owner writes, and writes nothing that he reads."""
+    """Whoever has the old one open reads nothing of what its new owner writes."""
     a, b = theirs
-    with open(b.root / "D" / "tool", "r+b", buffering=0) as old:
+    with open(b.root / "D" / "tool", "rb") as old:
         os.chown(a.root / "D" / "tool", USER, USER)
         os.chmod(a.root / "D" / "tool", 0o4755)
         b.mirror(a)
         assert os.stat(b.root / "D" / "tool").st_mode == stat.S_IFREG | 0o4755
-        old.write(b"changed")
+        assert os.fstat(old.fileno()).st_ino != os.stat(b.root / "D" / "tool").st_ino
     assert (b.root / "D" / "tool").read_text() == "#!/bin/sh\n"
 
 
@@ -69,19 +69,22 @@ def test_a_file_given_away_is_a_fresh_one_even_where_only_root_writes(pair: Pair
     a, b = pair
     (a.root / "f").write_text("f")
     b.mirror(a)
-    with open(b.root / "f", "r+b", buffering=0) as old:
+    with open(b.root / "f", "rb") as old:
         os.chown(a.root / "f", USER, USER)
         assert not b.mirror(a).changed
-        old.write(b"x")
+        assert os.fstat(old.fileno()).st_ino != os.stat(b.root / "f").st_ino
     assert (b.root / "f").read_text() == "f" and os.stat(b.root / "f").st_uid == USER
 
 
 def test_set_id_comes_to_a_fresh_file_only(theirs: Pair) -> None:
     a, b = theirs
-    with open(b.root / "D" / "mine", "r+b", buffering=0) as old:
-        os.chmod(a.root / "D" / "mine", 0o4755)
-        b.mirror(a)
-        old.write(b"changed")
+    os.chmod(a.root / "D" / "mine", 0o4755)
+    made, before = a.scan(), looks(b.root / "D" / "mine")
+    with open(b.root / "D" / "mine", "r+b"):
+        assert list(b.receive(a, made).failed) == [b"D/mine"]
+        assert looks(b.root / "D" / "mine") == before
+    b.receive(a, made)
+    assert os.stat(b.root / "D" / "mine").st_ino != before[0]
     assert os.stat(b.root / "D" / "mine").st_mode == stat.S_IFREG | 0o4755
     assert (b.root / "D" / "mine").read_text() == "#!/bin/sh\n"
 

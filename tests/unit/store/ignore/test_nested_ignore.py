@@ -196,7 +196,7 @@ def test_what_is_another_owners_is_not_expendable(tmp_path: Path) -> None:
     fd = os.open(given, os.O_RDONLY)
     try:
         with pytest.raises(PermissionError, match="another user"):
-            expendable.clear(TreePath(b"d"), fd, Expendable())
+            expendable.clear(TreePath(b"d"), fd, Expendable(), (b"spare", fd))
     finally:
         os.close(fd)
     assert (given / "cache" / "secret").exists()

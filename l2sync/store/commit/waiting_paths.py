@@ -1,0 +1,100 @@
+"""The paths that commits have left as they are, because a file was open for writing (decision 125)."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import time
+from collections.abc import Iterable, Mapping
+from typing import NamedTuple
+
+from l2sync.modtree import TreePath, name, parent
+from l2sync.store.fs.file_handle import FileHandle
+from l2sync.store.fs.in_use import has_writer
+from l2sync.store.fs.open_directories import Directories
+from l2sync.store.fs.tree_root import Beneath
+from l2sync.store.index.index import Index
+from l2sync.store.scan.recent_commits import RecentCommits
+
+from .outcomes import Blocked
+
+_WAL = b"-wal"
+_LATER_NS = 1_000_000
+
+
+class _Wait(NamedTuple):
+    blocked: Blocked
+    database: dict[TreePath, os.stat_result]
+    """If the path is a SQLite database with local commits in its write-ahead log, or that log: both files."""
+
+
+class WaitingPaths:
+    """The waiting paths of one tree. It prepares each for the next commit when its file is closed."""
+
+    def __init__(self, index: Index, placed: RecentCommits) -> None:
+        self._index = index
+        self._placed = placed
+        self.paths: dict[TreePath, _Wait] = {}
+
+    def note(self, beneath: Beneath, blocked: Mapping[TreePath, Blocked]) -> None:
+        """These paths wait from now on."""
+        with Directories(beneath) as directories:
+            for path, one in blocked.items():
+                self.paths[path] = _Wait(one, _database(path, directories))
+
+    def forget(self, paths: Iterable[TreePath]) -> None:
+        """These paths have been committed."""
+        for path in paths if self.paths else ():
+            self.paths.pop(path, None)
+
+    def release(self, beneath: Beneath, paths: Iterable[TreePath]) -> None:
+        """End the wait of those of the paths whose file has been closed."""
+        if not self.paths:
+            return
+        closed = []
+        with Directories(beneath) as directories:
+            for path in self.paths.keys() & paths:
+                wait = self.paths[path]
+                if not _is_open(wait.blocked.file, directories):
+                    _keep_database(self.paths.pop(path), directories)
+                    closed.append(wait.blocked.file)
+                elif not wait.database:  # the first commit may come at any time
+                    self.paths[path] = _Wait(wait.blocked, _database(path, directories))
+        if closed:
+            # A write through a mapping need not change the signature. Without one, the content is compared.
+            self._index.set_signatures([(path, b"") for path in closed])
+            self._placed.clear()
+
+
+def _is_open(path: TreePath, directories: Directories) -> bool:
+    try:
+        return has_writer(name(path), directories.get(parent(path)))
+    except OSError:
+        return False
+
+
+def _database(path: TreePath, directories: Directories) -> dict[TreePath, os.stat_result]:
+    main = TreePath(path.removesuffix(_WAL))
+    found = {}
+    for file in (TreePath(main + _WAL), main):
+        try:
+            status = directories.stat(file)
+        except OSError:
+            return {}
+        if status is None or not status.st_size or not _is_open(file, directories):
+            return {}
+        found[file] = status
+    return found
+
+
+def _keep_database(wait: _Wait, directories: Directories) -> None:
+    """Make a database and its log newer than the waiting version, so that they win the conflict together.
+
+    The other host may have checkpointed an outdated copy of the log. Its database, or its deletion of the log, would
+    then undo local commits, although the file's own version says that nothing was written here since.
+    """
+    newer = max(time.time_ns(), wait.blocked.mtime_ns + _LATER_NS)
+    for path, seen in wait.database.items():
+        with contextlib.suppress(OSError, OverflowError), FileHandle(name(path), directories.get(parent(path))) as held:
+            if (held.status.st_ino, held.status.st_uid) == (seen.st_ino, seen.st_uid):
+                held.touch(max(newer, held.status.st_mtime_ns + _LATER_NS))

@@ -1,0 +1,67 @@
+"""Finds files that are open for writing by their names. The agent removes and replaces none of them (decision 125)."""
+
+from __future__ import annotations
+
+import errno
+import os
+import stat
+
+from l2sync.base.display_path import display_path
+
+from .descriptor import opened
+from .file_handle import FileHandle
+from .openat import DIRECTORY, open_beneath
+from .writers import is_open_for_writing
+
+_READ = os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC
+
+
+class InUse(OSError):
+    """A file was left as it is, because a local process has it open for writing.
+
+    ``below``: its path relative to the directory that was to go; empty if the file itself was to go.
+    """
+
+    def __init__(self, below: bytes = b"") -> None:
+        which = f"{display_path(below)} in it" if below else "it"
+        super().__init__(errno.ETXTBSY, f"{which} is open for writing: try again when the file is closed")
+        self.below = below
+
+
+def has_writer(child: bytes, directory: int) -> bool:
+    """Whether an open directory's child is a regular file that is open for writing. False if it can't be opened."""
+    try:
+        # By O_PATH first: the name may have become a device or a user's mount, and opening these has effects.
+        with FileHandle(child, directory) as held:
+            if not stat.S_ISREG(held.status.st_mode):
+                return False
+            with opened(os.open(held.path, _READ)) as fd:
+                return is_open_for_writing(fd)
+    except OSError as error:
+        return error.errno == errno.EWOULDBLOCK  # a file server holds a write lease for its client
+
+
+def check_unused(child: bytes, directory: int, status: os.stat_result) -> None:
+    """Raise InUse if the child, which was seen as ``status``, is a file that is open for writing."""
+    if stat.S_ISREG(status.st_mode) and has_writer(child, directory):
+        raise InUse
+
+
+def check_all_unused(child: bytes, directory: int) -> None:
+    """Raise InUse if the child, or a file at any depth below it, is open for writing. Mounts are skipped."""
+    if has_writer(child, directory):
+        raise InUse
+    waiting = [child]
+    while waiting:
+        path = waiting.pop()
+        try:
+            fd = open_beneath(directory, path, DIRECTORY)
+        except OSError:
+            continue
+        with opened(fd), os.scandir(fd) as listing:
+            for item in listing:
+                below = os.fsencode(item.name)
+                if item.is_dir(follow_symlinks=False):
+                    waiting.append(path + b"/" + below)
+                elif has_writer(below, fd):
+                    raise InUse((path + b"/" + below)[len(child) + 1 :])
