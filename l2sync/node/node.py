@@ -18,7 +18,7 @@ from l2sync.base.wakeups import Urgency, Wake
 from l2sync.cluster import BanRecord, Cluster, ClusterSettings, Delivered, Event, FanOut, PeerOffline
 from l2sync.consensus import Send as SendToQuorum
 from l2sync.frames import NOID, OVERHEAD, Keyring, KnownKey, TreeState, group_address
-from l2sync.modtree import ROOT, TreePath
+from l2sync.modtree import ROOT, Entry, TreePath
 from l2sync.schema.status import Status
 
 from .api import DiskEvent, Effect, Hear, NodeSettings, Request, Stored, TakenUp, TreeSetup
@@ -332,6 +332,11 @@ class Node:
         """The local changes of a receive-only tree."""
         shared = self.ctx.trees[tree]
         return list(shared.local_only.changes(shared.tree, ROOT))
+
+    def being_sent(self, tree: str) -> list[tuple[Entry, ...]]:
+        """The entries of each outgoing batch of a tree that a peer has yet to commit."""
+        batches = self.outgoing_batches.batches.values()
+        return [batch.entries for batch in batches if batch.shared.name == tree and batch.lacking()]
 
     def is_out(self, tree: str) -> bool:
         """Whether work on the tree has stopped after an error, until it is taken up again."""

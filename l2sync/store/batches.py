@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from typing import TypeAlias
 
@@ -26,6 +26,7 @@ from .scan.scan_session import ScanSession
 from .staging.deferred_free import DeferredFree
 from .staging.prepare import Preparation, StagingResult
 from .staging.reusable_staging import ReusableStaging
+from .staging.spare_files import SpareFiles
 from .staging.staging import StagedBatch
 
 BatchKey: TypeAlias = tuple[int, int]
@@ -61,22 +62,41 @@ class Batches:
         self._reusable_staging = ReusableStaging(index)
         self.waiting = WaitingPaths(index, scans.placed)
         """The paths that wait for a file to be closed."""
+        self.spares = SpareFiles(index)
+        """Replaced copies of large busy files."""
+        freeing.recycle = self.spares.adopt
         self.interrupted = InterruptedCommits(index, versions)
         """The commits that ended half-way."""
 
-    def prepare(self, beneath: Beneath, key: BatchKey, entries: Iterable[Entry], chunks: list[Chunk]) -> StagingResult:
-        """Stage a batch as far as local files hold its content. Returns the numbers of the chunks that are missing."""
+    def prepare(
+        self, beneath: Beneath, key: BatchKey, entries: Iterable[Entry], chunks: list[Chunk]
+    ) -> Callable[[Beneath], StagingResult | None]:
+        """Begin to stage a batch as far as local files hold its content. Returns what does the next step of that.
+
+        The last step returns the numbers of the chunks that are missing; the others return None.
+        """
         entries = list(entries)
         self._end(key, keep=False)
         batch = self._staged[key] = StagedBatch(beneath, _label(key))
         refused = self._trust.refused(entries, beneath)
         entries = [entry for entry in entries if entry.path not in refused]
         batch.journaled = self._index.journal.write(batch.label, entries)
-        with Directories(beneath) as directories:
-            others = [other for other in self._staged.values() if other is not batch and other.beneath is beneath]
-            prepared = Preparation(self._index, batch, directories, self._reusable_staging).run(entries, chunks, others)
-        self._check_room(batch)
-        return StagingResult(prepared.missing, prepared.failed | refused)
+        directories = Directories(beneath)
+        preparation = Preparation(self._index, batch, directories, self._reusable_staging, self.spares)
+        steps = preparation.steps(entries, chunks, lambda: self._others(batch))
+
+        def step(now: Beneath) -> StagingResult | None:
+            if self._of(key, now) is not batch:
+                return StagingResult([], {entry.path: "its staging was interrupted" for entry in entries})
+            try:
+                with directories:
+                    next(steps)
+            except StopIteration as end:
+                self._check_room(batch)
+                return StagingResult(end.value.missing, end.value.failed | refused)
+            return None
+
+        return step
 
     def store(self, beneath: Beneath, key: BatchKey, chunks: Iterable[tuple[int, bytes | memoryview]]) -> None:
         """Write received chunks to the staging area.
@@ -136,14 +156,23 @@ class Batches:
         self._index.set_signatures(applier.refreshed.items())
         for entry, _ in records if self._scans.seen else ():
             self._scans.seen.pop(entry.path, None)
+        self.spares.note_commit(beneath, records, (file.inode for file in batch.files.values()))
         if last and waiting:
             self._reusable_staging.forget(beneath, waiting)
             self._end(key, keep=True)
         elif last:
-            self._staged.pop(key).close()
+            self._close_committed(self._staged.pop(key))
         self._reusable_staging.forget(beneath, (entry.path for entry, _ in records))
         self._versions.thin(beneath, time.time_ns())
         return result
+
+    def _close_committed(self, batch: StagedBatch) -> None:
+        """What was received of withdrawn entries is kept: their next versions need most of it."""
+        unfinished = [] if batch.complete else [path for path, file in batch.files.items() if file.left and file.made]
+        batch.close(keep=batch.received and bool(unfinished))
+        if batch.received and unfinished:
+            batch.journaled = {path: batch.journaled[path] for path in unfinished if path in batch.journaled}
+            self._reusable_staging.keep(batch)
 
     def discard(self, key: BatchKey) -> None:
         """Forget a batch. Its received chunks are kept for a while, in case another batch needs the same content."""
@@ -160,6 +189,7 @@ class Batches:
         for batch in self._staged.values():
             batch.close(keep=batch.received)
         self._staged.clear()
+        self.spares.clear()
 
     def recover(self, beneath: Beneath) -> None:
         """Finish or adopt what a crash interrupted, and find the staged files that can be used again."""
@@ -176,6 +206,9 @@ class Batches:
     def free_space(self, beneath: Beneath) -> None:
         """Remove the staged files of ended batches, because the disk is full."""
         self._reusable_staging.clear(beneath)
+
+    def _others(self, batch: StagedBatch) -> list[StagedBatch]:
+        return [other for other in self._staged.values() if other is not batch and other.beneath is batch.beneath]
 
     def _check_room(self, batch: StagedBatch) -> None:
         """After a file was given up because the disk was full: raise Paused if no other file would fit."""

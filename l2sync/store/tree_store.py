@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import struct
 import time
-from collections.abc import Iterable, Iterator, Mapping, Set
+from collections.abc import Callable, Iterable, Iterator, Mapping, Set
 from contextlib import AbstractContextManager, suppress
 from dataclasses import replace
 from pathlib import Path
@@ -15,6 +15,7 @@ from l2sync.modtree import Chunk, Entry, ModTree, Observation, Target, TreePath,
 from .batches import Batches, BatchKey
 from .commit.outcomes import CommitResult
 from .commit.read_chunks import read_chunks
+from .fs.tree_root import Beneath
 from .history.quarantine import set_aside
 from .history.versions import Versions
 from .ignore.matcher import IgnoreMatcher
@@ -63,12 +64,14 @@ class TreeStore:
         """Decides which entries of other hosts are refused."""
         self._mounts = Mounts(name, guard.root, index, options.cross_mounts)
         self._versions = Versions(options.keep_versions_ns, options.keep_versions_bytes, options.keep_deleted_ns)
-        guard.relieve = self._versions.give_up
+        guard.relieve = self._relieve
         self._scans = ScanSession(index, guard, self._mounts, self.ignore_rules, options.devices, self._versions)
         self._scans.receive = options.receive
         self.open_files = self._scans.open_files
         """The files that scans have found open for writing."""
         self.open_files.limit_ns = options.close_wait_ns
+        self.hashing = self._scans.hashing
+        """Busy files, and readings in the background."""
         self.ignored = self._scans.ignored
         """The ignored directories, for the watcher."""
         self._batches = Batches(index, guard, self.trust, self.ignore_rules, self._versions, self._scans, self.freeing)
@@ -113,6 +116,12 @@ class TreeStore:
         self.open_files.limit_ns = options.close_wait_ns
         self._versions.keep_ns, self._versions.most = options.keep_versions_ns, options.keep_versions_bytes
         self._versions.deleted_ns = options.keep_deleted_ns
+
+    def _relieve(self, beneath: Beneath) -> None:
+        """The file system is full: free what is kept only for a while."""
+        self._versions.give_up(beneath)
+        self._batches.spares.clear()
+        self.hashing.busy.clear()
 
     def _begin(self) -> None:
         beneath = self.guard.check()
@@ -162,13 +171,16 @@ class TreeStore:
         """Check the tree. Returns why it is paused, or None."""
         self.held = False
         self.freeing.finish()
+        self.hashing.expire()
         try:
             with self._access.index_errors():
                 beneath = self._access.check()
+                self._batches.spares.expire(beneath)
                 if self._versions.expired(time.time_ns()):
                     self._versions.thin(beneath, time.time_ns())
                 self._databases.check(beneath)
         except Paused as paused:
+            self.hashing.clear()  # its descriptors would keep the file system from being unmounted
             self.held = paused.held
             return paused.reason
         return None
@@ -366,7 +378,9 @@ class TreeStore:
         ``silent``: nobody has changed them now, so that no event tells of them.
         """
         with self._access.index_errors():
-            self.index.put(self._scans.take_signed(self.index.owners.own(entries)), counter, silent=silent)
+            records = self._scans.take_signed(self.index.owners.own(entries))
+            self.index.put(records, counter, silent=silent)
+            self._batches.spares.check_access(entry for entry, _ in records)
             self.guard.wrote()
             with suppress(Paused):  # the next operation raises it
                 self.guard.changed()
@@ -378,11 +392,33 @@ class TreeStore:
 
     def prepare(self, key: BatchKey, entries: Iterable[Entry], chunks: list[Chunk]) -> StagingResult:
         """Stage a batch as far as local files hold its content. Returns the numbers of the chunks that are missing."""
-        self.freeing.finish()
-        with self._access.trusted() as beneath:
-            entries, refused = self.index.owners.incoming(entries, self.index.entry)
-            staged = self._batches.prepare(beneath, key, entries, chunks)
-            return StagingResult(staged.missing, staged.failed | refused)
+        step = self.prepare_in_steps(key, entries, chunks)
+        while (result := step()) is None:
+            pass
+        return result
+
+    def prepare_in_steps(
+        self, key: BatchKey, entries: Iterable[Entry], chunks: list[Chunk]
+    ) -> Callable[[], StagingResult | None]:
+        """As `prepare`, but do nothing yet (any thread). Call what is returned until it gives the result.
+
+        Between two calls, any operation may run that is not on this batch.
+        """
+        begun: Callable[[Beneath], StagingResult | None] | None = None
+        refused: dict[TreePath, str] = {}
+
+        def step() -> StagingResult | None:
+            nonlocal begun
+            self.freeing.finish()
+            with self._access.trusted() as beneath:
+                if begun is None:
+                    local, unmapped = self.index.owners.incoming(entries, self.index.entry)
+                    refused.update(unmapped)
+                    begun = self._batches.prepare(beneath, key, local, chunks)
+                staged = begun(beneath)
+                return staged and StagingResult(staged.missing, staged.failed | refused)
+
+        return step
 
     def store(self, key: BatchKey, chunks: Iterable[tuple[int, bytes | memoryview]]) -> None:
         """Write received chunks to the staging area.
@@ -436,10 +472,12 @@ class TreeStore:
         None stands for a chunk that is gone.
         """
         with self._access.trusted() as beneath:
-            return read_chunks(beneath, wanted, self._scans.cannot_read)
+            return read_chunks(beneath, wanted, self._scans.cannot_read, self.hashing.busy)
 
     def close(self) -> None:
         """Close everything. Unfinished batches stay in the journal and on disk, for the next start."""
+        self.hashing.background.on_done = None
+        self.hashing.clear()
         self._batches.close()
         self.freeing.finish()
         self.guard.close()

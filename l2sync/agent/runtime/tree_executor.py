@@ -20,6 +20,7 @@ from l2sync.store import Seen, TreeOptions, TreeStore
 
 from .crash_marker import CrashMarker, Work
 from .disk_jobs import DiskJobs, Report
+from .long_preparations import LongPreparations
 from .own_writes import OwnWrites
 from .pending_scans import PendingScans
 from .tree_scans import TreeScans
@@ -85,6 +86,7 @@ class TreeExecutor:
         """Called with True before a small batch is committed, and with False before its result is reported."""
         self.not_set_aside: dict[TreePath, str] = {}
         """The paths that the last `SetAside` has left in the tree, with the reason. Set in the tree's thread."""
+        self._long_preparations = LongPreparations(self.jobs, self.carry_out)
         self._staging: list[_Step] = []
         """The staging of a small batch. It waits for the commit, which follows at once."""
 
@@ -107,6 +109,10 @@ class TreeExecutor:
     def carry_out(self, effect: DiskRequest) -> None:
         """Queue an effect after all earlier ones. Its result is reported to the node."""
         match effect:
+            case api.Store() | api.Commit() | api.Discard() if self._long_preparations.holds(effect):
+                pass
+            case api.Prepare() if effect.urgency is not Urgency.WITH_NEXT and self._long_preparations.begin(effect):
+                pass
             case api.Prepare():
                 self._prepare(effect)
             case api.Store():

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import NamedTuple
 
 import outcome
@@ -68,6 +69,11 @@ class TreeScans:
         """Tells whether scans that find nothing are reported to the node, too."""
         self.on_pending: Callable[[], None] = lambda: None
         """Called when paths have to be scanned again."""
+        self.being_sent: Callable[[], Sequence[Sequence[Entry]]] = tuple
+        """Gives the entries of the batches that a peer has yet to commit."""
+        self._store.hashing.background.on_done = partial(jobs.worker.call_in_loop, self._hashed)
+        self._hashed_paths: set[TreePath] = set()
+        """Paths whose readings in the background have ended while a scan was under way."""
         self._portions: _Portions | None = None
         self._unreadable: dict[TreePath, str] = {}
         """The unreadable paths and their reasons, as last reported to the node."""
@@ -143,6 +149,18 @@ class TreeScans:
 
         self._post_look(lambda: self._store.look_on(anew), finish)
 
+    def _hashed(self, path: TreePath) -> None:
+        """A reading in the background has ended: have a scan take its result, unless one has."""
+        self._hashed_paths.add(path)
+        self._take_hashed()
+
+    def _take_hashed(self) -> None:
+        if self._hashed_paths and not self.under_way:
+            paths = [path for path in self._hashed_paths if path in self._store.hashing.background]
+            self._hashed_paths.clear()
+            if paths and self._jobs.paused_reason is None and not self._jobs.worker.closed:
+                self.begin(paths)
+
     def _end(self, scan: Scan, look: Look | Exception) -> None:
         """Note the end of a scan. Paths whose result did not reach the node are scanned again."""
         self.under_way -= 1
@@ -154,6 +172,7 @@ class TreeScans:
         else:
             self.pending.succeed(scan, look.unsettled, now)
             self.pending.await_close(scan, look.waiting, now)
+        self._take_hashed()
         if self.pending.next_deadline() is not None:
             self.on_pending()
 
@@ -183,6 +202,7 @@ class TreeScans:
                 # nobody waits for the disk.
                 self._jobs.attempt("free", self._store.freeing.finish)
 
+        self._store.hashing.busy.under_way = self.being_sent()
         self._jobs.post(Work.SCAN, look, finished)
 
     def _tell(

@@ -64,6 +64,19 @@ class Worker:
         self.waiting += 1
         self._jobs.put((job, done, urgency))
 
+    def call_in_loop(self, call: Callable[[T], None], argument: T) -> None:
+        """From any thread: have a function called in the thread of trio's loop, unless the worker is ending."""
+
+        def guarded() -> None:
+            try:
+                if not self._closed and self._last is None:
+                    call(argument)
+            except Exception as error:
+                self.failed(error)
+
+        with suppress(trio.RunFinishedError):
+            self._token.run_sync_soon(guarded)
+
     async def run(self, job: Callable[[], T]) -> T:
         """Queue a job, and wait for its result. After a cancellation the job is done all the same."""
         return await self.begin(job)()

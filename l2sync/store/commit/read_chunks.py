@@ -11,16 +11,18 @@ from l2sync.modtree import name as last_name
 from l2sync.store.fs.chunker import READ
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.tree_root import Beneath
+from l2sync.store.scan.busy_files import BusyFiles
 
 Unreadable: TypeAlias = Callable[[TreePath, OSError], None]
 
 
 def read_chunks(
-    beneath: Beneath, wanted: Iterable[tuple[int, TreePath, int, int, bytes]], unreadable: Unreadable
+    beneath: Beneath, wanted: Iterable[tuple[int, TreePath, int, int, bytes]], unreadable: Unreadable, busy: BusyFiles
 ) -> list[tuple[int, bytes | None]]:
     """Read chunks (number, path, offset, length, hash). None stands for a chunk that is gone.
 
-    ``unreadable`` is called for each file whose content can't be read.
+    ``unreadable`` is called for each file whose content can't be read. A chunk that its file no longer has is
+    taken from ``busy``. If it isn't kept there, that of the file's next version will be.
     """
     found: list[tuple[int, bytes | None]] = []
     with Directories(beneath) as directories:
@@ -33,7 +35,11 @@ def read_chunks(
                         os.close(fd)
                     current, fd = path, -1
                     fd = _open(directories, path, unreadable)
-                found.append((number, _read(path, fd, offset, length, digest, unreadable)))
+                    busy.note_sent(path)
+                data = _read(path, fd, offset, length, digest, unreadable) or busy.chunk(digest)
+                if data is None and fd >= 0:
+                    busy.note_miss(path, os.fstat(fd))
+                found.append((number, data))
         finally:
             if fd >= 0:
                 os.close(fd)

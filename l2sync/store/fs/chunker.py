@@ -15,12 +15,13 @@ from __future__ import annotations
 
 import errno
 import os
+import threading
 import time
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from enum import Enum, auto
 from itertools import groupby
-from typing import NamedTuple
+from typing import NamedTuple, TypeAlias
 
 from l2sync.modtree import (
     CHUNK_RECORD,
@@ -64,6 +65,10 @@ READ = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
 
 _A_WRITE_S = 0.001
 """Time (s) that a write takes at the most between its new mtime and its new size: the kernel sets the time first."""
+
+
+Keep: TypeAlias = Callable[[bytes, bytes | memoryview], None]
+"""Is given the hash and the bytes of each chunk that is read, by any thread."""
 
 
 class Unsettled(Exception):
@@ -144,7 +149,17 @@ class Cutter:
     being written isn't read to its end.
     """
 
-    def __init__(self, fd: int, status: os.stat_result, may: May = May.NOTHING) -> None:
+    def __init__(
+        self,
+        fd: int,
+        status: os.stat_result,
+        may: May = May.NOTHING,
+        keep: Keep | None = None,
+        stop: threading.Event | None = None,
+    ) -> None:
+        """``stop``: when it is set, the reading ends as if the file had changed."""
+        self._keep = keep
+        self._stop = stop
         self._fd = fd
         self._status = status
         self._may = may
@@ -154,7 +169,7 @@ class Cutter:
     def equally(self, start: int, end: int, length: int) -> bytes:
         """The records of the chunks from ``start`` to ``end``, all of one length except the last ones."""
         if 0 < end - start <= min(length, SHORTEST_CHUNK):
-            return self._recorded(chunk_hash(self._read(start, end - start)), end - start)
+            return self._recorded(self._digest(self._read(start, end - start)), end - start)
         return self.by(start, equal_lengths(end - start, length))
 
     def by(self, start: int, lengths: Iterable[int]) -> bytes:
@@ -226,7 +241,7 @@ class Cutter:
     def _by_content(self, start: int, end: int, length: int) -> bytes:
         records, at = [], start
         for data in cut_by_content(Range(self._fd, start, end), length) if start < end else ():
-            records.append(self._recorded(chunk_hash(data), len(data)))
+            records.append(self._recorded(self._digest(data), len(data)))
             at += len(data)
         if at != end:
             raise Unsettled
@@ -253,8 +268,8 @@ class Cutter:
 
     def _hash(self, offset: int, length: int, holes: SparseRegions) -> bytes:
         """The hash of a chunk that isn't a hole as a whole. Pieces of a long chunk that are holes aren't read."""
-        if length <= PIECE:
-            return chunk_hash(self._read(offset, length))
+        if length <= PIECE or self._keep is not None:
+            return self._digest(self._read(offset, length))
         found, end = list[bytes](), offset + length
         while offset < end:
             piece = min(PIECE, end - offset)
@@ -262,6 +277,12 @@ class Cutter:
             found += [zeros_hash(piece)] * count or [chunk_hash(self._read(offset, piece))]
             offset += max(1, count) * piece
         return of_pieces(found)
+
+    def _digest(self, data: bytes | memoryview) -> bytes:
+        digest = chunk_hash(data)
+        if self._keep is not None:
+            self._keep(digest, data)
+        return digest
 
     def _read(self, offset: int, length: int) -> bytes:
         data = os.pread(self._fd, length, offset)
@@ -278,6 +299,8 @@ class Cutter:
 
     def check(self) -> None:
         """Raise Unsettled if the file has changed in a way that isn't allowed."""
+        if self._stop is not None and self._stop.is_set():
+            raise Unsettled
         now = os.fstat(self._fd)
         if same_signature(now, self._status):
             return
@@ -351,10 +374,13 @@ def hash_file(
     like: Observation | None = None,
     wait: bool = True,
     may: May = May.NOTHING,
+    keep: Keep | None = None,
+    stop: threading.Event | None = None,
 ) -> Read:
     """Read a file once: its status, its packed chunk records and its extended attributes.
 
     ``before``: the version before. ``like``: a version that the file may hold; if it is as long, its cuts are used.
+    ``keep`` and ``stop``: see `Cutter`.
 
     Raises Unsettled if the file changed in a way that ``may`` forbids, or isn't a regular file any more; OSError for
     other errors.
@@ -372,7 +398,7 @@ def hash_file(
         if wait:
             wait_for_the_tick(status)
         attributes = xattrs.read(fd)
-        cutter = Cutter(fd, status, may)
+        cutter = Cutter(fd, status, may, keep, stop)
         if like is not None and like.size == status.st_size:
             chunks = cutter.by(0, [chunk.length for chunk in like.chunk_list()])
         else:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import threading
 from collections.abc import Iterator
 
 
@@ -19,6 +20,19 @@ class Descriptor(int):
     def __del__(self) -> None:
         with contextlib.suppress(OSError):
             os.close(self)
+
+
+def close_in_background(fd: int) -> None:
+    """Close the last descriptor of a removed file without waiting: to free 1 GiB can take a second."""
+    try:
+        threading.Thread(target=_close, args=(fd,), name="l2sync-free", daemon=True).start()
+    except RuntimeError:  # the limit of threads is reached
+        _close(fd)
+
+
+def _close(fd: int) -> None:
+    with contextlib.suppress(OSError):
+        os.close(fd)
 
 
 @contextlib.contextmanager

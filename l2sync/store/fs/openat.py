@@ -17,6 +17,8 @@ _RESOLVE = _RESOLVE_NO_SYMLINKS | _RESOLVE_BENEATH
 _LONGEST = 4000
 """The kernel takes no path of 4096 bytes or more in one call. Longer ones are opened in steps."""
 
+_SYNC_FILE_RANGE_WRITE = 2
+
 RENAME_NOREPLACE = 1
 RENAME_EXCHANGE = 2
 
@@ -91,6 +93,11 @@ def rename_beneath(old: bytes, old_directory: int, new: bytes, new_directory: in
     if _libc.renameat2(old_directory, old, new_directory, new, flags) != 0:
         code = ctypes.get_errno()
         raise OSError(code, os.strerror(code), os.fsdecode(new))
+
+
+def start_writeback(fd: int) -> None:
+    """Have the kernel begin to write a file's dirty pages, without waiting. Errors show at the next fsync."""
+    _libc.sync_file_range(fd, ctypes.c_int64(0), ctypes.c_int64(0), _SYNC_FILE_RANGE_WRITE)
 
 
 def sync_file_system(fd: int) -> None:

@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+import ctypes
 import errno
 import os
 from collections.abc import Iterator
 
 _BLOCK = 4096
 _ZEROS = bytes(_BLOCK)
+_PUNCH_HOLE = 0x03
+"""FALLOC_FL_PUNCH_HOLE with FALLOC_FL_KEEP_SIZE."""
+
+_libc = ctypes.CDLL(None, use_errno=True)
 
 
 class SparseRegions:
@@ -93,6 +98,12 @@ def write_all(fd: int, data: bytes | memoryview, offset: int) -> None:
         block = firsts.find(0, block + 1)
     if start < len(view):
         _write(fd, view[start:], offset + start)
+
+
+def erase(fd: int, offset: int, length: int) -> None:
+    """Make a range of a file read as zeros: a hole, if the file system can. Raises OSError."""
+    if _libc.fallocate(fd, _PUNCH_HOLE, ctypes.c_int64(offset), ctypes.c_int64(length)) != 0:
+        _write(fd, memoryview(bytes(length)), offset)
 
 
 def copy_all(source: int, target: int, size: int) -> None:

@@ -15,7 +15,7 @@ from l2sync.store.index.index import Index, Row
 from .conclusions import Conclusions
 from .file_reader import FileReader
 from .hard_links import LinkedNames, Sighting
-from .rewrite_limit import being_copied, too_soon
+from .rewrite_limit import being_copied
 from .scan_options import ScanOptions
 from .scan_result import ScanResult
 
@@ -45,7 +45,7 @@ class ChangedPaths:
     def __init__(self, beneath: Beneath, index: Index, options: ScanOptions, conclusions: Conclusions) -> None:
         self._options = options
         self._conclusions = conclusions
-        self._reader = FileReader(beneath, index)
+        self._reader = FileReader(beneath, index, options.hasher)
         self._links = LinkedNames(index, beneath)
         self._list_bytes = 0
         """Bytes of the chunk lists that were collected."""
@@ -66,7 +66,7 @@ class ChangedPaths:
         if kind is Kind.FILE and open_files is not None and open_files.must_wait(path, status, directory, row):
             self._conclusions.await_close(path, replaces=before is not None)
             return
-        if kind is Kind.FILE and self._is_postponed(status, row):
+        if kind is Kind.FILE and self._list_bytes > MOST_LISTS and status.st_size > _LARGE:
             self._conclusions.put_off(path)
             return
         try:
@@ -104,12 +104,6 @@ class ChangedPaths:
             self._links.meet(path, sighting)
         else:
             self._conclusions.conclude(sighting)
-
-    def _is_postponed(self, status: os.stat_result, row: Row | None) -> bool:
-        """Whether a file is left for a later scan."""
-        if self._list_bytes > MOST_LISTS and status.st_size > _LARGE:
-            return True
-        return row is not None and not self._options.at_once and too_soon(row.signature, status)
 
     def linked_names(self) -> dict[TreePath, Row]:
         """Other names that the inodes of changed paths have, or had, with their rows in the index."""

@@ -7,7 +7,7 @@ import os
 import msgspec
 
 from l2sync.modtree import ROOT, Entry, Kind, Observation, TreePath, name
-from l2sync.store.fs.chunker import May, Unsettled, hash_file
+from l2sync.store.fs.chunker import May, Unsettled
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.file_handle import FileHandle, same_thing
 from l2sync.store.fs.openat import DIRECTORY, Swapped
@@ -17,11 +17,14 @@ from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.fs.xattrs import Attributes
 from l2sync.store.index.index import Index, Row
 
+from .file_hasher import FileHasher, Hashing
+
 
 class FileReader:
     """Reads files for one scan."""
 
-    def __init__(self, beneath: Beneath, index: Index) -> None:
+    def __init__(self, beneath: Beneath, index: Index, hasher: FileHasher | None = None) -> None:
+        self._hasher = hasher or FileHasher(index, Hashing(), at_once=True, partial_scan=False, sends=False)
         self._beneath = beneath
         self._index = index
         self._read: dict[bytes, Observation] = {}
@@ -81,7 +84,7 @@ class FileReader:
         xattrs, wait = system.xattrs, not system.fine_times
         target, chunks, moved = b"", b"", False
         if kind is Kind.FILE:
-            status, chunks, attributes, moved = hash_file(name(path), directory, xattrs, before, wait=wait, may=may)
+            status, chunks, attributes, moved = self._hasher.hash(path, status, directory, system, before, may)
         else:
             if wait:
                 wait_for_the_tick(status)

@@ -1,7 +1,7 @@
-"""Limits how often a file is reported that is written all the time (decision 76).
+"""Limits how often a file is reported that is written all the time (decisions 76 and 123).
 
-Each report costs every receiver a copy of the whole file, unless its file system shares blocks, because a change is
-atomic. So a large file is reported less often than every two seconds, until it rests or a user asks.
+Each report costs every node a hash of the whole file, and may cost a receiver a copy of it. So a large file is reported
+at a bounded rate, and not faster than receivers commit it, until it rests or a user asks.
 """
 
 from __future__ import annotations
@@ -15,27 +15,34 @@ from l2sync.store.fs.stat import signed_ctime, signed_inode
 
 _SECOND = 1_000_000_000
 LARGE = 64 << 20
-"""Bytes that a receiver may have to copy every two seconds."""
+"""Size (bytes) from which on reports are limited, and what a slow receiver is expected to copy in two seconds."""
+HASHED = 1 << 30
+"""Bytes of one file that are hashed every two seconds at the most, not counting holes."""
 BULK = 1 << 20
 """Size (bytes) from which on a half-written file is worth holding back."""
 REST = _SECOND
 """Time (ns) after the last write from which on a file is at rest."""
+MIN_PAUSE = _SECOND
+"""Time (ns) between two reports of a busy file at the least."""
 PATIENCE = 3 * _SECOND // 2
 """Time (ns) for which a file must not change while it is read. After that it is taken as it is read."""
 WITHHELD = 10 * _SECOND
 """Time (ns) for which an opened directory isn't reported while something in it can't be scanned."""
 
 
-def too_soon(told: bytes, status: os.stat_result) -> bool:
-    """Whether a file must wait: it is being written, and was reported a short time ago.
+def too_soon(told: bytes, status: os.stat_result, under_way: bool) -> bool:
+    """Whether a large or busy file must wait: it is being written, and was reported a short time ago.
 
-    ``told``: the signature then.
+    ``told``: the signature then. ``under_way``: a receiver has not committed that version yet.
     """
     changed = signed_ctime(told)
-    if status.st_size < LARGE or changed is None or signed_inode(told) != status.st_ino:
+    if changed is None or signed_inode(told) != status.st_ino:
         return False
     since = status.st_ctime_ns - changed
-    return 0 <= since < 2 * _SECOND * status.st_size // LARGE and 0 <= time.time_ns() - status.st_ctime_ns < REST
+    pause = max(MIN_PAUSE, 2 * _SECOND * status.st_blocks * 512 // HASHED)
+    if under_way:
+        pause = max(pause, 2 * _SECOND * status.st_size // LARGE)
+    return 0 <= since < pause and 0 <= time.time_ns() - status.st_ctime_ns < REST
 
 
 def being_copied(before: Entry | None, status: os.stat_result, settle_ns: int) -> bool:

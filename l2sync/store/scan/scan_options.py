@@ -8,6 +8,7 @@ from typing import TypeAlias
 
 from l2sync.modtree import Observation, TreePath
 
+from .file_hasher import FileHasher
 from .open_files import OpenFiles
 
 Told: TypeAlias = Mapping[TreePath, tuple[bytes, Observation]]
@@ -28,6 +29,8 @@ class ScanOptions:
     """Files that have changed during every scan for long. They are read as they are (decision 76)."""
     overdue: Container[TreePath] = ()
     """Opened directories that are reported now, although something in them could not be scanned for long."""
+    hasher: FileHasher | None = None
+    """Reads the content of files. None: each is read at once, and nothing is kept."""
     at_once: bool = False
     """Whether somebody waits for the result. Then large files that are being written are reported, too."""
     settle_ns: int = 0

@@ -17,6 +17,7 @@ from l2sync.store.root.mounts import Mounts
 from l2sync.store.root.root_guard import RootGuard
 
 from .conclusions import PASSING
+from .file_hasher import FileHasher, Hashing
 from .incremental_scan import IncrementalScan, InitialScan, PathScan
 from .open_files import OpenFiles
 from .recent_commits import RecentCommits
@@ -52,6 +53,8 @@ class ScanSession:
         """What recent commits have put in place."""
         self.open_files = OpenFiles(index, lambda path: self.seen.get(path, (b"",))[0])
         """The files that are open for writing."""
+        self.hashing = Hashing()
+        """Busy files, and readings in the background."""
         self._index = index
         self._guard = guard
         self._mounts = mounts
@@ -132,7 +135,14 @@ class ScanSession:
         known = self.placed.unchanged(paths, beneath, attributes_only)
         wanted = (paths | known.inside) - known.paths
         self.placed.looked_at(wanted - known.inside)
-        look = PathScan(beneath, self._index, self._ignore, self._options(at_once, settle_ns), wanted, known.inside)
+        look = PathScan(
+            beneath,
+            self._index,
+            self._ignore,
+            self._options(at_once, settle_ns, partial_scan=True),
+            wanted,
+            known.inside,
+        )
         found, more = look.portion(beneath) if wanted else (ScanResult(), False)
         if found.too_little:
             return self.scan(beneath, None), False
@@ -189,13 +199,14 @@ class ScanSession:
             self.unreadable[path] = error.strerror or str(error)
             self._index.set_signatures([(path, b"")])
 
-    def _options(self, at_once: bool = False, settle_ns: int = 0) -> ScanOptions:
+    def _options(self, at_once: bool = False, settle_ns: int = 0, partial_scan: bool = False) -> ScanOptions:
         return ScanOptions(
             self.devices,
             told=self.seen if self.receive else {},
             ahead={} if self.receive else self.seen,
             restless=self._rewrite_limit.long(),
             overdue=self._rewrite_limit.long(WITHHELD),
+            hasher=FileHasher(self._index, self.hashing, at_once, partial_scan, sends=not self.receive),
             at_once=at_once,
             settle_ns=0 if at_once else settle_ns,
             open_files=None if self.receive else self.open_files,
@@ -254,6 +265,8 @@ class ScanSession:
 
     def _recorded(self, found: ScanResult, beneath: Beneath) -> list[Observation]:
         portable = self._portable(found)
+        self.unsettled |= self.hashing.outdated
+        self.hashing.outdated.clear()
         self._rewrite_limit.note(self.unsettled)
         if self._ignore.met:
             self._ignore.met = False

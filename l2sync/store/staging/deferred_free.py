@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import os
 import stat
+from collections.abc import Callable
 
 LARGE = 16 << 20
 """From this size on (bytes), freeing a file takes longer than putting one in its place."""
@@ -22,6 +23,8 @@ class DeferredFree:
 
     def __init__(self) -> None:
         self._held: list[int] = []
+        self.recycle: Callable[[bytes, int, os.stat_result], bool] = lambda child, directory, status: False
+        """Is offered each large file first, with the arguments of `remove`. Returns whether it has moved it away."""
 
     @property
     def waiting(self) -> bool:
@@ -30,6 +33,8 @@ class DeferredFree:
 
     def remove(self, child: bytes, directory: int, status: os.stat_result) -> None:
         """Remove a file or link from an open directory. ``status``: what stat shows of it. Raises OSError."""
+        if status.st_size >= LARGE and self.recycle(child, directory, status):
+            return
         if not stat.S_ISREG(status.st_mode) or status.st_size < LARGE or len(self._held) >= MOST:
             os.unlink(child, dir_fd=directory)
             return

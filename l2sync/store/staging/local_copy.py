@@ -8,9 +8,9 @@ from __future__ import annotations
 import os
 from collections.abc import Iterable, Iterator
 
-from l2sync.modtree import chunk_hash
+from l2sync.modtree import Chunk, chunk_hash
 from l2sync.store.fs.reflink import CloneRange, CloneRun, runs, share
-from l2sync.store.fs.sparse import write_all
+from l2sync.store.fs.sparse import SparseRegions, erase, write_all
 
 from .staging import StagedBatch, StagedFile
 
@@ -37,6 +37,29 @@ class LocalCopier:
                     self._copy(source, file, window)
             except OSError as error:
                 self._batch.absorb_error(error, file)
+
+    def keep_matching(self, file: StagedFile, pieces: Iterable[tuple[int, Chunk]]) -> None:
+        """Compare chunks (offset, chunk) with what a recycled file holds there. Offsets must rise.
+
+        Those that it holds are no longer missing. The others are erased, because zeros are never written.
+        """
+        try:
+            fd = self._batch.descriptor(file)
+            holes, good = SparseRegions(fd, os.fstat(fd)), list[int]()
+            for offset, chunk in pieces:
+                if holes.holds(offset, chunk.length):
+                    continue
+                number = self._batch.numbers[chunk.hash]
+                if chunk_hash(self._read(fd, offset, chunk.length)) != chunk.hash:
+                    erase(fd, offset, chunk.length)
+                elif self._batch.only_place(number) is not None:
+                    good.append(number)
+            if good:
+                self._batch.filled(file, fd, good)
+        except OSError as error:
+            self._batch.absorb_error(error, file)
+            if file.entry.path in self._batch.files:  # another one was given up in its place
+                self._batch.give_up(file.entry.path, error.strerror or str(error))
 
     def _by_file(self, wanted: Iterable[tuple[int, int, bytes]]) -> list[tuple[StagedFile, list[CloneRange]]]:
         found: dict[bytes, tuple[StagedFile, list[CloneRange]]] = {}

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import contextlib
 import os
-from collections.abc import Iterable
+from collections.abc import Callable, Generator, Iterable, Iterator
 from dataclasses import dataclass, field
+from itertools import accumulate
+from typing import TypeVar
 
 from l2sync.modtree import Chunk, Entry, Kind, TreePath, chunk_hash, is_zeros, name, parent
 from l2sync.store.fs.chunker import READ
@@ -17,7 +19,12 @@ from l2sync.store.root.root_guard import pausing
 from .free_space import too_large
 from .local_copy import LocalCopier
 from .reusable_staging import ReusableStaging
+from .spare_files import SpareFiles
 from .staging import StagedBatch
+
+STEP = 32 << 20
+"""Bytes of local files that are read in one step of a preparation."""
+_T = TypeVar("_T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,17 +38,23 @@ class StagingResult:
 class Preparation:
     """The staging of one batch."""
 
-    def __init__(self, index: Index, batch: StagedBatch, directories: Directories, leftovers: ReusableStaging) -> None:
+    def __init__(
+        self, index: Index, batch: StagedBatch, directories: Directories, leftovers: ReusableStaging, spares: SpareFiles
+    ) -> None:
+        self._spares = spares
         self._index = index
         self._reusable_staging = leftovers
         self._batch = batch
         self._directories = directories
         self._failed: dict[TreePath, str] = {}
 
-    def run(self, entries: list[Entry], chunks: list[Chunk], others: Iterable[StagedBatch] = ()) -> StagingResult:
+    def steps(
+        self, entries: list[Entry], chunks: list[Chunk], others: Callable[[], Iterable[StagedBatch]]
+    ) -> Generator[None, None, StagingResult]:
         """Stage the batch. Raises OSError if the whole tree has a problem (full, read-only).
 
-        ``others``: the other batches under way, whose staged chunks are used too.
+        It yields after each `STEP`. Any work may be done in between, except that nothing is written to this batch.
+        ``others``: gives the other batches under way, whose staged chunks are used too.
         """
         numbers = self._batch.numbers = {chunk.hash: number for number, chunk in enumerate(chunks)}
         needing = self._needing_content(entries)
@@ -60,16 +73,32 @@ class Preparation:
                 self._failed[entry.path] = str(error)
             except OSError as error:
                 self._failed[entry.path] = self._reason(error, entry)
+        self._spares.check_access(entries)
+        yield from self._recycle([entry for entry in needing if self._spares.has(entry.path)])
         for number in self._batch.parts:
             if is_zeros(chunks[number]):
                 self._batch.write(number, None)
-        self._copy_local(chunks)
-        for other in others:
+        yield from self._copy_local(chunks)
+        for other in others():
             self._copy_staged(other, chunks)
         self._copy_reusable(chunks)
         if self._batch.complete:
             self._batch.sync()
         return StagingResult(self._batch.missing, self._failed | self._batch.broken)
+
+    def _recycle(self, spared: list[Entry]) -> Iterator[None]:
+        """Stage files in their spares. This comes first: nothing may be written over old content."""
+        checking = LocalCopier(self._batch)
+        for entry in spared:
+            file = self._batch.files.get(entry.path)
+            if file is None or file.left < 2 or not self._spares.take(entry, file.name, file.area):
+                continue
+            file.made, chunks = True, entry.chunk_list()
+            offsets = accumulate((chunk.length for chunk in chunks), initial=0)
+            for some in _in_steps(zip(offsets, chunks, strict=False), lambda piece: piece[1].length):
+                if entry.path in self._batch.files:
+                    checking.keep_matching(file, some)
+                    yield
 
     def _reason(self, error: OSError, entry: Entry) -> str:
         """Why a file can't be staged. Raises the error again if it concerns the whole tree."""
@@ -141,7 +170,7 @@ class Preparation:
                 keys.add(entry.look())
         return found
 
-    def _copy_local(self, chunks: list[Chunk]) -> None:
+    def _copy_local(self, chunks: list[Chunk]) -> Iterator[None]:
         """Copy the chunks that local files hold.
 
         Each is checked by its hash, since a file may have changed unnoticed.
@@ -152,13 +181,14 @@ class Preparation:
         taking = LocalCopier(self._batch)
         for path, group in _by_path(reads).items():
             wanted = [(place.offset, number) for place, number in group if self._batch.awaits(number)]
-            if not wanted:
-                continue
-            try:
-                fd = os.open(name(path), READ, dir_fd=self._directories.get(parent(path)))
-            except OSError:
-                continue
-            self._copy_from(fd, wanted, chunks, taking)
+            for step, some in enumerate(_in_steps(wanted, lambda piece: chunks[piece[1]].length)):
+                if step:
+                    yield  # small files are copied without a pause
+                try:
+                    fd = os.open(name(path), READ, dir_fd=self._directories.get(parent(path)))
+                except OSError:
+                    break
+                self._copy_from(fd, some, chunks, taking)
 
     def _copy_staged(self, other: StagedBatch, chunks: list[Chunk]) -> None:
         """Copy the chunks that another batch under way has staged."""
@@ -213,6 +243,18 @@ class Preparation:
                     self._batch.write(number, data)
                     self._batch.received = True
                     break
+
+
+def _in_steps(pieces: Iterable[_T], length: Callable[[_T], int]) -> Iterator[list[_T]]:
+    some, size = list[_T](), 0
+    for piece in pieces:
+        some.append(piece)
+        size += length(piece)
+        if size >= STEP:
+            yield some
+            some, size = [], 0
+    if some:
+        yield some
 
 
 def _read(fd: int, length: int, offset: int) -> bytes:

@@ -12,11 +12,11 @@ from typing import NamedTuple
 
 from blake3 import blake3
 
-from l2sync.modtree import SHORTEST_CHUNK, Entry, TreePath
+from l2sync.modtree import CHUNK_RECORD, SHORTEST_CHUNK, Entry, TreePath
 from l2sync.native import write_files
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.file_handle import give_open, set_time
-from l2sync.store.fs.openat import DIRECTORY, sync_file_system
+from l2sync.store.fs.openat import DIRECTORY, start_writeback, sync_file_system
 from l2sync.store.fs.sparse import copy_all, has_holes, write_all
 from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.index.journal import Noted
@@ -29,6 +29,8 @@ _FEW = 16
 """Up to this number, files are synced one by one. Above it, syncing the whole file system is faster."""
 MIN_CHUNKS = 16
 """Fewer chunks gain nothing by being written in one go."""
+_WRITEBACK = 16 << 20
+"""After about so many bytes of a file, their writeback is started. Else its fsync would hold up the tree for long."""
 _NO_OWNER = 0xFFFFFFFF
 _CREATE = os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
 _WRITE = os.O_RDWR | os.O_NOFOLLOW | os.O_CLOEXEC
@@ -322,6 +324,10 @@ class StagedBatch:
         """Count chunks of a file as written. The last one completes the file."""
         if file.left == count:
             self._finish(file, fd)
+        elif file.entry.size > 2 * _WRITEBACK:
+            every = max(1, len(file.entry.chunks) // CHUNK_RECORD * _WRITEBACK // file.entry.size)
+            if file.left // every != (file.left - count) // every:
+                start_writeback(fd)
         file.left -= count
 
     def _write_whole(self, file: StagedFile, data: bytes | memoryview | None) -> None:

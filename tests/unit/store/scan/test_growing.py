@@ -90,6 +90,7 @@ def test_a_file_that_changes_within_is_waited_for_but_not_for_ever(a: Replica, m
         (entry,) = a.scan(LOG)
         assert (entry.path, entry.size) == (LOG, SIZE)
         assert a.store.unsettled == set()
+    monkeypatch.setattr(rewrite_limit, "REST", 0)
     (entry,) = a.scan(LOG)
     assert a.scan(LOG) == [], "at rest it is read as it is"
 

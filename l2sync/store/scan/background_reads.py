@@ -1,0 +1,99 @@
+"""Hashes and fsyncs large files in threads of their own, so that the tree's thread is free for other changes."""
+
+from __future__ import annotations
+
+import os
+import threading
+import time
+from collections.abc import Callable
+from concurrent.futures import Future, wait
+from dataclasses import dataclass, field
+from typing import TypeAlias
+
+from l2sync.modtree import TreePath, name
+from l2sync.store.fs.chunker import READ, Read, Unsettled
+from l2sync.store.fs.descriptor import opened
+
+MAX_RUNNING = 2
+_UNCLAIMED_NS = 30_000_000_000
+"""A result is dropped if no scan has asked for it for this long: its file is gone."""
+
+Reading: TypeAlias = Callable[[int, threading.Event | None], Read]
+"""Reads a file in the open directory. Raises Unsettled as soon as the event is set."""
+
+
+@dataclass(slots=True)
+class _Job:
+    result: Future[Read] = field(default_factory=Future)
+    stop: threading.Event = field(default_factory=threading.Event)
+    asked_at: int = field(default_factory=time.monotonic_ns)
+
+
+class BackgroundReads:
+    """The readings of one tree that are under way, or whose results no scan has taken. Used in the tree's thread."""
+
+    def __init__(self) -> None:
+        self.on_done: Callable[[TreePath], None] | None = None
+        """Called in a reading's thread when it has ended: the path is to be scanned. None: start no readings."""
+        self._jobs: dict[TreePath, _Job] = {}
+
+    def __contains__(self, path: TreePath) -> bool:
+        return path in self._jobs
+
+    @property
+    def paths(self) -> frozenset[TreePath]:
+        """The paths that are being read, or whose results wait."""
+        return frozenset(self._jobs)
+
+    @property
+    def full(self) -> bool:
+        """Whether no further reading may start now."""
+        return sum(not job.result.done() for job in self._jobs.values()) >= MAX_RUNNING
+
+    def start(self, path: TreePath, directory: int, reading: Reading) -> None:
+        """Begin to read a file. Raises OSError."""
+        job, own = _Job(), os.dup(directory)
+        try:
+            threading.Thread(target=self._run, args=(job, path, own, reading), name="l2sync-hash", daemon=True).start()
+        except RuntimeError as error:  # the limit of threads is reached
+            os.close(own)
+            raise Unsettled from error
+        self._jobs[path] = job
+
+    def take(self, path: TreePath, timeout_s: float | None) -> Future[Read] | None:
+        """Wait for a path's reading, and forget it. Returns its outcome; None if it has not ended in time."""
+        job = self._jobs[path]
+        job.asked_at = time.monotonic_ns()
+        return self._jobs.pop(path).result if wait([job.result], timeout_s).done else None
+
+    def expire(self) -> None:
+        """Drop the results that no scan asks for."""
+        oldest = time.monotonic_ns() - _UNCLAIMED_NS
+        self._jobs = {path: job for path, job in self._jobs.items() if job.asked_at > oldest or not job.result.done()}
+
+    def cancel(self) -> None:
+        """End all readings. One that waits for the disk ends later, and holds only descriptors of its own."""
+        while self._jobs:
+            self._jobs.popitem()[1].stop.set()
+
+    def _run(self, job: _Job, path: TreePath, directory: int, reading: Reading) -> None:
+        try:
+            with opened(directory):
+                read = reading(directory, job.stop)
+                _flush(name(path), directory)
+        except Exception as error:
+            job.result.set_exception(error)
+        else:
+            job.result.set_result(read)
+        if (on_done := self.on_done) is not None:
+            on_done(path)
+
+
+def _flush(child: bytes, directory: int) -> None:
+    """Write a file's dirty pages, so that the scan's own fsync has little to wait for. Raises OSError, Unsettled."""
+    try:
+        fd = os.open(child, READ, dir_fd=directory)
+    except OSError as error:
+        raise Unsettled from error
+    with opened(fd):
+        os.fsync(fd)

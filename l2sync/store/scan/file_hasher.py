@@ -1,0 +1,160 @@
+"""Decides when and where the content of a changed file is read: now, in the background, or by a later scan."""
+
+from __future__ import annotations
+
+import os
+import threading
+import time
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import partial
+
+from l2sync.modtree import Entry, TreePath, name
+from l2sync.store.fs.chunker import Keep, May, Read, Unsettled, hash_file
+from l2sync.store.fs.stat import owner_of, same_signature
+from l2sync.store.fs.tree_root import System
+from l2sync.store.fs.xattrs import Xattrs
+from l2sync.store.index.index import Index
+
+from . import rewrite_limit
+from .background_reads import BackgroundReads, Reading
+from .busy_files import BusyFiles
+
+BACKGROUND = 128 << 20
+"""From this many bytes on, not counting holes, a file is read in the background."""
+_WAIT_S = 0.02
+"""For how long one scan waits for background readings in all. With ``settle_ms = 0`` this spaces the scans."""
+_QUICK = 16 << 20
+_TRIES = 3
+"""A busy file of up to `_QUICK` bytes is read so often in the hope of a pass during which nobody writes."""
+
+
+@dataclass(slots=True)
+class Hashing:
+    """What the scans of one tree share about files that are large or busy."""
+
+    busy: BusyFiles = field(default_factory=BusyFiles)
+    background: BackgroundReads = field(default_factory=BackgroundReads)
+    outdated: set[TreePath] = field(default_factory=set)
+    """Files that were reported as a background reading found them, and have changed since. They need another scan."""
+
+    def expire(self) -> None:
+        """Free what has not been used for a while."""
+        self.busy.expire()
+        self.background.expire()
+
+    def clear(self) -> None:
+        """Free everything."""
+        self.background.cancel()
+        self.busy.clear()
+
+
+class FileHasher:
+    """Hashes the files of one scan."""
+
+    def __init__(self, index: Index, shared: Hashing, at_once: bool, partial_scan: bool, sends: bool) -> None:
+        """``at_once``: nothing is put off. ``partial_scan``: the scan is of some paths, so that any large file may be
+        left to another. ``sends``: whether what is found is sent to other nodes.
+        """
+        self._index = index
+        self._shared, self._busy, self._background = shared, shared.busy, shared.background
+        self._at_once, self._partial_scan, self._sends = at_once, partial_scan, sends
+        self._wait_s = _WAIT_S
+
+    def hash(
+        self, path: TreePath, status: os.stat_result, directory: int, system: System, before: Entry | None, may: May
+    ) -> Read:
+        """As `hash_file`. Raises Unsettled also if the file is left to a later scan."""
+        read = self._take(path, status, may) if path in self._background else None
+        if read is None:
+            if status.st_size >= rewrite_limit.BULK and self._is_too_soon(path, status):
+                raise Unsettled
+            read = self._read(path, status, directory, system, before, may)
+        self._busy.note_read(path, status, read.chunks)
+        return read
+
+    def _is_too_soon(self, path: TreePath, status: os.stat_result) -> bool:
+        if self._at_once or (status.st_size < rewrite_limit.LARGE and not self._busy.keeps(path, status)):
+            return False
+        row = self._index.row(path)
+        return row is not None and rewrite_limit.too_soon(row.signature, status, bool(self._busy.being_sent(path)))
+
+    def _read(
+        self, path: TreePath, status: os.stat_result, directory: int, system: System, before: Entry | None, may: May
+    ) -> Read:
+        aside = status.st_size >= BACKGROUND and self._goes_to_background(path, status)
+        if aside and self._background.full:
+            self._pause()
+            raise Unsettled
+        keep = self._busy.keeper(path, status, system, before.chunks if before else b"", may is May.CHANGE)
+        reading: Reading = partial(_hash, name(path), status, system.xattrs, not system.fine_times, before, may, keep)
+        if aside:
+            self._background.start(path, directory, reading)
+            if (read := self._take(path, status, may)) is None:
+                raise Unsettled
+            return read
+        try:
+            return reading(directory, None)
+        except Unsettled:
+            self._note_rewritten(path, status)
+            raise
+
+    def _goes_to_background(self, path: TreePath, status: os.stat_result) -> bool:
+        """A renamed file must be reported together with its old path, and a hard link with the other names."""
+        if self._at_once or self._background.on_done is None or status.st_blocks * 512 < BACKGROUND:
+            return False
+        if status.st_nlink > 1 or not (self._partial_scan or self._busy.keeps(path, status)):
+            return False
+        return self._index.sharing(status.st_ino).keys() <= {path}
+
+    def _pause(self) -> None:
+        time.sleep(self._wait_s)
+        self._wait_s = 0
+
+    def _take(self, path: TreePath, status: os.stat_result, may: May) -> Read | None:
+        """The result of a path's background reading; None if it is of no use. Raises Unsettled until there is one."""
+        outcome = self._background.take(path, None if self._at_once else self._wait_s)
+        if outcome is None:
+            self._wait_s = 0
+            raise Unsettled
+        try:
+            read = outcome.result()
+        except Unsettled:
+            self._note_rewritten(path, status)
+            if self._at_once or may is May.CHANGE:
+                return None
+            raise
+        if not os.path.samestat(read.status, status):
+            return None
+        if same_signature(read.status, status) and not read.moved:
+            return read
+        longer = status.st_size - read.status.st_size
+        stays = longer > 0 or (longer == 0 and (may is May.CHANGE or self._busy.keeps(path, status)))
+        if self._at_once or not stays or owner_of(read.status) != owner_of(status):
+            return None
+        self._shared.outdated.add(path)
+        return read
+
+    def _note_rewritten(self, path: TreePath, status: os.stat_result) -> None:
+        if self._sends:
+            self._busy.note_rewritten(path, status)
+
+
+def _hash(
+    child: bytes,
+    status: os.stat_result,
+    xattrs: Xattrs,
+    wait: bool,
+    before: Entry | None,
+    may: May,
+    keep: Keep | None,
+    directory: int,
+    stop: threading.Event | None,
+) -> Read:
+    """Read a file, in any thread. If its chunks are kept, it may change meanwhile."""
+    if keep is None:
+        return hash_file(child, directory, xattrs, before, wait=wait, may=may, stop=stop)
+    for _ in range(_TRIES if status.st_size <= _QUICK else 0):
+        with suppress(Unsettled):
+            return hash_file(child, directory, xattrs, before, wait=wait, may=May.NOTHING, keep=keep)
+    return hash_file(child, directory, xattrs, before, wait=wait, may=May.CHANGE, keep=keep, stop=stop)
