@@ -11,7 +11,7 @@ from l2sync.modtree import TreePath
 from l2sync.node.safety import deletion_restore
 from l2sync.testing.world import SECOND, World
 
-from .mass_deletions import DAY, FILES, decide, filled, held, lose, state
+from .mass_deletions import DAY, FILES, decide, filled, held, lose, state, tree
 from .test_world import contents, settled
 
 
@@ -80,6 +80,24 @@ def test_what_was_let_through_lately_comes_back_from_whoever_has_kept_it() -> No
     assert answer.ok and answer.detail == "www: 21 of 21 entries are back"
     settled(world)
     assert contents(a) == contents(b) == contents(c) == before
+
+
+@pytest.mark.slow
+def test_restored_files_that_two_scans_report_are_not_taken_for_an_old_snapshot() -> None:
+    """More files than get their versions at once, so that the second scan comes while the others wait."""
+    world = filled(1, 2010)
+    (a,) = world.hosts
+    assert a.node is not None
+    files = dict(a.disk.files)
+    lose(world, a, b"a", b"b")
+    assert decide(world, a, Verdict.APPROVE).ok
+    settled(world)
+    a.disk.files.update(files)
+    a.node.restored("www", files)
+    found = a.disk.scan(None)
+    world.report(a, found)
+    world.report(a, found)
+    assert tree(world, a).state != "held"
 
 
 def test_what_was_moved_is_not_given_back_whoever_asks() -> None:

@@ -79,6 +79,8 @@ class HoldManager(Component):
             news = [one for one in seen if not (one.deleted and one.path in known)] if known else seen
             restored = self._kept_deletions.restored(shared)
             lost = losses(shared.tree, news, restored)
+            if lost.older and shared.found:  # what passed in an earlier scan may still wait for its version
+                lost = losses(shared.tree, news, {*restored, *(one.path for one in shared.found if not one.deleted)})
             restored.difference_update(one.path for one in (seen if restored else ()))
             if len(lost.older) >= shared.deletion_guard.least:
                 paths = [*(() if shared.deletion_guard.off(now) else lost.vanished), *lost.older]
