@@ -17,7 +17,7 @@ from .codec import pack_entry
 from .compact.block import Children, Row, name_hash
 from .compact.records import Records
 from .compact.sorted_block import NO_ENTRY, digest_input
-from .entry import FILE, MOVED, TOMBSTONE, Entry, Kind, as_written, lingering
+from .entry import FILE, MOVED, TOMBSTONE, Entry, as_written, lingering
 from .merge import in_conflict, is_conflict_copy
 from .paths import ROOT, TreePath, child_path, join_path, name, parent, split_path
 
@@ -119,6 +119,12 @@ class ModTree:
         own = self._directories.get(directory)
         return iter(()) if own is None else own.names()
 
+    def undeleted_children(self, directory: TreePath) -> Iterator[bytes]:
+        """As `children`, without those whose entry is a tombstone."""
+        own = self._directories.get(directory)
+        found = () if own is None else own.records_with(lambda record: not self._records.is_tombstone(record))
+        return (child for child, _ in found)
+
     def children_after(self, directory: TreePath, last: bytes = b"") -> Iterator[bytes]:
         """The names in a directory that follow ``last``, deleted ones included, in order."""
         own = self._directories.get(directory)
@@ -153,11 +159,8 @@ class ModTree:
         if self._count == self.alive:
             return
         for directory, own in list(self._directories.items()):
-            for child, record, _ in own.rows():
-                if record:
-                    kind, at = self._records.kind_and_size(record)
-                    if kind is Kind.TOMBSTONE:
-                        yield child_path(directory, child), at & ~MOVED
+            for child, record in own.records_with(self._records.is_tombstone):
+                yield child_path(directory, child), self._records.kind_and_size(record)[1] & ~MOVED
 
     def entries(self, under: TreePath = ROOT) -> list[Entry]:
         """The entries at and below a path, parents first."""

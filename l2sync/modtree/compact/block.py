@@ -5,7 +5,8 @@ from __future__ import annotations
 import heapq
 import struct
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from itertools import chain
+from functools import lru_cache
+from itertools import chain, compress
 from typing import TypeAlias, cast
 
 from blake3 import blake3
@@ -17,7 +18,7 @@ _MOST_IN_ONE = 256
 """A directory with more children than this is divided into 16 blocks, by the hashes of their names.
 
 It isn't divided earlier, because a block takes 300 bytes even if it is nearly empty."""
-MAX_IN_PART = 512
+MAX_IN_PART = 256
 """If one of the 16 blocks has more children than this, the directory is divided into 256 sorted blocks."""
 _BUCKETS = 256
 _each_digest = struct.Struct(f"{DIGEST}s" * _BUCKETS).unpack
@@ -36,6 +37,7 @@ def name_hash(child: bytes) -> bytes:
     return blake3(child).digest(length=_NAME_HASH)
 
 
+@lru_cache(maxsize=4096)  # the names of a batch are looked up several times
 def first_byte(child: bytes) -> int:
     """The first byte of a name's hash, which is the number of its bucket."""
     return blake3(child).digest(length=1)[0]
@@ -210,6 +212,13 @@ class Children:
         """The names of all children, in no particular order."""
         for block in self._blocks():
             yield from block.names()
+
+    def records_with(self, test: Callable[[bytes], bool]) -> Iterator[tuple[bytes, bytes]]:
+        """Name and record of the children whose record passes a test, in no particular order."""
+        for block in self._blocks():
+            passed = list(map(test, block.records))
+            if any(passed):
+                yield from compress(zip(block.names(), block.records, strict=True), passed)
 
     def names_after(self, name: bytes) -> Iterator[bytes]:
         """The names that follow a name, in order."""

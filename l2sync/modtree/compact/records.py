@@ -61,11 +61,13 @@ def _form(wide: bool, replicas: int) -> struct.Struct:
 class Records:
     """Converts packed entries to records, and records to entries. It stores the common parts of all records."""
 
-    __slots__ = ("_common", "_numbers")
+    __slots__ = ("_common", "_numbers", "_tombstones")
 
     def __init__(self) -> None:
         self._common: list[_Common] = []
         self._numbers: dict[_Key, int] = {}
+        self._tombstones: set[bytes] = set()
+        """How the short records of tombstones begin."""
 
     def make(self, packed: bytes) -> tuple[TreePath, bytes, int, int]:
         """Return path, record, kind and size of a packed entry that was checked before. Raises MalformedEntry."""
@@ -138,6 +140,13 @@ class Records:
         common = self._common[_NUMBER.unpack_from(record)[0]]
         return common.kind, int(common.form.unpack_from(record)[3])
 
+    def is_tombstone(self, record: bytes) -> bool:
+        """Whether a record is that of a tombstone. It may be empty."""
+        start = record[:2]
+        if start in self._tombstones:
+            return True
+        return start in (_WHOLE, _SMALL) and self.kind_and_size(record)[0] is Kind.TOMBSTONE
+
     def _number(self, fields: tuple[int, ...], key: _Key) -> int | None:
         """The number of a common part, which is added if it is new; None if there are too many."""
         number = self._numbers.get(key)
@@ -147,6 +156,8 @@ class Records:
                 return None
             self._numbers[key] = number
             kind, mode, uid, gid = fields[1:5]
+            if kind == Kind.TOMBSTONE:
+                self._tombstones.add(_NUMBER.pack(number))
             _, writer, replicas, author, wide = key
             self._common.append(_Common(Kind(kind), mode, uid, gid, writer, replicas, author.decode(), wide))
         return number

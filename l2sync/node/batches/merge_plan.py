@@ -157,7 +157,7 @@ class MergePlan:
     def _has_living_children(self, path: TreePath) -> bool:
         if any(self._lives(child) for child in self.below.get(path, ())):
             return True
-        return any(self._lives(child_path(path, name)) for name in self.tree.children(path))
+        return any(self._lives(child_path(path, name)) for name in self.tree.undeleted_children(path))
 
     def _lives(self, path: TreePath) -> bool:
         """Whether something exists at a path; or below it, if the path itself is unknown."""

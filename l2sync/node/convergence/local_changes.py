@@ -27,7 +27,7 @@ def _in_order(shared: SharedTree, seen: Sequence[Observation]) -> Sequence[Obser
     """Order the observations so that a directory's deletion comes after those of its content."""
     if len(seen) <= _VERSIONS_AT_ONCE or not any(one.deleted for one in seen):
         return seen  # all of them become versions at once
-    closed = {one.path for one in seen if one.deleted and next(shared.tree.children(one.path), None) is not None}
+    closed = {one.path for one in seen if one.deleted and shared.tree.has_children(one.path)}
     last = sorted((one for one in seen if one.path in closed), key=lambda one: one.path, reverse=True)
     return [one for one in seen if one.path not in closed] + last
 

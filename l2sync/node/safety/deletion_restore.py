@@ -46,10 +46,10 @@ class _Expected:
     def arrived(self, shared: SharedTree) -> bool:
         """Whether all paths are back. Stops at the first that is missing."""
         while self.paths:
-            path = next(iter(self.paths))
+            path = self.paths.pop()  # `next(iter(…))` would search the emptied slots each time
             if not self.back(shared.tree.get(path)):
+                self.paths.add(path)
                 return False
-            self.paths.discard(path)
         return True
 
     def missing(self, shared: SharedTree) -> list[TreePath]:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterable
-from itertools import islice
+from itertools import islice, takewhile
 
 from l2sync.modtree import TreePath
 
@@ -94,5 +94,5 @@ class LossWindow:
 
 def _drop(times: dict[TreePath, int], before: int) -> None:
     """Remove the entries older than ``before`` from a mapping that is ordered by time."""
-    while times and times[first := next(iter(times))] < before:
-        del times[first]
+    for path in list(takewhile(lambda path: times[path] < before, times)):
+        del times[path]

@@ -241,7 +241,7 @@ class SharedTree:
 
     def _is_used(self, entry: Entry) -> bool:
         """Whether this is a directory in which something exists."""
-        below = (self.tree.get(child_path(entry.path, name)) for name in self.tree.children(entry.path))
+        below = (self.tree.get(child_path(entry.path, name)) for name in self.tree.undeleted_children(entry.path))
         return entry.kind is Kind.DIR and any(one is not None and not one.deleted for one in below)
 
     def delete_too(self, path: TreePath, author: str) -> Entry:

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from inotify_simple import Event, INotify, flags
 
-from l2sync.modtree import ROOT, TreePath
+from l2sync.modtree import ROOT, TreePath, parent
 from l2sync.store.fs.openat import DIRECTORY
 from l2sync.store.root.mounts import View, entered
 
@@ -65,6 +65,8 @@ class InotifyWatcher(Watcher):
         """Events that were read, but not handled yet."""
         self._paths: dict[int, TreePath] = {}
         self._numbers: dict[TreePath, int] = {}
+        self._below: dict[TreePath, set[TreePath]] = {}
+        """The watched directories, by the directory that they are in."""
 
     @property
     def warning(self) -> str | None:
@@ -189,6 +191,8 @@ class InotifyWatcher(Watcher):
             del self._numbers[known]
         self._paths[number] = path
         self._numbers[path] = number
+        if path != ROOT:
+            self._below.setdefault(parent(path), set()).add(path)
         self.outgrown |= self.many is not None and len(self._paths) > self.many
         return True
 
@@ -198,9 +202,13 @@ class InotifyWatcher(Watcher):
 
     def _forget(self, top: TreePath) -> None:
         """Remove the watches of a moved directory: their paths are wrong now."""
-        below = top + b"/"
-        for path in [one for one in self._numbers if one == top or one.startswith(below)]:
-            number = self._numbers.pop(path)
+        waiting = [top]
+        self._unlist(top)
+        while waiting:
+            path = waiting.pop()
+            waiting += self._below.pop(path, ())
+            if (number := self._numbers.pop(path, None)) is None:
+                continue
             self._paths.pop(number, None)
             try:
                 self._inotify.rm_watch(number)
@@ -211,6 +219,15 @@ class InotifyWatcher(Watcher):
         path = self._paths.pop(number, None)
         if path is not None and self._numbers.get(path) == number:
             del self._numbers[path]
+            if path not in self._below:
+                self._unlist(path)
+
+    def _unlist(self, path: TreePath) -> None:
+        """Remove a directory from `_below`."""
+        if path != ROOT and (beside := self._below.get(parent(path))) is not None:
+            beside.discard(path)
+            if not beside:
+                del self._below[parent(path)]
 
 
 def _waiting(fd: int) -> int:

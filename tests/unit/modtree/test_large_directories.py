@@ -11,12 +11,12 @@ from l2sync.modtree import ROOT, Entry, ModTree, TreePath, pack_entry, paths_aft
 from l2sync.modtree.compact import block
 from tests.call_count import count_calls
 
-from .make import file, folder, written
+from .make import file, folder, nothing, written
 
 
 @pytest.fixture(autouse=True)
 def divided_early(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Directories get sorted blocks at about 1,500 children instead of 7,500."""
+    """Directories get sorted blocks at about 1,500 children instead of 3,600."""
     monkeypatch.setattr(block, "MAX_IN_PART", 100)
 
 
@@ -55,6 +55,15 @@ def test_digests_follow_their_definition_while_a_directory_grows_and_shrinks() -
     assert paths_after(tree, TreePath(b"big/2"), len(entries)) == sorted(
         (path for path in entries if steps(TreePath(path)) > [b"big", b"2"]), key=lambda path: path.split(b"/")
     )
+
+
+def test_deleted_children_can_be_left_out() -> None:
+    gone = [written(nothing(b"d/%d" % number)) for number in range(300)]
+    many_authors = written(nothing(b"d/long"))
+    for replica in range(2, 8):
+        many_authors = written(nothing(b"d/long"), by=replica, over=many_authors)
+    tree = ModTree([*gone, many_authors, written(file(b"d/file")), written(file(b"d/unknown/file"))])
+    assert sorted(tree.undeleted_children(TreePath(b"d"))) == [b"file", b"unknown"]
 
 
 def filled(count: int, below: bytes) -> ModTree:
