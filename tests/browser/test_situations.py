@@ -13,7 +13,7 @@ from l2sync.schema.events import Event, EventsTold, SubscribeQuery
 from l2sync.schema.overlay import SegmentsQuery
 from l2sync.schema.queues import QueueInfo
 from l2sync.schema.requests import DecideQuery, success
-from l2sync.schema.status import FailureInfo, RefusalInfo, Status
+from l2sync.schema.status import ExcludedInfo, FailureInfo, RefusalInfo, Status
 from tests.unit.cli import screens
 
 from .browsing import PAGE, assert_usable_by_all, watched_page
@@ -36,6 +36,16 @@ SITUATIONS = {
         (replace(screens.WWW, state="syncing", refused=(RefusalInfo("web2", "video.mp4", "no space for it", 1),)),),
         "www: web2 does not take video.mp4: no space for it",
     ),
+    "www is paused on web2": screens.status(
+        (screens.WEB2, screens.WEB3),
+        (replace(screens.WWW, state="partial", excluded=(ExcludedInfo("web2", "paused on web2", paused=True),)),),
+        "www: paused on web2",
+    ),
+    "Not in sync: www has other options on web2": screens.status(
+        (screens.WEB2, screens.WEB3),
+        (replace(screens.WWW, state="partial", excluded=(ExcludedInfo("web2", "not synced with web2"),)),),
+        "www: not synced with web2",
+    ),
     "Alone: no other host is online": screens.SCREENS["No other node is online"][1],
 }
 
@@ -50,6 +60,15 @@ def test_one_sentence_tells_the_situation(agent: ScriptedAgent, tab: Page, headl
     tab.goto(PAGE)
     expect(tab.get_by_role("heading", level=1)).to_have_text(headline)
     assert tab.title().startswith(headline)
+
+
+def test_a_button_resumes_a_tree_that_is_paused_here(agent: ScriptedAgent, tab: Page) -> None:
+    paused = replace(screens.WWW, state="paused", paused_reason="paused for maintenance", paused_until=0)
+    agent.tell(now(screens.status((screens.WEB2,), (paused,), "www: paused for maintenance")))
+    tab.goto(PAGE)
+    with tab.expect_request("**/resume") as request:
+        tab.get_by_role("button", name="Resume").click()
+    assert request.value.post_data_json == {"tree": "www"}
 
 
 def test_the_page_follows_the_agent_without_a_click(agent: ScriptedAgent, tab: Page) -> None:
