@@ -83,7 +83,7 @@ def test_owners_are_matched_by_name(cluster: Callable[[int], Cluster]) -> None:
     for agent in (a, b):
         configure(agent, BY_NAME)
         start(agent)
-    assert wait(lambda: "there is no user 'eve' on this host" in told(b) and "group 4242 has no name" in told(a))
+    assert wait(lambda: "there is no user 'eve'" in told(b) and "group 4242 has no name" in told(a))
     assert owner(b.tree / "key") == (2001, 110)
     assert [os.getxattr(b.tree / "shared", kind) for kind in (ACCESS, DEFAULT)] == [acl(2001, 110), acl(110, 105)]
     assert owner(b.tree / "of-eve") is owner(b.tree / "nameless") is None

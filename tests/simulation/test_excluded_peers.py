@@ -69,6 +69,21 @@ def test_the_remedy_depends_on_the_other_agent():
     assert [node.state for node in a.answers[1].data.nodes] == ["same", "other options", "other options"]
 
 
+def test_the_files_of_a_newcomer_that_first_had_other_options_do_not_win():
+    world = started(1)
+    a, newcomer = world.hosts[0], world.add()
+    world.write(a, b"file", b"of the cluster")
+    world.run(SECOND)
+    newcomer.disk.write(b"file", b"of the newcomer", world.now)
+    world.start(newcomer)
+    world.run(8 * SECOND)
+    world.kill(newcomer)
+    set_options(newcomer, 1)
+    world.start(newcomer)
+    assert world.run(10 * SECOND, lambda: world.in_sync() and world.same())
+    assert newcomer.disk.files[b"file"].data == b"of the cluster"
+
+
 def test_a_lock_also_excludes_a_node_with_other_options():
     world = started(1, 0)
     for host in world.hosts:

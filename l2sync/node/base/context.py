@@ -146,6 +146,11 @@ class Context:
                 if state.tree == shared.tag and (not readiness(state) or exclusion(peer, shared) is None):
                     yield peer, state
 
+    def excluded_states(self, shared: SharedTree) -> list[TreeState]:
+        """The states of this tree on the online peers that `sharing` leaves out."""
+        peers = (peer for peer in self.online() if exclusion(peer, shared) is not None)
+        return [state for peer in peers for state in peer.trees if state.tree == shared.name_tag]
+
     def in_step(self, shared: SharedTree) -> bool:
         """Whether every online node that has this tree announces the digest that this node has."""
         return all(state.digest == shared.digest for _, state in self.sharing(shared))

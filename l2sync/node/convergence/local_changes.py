@@ -139,6 +139,7 @@ class LocalChanges(Component):
             if not self.ctx.knows_company() and now < author.decide_by:
                 return None
             states = [state for _, state in self.ctx.sharing(shared) if readiness(state) != TreeReadiness.SCANNING]
+            states += self.ctx.excluded_states(shared)
             empty = shared.initial_scan is InitialScan.REPORTED and [one.path for one in shared.found] == [ROOT]
             comes_later = empty or any(state.entries > 1 for state in states)
             author.name = finder(self.ctx.name) if comes_later and not shared.sends_only else self.ctx.name

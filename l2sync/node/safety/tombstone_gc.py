@@ -138,6 +138,8 @@ class TombstoneGc(Component):
         """Whether all nodes here have lost their state. Then nobody knows what was deleted, and they begin anew."""
         others = {peer.session: state.state for peer, state in self.ctx.sharing(shared)}
         rejoin.fellows.update(session for session, state in others.items() if state & TreeFlag.LOST)
+        if self.ctx.excluded_states(shared):
+            return False  # such a peer may know it
         return others.keys() <= rejoin.fellows and all(peer.pinged for peer in self.ctx.online())
 
     def _is_old(self, at: int | None, days: int, slack: int) -> bool:

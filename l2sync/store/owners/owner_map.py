@@ -174,7 +174,7 @@ class NamedOwners(OwnerMap):
         for kind, number in ids:
             if self._accounts.id_of(account := Account(kind, names[kind, number])) is None:
                 shown = account.name[:_MAX_NAME_SHOWN].decode(errors="backslashreplace")
-                return self._note_missing(account, f"there is no {kind} {shown!r} on this host: create it")
+                return self._note_missing(account, f"there is no {kind} {shown!r}: create it on the host that lacks it")
         return None
 
     def outgoing(self, found: list[Observation]) -> tuple[list[Observation], dict[TreePath, str]]:

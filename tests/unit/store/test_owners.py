@@ -90,7 +90,7 @@ def test_nothing_is_put_into_a_directory_whose_new_group_is_unknown(tmp_path):
     a.put("dir", 0, 50, directory=True)
     assert not b.take_from(a, a.scan())
     a.put("dir", 0, 51, directory=True)
-    assert b.take_from(a, a.scan()) == {b"dir": "there is no group 'secret' on this host: create it"}
+    assert b.take_from(a, a.scan()) == {b"dir": "there is no group 'secret': create it on the host that lacks it"}
     a.put("dir/key", 0)
     later = a.scan()
     assert "a directory above it" in b.take_from(a, [a.entries[b"dir/key"]])[b"dir/key"]
