@@ -2,6 +2,7 @@
 
 import struct
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import Self
 
 from construct import Bytes, Int8ub, Int16ub, Int32ub, Int64ub
@@ -106,6 +107,16 @@ class TreeState(Message):
     replica: int = 0
 
 
+def _states(packed: bytes) -> tuple[TreeState, ...]:
+    return tuple([TreeState(*fields) for fields in _TREE_STATE.iter_unpack(packed)])
+
+
+_cached_states = lru_cache(maxsize=256)(_states)
+"""An idle peer repeats its states with each ping. It gets the same tuple, so readers can skip it by identity."""
+_MAX_CACHED = 32
+"""The most states of a ping that is cached."""
+
+
 @declared(
     Record(
         "key_id" / Int8ub * "the key's id, as in the header",
@@ -174,7 +185,7 @@ class Ping(Message):
         end = tail + _PING_TAIL.size + size
         if len(body) < end + 2 or len(body) != end + 2 + int.from_bytes(body[end : end + 2], "big"):
             raise ValueError("a length that does not go with the numbers of trees, keys and nodes")
-        trees = tuple([TreeState(*fields) for fields in _TREE_STATE.iter_unpack(body[_PING_HEAD.size : middle])])
+        trees = (_cached_states if count <= _MAX_CACHED else _states)(bytes(body[_PING_HEAD.size : middle]))
         known = tuple([KnownKey(*fields) for fields in _KNOWN_KEY.iter_unpack(body[middle + 2 : tail])])
         hears = body[tail + _PING_TAIL.size : end]
         return cls(lamport, high << 32 | low, mtu, trees, known, view, heard, hears, body[end + 2 :])

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 
 from l2sync.base.pause_text import pause_text
 from l2sync.cluster import Event, Peer, PeerOffline, PeerPinged
-from l2sync.frames import Done, Entries, Feature, Kind, Stage, TreeNote, TreeOption, features_in
+from l2sync.frames import Done, Entries, Feature, Kind, Stage, TreeNote, TreeOption, TreeState, features_in
 from l2sync.modtree import unpack_entry
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context, exclusion
@@ -31,15 +31,20 @@ class ExcludedPeers(Component):
         self.ctx = context
         self._known: dict[tuple[int, str], TreeNote] = {}
         """The notes of the excluded peers, by session and tree."""
+        self._read: dict[int, tuple[TreeState, ...]] = {}
+        """The states that were last read of each peer, by id."""
 
     def cluster_reported(self, event: Event, now: int) -> None:
         """A peer has announced its trees, or is offline."""
-        if isinstance(event, PeerPinged) and (peer := self.ctx.cluster.peers.get(event.id)) is not None:
-            for shared in self.ctx.trees.values():
-                if (note := exclusion(peer, shared)) is not None or self._known:
-                    self._update(peer, shared, note)
-        elif isinstance(event, PeerOffline):
-            self._known = {key: note for key, note in self._known.items() if key[0] != event.session}
+        match event:
+            case PeerPinged(number) if (peer := self.ctx.cluster.peers.get(number)) is not None:
+                if peer.trees is not self._read.get(number):
+                    self._read[number] = peer.trees
+                    for shared in self.ctx.trees.values():
+                        self._update(peer, shared, exclusion(peer, shared))
+            case PeerOffline(number, session):
+                self._read.pop(number, None)
+                self._known = {key: note for key, note in self._known.items() if key[0] != session}
 
     def _update(self, peer: Peer, shared: SharedTree, note: TreeNote | None) -> None:
         key = peer.session, shared.name
