@@ -245,7 +245,7 @@ class HoldManager(Component):
         """Tell one peer, or all, what is held here, if anything is."""
         hold, kept = shared.holds.whole_tree, shared.holds.deletions
         if hold is not None:
-            gone, of = (hold.loss.gone, hold.loss.of) if hold.loss is not None else (0, 0)
+            gone, of = (hold.loss.gone, hold.loss.shown_of) if hold.loss is not None else (0, 0)
             body = Decision(shared.tag, Verdict.ASKED, gone, of, text=hold.reason).pack()
             self.ctx.cluster.send(Kind.DECISION, body, now, peer)
         elif kept is not None and kept.loss is not None:
@@ -254,7 +254,7 @@ class HoldManager(Component):
                 shared.tag,
                 Verdict.KEPT,
                 kept.loss.gone,
-                kept.loss.of,
+                kept.loss.shown_of,
                 max(0, kept.loss.told),
                 kept.since,
                 left,

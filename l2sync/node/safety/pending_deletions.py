@@ -7,7 +7,7 @@ much a held deletion had taken; the next scan finds the deletions themselves.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 
 from l2sync.base.deadlines import earliest
 from l2sync.modtree import MOVED, Entry, Kind, Observation, Target, TreePath, covers, only_time
@@ -41,6 +41,14 @@ class PendingDeletions:
         """Returns the observations of a scan that may be sent now. Deletions that have to wait are held."""
         guard, known = shared.deletion_guard, shared.local_only.known
         found = self._found_again(shared, seen, lost, now)
+        held = shared.holds.deletions
+        if (
+            not shared.first
+            and guard.repacks.note(shared.tree, seen, now)
+            and held is not None
+            and held.judge_at is None
+        ):
+            held.judge_at = now + QUIET  # a large pack may be reported later than the deletions
         vanished = {path: old for path, old in lost.vanished.items() if path not in known}
         spared = [path for path, old in vanished.items() if guard.spares and guard.spares(path, old.kind is Kind.DIR)]
         minor = {path: vanished.pop(path) for path in spared}
@@ -52,7 +60,7 @@ class PendingDeletions:
             shared.local_only.keep(lost.older.values())  # both may have one cause: an old snapshot of the tree
             self._more(shared, now)
         elif gone and not guard.off(now):
-            guard.went(gone, now)
+            guard.went(shared.tree, gone, now)
         if not known and not moved and not found:
             return seen
         moved = {*moved, *(one.path for one in found)}
@@ -163,9 +171,9 @@ class PendingDeletions:
         before, kept = held.loss, shared.holds.kept
         if before is None and kept is not None:  # it began before the restart
             before = Loss(kept.told, kept.of, guard.percent, (), 0, told=kept.told)
-        loss = guard.judge(shared.tree, gone, now) if before is None else guard.again(before, gone)
+        loss = guard.judge(shared.tree, gone, now) if before is None else guard.again(shared.tree, before, gone)
         if loss is None:
-            self.let_go(shared, now, "all files are back" if not gone else "enough files are back")
+            self.let_go(shared, now, self._why_released(shared, gone))
             return
         first, changed = held.loss is None, str(held.loss) != str(loss)
         held.loss = loss
@@ -181,6 +189,11 @@ class PendingDeletions:
         if changed:
             self._tell(shared, now)
 
+    def _why_released(self, shared: SharedTree, gone: Collection[TreePath]) -> str:
+        if len(shared.deletion_guard.repacks.unpacked(shared.tree, gone)) < len(gone):
+            return "the files were repacked"
+        return "enough files are back" if gone else "all files are back"
+
     def let_go(self, shared: SharedTree, now: int, how: str, approved: bool = False) -> None:
         """Send all held deletions of a tree to the other nodes. ``approved``: a user has said so."""
         held, known = shared.holds.deletions, shared.local_only.known
@@ -188,7 +201,7 @@ class PendingDeletions:
             return
         # Deepest paths first, so that no directory is deleted before its content, however the batches are cut.
         shared.found.extend(known[path].seen or _at(path) for path in sorted(known, reverse=True))
-        shared.deletion_guard.went(shared.local_only.gone(), now)
+        shared.deletion_guard.went(shared.tree, shared.local_only.gone(), now)
         self._bury(shared, now, approved or held.loss is None)
         self.over(shared, how, now)
 

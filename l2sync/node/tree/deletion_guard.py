@@ -13,6 +13,7 @@ from l2sync.modtree import ROOT, Entry, Kind, ModTree, Observation, TreePath, Ve
 
 from .deletion_window import WINDOW, LossWindow
 from .moves import Moves
+from .repacks import Repacks
 
 LEAST = 20
 """Fewer losses than this are never held, whatever their share of a tree."""
@@ -37,6 +38,8 @@ class Loss:
     tops: int
     older: int = 0
     told: int = 0
+    total: int = 0
+    """The entries that the tree would have without the loss. ``of`` leaves out those made since the first loss."""
 
     @property
     def which(self) -> str:
@@ -45,11 +48,18 @@ class Loss:
         more = self.tops - len(told)
         return ", ".join(told) + (f" and {more:,} more" if more > 0 else "")
 
+    @property
+    def shown_of(self) -> int:
+        """The whole that people are told: all entries, unless the loss is too large only among the older ones."""
+        return max(self.of, self.total) if self.gone * 100 > self.percent * self.total else self.of
+
     def __str__(self) -> str:
-        share = min(100, -(-100 * self.gone // max(1, self.of)))
+        of = self.shown_of
+        share = min(100, -(-100 * self.gone // max(1, of)))
+        newer = f"; {self.total - of:,} newer ones don't count" if self.total > of else ""
         state, older = ("missing or older", f"; {self.older:,} are older") if self.older else ("missing", "")
-        limit = f"{share} %, the limit is {self.percent} % within a minute{older}"
-        return f"{self.gone:,} of {self.of:,} entries are {state} ({limit}): {self.which}"
+        limit = f"{share} %, the limit is {self.percent} % within a minute{older}{newer}"
+        return f"{self.gone:,} of {of:,} entries are {state} ({limit}): {self.which}"
 
 
 @dataclass(slots=True)
@@ -67,6 +77,7 @@ class DeletionGuard:
     open_until: int = 0
     """Until when (ns) a user lets all deletions pass."""
     moves: Moves = field(default_factory=Moves)
+    repacks: Repacks = field(default_factory=Repacks)
     _lately: LossWindow = field(default_factory=LossWindow)
     _run: tuple[int, int] = (-WINDOW, 0)
     """The time of the last loss, and the number of losses up to it without a pause."""
@@ -98,10 +109,10 @@ class DeletionGuard:
         """Set since when (ns) losses wait; None: none do."""
         self._lately.waiting_since = since
 
-    def went(self, paths: Collection[TreePath], now: int) -> None:
-        """These losses were sent to the other nodes."""
+    def went(self, tree: ModTree, paths: Collection[TreePath], now: int) -> None:
+        """These losses are sent to the other nodes. The tree still has their entries."""
         if self.percent < 100:
-            self._lately.went(filter(self._lately.counts, paths), now)
+            self._lately.went(filter(self._lately.counts, self.repacks.unpacked(tree, paths)), now)
             self._lately.ended(paths)
 
     def judge(self, tree: ModTree, gone: Collection[TreePath], now: int, older: int = 0) -> Loss | None:
@@ -112,22 +123,24 @@ class DeletionGuard:
         if self.percent >= 100:
             return None
         self._lately.expire(now)
-        for count, of in self._sums(tree, gone):
+        unpacked = self.repacks.unpacked(tree, gone)
+        for count, of in self._sums(tree, unpacked) if unpacked else ():
             if self._too_much(count, of):
-                named = _topmost(gone)
-                whole = max(count, len(gone))
-                return Loss(
-                    whole, max(of, whole), self.percent, tuple(named[:_NAMED]), len(named), older, whole - len(gone)
-                )
+                return self._loss(tree, gone, of, self._lately.lost, older)
         return None
 
-    def again(self, loss: Loss, gone: Collection[TreePath]) -> Loss | None:
+    def again(self, tree: ModTree, loss: Loss, gone: Collection[TreePath]) -> Loss | None:
         """Judge a held loss again, by the paths that are still missing. None: it is no longer too large."""
-        count = loss.told + len(gone)
-        if not gone or not self._too_much(count, loss.of):
+        unpacked = self.repacks.unpacked(tree, gone)
+        if not unpacked or not self._too_much(loss.told + len(unpacked), loss.of):
             return None
-        named = _topmost(gone)
-        return Loss(count, max(loss.of, count), self.percent, tuple(named[:_NAMED]), len(named), 0, loss.told)
+        return self._loss(tree, gone, loss.of, loss.told)
+
+    def _loss(self, tree: ModTree, gone: Collection[TreePath], of: int, told: int, older: int = 0) -> Loss:
+        """Describe a loss. It counts all that is missing, packed or not, because a decision applies to all of it."""
+        named, count = _topmost(gone), told + len(gone)
+        tops = tuple(named[:_NAMED])
+        return Loss(count, max(of, count), self.percent, tops, len(named), older, told, _alive(tree) + told)
 
     def may_become_too_much(self, tree: ModTree, gone: Collection[TreePath], lasted: int) -> bool:
         """Whether a deletion that has lasted so long (ns) will be too large within a minute, at the same rate."""
