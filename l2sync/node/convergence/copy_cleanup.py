@@ -4,7 +4,8 @@
   very version that had lost: a host that is away may have the newer version that won, and rely on the copy.
 - A small copy is removed some time after its file was deleted. So pid files and lock files, which come and go on
   several hosts, leave no heap of copies. A larger copy may be all that is left of somebody's work, and stays.
-- Either is removed only if it belongs to the owner of the file. So no user can have another's file removed.
+- The copies of a file that came and went in quick succession are removed seconds after it (see `short_lived`).
+- Each is removed only if it belongs to the owner of the file. So no user can have another's file removed.
 
 Every node does this by itself while its tree is in sync. All nodes come to the same deletion, as they had come to the
 same copy. What a user has written, changed, restored or merely named like a copy stays (see `is_copy`).
@@ -48,7 +49,24 @@ class CopyCleanup(Component):
     def handle_timer(self, now: int) -> None:
         """Check the conflict copies of the trees whose time has come."""
         for shared in self.ctx.trees.values():
+            self._clear_leftovers(shared, now)
             self._check(shared, now)
+
+    def _clear_leftovers(self, shared: SharedTree, now: int) -> None:
+        """Remove the copies of short-lived files that have stayed deleted."""
+        due = self._leftovers_due(shared)
+        if due is not None and due <= now and self._may(shared):
+            leftovers = shared.short_lived.take_leftovers(now - self._linger)
+            self._clear(shared, list(self._known(shared, sorted(shared.tree.conflicts.intersection(leftovers)))))
+
+    def _leftovers_due(self, shared: SharedTree) -> int | None:
+        since = shared.short_lived.quiet_since
+        return None if since is None else since + self._linger
+
+    @property
+    def _linger(self) -> int:
+        """ns for which a short-lived file must stay deleted: 5 s."""
+        return self.ctx.settings.copies_each // 12
 
     def _check(self, shared: SharedTree, now: int) -> None:
         looks, copies = self._looks[shared.name], shared.tree.conflicts
@@ -64,6 +82,9 @@ class CopyCleanup(Component):
         for seen in (looks.repeats, shared.orphans):
             for path in [path for path in seen if path not in copies]:
                 del seen[path]
+        self._clear(shared, going)
+
+    def _clear(self, shared: SharedTree, going: list[Entry]) -> None:
         if going:
             # As a merge, so that a deleted directory goes with the last copy in it.
             targets = tuple(make_plan(shared.tree, map(cleared, going)).as_targets())
@@ -74,9 +95,11 @@ class CopyCleanup(Component):
         """When to check again (ns); None if there is nothing to check."""
         soonest = self.ctx.timed_at + self.ctx.settings.copies_each // 60
         times = [
-            max(self._looks[shared.name].next_at, soonest)
+            max(due, soonest)
             for shared in self.ctx.trees.values()
             if shared.tree.conflicts and shared.paused is None and not shared.receives_only
+            for due in (self._looks[shared.name].next_at, self._leftovers_due(shared))
+            if due is not None
         ]
         return min(times, default=None)
 

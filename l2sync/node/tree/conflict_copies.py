@@ -20,7 +20,7 @@ from l2sync.modtree import (
 
 _LONG = MAX_NAME - 8
 """From this length on, in bytes, the file's name within a conflict copy's name may have been cut off."""
-_SMALL = 256
+SMALL = 256
 """Limit in bytes of small files, such as those that mark a running process or a lock."""
 _MANY = 1000
 """With more conflict copies than this in a tree, those of deleted files are not looked for."""
@@ -65,7 +65,7 @@ def _may_go(copy: Entry | None, file: Entry | None) -> bool:
     """
     if copy is None or not is_copy(copy) or file is None or not file.deleted or file.moved:
         return False
-    return copy.size <= _SMALL and copy.uid == file.uid
+    return copy.size <= SMALL and copy.uid == file.uid
 
 
 def standing_beside(tree: ModTree, copy: TreePath) -> Entry | None:

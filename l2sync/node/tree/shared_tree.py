@@ -34,6 +34,7 @@ from .delta_bases import DeltaBases
 from .holds import Holds
 from .local_only import LocalOnly
 from .path_failures import PathFailures
+from .short_lived import ShortLivedFiles
 from .stale_rejoin import StaleRejoin
 from .unsent_changes import UnsentChanges, UnsentWalk
 from .write_counter import WriteCounter
@@ -80,6 +81,7 @@ class SharedTree:
     """Peers that once had everything that is here. They may lack what this node's batches have brought since."""
     orphans: dict[TreePath, int] = field(default_factory=dict)
     """Small conflict copies whose file was deleted after they were made, and when that was noticed (ns)."""
+    short_lived: ShortLivedFiles = field(init=False)
     on_change: Listener | None = None
     unknown: bool = False
     """Whether the index was empty at the start."""
@@ -101,6 +103,7 @@ class SharedTree:
         self.holds = Holds(self.setup.name, self.setup.kept)
         self.deletion_guard = DeletionGuard(self.setup.max_delete_percent, self.setup.spares, self.setup.brake_least)
         self.path_failures = PathFailures(self.settings)
+        self.short_lived = ShortLivedFiles(self.settings.copies_each // 6)
         self.tag = tree_tag(self.setup.name, self.setup.options)
         self.name_tag, self.note_tag = tree_tag(self.setup.name), note_tag(self.setup.name)
         self.write_counter = WriteCounter(self.setup.replica, self.setup.counter)
@@ -318,12 +321,13 @@ class SharedTree:
                 if standing.kind is Kind.TOMBSTONE and as_written(entry).deleted:
                     twice.append(entry.path)
             self.changed_at = now
-        self._orphan((entry for entry, _ in entries), now)
+        self._orphan([entry for entry, _ in entries], now)
         self.deletion_guard.born(born, now)
         return [] if self.receives_only else twice
 
-    def _orphan(self, entries: Iterable[Entry], now: int) -> None:
+    def _orphan(self, entries: list[Entry], now: int) -> None:
         """Record the conflict copies whose files were deleted."""
+        self.short_lived.note(entries, bool(self.tree.conflicts), now)
         gone = {entry.path: entry for entry in entries if entry.deleted} if self.tree.conflicts else None
         for path in orphans(self.tree, gone) if gone else ():
             self.orphans.setdefault(path, now)
