@@ -5,7 +5,7 @@ from .codec import ENTRY, MalformedEntry, fault, pack_entry, unfit, unpack_entry
 from .compact.block import name_hash
 from .compact.packed import compact, expand
 from .compact.zeros import PIECE, chunk_hash, is_zeros, of_pieces, zeros_hash
-from .copies import original_path, settled_path
+from .copies import COPY_MARK, has_copy_name, original_path, settled_path
 from .entry import (
     CHUNK_RECORD,
     CONTENT_NAME,
@@ -75,6 +75,7 @@ from .walk import paths_after, steps, walk_after
 __all__ = [
     "CHUNK_RECORD",
     "CONTENT_NAME",
+    "COPY_MARK",
     "ENTRY",
     "FEW",
     "LEAST_CHUNKS",
@@ -127,6 +128,7 @@ __all__ = [
     "expand",
     "fault",
     "finder",
+    "has_copy_name",
     "is_conflict_copy",
     "is_copy",
     "is_moved_aside",

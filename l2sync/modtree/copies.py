@@ -5,12 +5,20 @@ from __future__ import annotations
 import re
 
 from .merge import is_conflict_copy
-from .paths import TreePath, child_path, name, parent
+from .paths import MAX_NAME, TreePath, child_path, name, parent
 
 _NAME = re.compile(
     rb"(?P<stem>.*)\.conflict-(?P<version>[^-]*-\d{8}-\d{6}(?:-[0-9a-z]+)?)(?P<extension>\.[^.]*)?", re.DOTALL
 )
 """The form of the names that `conflict_path` makes. A node's name has no hyphen there."""
+COPY_MARK = b".conflict-"
+"""What the name of each conflict copy contains."""
+_EXACT_END = re.compile(rb"[^/]\.conflict-[^-/]*-\d{8}-\d{6}-[0-9a-f]{8}(?:\.[^./]*)?\Z")
+
+
+def has_copy_name(path: bytes) -> bool:
+    """Whether the last name of a path has exactly the form that `conflict_path` makes, with node, time and hash."""
+    return path.find(COPY_MARK) >= 0 and _EXACT_END.search(path, max(0, len(path) - MAX_NAME)) is not None
 
 
 def original_path(copy: TreePath) -> TreePath:

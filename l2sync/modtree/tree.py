@@ -17,7 +17,8 @@ from .codec import pack_entry
 from .compact.block import Children, Row, name_hash
 from .compact.records import Records
 from .compact.sorted_block import NO_ENTRY, digest_input
-from .entry import FILE, MOVED, TOMBSTONE, Entry, as_written, lingering
+from .copies import has_copy_name
+from .entry import DIR, FILE, MOVED, TOMBSTONE, Entry, as_written, lingering
 from .merge import in_conflict, is_conflict_copy
 from .paths import ROOT, TreePath, child_path, join_path, name, parent, split_path
 
@@ -76,13 +77,18 @@ class ModTree:
         self.changes = 0
         self.conflicts: set[TreePath] = set()
         """The paths of all conflict copies that are alive."""
+        self._copies_by_name = False
         for entry in entries:
             self.put(entry)
 
     @classmethod
-    def of_packed(cls, packed: Iterable[bytes]) -> ModTree:
-        """Build a tree from packed entries that were checked before. Raises MalformedEntry."""
+    def of_packed(cls, packed: Iterable[bytes], copies_by_name: bool = False) -> ModTree:
+        """Build a tree from packed entries that were checked before. Raises MalformedEntry.
+
+        ``copies_by_name``: every file that is named like a conflict copy counts as one, even if a user has written it.
+        """
         tree = cls()
+        tree._copies_by_name = copies_by_name
         for one in packed:
             tree._put(one)
         return tree
@@ -379,8 +385,11 @@ class ModTree:
         if kind != TOMBSTONE:
             self.alive += 1
             self.size += size if kind == FILE else 0
-            if is_conflict_copy(path) and in_conflict(self._records.entry(path, record)):
+            if is_conflict_copy(path) and self._counts_as_copy(self._records.entry(path, record)):
                 self.conflicts.add(path)
+
+    def _counts_as_copy(self, entry: Entry) -> bool:
+        return in_conflict(entry) or (self._copies_by_name and entry.kind is not DIR and has_copy_name(entry.path))
 
     def _set(self, path: TreePath, record: bytes, digest: bytes) -> None:
         """Replace the record of a path. The old one is taken out of the counts; the caller counts the new one."""

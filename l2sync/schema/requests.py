@@ -263,7 +263,7 @@ class ChangesTold(msgspec.Struct, frozen=True):
 
 
 class ConflictCopy(msgspec.Struct, frozen=True):
-    """The version that lost a conflict. Its path is relative to the tree's root.
+    """The version that lost a conflict. Its path is where it lies on disk, relative to the tree's root.
 
     ``author``: the node that wrote it. ``of``: the path for which it was written. ``of_author``, ``of_size`` and
     ``of_mtime_ns`` describe the file at that path now; the author is empty if there is none.

@@ -1,6 +1,7 @@
 """Trees on disk: scanning, watching, the index, and the safe application of changes. Knows the modtree only."""
 
 from .commit.outcomes import CommitResult
+from .history.copy_placement import locate_copies
 from .history.resolve_conflict import CannotResolve, Settled
 from .history.restore import CannotRestore
 from .ignore.matcher import matcher
@@ -40,6 +41,7 @@ __all__ = [
     "glance",
     "index_place",
     "is_damage",
+    "locate_copies",
     "matcher",
     "open_watcher",
     "put_aside",

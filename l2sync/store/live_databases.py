@@ -76,7 +76,7 @@ class LiveDatabases:
     def _is_live(self, path: TreePath, directories: Directories) -> bool:
         if self._ignore(path, False) or self._ignore.any_above(path):
             return False
-        return name(path) == _POSTMASTER or has_writer(name(path), directories.get(parent(path)))
+        return name(path) == _POSTMASTER or has_writer(name(path), directories.holder(path))
 
 
 def _describe(path: TreePath) -> str:

@@ -39,3 +39,5 @@ class TreeOptions:
     keep_versions_bytes: int = 1 << 30
     close_wait_ns: int = 0
     """For how long at most a new file waits until it is no longer open for writing; 0: not at all."""
+    copies_aside: bool = False
+    """Whether conflict copies are stored in `.l2sync/conflicts`, and not beside their files."""

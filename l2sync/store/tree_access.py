@@ -9,6 +9,7 @@ from contextlib import contextmanager
 from l2sync.modtree import PRIVATE, MalformedEntry, TreePath
 
 from .batches import Batches
+from .fs.copy_area import rescuing_into
 from .fs.tree_root import Beneath
 from .ignore.matcher import IgnoredDirectories
 from .index.index import Index
@@ -30,6 +31,7 @@ class TreeAccess:
         trust: Privileges,
         ignored: IgnoredDirectories,
         batches: Batches,
+        copies_aside: bool,
     ) -> None:
         self._index = index
         self._guard = guard
@@ -37,6 +39,7 @@ class TreeAccess:
         self._trust = trust
         self._ignored = ignored
         self._batches = batches
+        self._copies_aside = copies_aside
         self._recovered = False
         self._index_failed = False
         self._held: Beneath | None = None
@@ -76,13 +79,15 @@ class TreeAccess:
     def entered(self, beneath: Beneath) -> Iterator[None]:
         """Hold the file systems open that are mounted within the tree and belong to it."""
         self._index.owners.begin()
+        beneath.copies_aside = self._copies_aside
         self._mounts.enter(beneath)
         try:
             self._trust.look(beneath)
             self._ignored.hide(frozenset(TreePath(top + b"/" + PRIVATE) for top in self._mounts.view.crossed))
             if self._mounts.fresh:
                 self._batches.clean(beneath, self._mounts.fresh)
-            yield
+            with rescuing_into(beneath):
+                yield
         finally:
             self._mounts.leave(beneath)
 

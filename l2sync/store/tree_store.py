@@ -76,7 +76,9 @@ class TreeStore:
         """The ignored directories, for the watcher."""
         self._batches = Batches(index, guard, self.trust, self.ignore_rules, self._versions, self._scans, self.freeing)
         self._databases = LiveDatabases(index, self.ignore_rules)
-        self._access = TreeAccess(index, guard, self._mounts, self.trust, self.ignored, self._batches)
+        self._access = TreeAccess(
+            index, guard, self._mounts, self.trust, self.ignored, self._batches, options.copies_aside
+        )
         self.history = TreeHistory(self._access, index, guard.root, self._versions, self.trust, node_name)
         """Kept versions and conflicts, for those who bring them back and settle them."""
 
@@ -106,7 +108,7 @@ class TreeStore:
         return store
 
     def take_up(self, options: TreeOptions) -> None:
-        """Change the options, except `receive`, `owners_by_name` and `cross_mounts`. Scans may then find more."""
+        """Change the options, except `receive`, `owners_by_name`, `cross_mounts` and `copies_aside`."""
         if options.privileged != self.options.privileged:
             self.trust.configure(options.privileged)
         self.options = options
@@ -146,11 +148,11 @@ class TreeStore:
     def known(self) -> ModTree:
         """All that the index holds. Entries that can't be read are forgotten first: see `mend`. Raises ValueError."""
         try:
-            return ModTree.of_packed(self.index.packed())
+            return ModTree.of_packed(self.index.packed(), self.options.copies_aside)
         except (ValueError, struct.error):
             if not self.mend():
                 raise
-            return ModTree.of_packed(self.index.packed())
+            return ModTree.of_packed(self.index.packed(), self.options.copies_aside)
 
     def load(self) -> Iterator[Entry]:
         """Every entry of the index, tombstones included, in no order."""

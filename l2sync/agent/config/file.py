@@ -188,6 +188,13 @@ class TreeSection(msgspec.Struct, frozen=True):
     `/etc/hostname`, `/etc/fstab`, the user and group databases, SSH host keys, and the agent's own configuration, key
     and state. Otherwise the agent refuses such a tree, unless these files are ignored.
     """
+    conflicts: Literal["beside", "aside"] = "beside"
+    """Where conflict copies are stored: `"beside"` their files, or `"aside"` in `.l2sync/conflicts`, where no service
+    loads them and only root can read them. `l2sync init` writes `"aside"`. All hosts must have the same value.
+
+    When the value is changed, the existing copies are moved. With `"aside"`, any file that is named like a conflict
+    copy counts as one, even if it was edited.
+    """
     cross_mounts: bool = False
     """Whether file systems that are mounted inside the tree belong to it. If so, each gets its own `.l2sync`, and the
     tree is watched with inotify. If not, they are ignored.
@@ -314,6 +321,7 @@ _REMEDIES = {
     "tree.owners": 'write owners = "number" or "name", the same on all hosts',
     "tree.privileged": "write privileged = true or privileged = false; or remove it to use the default",
     "tree.allow_identity": "write allow_identity = true or allow_identity = false",
+    "tree.conflicts": 'write conflicts = "beside" or "aside", the same on all hosts',
     "tree.cross_mounts": "write cross_mounts = true or cross_mounts = false",
     "tree.max_delete_percent": "give a number from 0 to 100, such as max_delete_percent = 50; 100 means no limit",
     "tree.brake_grace_s": "give a number of seconds from 0 to 86400, such as brake_grace_s = 60",

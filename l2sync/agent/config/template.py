@@ -121,6 +121,9 @@ path = {path}
 #privileged = false
 # Whether the tree may contain this host's identity (host name, users, host keys), as /etc does.
 {identity}
+# Where the losing version of a conflict is kept: "aside" in .l2sync/conflicts, or "beside" the file (the default).
+# The same on all hosts. If one runs a release that lacks this setting, remove the line.
+conflicts = "aside"
 # Whether file systems that are mounted inside the tree belong to it.
 #cross_mounts = false
 # If more percent of the tree are deleted within a minute, this waits for `l2sync approve` or `l2sync restore`.

@@ -38,7 +38,7 @@ def limits(tree: TreeSection) -> Limits:
 
 def shared_options(tree: TreeSection) -> TreeOption:
     """The settings on which all hosts must agree."""
-    chosen = {TreeOption.OWNERS_BY_NAME: tree.owners == "name"}
+    chosen = {TreeOption.OWNERS_BY_NAME: tree.owners == "name", TreeOption.CONFLICTS_ASIDE: tree.conflicts == "aside"}
     return TreeOption(sum(option for option, is_set in chosen.items() if is_set))
 
 
@@ -52,6 +52,7 @@ def tree_options(tree: TreeSection) -> TreeOptions:
         receive=tree.direction == "receive",
         owners_by_name=tree.owners == "name",
         cross_mounts=tree.cross_mounts,
+        copies_aside=tree.conflicts == "aside",
         settle_ns=tree.settle_ms * MS,
         close_wait_ns=tree.close_wait_s * SECOND,
         keep_versions_ns=tree.keep_versions_days * DAY,

@@ -3,36 +3,61 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from functools import partial
 from pathlib import Path
 
 from l2sync.agent.runtime.tree_executor import TreeExecutor
-from l2sync.modtree import ROOT, Entry, TreePath, covers
+from l2sync.base.display_path import display_path
+from l2sync.modtree import ROOT, Entry, TreePath, child_path, covers, name, parent
 from l2sync.node.tree.conflict_copies import Conflict
+from l2sync.schema.named import Named
 from l2sync.schema.requests import ConflictCopy, Keep, Resolved
-from l2sync.store import CannotResolve, Paused
+from l2sync.store import CannotResolve, Paused, locate_copies
+from l2sync.store.private_area import COPY_AREA
+from l2sync.store.root.mounts import View
+
+from .path_names import Refusal
 
 
-def copies_of(tree: str, root: Path, paths: Iterable[TreePath], conflicts: Iterable[Conflict]) -> list[ConflictCopy]:
-    """Describe the conflict copies at these paths that still exist. It may run in any thread."""
+def copies_of(
+    tree: str, root: Path, paths: Collection[TreePath], conflicts: Iterable[Conflict], mounts: View | None = None
+) -> list[ConflictCopy]:
+    """Describe the conflict copies at these paths that still exist, each by its place on disk. Any thread."""
     known = {copy.path: (one, copy) for one in conflicts for copy in one.copies}
     found = []
+    aside = locate_copies(root, mounts or View(), paths) if paths else {}
     for path in paths:
+        place = aside.get(path, path)
         try:
-            status = os.lstat(os.path.join(os.fsencode(root), path))
+            status = os.lstat(os.path.join(os.fsencode(root), place))
         except OSError:
             continue
-        copy = ConflictCopy(tree, str(root), path, status.st_size, status.st_mtime_ns)
+        copy = ConflictCopy(tree, str(root), place, status.st_size, status.st_mtime_ns)
         if path in known:
             conflict, entry = known[path]
             standing = conflict.standing
             now = () if standing is None else (standing.host, standing.size, standing.mtime_ns)
             copy = ConflictCopy(
-                tree, str(root), path, status.st_size, status.st_mtime_ns, entry.host, conflict.path, *now
+                tree, str(root), place, status.st_size, status.st_mtime_ns, entry.host, conflict.path, *now
             )
         found.append(copy)
     return found
+
+
+def names_copy_area(where: Named) -> bool:
+    """Whether an argument is a path in a tree's copy area."""
+    return any(COPY_AREA + b"/" in way for way in (where.path, where.real))
+
+
+def copy_named(where: Named, copies: Iterable[ConflictCopy]) -> tuple[str, TreePath]:
+    """The tree and the path of the copy that lies at ``where`` in a copy area. Raises Refusal if there is none."""
+    for copy in copies:
+        # The name of its folder is unique on the host, so it doesn't matter how the user has spelled the root.
+        inside = copy.path[copy.path.rfind(COPY_AREA) :]
+        if COPY_AREA in copy.path and any(way.endswith(inside) for way in (where.path, where.real)):
+            return copy.tree, child_path(parent(TreePath(copy.of)), name(TreePath(copy.path)))
+    raise Refusal("failed", f"{display_path(where.word or where.path)} is no conflict copy: see l2sync conflicts")
 
 
 def wanted(conflicts: Iterable[Conflict], path: TreePath, keep: Keep = "both") -> Iterator[Conflict]:

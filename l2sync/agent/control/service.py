@@ -59,7 +59,7 @@ from l2sync.store import CannotRestore, NotCrossed, Paused
 from .agent_status import AgentStatus
 from .change_log import ChangeLog
 from .client_locks import ClientLocks, Held
-from .conflicts import copies_of, settle, wanted
+from .conflicts import copies_of, copy_named, names_copy_area, settle, wanted
 from .event_source import EventSource
 from .flush import flush
 from .hook_reports import HookReports
@@ -239,15 +239,22 @@ class ControlService:
 
     async def _conflicts(self, tree: str | None) -> list[ConflictCopy]:
         node, roots = self.driver.node, self.roots
-        found = [(name, node.conflicts(name), node.in_conflict(name)) for name in self.naming.trees(tree)]
+        found = list[ConflictCopy]()
+        for name in self.naming.trees(tree):
+            paths, tree_executor = node.conflicts(name), self.driver.tree_executors.get(name)
+            mounts = None if tree_executor is None else tree_executor.store.mounts
+            copies = await self._look(partial(copies_of, name, roots[name], paths, node.in_conflict(name), mounts))
+            if len(copies) < len(paths) and tree_executor is not None and tree_executor.store.options.copies_aside:
+                tree_executor.scans.begin(paths)  # no watcher reports that root has removed a file in the copy area
+            found += copies
+        return found
 
-        def look() -> list[ConflictCopy]:
-            return [one for name, paths, known in found for one in copies_of(name, roots[name], paths, known)]
-
-        return await self._look(look)
+    async def _find_conflict(self, where: Named) -> tuple[str, TreePath]:
+        """The tree and the path that an argument means. A conflict copy may be named by its place in the copy area."""
+        return copy_named(where, await self._conflicts(None)) if names_copy_area(where) else self.naming.find(where)
 
     async def _resolve(self, query: ResolveQuery) -> list[Resolved]:
-        place = None if query.where is None else self.naming.find(query.where)
+        place = None if query.where is None else await self._find_conflict(query.where)
         me, done = self.status().node.name, list[Resolved]()
         for name in self.watches if place is None else [place[0]]:
             tree_executor, changed = self.driver.tree_executors[name], list[TreePath]()
@@ -257,6 +264,8 @@ class ControlService:
                 raise Refusal("failed", f"{name} only receives changes (direction = receive): resolve on another node")
             with contextlib.suppress(Exception):  # the store checks each file again before it changes it
                 await self.watches[name].catch_up()
+                if tree_executor.store.options.copies_aside:  # no watcher reports changes in the copy area
+                    await self.watches[name].scan(self.driver.node.conflicts(name), at_once=True)
             path = place[1] if place is not None else ROOT
             for conflict in wanted(self.driver.node.in_conflict(name), path, query.keep):
                 settled, paths = await settle(tree_executor, self.roots[name], conflict, query.keep, me, path)

@@ -57,7 +57,7 @@ def _told_of_trees(config: Config, missing: Sequence[str], first: bool) -> Itera
             yield f"{tree.path}: its files will be sent to the other hosts"
         else:
             yield f"{tree.path}: its files will be merged with those of the other hosts."
-            yield "If a file differs, theirs is kept, and yours becomes a conflict copy beside it."
+            yield "If a file differs, theirs is kept, and yours becomes a conflict copy: see l2sync conflicts."
 
 
 def _holds_something(path: str) -> bool:

@@ -81,7 +81,8 @@ def _mismatch(ctx: Context, peer: Peer, shared: SharedTree, theirs: TreeOption) 
         return f"{peer.name} has an option that the agent on {ctx.name} doesn't know; upgrade l2sync on {ctx.name}"
     here, there = (" and ".join(_SETTINGS[one][one in side] for one in differing) for side in (ours, theirs))
     if Feature.TREE_OPTIONS not in features_in(peer.trees):
-        return f"{ctx.name} has {here}, which the agent on {peer.name} is too old for; upgrade it and set that there"
+        remedy = f"upgrade it and set that there, or remove it on {ctx.name}"
+        return f"{ctx.name} has {here}, which the agent on {peer.name} is too old for; {remedy}"
     return f"{peer.name} has {there}, {ctx.name} has {here}; set the same on all hosts, then run l2sync reload"
 
 

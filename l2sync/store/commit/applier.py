@@ -20,7 +20,6 @@ from l2sync.modtree import (
     directories_above,
     name,
     parent,
-    split_path,
 )
 from l2sync.store.fs.file_handle import FileHandle
 from l2sync.store.fs.in_use import InUse, has_writer
@@ -237,7 +236,7 @@ class Applier:
         return False
 
     def _has_writer(self, job: Job) -> bool:
-        return has_writer(name(job.path), self._directories.get(parent(job.path)))
+        return has_writer(name(job.path), self._directories.holder(job.path))
 
     def supply(self, job: Job) -> None:
         """Have a job's content in a staged file, if it needs one."""
@@ -263,6 +262,11 @@ class Applier:
         directory = self._written.enter(parent(job.path))
         if job.status is not None and not self._may_proceed(job):
             return
+        if job.status is not None and (holder := self._written.enter_for(job.path)) != directory:
+            # A conflict copy in the copy area has the name. It can't be exchanged with a directory of the tree.
+            spare, area = self._batch.fresh_name(), self._batch.at(job.path)
+            take(name(job.path), holder, spare, area, job.status, self._keep(job))
+            job.status = None
         self._commit_directories.make(job, directory, self._keep(job))
 
     def place(self, job: Job) -> None:
@@ -273,7 +277,7 @@ class Applier:
         if was_directory and any(covers(job.path, path) for path in self._outcomes.blocked):
             self._outcomes.change(job)  # the exchange would take the open file's path away for a moment
             return
-        directory = self._written.enter(parent(job.path))
+        directory = self._written.enter_for(job.path)
         if job.staged is None:
             self._change_attributes(job, directory)
             self._written.needs_full_sync = True
@@ -300,9 +304,8 @@ class Applier:
         for job in jobs:
             path = job.entry.path
             if job.staged is not None and job.before is None and path in self._jobs and not self._links.follows(job):
-                above, child = split_path(path)
                 with contextlib.suppress(OSError):  # the way that checks first meets the same error, and reports it
-                    if put_if_free(job.staged, self._batch.fd, child, self._written.enter(above)):
+                    if put_if_free(job.staged, self._batch.fd, name(path), self._written.enter_for(path)):
                         self._ended.append(job)
                         continue
             left.append(job)
@@ -351,7 +354,7 @@ class Applier:
         was_directory = job.before is not None and job.before.kind is Kind.DIR
         if not was_directory and not self._may_proceed(job):
             return
-        directory = self._written.enter(parent(job.path))
+        directory = self._written.enter_for(job.path)
         if not was_directory:
             assert job.status is not None, "what is judged free to be removed was seen"
             area = self._batch.at(job.path)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Mapping
 
-from l2sync.modtree import ROOT, Entry, Kind, TreePath, name, parent
+from l2sync.modtree import ROOT, Entry, Kind, TreePath, name
 from l2sync.store.fs.chunker import READ, Read, Unsettled, hash_file
 from l2sync.store.fs.file_handle import FileHandle, make, same_thing
 from l2sync.store.fs.in_use import has_writer
@@ -29,7 +29,7 @@ def is_already(entry: Entry, status: os.stat_result, directories: Directories) -
     wanted = xattrs.kept(entry.xattrs)
     if entry.path == ROOT:
         return xattrs.read(directories.get(ROOT)) == wanted
-    directory = directories.get(parent(entry.path))
+    directory = directories.holder(entry.path)
     if entry.kind is Kind.FILE:
         read = read_again(name(entry.path), directory, entry, xattrs)
         if read is None or not same_thing(read.status, status):
@@ -123,11 +123,11 @@ class ContentSources:
                 continue  # the inode has one set of attributes, and the old name still shows it
             if not self._links.can_move_inode(giver, entry):
                 continue  # its other names would share the inode with this path
-            if has_writer(name(path), self._directories.get(parent(path))):
+            if has_writer(name(path), self._directories.holder(path)):
                 continue  # it keeps its name until it is closed
             staged = self._batch.fresh_name()
             try:
-                with FileHandle(name(path), self._directories.get(parent(path)), status) as held:
+                with FileHandle(name(path), self._directories.holder(path), status) as held:
                     held.link(staged, area)
             except Swapped:
                 continue
@@ -145,7 +145,7 @@ class ContentSources:
             status = self._directories.stat(path)
             if status is None or kind_of(status) is not Kind.FILE or status.st_size != entry.size:
                 continue
-            if self._copy_from(job, name(path), self._directories.get(parent(path))):
+            if self._copy_from(job, name(path), self._directories.holder(path)):
                 return True
         return False
 

@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from typing import TypeAlias
 
-from l2sync.modtree import Entry, Kind, TreePath, name, parent
+from l2sync.modtree import Entry, Kind, TreePath, name
 from l2sync.store.fs.file_handle import FileHandle
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.stat import same_attributes, signature, signed_inode, without_ctime
@@ -88,7 +88,7 @@ class LinkPlan:
         if self._directories.system(path) is not system:
             raise OSError(errno.EXDEV, _APART)
         staged = self._batch.fresh_name()
-        with FileHandle(name(path), self._directories.get(parent(path))) as leader:
+        with FileHandle(name(path), self._directories.holder(path)) as leader:
             if leader.status.st_ino != self._inode(path) or not same_attributes(job.entry, leader.status, system):
                 raise Raced
             leader.link(staged, area)

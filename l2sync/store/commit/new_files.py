@@ -8,7 +8,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable, Container, Iterator
 
-from l2sync.modtree import Entry, TreePath, split_path
+from l2sync.modtree import Entry, TreePath, has_copy_name, split_path
 from l2sync.native import read_signatures, rename_files
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.stat import is_signature_of
@@ -34,10 +34,14 @@ class NewFiles:
         if len(entries) < MIN_ENTRIES or not self._batch.beneath.plain:
             return entries
         others, files, area = [], self._batch.files, self._batch.fd
+        aside = self._batch.beneath.copies_aside
         for entry in entries:
             file = files.get(entry.path)
             staged = file is not None and file.entry is entry and file.area == area and not file.left
             if file is None or not staged or entry.path in known or entry.link_group or entry.xattrs:
+                others.append(entry)
+                continue
+            if aside and has_copy_name(entry.path):
                 others.append(entry)
                 continue
             above, child = split_path(entry.path)

@@ -8,7 +8,7 @@ from __future__ import annotations
 import os
 from enum import Enum, auto
 
-from l2sync.modtree import ROOT, Kind, name, parent
+from l2sync.modtree import ROOT, Kind, name
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.stat import kind_of, same_attributes, signature, without_ctime
 from l2sync.store.fs.tree_root import Beneath
@@ -76,7 +76,7 @@ class PreconditionCheck:
         The name is another host's word. If it were believed, the file could get other bytes later, and these would have
         the rights of the old ones. Raises ValueError if the name is false, Raced if the file has changed.
         """
-        above, xattrs = self._directories.get(parent(job.path)), self._directories.system(job.path).xattrs
+        above, xattrs = self._directories.holder(job.path), self._directories.system(job.path).xattrs
         read = read_again(name(job.path), above, job.entry, xattrs)
         if read is not None and read.chunks == job.entry.chunks:
             return

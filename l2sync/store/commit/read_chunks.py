@@ -6,7 +6,7 @@ import os
 from collections.abc import Callable, Iterable
 from typing import TypeAlias
 
-from l2sync.modtree import TreePath, chunk_hash, parent
+from l2sync.modtree import TreePath, chunk_hash
 from l2sync.modtree import name as last_name
 from l2sync.store.fs.chunker import READ
 from l2sync.store.fs.open_directories import Directories
@@ -48,7 +48,7 @@ def read_chunks(
 
 def _open(directories: Directories, path: TreePath, unreadable: Unreadable) -> int:
     try:
-        return os.open(last_name(path), READ, dir_fd=directories.get(parent(path)))
+        return os.open(last_name(path), READ, dir_fd=directories.holder(path))
     except OSError as error:
         unreadable(path, error)
         return -1

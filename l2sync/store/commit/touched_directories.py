@@ -8,7 +8,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Container, Mapping
 
-from l2sync.modtree import ROOT, Entry, Kind, TreePath, ancestors
+from l2sync.modtree import ROOT, Entry, Kind, TreePath, ancestors, has_copy_name, parent
 from l2sync.store.fs.file_handle import set_time
 from l2sync.store.fs.fsync import sync_directories
 from l2sync.store.fs.open_directories import Directories
@@ -69,6 +69,15 @@ class TouchedDirectories:
             known = row is not None and row.alive and without_ctime(row.signature) == now
             self._times[path] = signed_mtime(row.signature) if row is not None and known else None
         return directory
+
+    def enter_for(self, path: TreePath) -> int:
+        """As `enter`, for the directory in which the name of the file ``path`` is on disk, or is to be."""
+        directory = self.enter(parent(path))
+        if not has_copy_name(path):
+            return directory
+        holder = self._directories.holder(path, creating=True)
+        self.needs_full_sync |= holder != directory  # `sync` knows only the directories of the tree
+        return holder
 
     def _check(self, path: TreePath) -> None:
         checked = []

@@ -7,7 +7,7 @@ import stat
 
 import msgspec
 
-from l2sync.modtree import Entry, name, parent
+from l2sync.modtree import Entry, name
 from l2sync.store.fs.chunker import READ
 from l2sync.store.fs.file_handle import FileHandle, same_thing
 from l2sync.store.fs.open_directories import Directories
@@ -28,7 +28,7 @@ def part(entry: Entry, inode: int, batch: StagedBatch, directories: Directories)
     If a user has written something else, the copy keeps the attributes of the user's file. Raises Raced if another
     inode stands there or it is being changed; OSError.
     """
-    directory, child = directories.get(parent(entry.path)), name(entry.path)
+    directory, child = directories.holder(entry.path), name(entry.path)
     xattrs = directories.system(entry.path).xattrs
     source = os.open(child, READ, dir_fd=directory)
     try:
@@ -109,7 +109,7 @@ class SharedInodes:
         status = self._directories.stat(mate.path)
         if status is None or status.st_ino != shared:
             raise Raced
-        area, above = self._batch.at(mate.path), self._directories.get(parent(mate.path))
+        area, above = self._batch.at(mate.path), self._directories.holder(mate.path)
         put(self._links.stage(mate), area, name(mate.path), above, status)
         mate.inode = leader.inode
         self._ended.append(mate)

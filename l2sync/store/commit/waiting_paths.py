@@ -8,7 +8,7 @@ import time
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
-from l2sync.modtree import TreePath, name, parent
+from l2sync.modtree import TreePath, name
 from l2sync.store.fs.file_handle import FileHandle
 from l2sync.store.fs.in_use import has_writer
 from l2sync.store.fs.open_directories import Directories
@@ -68,7 +68,7 @@ class WaitingPaths:
 
 def _is_open(path: TreePath, directories: Directories) -> bool:
     try:
-        return has_writer(name(path), directories.get(parent(path)))
+        return has_writer(name(path), directories.holder(path))
     except OSError:
         return False
 
@@ -95,6 +95,6 @@ def _keep_database(wait: _Wait, directories: Directories) -> None:
     """
     newer = max(time.time_ns(), wait.blocked.mtime_ns + _LATER_NS)
     for path, seen in wait.database.items():
-        with contextlib.suppress(OSError, OverflowError), FileHandle(name(path), directories.get(parent(path))) as held:
+        with contextlib.suppress(OSError, OverflowError), FileHandle(name(path), directories.holder(path)) as held:
             if (held.status.st_ino, held.status.st_uid) == (seen.st_ino, seen.st_uid):
                 held.touch(max(newer, held.status.st_mtime_ns + _LATER_NS))

@@ -65,7 +65,7 @@ def _sync(path: TreePath, directories: Directories) -> bool:
         status = directories.stat(path)
         if status is None or not (stat.S_ISREG(status.st_mode) or stat.S_ISDIR(status.st_mode)):
             return status is None or stat.S_ISLNK(status.st_mode)  # a symbolic link is durable with its directory
-        fd = os.open(name(path) or b".", READ, dir_fd=directories.get(_above(path)))
+        fd = os.open(name(path) or b".", READ, dir_fd=directories.holder(path))
     except OSError as error:
         return error.errno in NOT_THERE
     try:

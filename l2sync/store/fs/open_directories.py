@@ -5,8 +5,9 @@ from __future__ import annotations
 import os
 from collections import OrderedDict
 
-from l2sync.modtree import ROOT, TreePath, name, parent, split_path
+from l2sync.modtree import ROOT, TreePath, has_copy_name, name, parent
 
+from .copy_area import holder_of_copy
 from .descriptor import Descriptor
 from .openat import DIRECTORY, NOT_THERE, Swapped, open_beneath, stat_beneath
 from .stat import signature
@@ -59,6 +60,16 @@ class Directories:
             directory = self._keep(step, self._step(step, directory))
         return directory
 
+    def holder(self, path: TreePath, creating: bool = False) -> int:
+        """Descriptor of the directory in which the name of ``path`` is on disk. Raises OSError, Swapped.
+
+        That is its parent, except for a conflict copy in the copy area. ``creating``: a file is about to be put there.
+        """
+        directory = self.get(parent(path))
+        if not has_copy_name(path):
+            return directory
+        return holder_of_copy(self.system(path), directory, name(path), creating and self._beneath.copies_aside)
+
     def _step(self, path: TreePath, above: int) -> int:
         """Open a directory by its name in the open directory above, whatever the path above leads to now."""
         system, rest = self._beneath.place(path)
@@ -102,8 +113,7 @@ class Directories:
         try:
             if (not path or not self._beneath.plain) and (status := self._beneath.top_status(path)) is not None:
                 return status
-            above, child = split_path(path)
-            return stat_beneath(self.get(above), child) if path else os.fstat(self._beneath.fd)
+            return stat_beneath(self.holder(path), name(path)) if path else os.fstat(self._beneath.fd)
         except OSError as error:
             if error.errno in NOT_THERE:
                 return None

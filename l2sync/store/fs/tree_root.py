@@ -9,7 +9,7 @@ from functools import cached_property
 from pathlib import Path
 
 from l2sync.modtree import PRIVATE, ROOT, TreePath, ancestors, covers, leads_to_private
-from l2sync.store.private_area import check_private, refusal
+from l2sync.store.private_area import COPIES, check_private, refusal
 
 from .descriptor import Descriptor, opened
 from .mount_table import serving_user
@@ -52,6 +52,15 @@ class System:
         with opened(self.open(PRIVATE, DIRECTORY)) as directory:
             return tells_every_change(directory)
 
+    @cached_property
+    def has_copy_area(self) -> bool:
+        """Whether the private directory has a copy area: see `copy_area`. Whoever makes or removes it sets this."""
+        try:
+            os.stat(COPIES, dir_fd=self.private, follow_symlinks=False)
+        except (FileNotFoundError, PermissionError):  # there is no private directory, or it isn't the agent's
+            return False
+        return True
+
     @property
     def nested(self) -> bool:
         """Whether the file system is mounted within the tree."""
@@ -90,6 +99,7 @@ class System:
         """Use this open private directory from now on. The caller has checked it."""
         self._private = Descriptor(private)
         self.private_inode = os.fstat(private).st_ino
+        vars(self).pop("has_copy_area", None)
 
     def only_look(self, elsewhere: int) -> None:
         """Leave no trace in the tree: use another open directory as the private one, and test nothing.
@@ -139,6 +149,10 @@ class Beneath:
         self._above: frozenset[TreePath] = frozenset()
         self.renew: Callable[[], None] = lambda: None
         """Reads the mounts again if they have changed. Called during long scans."""
+        self.copies_aside = False
+        """Whether new conflict copies go to the copy area."""
+        self.has_unscanned_copy = False
+        """Whether the area has a copy that only a scan of the whole tree finds, because no watcher reports it."""
 
     @property
     def fd(self) -> int:

@@ -7,8 +7,9 @@ from collections.abc import Iterable
 from datetime import UTC, datetime
 from typing import NamedTuple
 
-from l2sync.modtree import PRIVATE, TreePath, ancestors, parent
+from l2sync.modtree import PRIVATE, TreePath, ancestors, has_copy_name, parent
 from l2sync.modtree import name as last_name
+from l2sync.store.fs.copy_area import holder_of_copy
 from l2sync.store.fs.in_use import InUse, check_all_unused
 from l2sync.store.fs.openat import DIRECTORY, NOT_THERE, rename_beneath, sync_file_system
 from l2sync.store.fs.tree_root import Beneath, System
@@ -60,7 +61,9 @@ def _set_aside(beneath: System, paths: Iterable[TreePath]) -> tuple[bytes, dict[
         try:
             _make(beneath, target)
             with _Opened(beneath, parent(path)) as above, _Opened(beneath, target) as new:
-                _move_unused(last_name(path), above.fd, new.fd)
+                child = last_name(path)
+                holder = holder_of_copy(beneath, above.fd, child) if has_copy_name(path) else above.fd
+                _move_unused(child, holder, new.fd)
         except OSError as error:
             if error.errno in NOT_THERE:
                 continue

@@ -70,16 +70,16 @@ class Resolver:
                     if expected is None and directories.stat(path) is not None:
                         raise CannotResolve("there is a new file now: see l2sync conflicts -l")
                     _check_owner(directory, expected, seen[winner.path])
-                with _aside(batch, directory, [one for one in copies if one is not winner], seen) as others:
+                with _aside(batch, directories, [one for one in copies if one is not winner], seen) as others:
                     if winner is not standing:
-                        put(name(winner.path), directory, name(path), directory, expected, keep)
+                        put(name(winner.path), directories.holder(winner.path), name(path), directory, expected, keep)
                         done.changed += [path, winner.path]
-                for copy, spare, area in others:
+                for copy, holder, spare, area in others:
                     try:
                         dispose(spare, area, seen[copy.path], keep)
                         done.changed.append(copy.path)
                     except OSError:  # it can't be kept, for want of space for instance: it stays a conflict copy
-                        put_back(spare, area, name(copy.path), directory)
+                        put_back(spare, area, name(copy.path), holder)
                         done.left += 1
                 os.fsync(directory)
             if self._keeping is not None:
@@ -96,14 +96,15 @@ class Resolver:
         with Directories(self._beneath, fixed=True) as directories:
             for copy in copies:
                 self._seen(copy, directories)
-                done.changed += [copy.path, self._rename(copy.path, directories.get(parent(copy.path)))]
+                done.changed += [copy.path, self._rename(copy.path, directories)]
         return done
 
-    def _rename(self, copy: TreePath, directory: int) -> TreePath:
+    def _rename(self, copy: TreePath, directories: Directories) -> TreePath:
+        holder, directory = directories.holder(copy), directories.get(parent(copy))
         for number in range(1, _MOST_TRIES):
             path = settled_path(copy, number)
             try:
-                put(name(copy), directory, name(path), directory, None)
+                put(name(copy), holder, name(path), directory, None)
             except Raced:
                 continue
             os.fsync(directory)
@@ -115,7 +116,7 @@ class Resolver:
         status = directories.stat(entry.path)
         if status is None or not same_attributes(entry, status, directories.system(entry.path)):
             raise CannotResolve("it has changed meanwhile: see l2sync conflicts -l")
-        if has_writer(name(entry.path), directories.get(parent(entry.path))):
+        if has_writer(name(entry.path), directories.holder(entry.path)):
             raise CannotResolve(f"{display_path(entry.path)} is open for writing: try again when it is closed")
         return status
 
@@ -134,19 +135,19 @@ class Resolver:
 
 @contextmanager
 def _aside(
-    batch: StagedBatch, directory: int, copies: Iterable[Entry], seen: Mapping[TreePath, os.stat_result]
-) -> Iterator[list[tuple[Entry, bytes, int]]]:
+    batch: StagedBatch, directories: Directories, copies: Iterable[Entry], seen: Mapping[TreePath, os.stat_result]
+) -> Iterator[list[tuple[Entry, int, bytes, int]]]:
     """Move the copies to the staging area. They are moved back if that or the body fails."""
-    moved: list[tuple[Entry, bytes, int]] = []
+    moved: list[tuple[Entry, int, bytes, int]] = []
     try:
         for copy in copies:
-            spare, area = batch.fresh_name(), batch.at(copy.path)
-            set_aside(name(copy.path), directory, spare, area, seen[copy.path])
-            moved.append((copy, spare, area))
+            holder, spare, area = directories.holder(copy.path), batch.fresh_name(), batch.at(copy.path)
+            set_aside(name(copy.path), holder, spare, area, seen[copy.path])
+            moved.append((copy, holder, spare, area))
         yield moved
     except BaseException:
-        for copy, spare, area in moved:
-            put_back(spare, area, name(copy.path), directory)
+        for copy, holder, spare, area in moved:
+            put_back(spare, area, name(copy.path), holder)
         raise
 
 

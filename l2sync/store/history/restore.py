@@ -139,7 +139,7 @@ class _Restorer:
         if kept.kind is Kind.DIR:
             return self._provide(kept.path)
         made = self._provide(parent(kept.path))
-        directory = self._directories.get(parent(kept.path))
+        directory = self._directories.holder(kept.path, creating=True)
         standing = self._directories.stat(kept.path)
         if standing is not None and kind_of(standing) is Kind.DIR:
             raise CannotRestore("there is a directory now: move it away first")

@@ -213,6 +213,11 @@ class Index(Database):
         found = self._db.execute("SELECT path FROM entry WHERE kind<>0 AND path>? AND path<?", _span(under))
         return [TreePath(path) for (path,) in found]
 
+    def alive_with(self, part: bytes) -> list[TreePath]:
+        """Every existing path that contains these bytes."""
+        found = self._db.execute("SELECT path FROM entry WHERE instr(path, ?) AND kind<>0", (part,))
+        return [TreePath(path) for (path,) in found]
+
     def children(self, directory: TreePath) -> dict[TreePath, bytes]:
         """Signatures of the existing children of a directory. Deeper paths are skipped, not read."""
         start, high = (directory + b"/", directory + b"0") if directory else (b"\0", b"\xff" * 256)

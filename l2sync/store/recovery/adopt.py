@@ -66,7 +66,7 @@ def _came_home(child: bytes, area: int, path: TreePath, known: Row | None, direc
             (mode, *owner), (before, *whose) = owner_of(os.fstat(home)), seen
             if owner != whose or mode & ~before:
                 return False
-        put_back(child, area, name(path), home)
+        put_back(child, area, name(path), directories.holder(path, creating=True))
     except OSError:
         return False
     return True

@@ -82,7 +82,7 @@ class Finishing:
         if not takers:
             return
         if entry.deleted:
-            batch, directory = self._aside(), self._directories.get(parent(entry.path))
+            batch, directory = self._aside(), self._directories.holder(entry.path)
             take(name(entry.path), directory, batch.fresh_name(), batch.at(entry.path), status)
         else:
             for taker in takers:
@@ -115,7 +115,7 @@ class Finishing:
         elif before is not None and row is not None and self._half_file(entry, before, row, status):
             if not self._inplace.file(before, entry) or status.st_nlink != self._names(before):
                 return
-            with FileHandle(name(entry.path), self._directories.get(parent(entry.path)), status) as held:
+            with FileHandle(name(entry.path), self._directories.holder(entry.path), status) as held:
                 held.give(entry, self._beneath.system(entry.path).xattrs)
 
     def _end_directory(self, entry: Entry, before: Entry | None, status: os.stat_result) -> None:

@@ -5,7 +5,6 @@ The mount point of a missing disk is another directory.
 
 from __future__ import annotations
 
-import ctypes
 import os
 import struct
 from dataclasses import dataclass
@@ -13,16 +12,11 @@ from functools import lru_cache
 from pathlib import Path
 
 from l2sync.store.fs.descriptor import opened
+from l2sync.store.fs.statx import birth_time, statx
 
-_EMPTY_PATH = 0x1000
-_DONT_SYNC = 0x4000
-_BIRTH = 0x800
 _INODE = 0x100
-_Statx = ctypes.c_char * 256
-_INODE_AT, _BIRTH_AT, _DEVICE_AT = 32, 80, 136
+_INODE_AT, _DEVICE_AT = 32, 136
 """Offsets of these fields in a ``struct statx``."""
-
-_libc = ctypes.CDLL(None, use_errno=True)
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,7 +63,7 @@ class RootId:
 def identity_at(place: Path) -> tuple[int, int]:
     """Device and inode of a path, without asking a program that serves it (FUSE). Raises OSError."""
     with opened(os.open(place, os.O_PATH | os.O_CLOEXEC)) as fd:
-        found = _statx(fd, _INODE)
+        found = statx(fd, _INODE)
     (inode,), device = struct.unpack_from("Q", found, _INODE_AT), struct.unpack_from("II", found, _DEVICE_AT)
     return os.makedev(*device), int(inode)
 
@@ -79,21 +73,3 @@ def file_identity(place: Path) -> tuple[int, int]:
     # O_PATH, because to close another descriptor would end the locks that SQLite has on the file
     with opened(os.open(place, os.O_PATH | os.O_CLOEXEC)) as fd:
         return os.fstat(fd).st_ino, birth_time(fd)
-
-
-def birth_time(fd: int) -> int:
-    """Birth time of an open file, in ns since 1970; 0 if the file system doesn't say. Raises OSError."""
-    found = _statx(fd, _BIRTH)
-    if not struct.unpack_from("I", found)[0] & _BIRTH:
-        return 0
-    seconds, nanoseconds = struct.unpack_from("qI", found, _BIRTH_AT)
-    return int(seconds) * 1_000_000_000 + int(nanoseconds)
-
-
-def _statx(fd: int, wanted: int) -> ctypes.Array[ctypes.c_char]:
-    """A ``struct statx`` of an open file, without asking a server. Raises OSError."""
-    found = _Statx()
-    if _libc.statx(fd, b"", _EMPTY_PATH | _DONT_SYNC, wanted, found) != 0:
-        code = ctypes.get_errno()
-        raise OSError(code, os.strerror(code))
-    return found

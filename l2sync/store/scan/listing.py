@@ -5,9 +5,21 @@ from __future__ import annotations
 import os
 import stat
 from collections.abc import Iterator
+from itertools import chain
 from typing import TypeAlias
 
-from l2sync.modtree import PRIVATE, TOO_LONG, TreePath, child_path, covers, is_too_long, leads_to_private
+from l2sync.modtree import (
+    PRIVATE,
+    TOO_LONG,
+    TreePath,
+    child_path,
+    covers,
+    has_copy_name,
+    is_too_long,
+    leads_to_private,
+    split_path,
+)
+from l2sync.store.fs.copy_area import has_child, holder_of_copy, open_folder
 from l2sync.store.fs.openat import DIRECTORY, Swapped
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.ignore.matcher import IgnoreMatcher
@@ -16,6 +28,7 @@ from l2sync.store.root.marker import moved_private
 from .conclusions import Conclusions
 
 _RESERVED = f"it is not synced: file systems that ignore case treat its name as {PRIVATE.decode()}"
+_SHADOWED = "a conflict copy in .l2sync/conflicts has this name: rename or remove the file in the tree"
 
 Owned: TypeAlias = tuple[int, int, int, int, int]
 """Device, inode, mode, user and group of a directory."""
@@ -63,6 +76,29 @@ class Listing:
             raise Swapped(os.fsdecode(path))
         return fd
 
+    def names(self, path: TreePath, fd: int) -> Names:
+        """The names in an open directory, with those of its conflict copies in the copy area. Raises OSError."""
+        folder = open_folder(self._beneath.system(path), fd)
+        if folder is None:
+            return names_in(fd)
+        copies = {name for name, directory in names_in(folder) if has_copy_name(name) and not directory}
+        return chain(((name, False) for name in copies), (one for one in names_in(fd) if one[0] not in copies))
+
+    def holder(self, copy: TreePath, directory: int) -> int:
+        """The open directory that holds a conflict copy of ``directory`` on disk.
+
+        If both the copy area and the tree have the name, the file in the tree is left out.
+        """
+        _, name = split_path(copy)
+        try:
+            holder = holder_of_copy(self._beneath.system(copy), directory, name)
+            if holder != directory and has_child(directory, name):
+                self._conclusions.leave_out(copy, _SHADOWED)
+        except OSError as error:
+            self._conclusions.note_error(copy, error)
+            return directory
+        return holder
+
     def children(self, path: TreePath, fd: int, names: Names) -> Iterator[tuple[TreePath, os.stat_result]]:
         """The children of an open directory that have these names, with their status. Raises OSError."""
         prefix = path + b"/" if path else b""
@@ -82,7 +118,7 @@ class Listing:
                         self._conclusions.leave_out(child, _RESERVED)
                     continue
                 top = None if self._beneath.plain else self._beneath.top_status(child)
-                status = top or _lstat(name, fd)
+                status = top or _lstat(name, self.holder(child, fd) if has_copy_name(name) else fd)
                 replaced = stat.S_ISDIR(status.st_mode) != directory  # since its name was read
                 if self.is_private(status) or (replaced and self._ignore(child, not directory)):
                     self._conclusions.skip(child)

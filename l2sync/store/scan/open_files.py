@@ -11,7 +11,7 @@ from collections.abc import Callable, Set
 from typing import NamedTuple
 
 from l2sync.base.bounded_dict import BoundedDict
-from l2sync.modtree import Kind, TreePath, name, parent
+from l2sync.modtree import Kind, TreePath, name
 from l2sync.store.fs.chunker import READ
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.stat import is_regular, signed_ctime, signed_inode, signed_size
@@ -100,9 +100,7 @@ class OpenFiles:
             status = directories.stat(path)
             if status is None and self._is_log(path):
                 self._logs[path] = self._logs[path] or time.monotonic_ns()
-            elif (
-                status is None or not is_regular(status) or _birth_if_open(path, directories.get(parent(path))) is None
-            ):
+            elif status is None or not is_regular(status) or _birth_if_open(path, directories.holder(path)) is None:
                 del self._logs[path]
         except OSError:
             del self._logs[path]

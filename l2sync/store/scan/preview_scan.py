@@ -8,7 +8,7 @@ import tempfile
 from dataclasses import dataclass
 from pathlib import Path
 
-from l2sync.modtree import Entry, Observation, TreePath, unpack_entry
+from l2sync.modtree import Entry, Observation, TreePath, has_copy_name, unpack_entry
 from l2sync.store.fs.openat import DIRECTORY
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.ignore.matcher import IgnoreMatcher
@@ -57,6 +57,8 @@ def glance(root: Path, index: Path, options: TreeOptions, author: str | None = N
                 found.unreadable | unnamed | dict.fromkeys(found.unsettled, "it is being changed at this moment")
             )
             lost = not known and os.path.lexists(os.path.join(os.fsencode(root), MARKER))
+            # The copy area is in the private directory, which a preview doesn't open.
+            seen = [one for one in seen if not (options.copies_aside and one.deleted and has_copy_name(one.path))]
             return PreviewScan(known, seen, own.replica, passed_over, lost)
         finally:
             own.close()

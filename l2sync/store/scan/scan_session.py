@@ -10,6 +10,7 @@ from l2sync.modtree import Entry, Kind, Observation, TreePath, ancestors
 from l2sync.store.fs.fsync import make_durable
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.tree_root import Beneath
+from l2sync.store.history.copy_placement import place_all_copies, place_copies
 from l2sync.store.history.versions import Versions
 from l2sync.store.ignore.matcher import IgnoredDirectories, IgnoreMatcher
 from l2sync.store.index.index import Index
@@ -109,6 +110,7 @@ class ScanSession:
         noted = self._recorded(found, beneath)
         if blind is not None:
             self._index.set_blind(blind)
+            place_all_copies(beneath, self._index, (path for path, (_, seen) in self.seen.items() if not seen.deleted))
         return noted
 
     def at(
@@ -281,6 +283,7 @@ class ScanSession:
         fresh = found.observations
         if self.receive:
             fresh = [seen for seen in fresh if self.seen.get(seen.path) != found.signatures[seen.path]]
+        place_copies(beneath, found.signatures)
         make_durable(fresh, beneath)
         self.seen.update(found.signatures)
         self._index.set_signatures(found.refreshed)

@@ -13,6 +13,7 @@ from l2sync.modtree import (
     TreePath,
     ancestors,
     directories_above,
+    has_copy_name,
     parent,
 )
 from l2sync.store.fs.open_directories import Directories
@@ -24,7 +25,7 @@ from l2sync.store.index.index import Index, Row
 
 from .changed_paths import ChangedPaths
 from .conclusions import Conclusions
-from .listing import Listing, Names, Owned, names_in, owned
+from .listing import Listing, Names, Owned, owned
 from .missing_set import MissingCheck, MissingSet
 from .scan_options import ScanOptions
 from .scan_result import ScanResult
@@ -115,6 +116,7 @@ class Scanner:
         return self._done()
 
     def _scan_paths(self, paths: Iterable[TreePath], directories: Directories) -> None:
+        self._conclusions.found.too_little |= self._beneath.has_unscanned_copy
         wanted = {path for path in paths if not self._listing.leaves_out(path)}
         listed = {path for path in wanted if path not in self._attributes_only}
         tops = {path for path in wanted if path == ROOT or parent(path) not in listed}
@@ -317,7 +319,7 @@ class Scanner:
         if meets_rules and self._missing_check is None and path in self._known:
             self._conclusions.found.too_little = True
         self._index_empty_here = self._nothing_known_in(path)
-        names = names_in(fd) if directory.names is None else directory.names
+        names = self._listing.names(path, fd) if directory.names is None else directory.names
         listing = self._listing.children(path, fd, names)
         while some := self._next(listing):
             self._read_ahead([child for child, _ in some])
@@ -378,6 +380,8 @@ class Scanner:
                 self._missing(path)
                 self._kind_changed.add(path)
             return
+        if has_copy_name(path) and directory >= 0:
+            directory = self._listing.holder(path, directory)
         sig = signature(status)
         if self._known.get(path) == sig and not self._conclusions.reported_otherwise(path):
             return

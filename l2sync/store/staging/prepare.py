@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from itertools import accumulate
 from typing import TypeVar
 
-from l2sync.modtree import Chunk, Entry, Kind, TreePath, chunk_hash, is_zeros, name, parent
+from l2sync.modtree import Chunk, Entry, Kind, TreePath, chunk_hash, is_zeros, name
 from l2sync.store.fs.chunker import READ
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.stat import same_content
@@ -185,7 +185,7 @@ class Preparation:
                 if step:
                     yield  # small files are copied without a pause
                 try:
-                    fd = os.open(name(path), READ, dir_fd=self._directories.get(parent(path)))
+                    fd = os.open(name(path), READ, dir_fd=self._directories.holder(path))
                 except OSError:
                     break
                 self._copy_from(fd, some, chunks, taking)

@@ -15,6 +15,7 @@ from collections.abc import Callable
 from typing import TypeAlias
 
 from l2sync.modtree import Entry, Kind, TreePath, conflict_path
+from l2sync.store.fs.copy_area import rescue_as_copy
 from l2sync.store.fs.file_handle import FileHandle, same_thing
 from l2sync.store.fs.in_use import check_unused
 from l2sync.store.fs.openat import RENAME_EXCHANGE, RENAME_NOREPLACE, rename_beneath
@@ -180,7 +181,7 @@ def _put_beside(aside: bytes, area: int, child: bytes, directory: int) -> None:
     status = os.stat(aside, dir_fd=area, follow_symlinks=False)
     version = (status.st_ino, status.st_ctime_ns)
     copy = conflict_path(Entry(path=TreePath(child), kind=Kind.FILE, mtime_ns=status.st_mtime_ns, dot=version))
-    rename_beneath(aside, area, copy, directory, RENAME_NOREPLACE)
+    rescue_as_copy(aside, area, copy, directory)
 
 
 def _inode(child: bytes, directory: int) -> tuple[int, int]:

@@ -35,8 +35,10 @@ NAMES_IN = {
     "directories": {"rmdir"},  # takes what is empty only
     "deferred_free": {"unlink"},  # what placing has judged, in our own area
     "quarantine": {"rename_beneath", "mkdir"},  # an administrator's: all that stands there, whatever it is
+    "copy_area": {"rename_beneath", "mkdir"},  # from our own area, to free names only; folders in the copy area
     # The rest is in the private directory, where nobody else has names.
     "staging": {"mkdir", "unlink", "rmdir", "write_files"},
+    "copy_placement": {"rename_beneath", "rmdir"},
     "content_sources": {"unlink"},
     "copy": {"symlink", "unlink"},
     "versions": {"rename_beneath", "mkdir", "unlink", "rmdir"},
