@@ -35,10 +35,12 @@ from l2sync.store.staging.swap import Keep, Raced, put, put_if_free, take
 
 from .content_sources import ContentSources
 from .directories import NOT_EMPTY, CommitDirectories, Unsynced
+from .hidden_directories import HiddenDirectories
 from .job import Job
 from .link_plan import LinkPlan
 from .new_files import NewFiles
 from .outcomes import Blocked, CommitResult, Outcomes
+from .pointer_order import PointerOrder
 from .precondition import Precondition, PreconditionCheck
 from .touched_directories import TouchedDirectories
 from .unshare import SharedInodes
@@ -78,6 +80,8 @@ class Applier:
             beneath, self._directories, self._parents, self._jobs, self._wanted_directories, note
         )
         self._new_files = NewFiles(batch)
+        self._order = PointerOrder(())
+        self._hidden = HiddenDirectories(batch, self._directories, self._outcomes, ())
         self._records: list[tuple[Entry, bytes]] = []
         self.refreshed: dict[TreePath, bytes] = {}
         """New signatures of files that stay as they are, but whose number of links has changed."""
@@ -123,29 +127,7 @@ class Applier:
             self._plan()
             # Before anything is put into them, because that changes their times and signatures.
             self._check_directories()
-            standing = [job for job in self._outcomes.in_order() if job.entry.kind not in (Kind.DIR, Kind.TOMBSTONE)]
-            placed = [job for job in standing if not self._links.follows(job)]
-            following = [job for job in standing if self._links.follows(job)]
-            # Content is durable in the staging area before any name changes: a crash leaves no half file.
-            self._outcomes.each(placed, self.supply)
-            self._batch.sync()
-            self._outcomes.each(
-                (job for job in self._outcomes.in_order() if job.entry.kind is Kind.DIR), self.make_directory
-            )
-            # Files that replace a directory wait until what was in the directory is removed.
-            late = [job for job in placed if job.before is not None and job.before.kind is Kind.DIR]
-            taken = self._new_files.place(self._written.enter)
-            self._jobs.update((job.path, job) for job in taken)
-            self._outcomes.each(taken + self._place_new([job for job in placed if job not in late]), self.place)
-            # Other agents on this machine may wait for a core to put the same batch in place. They go before our own
-            # bookkeeping.
-            os.sched_yield()
-            # Hard links come before deletions, so that a renamed link is never missing under both names.
-            soon, later = self._following(following, late)
-            self._outcomes.each(soon, self._follow)
-            self._outcomes.each((job for job in reversed(self._outcomes.in_order()) if job.entry.deleted), self._remove)
-            self._outcomes.each(late, self.place)
-            self._outcomes.each(later, self._follow)
+            self._change_names()
             SharedInodes(self._outcomes, self._sources, self._links, self._batch, self._directories).separate()
             # Directories get their attributes last and from the deepest up, because every change in them sets their
             # times.
@@ -167,6 +149,62 @@ class Applier:
             self._refresh()
         return self._result, self._records
 
+    def _change_names(self) -> None:
+        """Make, replace and remove all names."""
+        jobs = self._outcomes.in_order()
+        standing = [job for job in jobs if job.entry.kind not in (Kind.DIR, Kind.TOMBSTONE)]
+        # Content is durable in the staging area before any name changes: a crash leaves no half file.
+        self._outcomes.each((job for job in standing if not self._links.follows(job)), self.supply)
+        self._batch.sync()
+        if self._order.needed:
+            self._hidden = HiddenDirectories(self._batch, self._directories, self._outcomes, jobs)
+        with contextlib.closing(self._hidden):
+            self._outcomes.each((job for job in jobs if job.entry.kind is Kind.DIR), self.make_directory)
+            if self._order.needed:
+                self._pointers_last()
+            else:
+                self._in_path_order(standing)
+
+    def _in_path_order(self, standing: list[Job]) -> None:
+        placed = [job for job in standing if not self._links.follows(job)]
+        following = [job for job in standing if self._links.follows(job)]
+        # Files that replace a directory wait until what was in the directory is removed.
+        late = [job for job in placed if job.was_directory]
+        self._place_all([job for job in placed if not job.was_directory])
+        # Other agents on this machine may wait for a core to put the same batch in place. They go before our own
+        # bookkeeping.
+        os.sched_yield()
+        # Hard links come before deletions, so that a renamed link is never missing under both names.
+        soon, later = self._following(following, late)
+        self._outcomes.each(soon, self._follow)
+        self._outcomes.each((job for job in reversed(self._outcomes.in_order()) if job.entry.deleted), self._remove)
+        self._outcomes.each(late, self.place)
+        self._outcomes.each(later, self._follow)
+
+    def _pointers_last(self) -> None:
+        early, ordered = self._order.steps(self._jobs, self._hidden.top_of, self._links)
+        following = [job for job in early if self._links.follows(job) and not job.entry.deleted]
+        self._place_all([job for job in early if not self._links.follows(job) and not job.entry.deleted])
+        self._outcomes.each(following, self._follow)
+        self._outcomes.each((job for job in early if job.entry.deleted), self._remove)
+        if self._hidden.top_of:
+            self._written.sync()  # else a power failure could leave a revealed directory half filled
+        for job in ordered:
+            if job.entry.kind is Kind.DIR:
+                self._outcomes.each([job], self._reveal)
+                self._hidden.drop(job.path)
+            elif job.entry.deleted:
+                self._outcomes.each([job], self._remove)
+            else:
+                self._outcomes.each(self._place_new([job]), self._follow)
+        os.sched_yield()
+
+    def _place_all(self, jobs: list[Job]) -> None:
+        """Put these jobs' targets in place, and the new files that need no job."""
+        taken = self._new_files.place(self._written.enter)
+        self._jobs.update((job.path, job) for job in taken)
+        self._outcomes.each(taken + self._place_new(jobs), self.place)
+
     # --- beginning --------------------------------------------------------------------------------
 
     def _make_jobs(self, targets: Iterable[Target]) -> None:
@@ -175,7 +213,9 @@ class Applier:
         rows = self._index.rows(paths)
         self._parents.update(rows)
         self._parents.update(self._index.rows(directories_above(paths) - paths))
-        for entry in self._new_files.take(entries, rows):
+        self._order = PointerOrder(entries)
+        ordered = {entry.path for entry in entries if self._order.concerns(entry)} if self._order.needed else ()
+        for entry in self._new_files.take(entries, rows.keys() | ordered if ordered else rows):
             row = rows.get(entry.path)
             known = None if row is None else row.entry()
             before = None if known is None or known.deleted else known
@@ -207,7 +247,7 @@ class Applier:
     def _check_directories(self) -> None:
         """Check the preconditions of directories first: changes inside a directory change its signature."""
         for job in self._outcomes.in_order():
-            if job.entry.kind is Kind.DIR or (job.before is not None and job.before.kind is Kind.DIR):
+            if job.entry.kind is Kind.DIR or job.was_directory:
                 self._outcomes.attempt(job, self._check_directory)
 
     def _check_directory(self, job: Job) -> None:
@@ -259,6 +299,9 @@ class Applier:
             self._written.needs_full_sync |= job.before is None
             self._commit_directories.narrow(job)
             return
+        if self._hidden.hides(job):
+            self._hidden.make(job)
+            return
         directory = self._written.enter(parent(job.path))
         if job.status is not None and not self._may_proceed(job):
             return
@@ -269,9 +312,14 @@ class Applier:
             job.status = None
         self._commit_directories.make(job, directory, self._keep(job))
 
+    def _reveal(self, job: Job) -> None:
+        directory = self._written.enter(parent(job.path))
+        if job.status is None or self._may_proceed(job):
+            self._hidden.reveal(job, directory, self._keep(job))
+
     def place(self, job: Job) -> None:
         """Put one target in place, whatever stands there. Raises OSError or Raced."""
-        was_directory = job.before is not None and job.before.kind is Kind.DIR
+        was_directory = job.was_directory
         if not was_directory and not self._may_proceed(job):
             return
         if was_directory and any(covers(job.path, path) for path in self._outcomes.blocked):
@@ -318,7 +366,7 @@ class Applier:
         waiting = {job.path for job in late}
 
         def waits(job: Job) -> bool:
-            return self._links.leader(job) in waiting or (job.before is not None and job.before.kind is Kind.DIR)
+            return self._links.leader(job) in waiting or job.was_directory
 
         return [job for job in jobs if not waits(job)], [job for job in jobs if waits(job)]
 
@@ -351,7 +399,7 @@ class Applier:
             held.give(job.entry, self._beneath.system(job.path).xattrs)
 
     def _remove(self, job: Job) -> None:
-        was_directory = job.before is not None and job.before.kind is Kind.DIR
+        was_directory = job.was_directory
         if not was_directory and not self._may_proceed(job):
             return
         directory = self._written.enter_for(job.path)

@@ -71,6 +71,8 @@ class ContentSources:
         self._directories = directories
         self._jobs = jobs
         self._leaving: dict[bytes, list[TreePath]] = {}
+        self._movable: dict[tuple[bytes, int], list[TreePath]] = {}
+        """The same paths by content and time, the first one last. Each is taken out when its inode is linked."""
         self.linked: dict[TreePath, Job] = {}
         """Files whose inode is also linked to a new name, with the job of that name.
 
@@ -79,6 +81,9 @@ class ContentSources:
         for job in jobs.values():
             if job.before is not None and job.before.chunks and not same_content(job.entry, job.before):
                 self._leaving.setdefault(job.before.chunks, []).append(job.path)
+                self._movable.setdefault((job.before.chunks, job.before.mtime_ns), []).append(job.path)
+        for paths in self._movable.values():
+            paths.reverse()
 
     def supply(self, job: Job) -> bool:
         """Stage the file, link or device for the job's path.
@@ -110,9 +115,11 @@ class ContentSources:
     def link_leaving(self, job: Job) -> bool:
         """Link the inode of a file that this commit removes or replaces, so that a rename copies nothing."""
         entry, area, system = job.entry, self._batch.at(job.path), self._directories.system(job.path)
-        for path in self._leaving.get(entry.chunks, ()):
+        paths = self._movable.get((entry.chunks, entry.mtime_ns), [])
+        for at in reversed(range(len(paths))):
+            path = paths[at]
             giver = self._jobs.get(path)
-            if giver is None or giver.row is None or path in self.linked:
+            if giver is None or giver.row is None:
                 continue  # its job has ended, so the file stays: two separate paths must not share an inode
             if self._directories.system(path) is not system:
                 continue  # hard links don't cross file systems: it is copied
@@ -131,7 +138,7 @@ class ContentSources:
                     held.link(staged, area)
             except Swapped:
                 continue
-            self.linked[path] = job
+            self.linked[paths.pop(at)] = job
             job.staged, job.inode = staged, status.st_ino
             return True
         return False

@@ -38,6 +38,11 @@ class Job:
         self.path = self.entry.path
 
     @property
+    def was_directory(self) -> bool:
+        """Whether the index has a directory at the path."""
+        return self.before is not None and self.before.kind is Kind.DIR
+
+    @property
     def keeps_content(self) -> bool:
         """Whether only attributes change."""
         before = self.before

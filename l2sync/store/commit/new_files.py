@@ -30,7 +30,7 @@ class NewFiles:
         """Both by directory and name."""
 
     def take(self, entries: list[Entry], known: Container[TreePath]) -> list[Entry]:
-        """Take the new files among a commit's entries, and return the others. ``known``: the paths in the index."""
+        """Take the new files among a commit's entries, and return the others. ``known``: paths to leave."""
         if len(entries) < MIN_ENTRIES or not self._batch.beneath.plain:
             return entries
         others, files, area = [], self._batch.files, self._batch.fd

@@ -86,6 +86,10 @@ class Outcomes:
         except (Paused, sqlite3.Error):
             raise
         except OSError as error:
+            if error.errno in NOT_THERE and parent(job.path) in self.blocked:
+                self.blocked[job.path] = self.blocked[parent(job.path)]  # an open file is where its directory is to be
+                self.fail(job, IN_USE)
+                return
             self.broken_off.append(job.entry)
             top = self._on(job.path)
             if top is None:

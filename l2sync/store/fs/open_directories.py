@@ -30,6 +30,8 @@ class Directories:
         self._fixed = fixed
         self._open: OrderedDict[bytes, Descriptor] = OrderedDict()
         self._inodes: dict[bytes, tuple[int, int]] = {}
+        self.diverted: dict[TreePath, tuple[bytes, int]] = {}
+        """Directories that are not at their paths yet: each one's name in another open directory. Needs ``fixed``."""
 
     def __enter__(self) -> Directories:
         return self
@@ -73,7 +75,8 @@ class Directories:
     def _step(self, path: TreePath, above: int) -> int:
         """Open a directory by its name in the open directory above, whatever the path above leads to now."""
         system, rest = self._beneath.place(path)
-        fd = open_beneath(above, name(path), DIRECTORY) if rest else system.open(rest, DIRECTORY)
+        child, above = self.diverted.get(path) or (name(path), above)
+        fd = open_beneath(above, child, DIRECTORY) if rest else system.open(rest, DIRECTORY)
         status = os.fstat(fd)
         found = status.st_dev, status.st_ino
         if self._inodes.setdefault(path, found) != found:

@@ -12,6 +12,7 @@ import contextlib
 import os
 import stat
 from collections.abc import Iterable, Mapping
+from functools import cached_property
 
 from l2sync.modtree import ROOT, Entry, Kind, Order, TreePath, may_follow, name, parent
 from l2sync.store.commit.in_place import InPlace
@@ -78,7 +79,9 @@ class Finishing:
             return
         if row.entry().version.compare(entry.version) is not Order.BEFORE:
             return
-        takers = [path for path in self._entries if self._has_taken(path, entry.path, status)]
+        takers = [
+            path for path in self._names_by_inode.get(status.st_ino, ()) if self._has_taken(path, entry.path, status)
+        ]
         if not takers:
             return
         if entry.deleted:
@@ -87,6 +90,17 @@ class Finishing:
         else:
             for taker in takers:
                 part(self._entries[taker], status.st_ino, self._aside(), self._directories)
+
+    @cached_property
+    def _names_by_inode(self) -> dict[int, list[TreePath]]:
+        """The journaled files that have several names on disk."""
+        found: dict[int, list[TreePath]] = {}
+        for path, entry in self._entries.items():
+            with contextlib.suppress(OSError):
+                status = self._directories.stat(path) if entry.kind is Kind.FILE else None
+                if status is not None and status.st_nlink > 1:
+                    found.setdefault(status.st_ino, []).append(path)
+        return found
 
     def _has_taken(self, path: TreePath, giver: TreePath, status: os.stat_result) -> bool:
         if path == giver or self._entries[path].kind is not Kind.FILE:

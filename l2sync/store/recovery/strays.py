@@ -14,6 +14,7 @@ from collections.abc import Collection
 from itertools import chain
 
 from l2sync.modtree import name
+from l2sync.store.commit.hidden_directories import HIDDEN
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.openat import DIRECTORY
 from l2sync.store.fs.stat import signature, without_ctime
@@ -51,6 +52,8 @@ def rescue(index: Index, beneath: Beneath, busy: Collection[str] = ()) -> set[st
 
 def _is_ours(child: bytes, area: int, sizes: Collection[int], known: Collection[bytes]) -> bool:
     """Whether the agent has staged this, or a commit was meant to replace it. Raises OSError."""
+    if child.startswith(HIDDEN):
+        return True
     status = os.stat(child, dir_fd=area, follow_symlinks=False)
     if stat.S_ISDIR(status.st_mode):
         with opened(os.open(child, DIRECTORY, dir_fd=area)) as fd:

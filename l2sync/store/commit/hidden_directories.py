@@ -1,0 +1,116 @@
+"""Builds a renamed directory in the staging area, so that it appears in one step and complete (decision 125)."""
+
+from __future__ import annotations
+
+import contextlib
+import shutil
+from collections.abc import Iterable
+
+from l2sync.modtree import ROOT, Kind, TreePath, name, parent
+from l2sync.store.fs.file_handle import make
+from l2sync.store.fs.in_use import check_unused
+from l2sync.store.fs.open_directories import Directories
+from l2sync.store.fs.openat import RENAME_NOREPLACE, rename_beneath
+from l2sync.store.fs.stat import kind_of
+from l2sync.store.history.quarantine import bring_aside
+from l2sync.store.staging.staging import StagedBatch
+from l2sync.store.staging.swap import Keep, put
+
+from .job import Job
+from .outcomes import Outcomes
+
+HIDDEN = b"hidden-"
+"""Begins the name of such a directory in the staging area. No user has had access to it, so it may be removed."""
+MAX_DEPTH = 200
+"""Limit of the levels in a hidden directory, because its removal is recursive. A deeper one is filled in place."""
+
+
+class HiddenDirectories:
+    """The new directories of one commit that are pointers. While one is hidden, its path leads to the staging area."""
+
+    def __init__(self, batch: StagedBatch, directories: Directories, outcomes: Outcomes, jobs: Iterable[Job]) -> None:
+        """``jobs``: parents first, with the status of directories. Empty if the commit has no pointer."""
+        self._batch = batch
+        self._directories = directories
+        self._outcomes = outcomes
+        self._members: dict[TreePath, list[Job]] = {}
+        self._staged: dict[TreePath, tuple[bytes, int]] = {}
+        """Name and area of each directory that is hidden now."""
+        self.top_of: dict[TreePath, TreePath] = {}
+        """For each path in a hidden directory, and for that directory itself: the directory."""
+        for job in jobs:
+            top = None if job.path == ROOT else self.top_of.get(parent(job.path))
+            if top is not None:
+                self._members[top].append(job)
+                self.top_of[job.path] = top
+            elif _is_new_pointer(job):
+                self._members[job.path], self.top_of[job.path] = [], job.path
+        for top, members in list(self._members.items()):
+            if any(job.path.count(b"/", len(top)) > MAX_DEPTH for job in members):
+                self._give_up(top)
+
+    def hides(self, job: Job) -> bool:
+        """Whether the job's directory is to be made by `make`."""
+        return job.path in self._members
+
+    def make(self, job: Job) -> None:
+        """Make the directory in the staging area, with its owner and mode. Raises InUse, OSError."""
+        try:
+            if job.status is not None:
+                check_unused(name(job.path), self._directories.get(parent(job.path)), job.status)
+            staged, area = HIDDEN + self._batch.fresh_name(), self._batch.at(job.path)
+            made = make(job.entry, staged, area, self._directories.system(job.path).xattrs)
+        except BaseException:
+            self._give_up(job.path)
+            raise
+        self._staged[job.path] = staged, area
+        self._directories.hold(job.path, made)
+        self._directories.diverted[job.path] = staged, area
+        job.staged, job.made = staged, True
+
+    def reveal(self, job: Job, directory: int, keep: Keep | None) -> None:
+        """Give the directory its name, in place of the file ``job.status``. Raises OSError, Raced."""
+        staged, area = self._staged[job.path]
+        if job.status is None:
+            put(staged, area, name(job.path), directory, None)
+        else:
+            # The exchange may bring a user's directory here, so this name must not say that it is ours.
+            rename_beneath(staged, area, spare := self._batch.fresh_name(), area, RENAME_NOREPLACE)
+            try:
+                put(spare, area, name(job.path), directory, job.status, keep)
+            except Exception:
+                with contextlib.suppress(OSError):
+                    bring_aside(self._directories.system(job.path), area, spare, name(job.path))
+                raise
+        del self._staged[job.path], self._directories.diverted[job.path]
+
+    def drop(self, top: TreePath) -> None:
+        """Remove a directory that could not get its name, and end the jobs in it: their entries are sent again."""
+        if top not in self._staged:
+            return
+        members = {job.path for job in self._members[top]}
+        self._outcomes.ended[:] = [job for job in self._outcomes.ended if job.path not in members]
+        for job in self._members[top]:
+            if job.path in self._outcomes.jobs:
+                self._outcomes.change(job)
+        self._remove(top)
+
+    def close(self) -> None:
+        """Remove the directories that are still hidden, because the commit has ended early."""
+        for top in list(self._staged):
+            self._remove(top)
+
+    def _remove(self, top: TreePath) -> None:
+        staged, area = self._staged.pop(top)
+        del self._directories.diverted[top]
+        self._directories.forget(top)
+        shutil.rmtree(staged, ignore_errors=True, dir_fd=area)
+
+    def _give_up(self, top: TreePath) -> None:
+        for path in (top, *(job.path for job in self._members.pop(top))):
+            del self.top_of[path]
+
+
+def _is_new_pointer(job: Job) -> bool:
+    stands = job.status is not None and kind_of(job.status) is Kind.DIR
+    return job.entry.kind is Kind.DIR and job.entry.is_pointer and not stands

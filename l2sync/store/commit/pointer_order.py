@@ -1,0 +1,158 @@
+"""Orders the steps of a commit that has pointers: symbolic links and renames (decision 125). It does no I/O."""
+
+from __future__ import annotations
+
+import posixpath
+from collections.abc import Iterable, Iterator, Mapping
+from typing import NamedTuple
+
+from l2sync.modtree import ROOT, Entry, Kind, TreePath, ancestors, parent
+
+from .job import Job
+from .link_plan import LinkPlan
+
+# The ranks of steps that have the same dot.
+_LEADER, _BEFORE_REVEAL, _ADD, _REPLACE, _REMOVE, _LAST = range(6)
+
+
+class _Turn(NamedTuple):
+    dot: tuple[int, int]
+    rank: int
+
+
+class Steps(NamedTuple):
+    """The jobs of a commit, divided. Directories are made before all of them."""
+
+    early: list[Job]
+    """In any order: they are no pointers, or are in a hidden directory."""
+    ordered: list[Job]
+    """One after the other. The job of a directory stands for the moment in which it gets its name."""
+
+
+class PointerOrder:
+    """The order of one commit. A renamed directory counts as one pointer, together with the pointers in it."""
+
+    def __init__(self, entries: Iterable[Entry]) -> None:
+        pointers = [entry for entry in entries if entry.is_pointer and entry.path != ROOT]
+        self.needed = bool(pointers)
+        """Whether the commit has a pointer."""
+        self._renamed = {entry.path for entry in pointers if entry.kind is Kind.DIR}
+        self._tops: dict[TreePath, TreePath | None] = {ROOT: None}
+        """For a directory: the topmost renamed directory at or above it."""
+        self._dots: dict[TreePath, tuple[int, int]] = {}
+        """For each topmost renamed directory: the lowest dot of the pointers in it."""
+        for entry in pointers:
+            if (top := self._top(entry.path)) is not None and not entry.deleted:
+                self._dots[top] = min(entry.dot, self._dots.get(top, entry.dot))
+
+    def concerns(self, entry: Entry) -> bool:
+        """Whether an entry is a pointer, or is in a renamed directory."""
+        return entry.is_pointer or self._top(entry.path) is not None
+
+    def _top(self, path: TreePath) -> TreePath | None:
+        if not self._renamed:
+            return None
+        above = parent(path)
+        if above not in self._tops:
+            found = [one for one in (above, *ancestors(above)) if one in self._renamed]
+            self._tops[above] = min(found, key=len, default=None)
+        return self._tops[above] or (path if path in self._renamed else None)
+
+    def steps(self, jobs: Mapping[TreePath, Job], hidden: Mapping[TreePath, TreePath], links: LinkPlan) -> Steps:
+        """Divide and order the open jobs. ``hidden``: for each path in a hidden directory, that directory."""
+        turns: dict[TreePath, _Turn] = {}
+        for path, job in jobs.items():
+            if job.entry.kind is Kind.DIR:
+                if hidden.get(path) == path:
+                    turns[path] = _Turn(self._dot(job), _ADD)
+            elif path not in hidden and (job.entry.is_pointer or job.entry.deleted or _ends_directory(job)):
+                rank = _ADD if job.before is None else _REPLACE
+                turns[path] = _Turn(self._dot(job), _REMOVE if job.entry.deleted else rank)
+        self._after_new_names(jobs, hidden, turns)
+        _after_links(jobs, turns)
+        _after_children(jobs, turns)
+        _after_leaders(jobs, hidden, links, turns)
+        early = [job for path, job in sorted(jobs.items()) if path not in turns and job.entry.kind is not Kind.DIR]
+
+        def key(path: TreePath) -> tuple[object, ...]:
+            turn = turns[path]
+            return turn, -path.count(b"/") if turn.rank == _REMOVE else 0, jobs[path].entry.dot, path
+
+        return Steps(early, [jobs[path] for path in sorted(turns, key=key)])
+
+    def _dot(self, job: Job) -> tuple[int, int]:
+        top = None if job.path == ROOT else self._top(job.path)
+        return job.entry.dot if top is None else self._dots[top]
+
+    def _after_new_names(
+        self, jobs: Mapping[TreePath, Job], hidden: Mapping[TreePath, TreePath], turns: dict[TreePath, _Turn]
+    ) -> None:
+        """What was renamed loses its old name only when it has the new one."""
+        arrivals: dict[tuple[object, ...], tuple[int, int]] = {}
+        for path, job in jobs.items():
+            if not job.entry.deleted and (turn := turns.get(hidden.get(path, path))) is not None:
+                face = _face(job.entry)
+                arrivals[face] = max(turn.dot, arrivals.get(face, turn.dot))
+        for path, job in jobs.items():
+            leaves = job.entry.deleted or not (job.entry.is_pointer or job.keeps_content or job.entry.kind is Kind.DIR)
+            if leaves and job.before is not None and (dot := arrivals.get(_face(job.before))) is not None:
+                _delay(turns, path, dot)
+
+
+def _face(entry: Entry) -> tuple[object, ...]:
+    """What a rename leaves as it is."""
+    return entry.kind, entry.chunks, entry.target, entry.mtime_ns
+
+
+def _ends_directory(job: Job) -> bool:
+    return job.was_directory and job.entry.kind is not Kind.DIR
+
+
+def _delay(turns: dict[TreePath, _Turn], path: TreePath, dot: tuple[int, int]) -> None:
+    turn = _Turn(dot, _REMOVE)
+    turns[path] = max(turn, turns.get(path, turn))
+
+
+def _after_links(jobs: Mapping[TreePath, Job], turns: dict[TreePath, _Turn]) -> None:
+    """What a link has led to is removed only after the link is changed. Dots don't tell that within one scan."""
+    left: dict[bytes, tuple[int, int]] = {}
+    for path, turn in turns.items():
+        if (before := jobs[path].before) is not None and before.kind is Kind.LINK and not jobs[path].entry.deleted:
+            for target in _targets(before):
+                left[target] = max(turn.dot, left.get(target, turn.dot))
+    for path in [path for path in turns if jobs[path].entry.deleted] if left else ():
+        for above in left.keys() & {path, *ancestors(path)}:
+            _delay(turns, path, left[above])
+
+
+def _targets(link: Entry) -> Iterator[bytes]:
+    """The paths in the tree that a link may lead to. Of an absolute target, any tail may be one."""
+    target = posixpath.normpath(posixpath.join(parent(link.path), link.target))
+    if not target.startswith(b"/"):
+        yield target
+        return
+    while target := target.partition(b"/")[2]:
+        yield target
+
+
+def _after_children(jobs: Mapping[TreePath, Job], turns: dict[TreePath, _Turn]) -> None:
+    """A directory is removed or replaced after what was in it."""
+    for path in sorted(turns, reverse=True):
+        if path != ROOT and (above := jobs.get(parent(path))) is not None and _ends_directory(above):
+            _delay(turns, above.path, turns[path].dot)
+
+
+def _after_leaders(
+    jobs: Mapping[TreePath, Job], hidden: Mapping[TreePath, TreePath], links: LinkPlan, turns: dict[TreePath, _Turn]
+) -> None:
+    """A hard link is made after its leader is in place. If it can, the leader goes first instead of being awaited."""
+    for path, job in jobs.items():
+        if not links.follows(job) or (leader := links.leader(job)) not in turns:
+            continue
+        if path in hidden:
+            turns[path] = _Turn(turns[hidden[path]].dot, _BEFORE_REVEAL)
+        own = turns.setdefault(path, _Turn(turns[leader].dot, _LAST))
+        if turns[leader].rank == _REMOVE:
+            turns[path] = max(own, _Turn(turns[leader].dot, _LAST))
+        elif turns[leader] >= own:
+            turns[leader] = _Turn(own.dot, _LEADER)
