@@ -27,6 +27,8 @@ class Form(IntEnum):
     DIGESTS = 1
     ASK = 2
     ENTRIES = 3
+    COMPARE = 4
+    COMPARED = 5
     WAITING = 8
 
 
@@ -101,6 +103,54 @@ class Ask(Message):
 
 @declared(
     Record(
+        "number" / Int32ub * "the number of this request",
+        "first" / Flag * "whether a comparison begins with it",
+        "last" / Flag * "whether the sender knows of no further places that differ",
+        "pieces" / Listed(Piece.FORMAT) * "pieces of the sender's tree, 64 at the most",
+    )
+)
+@dataclass(frozen=True, slots=True)
+class Compare(Message):
+    """Asks one node to send all that these pieces lack. Only for nodes with the feature `CATCH_UP`."""
+
+    FORM: ClassVar = Form.COMPARE
+    number: int
+    first: bool
+    last: bool
+    pieces: tuple[Piece, ...]
+
+
+class Outcome(IntEnum):
+    """How far a comparison is."""
+
+    MORE = 0
+    COMPLETE = 1
+    REFUSED = 2
+
+
+@declared(
+    Record(
+        "number" / Int32ub * "the number of the request",
+        "outcome" / Choice(Outcome) * "whether the comparison goes on, has ended, or has to begin again",
+        "last_batch" / Int32ub * "the sender's latest batch; once complete, pointers in later ones are in order",
+        "deeper"
+        / Listed(Row("path" / Octets * "a directory", "prefix" / Prefix * "the first digits of name hashes in it"))
+        * "places that differ, whose pieces are to be sent",
+    )
+)
+@dataclass(frozen=True, slots=True)
+class Compared(Message):
+    """The reply to `Compare`."""
+
+    FORM: ClassVar = Form.COMPARED
+    number: int
+    outcome: Outcome
+    last_batch: int
+    deeper: tuple[tuple[bytes, bytes], ...]
+
+
+@declared(
+    Record(
         "total" / Int32ub * "the number of paths that wait; 0: none any more",
         "paths" / Listed(Octets) * "the first of them",
     )
@@ -157,11 +207,13 @@ class Entries(Message):
         return cls(bool(last), first, tuple(entries))
 
 
-Payload = Digests | Ask | Entries | Waiting
+Payload = Digests | Ask | Entries | Compare | Compared | Waiting
 _PAYLOADS: dict[Form, type[Payload]] = {
     Form.DIGESTS: Digests,
     Form.ASK: Ask,
     Form.ENTRIES: Entries,
+    Form.COMPARE: Compare,
+    Form.COMPARED: Compared,
     Form.WAITING: Waiting,
 }
 _UPDTREE = struct.Struct(">QIBB")
@@ -178,7 +230,7 @@ _UPDTREE = struct.Struct(">QIBB")
 )
 @dataclass(frozen=True, slots=True)
 class Updtree(Message):
-    """Carries digests of a tree, a request for entries, or entries."""
+    """Carries digests of a tree, a request for entries, entries, or a step of catching up."""
 
     tree: int
     batch: int

@@ -50,12 +50,14 @@ class Differences:
     """The result of a comparison with a peer's piece.
 
     ``deeper``: the (path, prefix) of the pieces to send next. ``offer``: paths whose entries the peer needs. ``ask``:
-    (path, whether with everything below it) of the entries that this node needs.
+    (path, whether with everything below it) of the entries that this node needs. ``lacking``: the tops of
+    the subtrees of which the peer has nothing.
     """
 
     deeper: list[tuple[TreePath, bytes]] = field(default_factory=list)
     offer: list[TreePath] = field(default_factory=list)
     ask: list[tuple[TreePath, bool]] = field(default_factory=list)
+    lacking: list[TreePath] = field(default_factory=list)
 
 
 class ModTree:
@@ -207,8 +209,8 @@ class ModTree:
         buckets = tuple((nibble, digest[:_SHORT]) for nibble, digest in digests)
         return Piece(path, prefix, total, buckets, root)
 
-    def differences(self, piece: Piece) -> Differences:
-        """Compare a peer's piece with this tree."""
+    def differences(self, piece: Piece, listed: bool = True) -> Differences:
+        """Compare a peer's piece with this tree. ``listed``: ``offer`` has the paths below ``lacking``, too."""
         found = Differences()
         if piece.buckets:
             self._compare_buckets(piece, found)
@@ -216,6 +218,10 @@ class ModTree:
         else:
             theirs = list(piece.names)
         self._compare_names(piece, theirs, found, whole=not piece.buckets)
+        for top in found.lacking if listed else ():
+            if len(found.offer) >= MOST_OFFERED:
+                break
+            found.offer += self.paths(top, MOST_OFFERED - len(found.offer))
         return found
 
     # --- comparing --------------------------------------------------------------------------------
@@ -233,7 +239,8 @@ class ModTree:
             if nibble in theirs:
                 found.deeper.append((piece.path, prefix))
             else:
-                self._offer_all(piece.path, prefix, (), found)
+                for child in self._names(piece.path, prefix):
+                    found.lacking.append(child_path(piece.path, child))
 
     def _compare_names(
         self, piece: Piece, theirs: list[tuple[bytes, bytes, bytes]], found: Differences, whole: bool
@@ -255,7 +262,9 @@ class ModTree:
             if below and self.subtree_digest(path)[:_SHORT] != subtree:
                 found.deeper.append((path, b""))
         if whole:
-            self._offer_all(piece.path, piece.prefix, seen, found)
+            for child in self._names(piece.path, piece.prefix):
+                if child not in seen:
+                    found.lacking.append(child_path(piece.path, child))
 
     def _settles_below(self, path: TreePath, entry: bytes, subtree: bytes) -> bool:
         """Whether a deleted directory lingers on only one of two nodes, because they differ below it.
@@ -271,14 +280,6 @@ class ModTree:
         self.subtree_digest(path)
         own = self._directories.get(path)
         return (self._digest_with(path, other, own) if own else other)[:_SHORT] != subtree
-
-    def _offer_all(self, directory: TreePath, prefix: bytes, but: Container[bytes], found: Differences) -> None:
-        """Offer the children under a prefix with all that is below them, until `MOST_OFFERED` paths are offered."""
-        for child in self._names(directory, prefix):
-            if len(found.offer) >= MOST_OFFERED:
-                return
-            if child not in but:
-                found.offer += self.paths(child_path(directory, child), MOST_OFFERED - len(found.offer))
 
     # --- digests ----------------------------------------------------------------------------------
 

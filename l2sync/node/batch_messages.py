@@ -2,13 +2,28 @@
 
 from __future__ import annotations
 
-from l2sync.frames import Ask, Digests, Done, Entries, Message, Repair, Stage, Updtree, Waiting, unpack_updtree
+from l2sync.frames import (
+    Ask,
+    Compare,
+    Compared,
+    Digests,
+    Done,
+    Entries,
+    Message,
+    Repair,
+    Stage,
+    Updtree,
+    Waiting,
+    unpack_updtree,
+)
 
 from .base.component import Component, Sender
 from .base.context import Context, exclusion
 from .batches.incoming_batches import IncomingBatches
 from .batches.outgoing_batches import OutgoingBatches
 from .convergence.anti_entropy import AntiEntropy
+from .convergence.catch_up import CatchUp
+from .convergence.catch_up_responder import CatchUpResponder
 from .convergence.files_in_use import FilesInUse
 from .safety.excluded_peers import decline, refusal
 from .tree.shared_tree import SharedTree
@@ -26,12 +41,16 @@ class BatchMessages(Component):
         incoming_batches: IncomingBatches,
         anti_entropy: AntiEntropy,
         files_in_use: FilesInUse,
+        catch_up: CatchUp,
+        catch_up_responder: CatchUpResponder,
     ) -> None:
         self.ctx = context
         self._outgoing_batches = outgoing_batches
         self._incoming_batches = incoming_batches
         self._anti_entropy = anti_entropy
         self._files_in_use = files_in_use
+        self._catch_up = catch_up
+        self._catch_up_responder = catch_up_responder
 
     def receive(self, sender: Sender, message: Message, now: int) -> None:
         """Pass the message on. Raises RemoteError, MalformedEntry or InvalidPath if it is malformed."""
@@ -76,3 +95,7 @@ class BatchMessages(Component):
             self._files_in_use.take(sender.session, shared, payload)
         elif isinstance(payload, Ask):
             self._anti_entropy.ask(shared, payload, now)
+        elif isinstance(payload, Compare):
+            self._catch_up_responder.compare(sender.id, shared, payload, now)
+        elif isinstance(payload, Compared):
+            self._catch_up.compared(sender.session, shared, payload, now)

@@ -12,6 +12,8 @@ from .batches.incoming_batches import IncomingBatches
 from .batches.outgoing_batches import OutgoingBatches
 from .cluster_reports import ClusterReports
 from .convergence.anti_entropy import AntiEntropy
+from .convergence.catch_up import CatchUp
+from .convergence.catch_up_responder import CatchUpResponder
 from .convergence.copy_cleanup import CopyCleanup
 from .convergence.digest_announcer import DigestAnnouncer
 from .convergence.files_in_use import FilesInUse
@@ -56,6 +58,8 @@ class Components:
         self.digest_announcer = DigestAnnouncer(ctx, self.outgoing_batches.busy)
         anti_entropy = AntiEntropy(ctx, self.tombstone_gc, self.incoming_batches, self.outgoing_batches, self._busy)
         files_in_use = FilesInUse(ctx)
+        catch_up = CatchUp(ctx, self.incoming_batches, self._busy)
+        catch_up_responder = CatchUpResponder(ctx, self.tombstone_gc, self.outgoing_batches)
         self.ctx = ctx
         self.arrange(
             # First the log: what a component says of an event follows the event.
@@ -63,7 +67,7 @@ class Components:
             # Batches before all that compares or holds trees: a comparison of a tree that is about to change is wasted.
             self.incoming_batches,
             self.outgoing_batches,
-            BatchMessages(ctx, *batches, anti_entropy, files_in_use),
+            BatchMessages(ctx, *batches, anti_entropy, files_in_use, catch_up, catch_up_responder),
             files_in_use,
             PathQueries(ctx, PathState(ctx, *batches), self.status_builder),
             SurveyResponder(ctx),
@@ -79,6 +83,8 @@ class Components:
             # Local changes get their versions before trees are compared, so that a comparison finds them.
             LocalChanges(ctx, hold, self.digest_announcer),
             anti_entropy,
+            catch_up,
+            catch_up_responder,
             CopyCleanup(ctx, self._calm),
             progress,
             # The digests are announced when nothing changes them any more. Flushes are answered by what was announced.

@@ -55,6 +55,8 @@ PAYLOADS: dict[str, frames.Payload] = {
     "digests": frames.Digests((PIECE,)),
     "ask": frames.Ask(((b"html/index.html", False), (b"html/img", True))),
     "entries": frames.Entries(last=True, first=40, entries=(b"<entry>", b"<another entry>")),
+    "compare": frames.Compare(7, first=True, last=True, pieces=(PIECE,)),
+    "compared": frames.Compared(7, frames.Outcome.MORE, 12, ((b"html", b"a"),)),
     "waiting": frames.Waiting(2, (b"shop.db-shm", b"shop.db-wal")),
 }
 

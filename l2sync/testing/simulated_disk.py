@@ -129,6 +129,12 @@ class SimDisk:
         self.files.setdefault(place, Node(Kind.DIR, mode=0o755, mtime_ns=mtime))
         return place
 
+    def symlink(self, path: bytes, target: bytes, mtime: int) -> TreePath:
+        """Create or replace a symbolic link."""
+        place = self.write(path, b"", mtime)
+        self.files[place] = Node(Kind.LINK, mode=0o777, mtime_ns=mtime, target=target)
+        return place
+
     def chmod(self, path: bytes, mode: int) -> TreePath:
         """Change the mode of a path."""
         place = tree_path(path)

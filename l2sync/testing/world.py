@@ -150,16 +150,20 @@ class World:
         host.life += 1
         host.disk.staged.clear()
 
-    def touch(self, host: Host, *paths: TreePath) -> None:
-        """Report changes to the agent, as a watcher does. They are scanned after the settle time."""
-        life = host.life
-        self.at(self.now + 5 * MS, lambda: self._rescan(host, life, paths))
+    def touch(self, host: Host, *paths: TreePath, renamed: TreePath | None = None) -> None:
+        """Report changes to the agent, as a watcher does. They are scanned after the settle time.
 
-    def _rescan(self, host: Host, life: int, paths: tuple[TreePath, ...]) -> None:
+        ``renamed``: the one of them that has got its name by a rename.
+        """
+        life = host.life
+        self.at(self.now + 5 * MS, lambda: self._rescan(host, life, paths, renamed))
+
+    def _rescan(self, host: Host, life: int, paths: tuple[TreePath, ...], renamed: TreePath | None) -> None:
         if host.life == life and host.node is not None:
             seen = host.disk.scan(None)
             near = tuple(o for o in seen.observations if any(covers(p, o.path) or covers(o.path, p) for p in paths))
-            self.report(host, Observed("www", near, unreadable=seen.unreadable, looked=paths))
+            below = frozenset(one.path for one in near if renamed is not None and covers(renamed, one.path))
+            self.report(host, Observed("www", near, unreadable=seen.unreadable, looked=paths, renamed=below))
 
     def write(self, host: Host, path: bytes, data: bytes) -> None:
         """Write a file, as a user."""
@@ -171,7 +175,12 @@ class World:
 
     def rename(self, host: Host, source: bytes, target: bytes) -> None:
         """Move a file or a directory, as a user."""
-        self.touch(host, *host.disk.rename(source, target))
+        old, new = host.disk.rename(source, target)
+        self.touch(host, old, new, renamed=new)
+
+    def symlink(self, host: Host, path: bytes, target: bytes) -> None:
+        """Create or replace a symbolic link, as a user."""
+        self.touch(host, host.disk.symlink(path, target, self.now))
 
     def submit(self, host: Host, request: Request) -> None:
         """A user asks something of a host's agent."""

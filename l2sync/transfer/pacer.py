@@ -300,8 +300,8 @@ class Pacer:
             self.rate = min(self.rate * (2.0 if self.starting else 1.06), self.settings.most_rate)
         self._round_at, self._round_loss, self._round_sent = now, 0.0, self.sent_bytes
 
-    def budget(self, now: int) -> int:
-        """The number of bytes that may be sent now."""
+    def budget(self, now: int, urgent: bool = False) -> int:
+        """The number of bytes that may be sent now. ``urgent``: they are so few that the window needn't be open."""
         if self._filled is None:
             self._filled = now
             self._tokens = float(self.settings.burst)
@@ -310,7 +310,7 @@ class Pacer:
             max(self.settings.burst, self.rate * _BUCKET_TIME / SECOND),
         )
         self._filled = now
-        left = self._window_left(now)
+        left = self.settings.burst if urgent else self._window_left(now)
         if left <= 0:
             # A report opens the window. Look again even without one, since a lagging receiver may be what closes it.
             self._ready_at = now + self.look_again

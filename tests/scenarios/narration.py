@@ -131,6 +131,10 @@ def _of_tree(batch: int, payload: fr.Payload) -> str:
     match payload:
         case fr.Entries(entries=entries):
             return f"batch {batch}: entries {_named(unpack_entry(packed)[0].path for packed in entries)}"
+        case fr.Compare(pieces=pieces):
+            return f"catches up on {_named(piece.path for piece in pieces)}"
+        case fr.Compared(outcome=outcome):
+            return f"compared: {outcome.name.lower()}"
         case fr.Waiting(paths=paths):
             return f"waits for the writers of {_named(paths)}"
         case fr.Ask(items=items):

@@ -1,48 +1,216 @@
-"""Batches of one node on their way at once: what is small does not overtake the directory that it lies in."""
+"""A link or a rename becomes visible only after all that was complete on its origin when it was made."""
 
 from __future__ import annotations
 
 from dataclasses import replace
+from random import Random
 
 import pytest
 
-from l2sync.testing.world import Host, World
+from l2sync.modtree import tree_path
+from l2sync.node.api import LockRequest, UnlockRequest
+from l2sync.testing.simulated_segment import Rules
+from l2sync.testing.world import MS, SECOND, Host, World
 
-SECOND = 1_000_000_000
+from .test_segments import Segments
+from .test_world import contents, settled, started
+
+FILES = 40
 
 
-def with_two_batches_on_their_way(seed: int = 0) -> World:
-    """Two hosts, the first with a batch that makes a directory and a small one, right behind it, that needs it."""
-    world = World(2, seed)
-    world.start()
-    assert world.run(20 * SECOND, world.in_sync)
-    origin = world.hosts[0]
-    assert origin.node is not None
-    origin.node.ctx.settings = replace(origin.node.ctx.settings, batch_bytes=2_050_000)
-    world.write(origin, b"d/a", bytes(range(256)) * 8000)
-    world.write(origin, b"d/z", b"small" * 2000)
+def with_small_batches(world: World) -> World:
+    for host in world.running():
+        host.node.ctx.settings = replace(host.node.ctx.settings, batch_entries=8, batch_bytes=50_000)
     return world
 
 
-def failures(host: Host) -> list[object]:
-    return [note.fields for note in host.notes if note.event == "entries_failed"]
+def cluster(seed: int = 1, loss: float = 0.0) -> World:
+    world = with_small_batches(started(3, seed, Rules(rate=50_000_000, loss=loss)))
+    deploy(world, world.hosts[0], 1)
+    settled(world)
+    return world
 
 
-@pytest.mark.parametrize("seed", range(5))
-def test_a_small_file_waits_for_the_directory_that_a_larger_batch_makes(seed: int) -> None:
-    world = with_two_batches_on_their_way(seed)
-    other = world.hosts[1]
-    assert world.run(20 * SECOND, lambda: world.in_sync() and world.same() and b"d/z" in other.disk.tree())
-    assert failures(other) == []
+def write_release(world: World, host: Host, place: bytes) -> None:
+    for i in range(FILES):
+        host.disk.write(b"%s/%d/f%d" % (place, i % 4, i), Random(place + b"%d" % i).randbytes(2000), world.now)
+    world.touch(host, tree_path(place))
 
 
-def test_what_waits_for_a_directory_that_never_comes_waits_no_longer() -> None:
-    world = with_two_batches_on_their_way()
-    origin, other = world.hosts
-    assert other.node is not None
-    incoming = other.node.incoming_batches
-    assert world.run(5 * SECOND, lambda: bool(incoming.commits.commit_queue))
-    world.kill(origin)
-    assert world.run(60 * SECOND, lambda: not incoming.batches)
-    world.start(origin)
-    assert world.run(60 * SECOND, lambda: world.in_sync() and world.same() and b"d/a" in other.disk.tree())
+def deploy(world: World, host: Host, number: int) -> None:
+    write_release(world, host, b"releases/%d" % number)
+    world.symlink(host, b"current", b"releases/%d" % number)
+
+
+def files_in(host: Host, place: bytes) -> int:
+    return sum(path.startswith(place + b"/") for path in contents(host))
+
+
+def current(host: Host) -> bytes:
+    return host.disk.files[b"current"].target
+
+
+def serves_whole_releases(world: World, last: bytes, seconds: int = 60) -> None:
+    """Run until all hosts are in sync with this release. At every step, each link leads to a whole one."""
+
+    def switched() -> bool:
+        for host in world.hosts:
+            assert files_in(host, current(host)) == FILES, f"{host.name} serves a part of {current(host)}"
+        return all(current(host) == last for host in world.hosts) and world.same()
+
+    assert world.run(seconds * SECOND, switched)
+    settled(world)
+    assert not [note for host in world.hosts for note in host.notes if note.event == "peer_failed"]
+
+
+@pytest.mark.parametrize("loss", [0.0, 0.1])
+def test_a_link_follows_its_release(loss: float) -> None:
+    world = cluster(loss=loss)
+    deploy(world, world.hosts[0], 2)
+    serves_whole_releases(world, b"releases/2")
+
+
+def test_the_old_release_stays_until_the_link_has_left_it() -> None:
+    world = cluster()
+    deploy(world, world.hosts[0], 2)
+    world.run(MS)
+    world.delete(world.hosts[0], b"releases/1/0")
+    serves_whole_releases(world, b"releases/2")
+
+
+def test_a_host_with_a_slow_port_switches_later() -> None:
+    world = cluster()
+    world.segment.set_port(world.hosts[2].port, rate=1_000_000)
+    deploy(world, world.hosts[0], 2)
+    serves_whole_releases(world, b"releases/2")
+
+
+@pytest.mark.parametrize("origin_stays", [True, False])
+def test_a_host_that_returns_switches_when_it_has_the_release(origin_stays: bool) -> None:
+    world = cluster()
+    origin, _, away = world.hosts
+    world.kill(away)
+    deploy(world, origin, 2)
+    world.run(MS)
+    world.delete(origin, b"releases/1/0")
+    settled(world)
+    if not origin_stays:
+        world.kill(origin)
+    world.start(away)
+    serves_whole_releases(world, b"releases/2")
+
+
+def test_a_host_that_is_catching_up_takes_no_new_link_before_its_time() -> None:
+    world = cluster()
+    origin, _, away = world.hosts
+    world.kill(away)
+    write_release(world, origin, b"releases/2")
+    settled(world)
+    world.start(away)
+    assert world.run(10 * SECOND, lambda: files_in(away, b"releases/2") > 0)
+    world.symlink(origin, b"current", b"releases/2")
+    serves_whole_releases(world, b"releases/2")
+
+
+def test_a_host_that_returns_switches_although_a_log_keeps_the_trees_apart() -> None:
+    world = cluster()
+    origin, _, away = world.hosts
+    world.kill(away)
+    deploy(world, origin, 2)
+    settled(world)
+    world.start(away)
+    for line in range(70):
+        world.write(origin, b"log", b"x" * line)
+        world.run(100 * MS)
+        assert files_in(away, current(away)) == FILES
+    assert current(away) == b"releases/2"
+
+
+def test_a_link_follows_what_another_host_has_built() -> None:
+    world = cluster()
+    builder, deployer, slow = world.hosts
+    slow.slow = 300 * MS
+    write_release(world, builder, b"releases/2")
+    assert world.run(60 * SECOND, lambda: files_in(deployer, b"releases/2") == FILES)
+    world.symlink(deployer, b"current", b"releases/2")
+    serves_whole_releases(world, b"releases/2")
+
+
+def test_a_link_follows_its_release_across_segments() -> None:
+    world = with_small_batches(Segments(rate=1_000_000))
+    deploy(world, world.hosts[0], 1)
+    settled(world)
+    deploy(world, world.hosts[0], 2)
+    serves_whole_releases(world, b"releases/2")
+
+
+@pytest.mark.parametrize("locked", [b"", b"current", b"releases"])
+@pytest.mark.parametrize("holder", [0, 1])
+def test_a_link_follows_its_release_under_a_lock(locked: bytes, holder: int) -> None:
+    world = cluster()
+    host = world.hosts[holder]
+    world.submit(host, LockRequest(1, "www", (tree_path(locked),)))
+    assert world.run(SECOND, lambda: 1 in host.answers)
+    deploy(world, world.hosts[0], 2)
+    if holder:
+        assert not world.run(3 * SECOND, lambda: current(world.hosts[2]) == b"releases/2")
+        world.submit(host, UnlockRequest(2, 1))
+    serves_whole_releases(world, b"releases/2")
+
+
+def test_a_link_waits_where_a_file_of_its_target_cannot_be_made() -> None:
+    world = cluster()
+    full = world.hosts[2]
+    full.disk.cannot_apply[tree_path(b"releases/2/1/f1")] = "No space left on device"
+    deploy(world, world.hosts[0], 2)
+    world.run(8 * SECOND)
+    assert (current(world.hosts[1]), current(full)) == (b"releases/2", b"releases/1")
+    full.disk.cannot_apply.clear()
+    settled(world, 90)
+
+
+@pytest.mark.parametrize("returns", [False, True])
+def test_a_renamed_file_follows_what_it_lists(returns: bool) -> None:
+    world = cluster()
+    origin, _, other = world.hosts
+    if returns:
+        world.kill(other)
+    write_release(world, origin, b"pool")
+    origin.disk.write(b"Index.tmp", b"the pool's files", world.now)
+    world.rename(origin, b"Index.tmp", b"Index")
+    if returns:
+        settled(world)
+        world.start(other)
+    assert world.run(30 * SECOND, lambda: b"Index" in contents(other))
+    assert files_in(other, b"pool") == FILES
+
+
+@pytest.mark.parametrize("returns", [False, True])
+def test_a_renamed_directory_appears_whole(returns: bool) -> None:
+    world = cluster()
+    origin, _, other = world.hosts
+    write_release(world, origin, b"stage")
+    world.run(10 * MS)
+    if returns:
+        world.kill(other)
+    world.rename(origin, b"stage", b"live")
+    if returns:
+        settled(world)
+        world.start(other)
+    assert world.run(30 * SECOND, lambda: b"live" in other.disk.files)
+    assert files_in(other, b"live") == FILES
+    settled(world)
+
+
+def test_a_rename_does_not_hide_that_the_index_was_rolled_back() -> None:
+    world = cluster()
+    host = world.hosts[0]
+    backup = dict(host.disk.index), dict(host.disk.files), host.disk.counter
+    world.write(host, b"later", b"written after the backup")
+    settled(world)
+    world.kill(host)
+    host.disk.index, host.disk.files, host.disk.counter = backup
+    host.disk.rename(b"releases/1/0/f0", b"moved")
+    world.start(host)
+    settled(world)
+    assert any(note.event == "index_rolled_back" for note in host.notes)

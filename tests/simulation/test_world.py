@@ -11,8 +11,8 @@ import pytest
 from l2sync.frames import MORE_FOLLOWS, Kind, Repair
 from l2sync.modtree import Entry, tree_path
 from l2sync.modtree import Kind as EntryKind
-from l2sync.node.api import Observed, Persist
-from l2sync.node.batches import batch_composer
+from l2sync.node.api import Observed, Persist, Prepare
+from l2sync.node.batches import batch_composer, pointer_order
 from l2sync.testing.simulated_segment import Rules
 from l2sync.testing.world import MS, SECOND, Host, World
 
@@ -445,6 +445,7 @@ def test_of_many_changes_the_last_batches_are_small(
     Of a look that has ``more`` to tell these are not the last.
     """
     monkeypatch.setattr(batch_composer, "LEAST_OF_MANY", 4)
+    monkeypatch.setattr("l2sync.node.tree.unsent_changes.MAX_URGENT", 20)
     world = World(2)
     world.start()
     settled(world)
@@ -470,33 +471,23 @@ def test_of_many_changes_the_last_batches_are_small(
     assert batches == sizes
 
 
-def test_what_is_moved_goes_with_its_old_place_however_large_it_is() -> None:
-    """Given more than a batch holds, when it is renamed, then no batch has a file without the place that it left."""
+def test_what_is_moved_goes_with_its_old_place_however_large_it_is(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Given more than a batch holds, when it is renamed, then no file's old place is deleted before it has moved."""
+    monkeypatch.setattr(pointer_order, "MAX_RENAMED", 7)
     world = World(2)
-    a = world.hosts[0]
+    a, b = world.hosts
     for i in range(12):
         a.disk.write(b"old/f%d" % i, Random(i).randbytes(200_000), 3)
     world.start()
     settled(world)
-    assert a.node is not None
-    a.node.ctx.settings = replace(a.node.ctx.settings, batch_bytes=500_000, batch_entries=7)
-    real, batches = batch_composer.choose, list[list[Entry]]()
-    with pytest.MonkeyPatch.context() as patch:
-
-        def chosen(*args: object) -> tuple[list[Entry], bool]:
-            entries, fresh = real(*args)
-            batches.append(entries)
-            return entries, fresh
-
-        patch.setattr("l2sync.node.batches.batch_composer.choose", chosen)
-        world.rename(a, b"old", b"new")
-        world.run(SECOND)
-        settled(world)
-    assert len(batches) > 2 and b"new/f11" in contents(world.hosts[1])
-    for entries in batches:
-        paths = {entry.path for entry in entries}
-        moved = {path for path in paths if path.startswith(b"new/")}
-        assert all(b"old/" + path[4:] in paths for path in moved)
+    batches = []
+    world.observer = lambda host, what: batches.append(what.entries) if isinstance(what, Prepare) else None
+    before = world.segment.bytes_out(a.port)
+    world.rename(a, b"old", b"new")
+    world.run(SECOND)
+    settled(world)
+    assert len(batches) > 2 and b"new/f11" in contents(b)
+    assert world.segment.bytes_out(a.port) - before < 100_000
 
 
 def test_a_snapshot_holds_the_chunks_that_wait_for_the_disk() -> None:

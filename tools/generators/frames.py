@@ -17,6 +17,8 @@ PAYLOADS: dict[str, type[schema.Message]] = {
     "digests": frames.Digests,
     "ask": frames.Ask,
     "entries": frames.Entries,
+    "compare": frames.Compare,
+    "compared": frames.Compared,
     "waiting": frames.Waiting,
 }
 

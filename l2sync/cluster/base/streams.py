@@ -17,13 +17,15 @@ class InStream:
     After `end`, no fragment is acked. So the sender takes this receiver offline, and the two register again.
     """
 
-    __slots__ = ("_ahead", "_over", "_reassembler", "_waiting", "expected", "moved")
+    __slots__ = ("_ahead", "_over", "_reassembler", "_waiting", "expected", "gaps", "moved")
 
     def __init__(self, expected: int) -> None:
         self.expected = expected
         self.moved = 0
         """When the stream last made progress (ns). The messenger sets it."""
         self._over = False
+        self.gaps = 0
+        """How often `jump` has skipped messages."""
         self._ahead = 0
         self._waiting: dict[int, tuple[int, int, bytes]] = {}
         self._reassembler = Reassembler()
@@ -62,6 +64,7 @@ class InStream:
         if base <= self.expected and not self._over:
             return False
         self._over = False
+        self.gaps += 1
         self.expected = max(base, self.expected)
         self._waiting = {seq: item for seq, item in self._waiting.items() if seq >= base}
         self._ahead = sum(len(fragment) + EACH for _, _, fragment in self._waiting.values())

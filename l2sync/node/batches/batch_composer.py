@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from heapq import nsmallest
@@ -19,6 +19,7 @@ from l2sync.modtree import (
     TreePath,
     base_of,
     covers,
+    directories_above,
     excess,
     is_patch,
     is_zeros,
@@ -30,16 +31,20 @@ from l2sync.node.base.context import Context
 from l2sync.node.base.per_tree import PerTree
 from l2sync.node.base.size_limited import portions
 from l2sync.node.tree.shared_tree import SharedTree
+from l2sync.node.tree.unsent_changes import MAX_URGENT
 from l2sync.transfer import ChunkTable
 
-from .outgoing_batch import OutgoingBatch
+from .batch_pacing import BatchPacing
+from .outgoing_batch import Lane, OutgoingBatch
+from .pointer_order import MAX_CHUNK_LISTS, choose_pointers, in_order
 from .refused_paths import RefusedPaths
 
 _PIECE_BYTES = 64 << 10
 _PIECE_ENTRIES = 500
-_MOST_LISTS = 4 << 20
-"""Limit in bytes of all chunk lists in a batch of several entries. Receivers use about ten times as much memory."""
 _MOST_LOCK_PATHS = 100
+_MAX_EXACT_PATHS = 1000
+_BRIEF = 250_000_000
+"""A batch that takes longer to send (ns) locks no directories in place of its files: other changes would wait."""
 _MOST_LOCK_BYTES = 64 << 10
 """Limit in bytes of the paths in one lock. Peers bound those in all locks of a node (`LockTable.MOST_BYTES`)."""
 _MOST_WAITING = 32
@@ -57,6 +62,8 @@ class NextBatch:
     lock_paths: list[bytes]
     fresh: bool
     """Whether all entries are new changes made here."""
+    lane: Lane
+    precedes_pointers: bool
 
 
 _BehindLocks: TypeAlias = dict[tuple[int, int], dict[TreePath, bool]]
@@ -66,12 +73,15 @@ _BehindLocks: TypeAlias = dict[tuple[int, int], dict[TreePath, bool]]
 class BatchComposer:
     """Decides when a tree's next batch is due, and which of the unsent changes go into it.
 
-    Invariant: a tree has at most ``batches_in_flight`` uncommitted batches that don't wait for a user's lock.
-    ``batches`` are all outgoing batches of this node.
+    Invariant: each `Lane` of a tree has at most ``batches_in_flight`` uncommitted batches that don't wait for a user's
+    lock. ``batches`` are all outgoing batches of this node.
     """
 
-    def __init__(self, context: Context, batches: Mapping[int, OutgoingBatch], refused_paths: RefusedPaths) -> None:
+    def __init__(
+        self, context: Context, batches: Mapping[int, OutgoingBatch], refused_paths: RefusedPaths, pacing: BatchPacing
+    ) -> None:
         self.ctx = context
+        self._pacing = pacing
         self._batches = batches
         self._refused_paths = refused_paths
         self._behind_locks = PerTree[_BehindLocks](lambda _: {})
@@ -80,30 +90,148 @@ class BatchComposer:
 
     def compose(self, shared: SharedTree, now: int) -> NextBatch | None:
         """Take the next batch out of ``shared.unsent``; None if none is due."""
-        while self._name_changes(shared) and self._room_for(shared) and self._ripe(shared, now):
-            for path in self._under_way(shared):
-                shared.unsent.named.pop(path, None)
-            chosen, fresh = choose(shared, self._most_entries(shared), self.ctx.settings.batch_bytes)
-            if not chosen:
-                break
-            chosen, over = self._split_by_lock(shared, chosen, fresh)
-            if over is not None and over.key in self._awaited_locks(shared):
-                self._put_behind(shared, over, chosen, fresh)
-                continue
+        self._name_changes(shared)
+        while (lane := self._next_lane(shared, now)) is not None:
+            if lane is Lane.POINTERS:
+                settings, lock_over = self.ctx.settings, partial(self._lock_over, shared)
+                chosen, fresh = choose_pointers(shared, settings.batch_entries, settings.batch_bytes, lock_over)
+                over = next((lock_over(entry) for entry in chosen if entry.kind is not Kind.DIR), None)
+            else:
+                chosen, fresh = self._choose_express(shared) if lane is Lane.EXPRESS else self._choose_ordinary(shared)
+                chosen, over = self._split_by_lock(shared, chosen, fresh)
+                if over is not None and over.key in self._awaited_locks(shared):
+                    self._put_behind(shared, over, chosen, fresh)
+                    continue
             # Patches go out for new changes only: a peer that lacks an entry may lack its earlier version too.
             some, left_out = tellable(chosen, partial(self._pack, shared) if fresh else pack_entry)
             for path, reason in left_out.items():
                 shared.path_failures.cannot_tell(path, reason, now)
-            if not some:
-                continue
-            entries = tuple(entry for entry, _ in some)
-            for entry in entries if shared.path_failures.unreadable else ():
-                shared.path_failures.told(entry.path)
-            paths = lock_paths(entries)
-            if over is not None and not over.covers(paths):
-                paths = list(over.paths)
-            return NextBatch(entries, [packed for _, packed in some], paths, fresh)
+            if some:
+                return self._batch_of(shared, some, over, fresh, lane)
         return None
+
+    def _batch_of(
+        self, shared: SharedTree, some: list[tuple[Entry, bytes]], over: LockEntry | None, fresh: bool, lane: Lane
+    ) -> NextBatch:
+        entries, pointers = tuple(entry for entry, _ in some), shared.unsent.pointers
+        for entry in entries if shared.path_failures.unreadable else ():
+            shared.path_failures.told(entry.path)
+        size = sum(entry.size for entry in entries if entry.kind is Kind.FILE)
+        paths = lock_paths(entries, exact=size > self._pacing.carries(_BRIEF))
+        if over is not None and not over.covers(paths):
+            paths = list(over.paths)
+        before = len(pointers.blockers)
+        if lane is Lane.POINTERS:
+            pointers.sent(entries)
+        elif before:
+            pointers.blockers.difference_update(entry.path for entry in entries)
+        return NextBatch(entries, [packed for _, packed in some], paths, fresh, lane, len(pointers.blockers) < before)
+
+    def _next_lane(self, shared: SharedTree, now: int) -> Lane | None:
+        """The lane that has a batch to send now; None if none has."""
+        unsent, flying = shared.unsent, self._uncommitted(shared)
+        if unsent.urgent:
+            unsent.urgent.intersection_update([path for path in unsent.urgent if path in unsent.named])
+        if unsent.urgent and self._has_room(flying, Lane.EXPRESS) and self._would_wait(shared, flying):
+            return Lane.EXPRESS
+        if unsent.pointers:
+            if not unsent.pointers.group and self._may_group(shared) and self._ripe(shared, now):
+                self._group(shared, flying)
+            if self._group_is_free(shared, flying):
+                return Lane.POINTERS
+        if unsent.named and self._has_room(flying, Lane.ORDINARY) and self._ripe(shared, now):
+            return Lane.ORDINARY
+        return None
+
+    # --- ordinary and small changes ---------------------------------------------------------------
+
+    def _choose_ordinary(self, shared: SharedTree) -> tuple[list[Entry], bool]:
+        for path in self._under_way(shared):
+            shared.unsent.named.pop(path, None)
+        return choose(shared, self._most_entries(shared), self.ctx.settings.batch_bytes)
+
+    def _would_wait(self, shared: SharedTree, flying: list[OutgoingBatch]) -> bool:
+        """Whether the urgent changes would wait for large ones in the ordinary lane."""
+        unsent = shared.unsent
+        if len(unsent.named) > MAX_URGENT or not self._has_room(flying, Lane.ORDINARY):
+            return True
+        if any(batch.lane is Lane.ORDINARY and not self._pacing.is_small(batch) for batch in flying):
+            return True
+        return not self._is_little(shared, unsent.named.keys() - unsent.urgent)
+
+    def _is_little(self, shared: SharedTree, paths: Iterable[TreePath]) -> bool:
+        """Whether the files at these paths are so small together that nothing waits long for them."""
+        files = (entry for path in paths if (entry := shared.tree.get(path)) is not None and entry.kind is Kind.FILE)
+        return sum(entry.size for entry in files) <= self.ctx.settings.push_bytes
+
+    def _choose_express(self, shared: SharedTree) -> tuple[list[Entry], bool]:
+        """Take the urgent changes, with the directories above them that receivers may still lack."""
+        unsent, paths = shared.unsent, set(shared.unsent.urgent)
+        unsent.urgent.clear()
+        above = directories_above(paths)
+        batches = (batch for batch in self._batches.values() if batch.shared is shared)
+        paths.update(entry.path for batch in batches for entry in batch.entries if entry.path in above)
+        paths.update(path for path in above if path in unsent.named or unsent.walk)
+        entries = [entry for path in sorted(paths) if (entry := shared.tree.get(path)) is not None]
+        entries = [
+            one for one in entries if one.kind is Kind.DIR or (one.path in unsent.named and one.path not in above)
+        ]
+        for entry in entries:
+            unsent.named.pop(entry.path, None)
+        return [one for one in entries if not (one.chunks and shared.path_failures.without_content(one.path))], True
+
+    # --- pointers ---------------------------------------------------------------------------------
+
+    def _may_group(self, shared: SharedTree) -> bool:
+        """Whether all changes that pointers may follow are known by name."""
+        return not (shared.unsent.walk or shared.found or shared.scan_parts is not ScanParts.NONE)
+
+    def _group(self, shared: SharedTree, flying: list[OutgoingBatch]) -> None:
+        """Make a group of the waiting pointers. It follows all ordinary changes that are uncommitted now."""
+        named, pointers = shared.unsent.named, shared.unsent.pointers
+        ordered = {path: pointers.waiting[path] for path in in_order(shared.tree, pointers.waiting)}
+        pointers.waiting = {}
+        pointers.blockers = {path for paths in self._behind_locks[shared].values() for path in paths}
+        idle = not (flying or pointers.blockers or self.ctx.cluster.lock_manager.users(shared.tag))
+        if idle and self._fit_one_batch(shared, ordered):
+            # One batch can bring both, because a commit puts its pointers in place last.
+            ordered = dict(sorted(named.items())) | ordered
+            named.clear()
+        pointers.group = ordered
+        pointers.blockers.update(named)
+        for batch in flying:
+            batch.precedes_pointers = batch.lane is not Lane.POINTERS
+
+    def _fit_one_batch(self, shared: SharedTree, pointers: Collection[TreePath]) -> bool:
+        """Whether pointers may travel with the ordinary changes that they follow.
+
+        A link may not with files: a receiver has to know whether those have failed.
+        """
+        named = shared.unsent.named
+        if len(named) + len(pointers) > MAX_URGENT or not self._is_little(shared, [*named, *pointers]):
+            return False
+        return not (_any_is(shared, pointers, Kind.LINK) and _any_is(shared, named, Kind.FILE))
+
+    def _group_is_free(self, shared: SharedTree, flying: list[OutgoingBatch]) -> bool:
+        """Whether the current group of pointers has nothing more to wait for."""
+        named, pointers = shared.unsent.named, shared.unsent.pointers
+        if not pointers.group or any(batch.precedes_pointers for batch in flying):
+            return False
+        behind = self._behind_locks[shared].values()
+        if any(path in named or any(path in paths for paths in behind) for path in pointers.blockers):
+            return False
+        pointers.blockers.clear()
+        # They are committed in order. So a later batch must hold no lock that an earlier one waits for.
+        earlier = [batch for batch in flying if batch.lane is Lane.POINTERS]
+        return len(earlier) < self.ctx.settings.batches_in_flight and all(batch.locked for batch in earlier)
+
+    # --- users' locks -----------------------------------------------------------------------------
+
+    def _lock_over(self, shared: SharedTree, entry: Entry) -> LockEntry | None:
+        """The first user's lock that covers an entry."""
+        return next(
+            (lock for lock in self.ctx.cluster.lock_manager.users(shared.tag) if lock.covers((entry.path,))), None
+        )
 
     def _awaited_locks(self, shared: SharedTree) -> set[tuple[int, int]]:
         """The users' locks that a batch of this tree waits for."""
@@ -125,6 +253,8 @@ class BatchComposer:
         for key in behind.keys() - self._awaited_locks(shared) if behind else ():
             shared.unsent.named.update(behind.pop(key))
 
+    # --- what is due ------------------------------------------------------------------------------
+
     def deadlines(self) -> list[int]:
         """When the next batch of each tree is due (ns). Without receivers, none is: their pings will tell of them."""
         if not self.ctx.acquainted():
@@ -132,9 +262,16 @@ class BatchComposer:
         return [
             max(shared.unsent.ripe_at, self.ctx.timed_at + 1_000_000)
             for shared in self.ctx.trees.values()
-            if shared.unsent and shared.scanned and shared.paused is None and self._room_for(shared)
+            if shared.unsent and shared.scanned and shared.paused is None and self._waits_for_time(shared)
             if any(self.ctx.sharing(shared))
         ]
+
+    def _waits_for_time(self, shared: SharedTree) -> bool:
+        """Whether something can be sent without the end of a batch or a scan."""
+        unsent = shared.unsent
+        if unsent.pointers.waiting and not unsent.pointers.group and self._may_group(shared):
+            return True
+        return bool(unsent.named or unsent.walk) and self._has_room(self._uncommitted(shared), Lane.ORDINARY)
 
     def _uncommitted(self, shared: SharedTree) -> list[OutgoingBatch]:
         return [batch for batch in self._batches.values() if batch.shared is shared and not batch.released]
@@ -149,26 +286,27 @@ class BatchComposer:
             if entry.path in named and shared.tree.get(entry.path) == entry
         }
 
-    def _name_changes(self, shared: SharedTree) -> bool:
-        """Name unsent changes up to the size of a batch. Returns whether there are any."""
+    def _name_changes(self, shared: SharedTree) -> None:
+        """Name unsent changes up to the size of a batch."""
         if shared.unsent.walk and len(shared.unsent.named) < self.ctx.settings.batch_entries:
             shared.unsent.sweep_on(shared.tree, shared.replica)
             if not shared.unsent:
                 shared.unsent.all_told(shared.counter)
-        return bool(shared.unsent.named)
 
-    def _room_for(self, shared: SharedTree) -> bool:
-        flying = self._uncommitted(shared)
-        if len(flying) < self.ctx.settings.batches_in_flight:
+    def _has_room(self, flying: list[OutgoingBatch], lane: Lane) -> bool:
+        """Whether a lane can have one more uncommitted batch."""
+        same = [batch for batch in flying if batch.lane is lane]
+        if len(same) < self.ctx.settings.batches_in_flight:
             return True
         # A batch may wait for a user's lock for hours. It must not hold up other batches.
-        moving = sum(self.ctx.cluster.lock_manager.held_up(b.number) is None for b in flying)
+        moving = sum(self.ctx.cluster.lock_manager.held_up(b.number) is None for b in same)
         return moving < self.ctx.settings.batches_in_flight and len(flying) < _MOST_WAITING
 
     def _ripe(self, shared: SharedTree, now: int) -> bool:
-        if any(shared.unsent.named.values()):
+        unsent = shared.unsent
+        if now >= unsent.ripe_at or any(unsent.named.values()) or any(unsent.pointers.waiting.values()):
             return True
-        return now >= shared.unsent.ripe_at or len(shared.unsent.named) >= self.ctx.settings.batch_entries
+        return len(unsent.named) >= self.ctx.settings.batch_entries
 
     def _most_entries(self, shared: SharedTree) -> int:
         """The size of the next batch, in entries.
@@ -224,6 +362,10 @@ class BatchComposer:
         return any(entry.path == path for batch in flying for entry in batch.entries)
 
 
+def _any_is(shared: SharedTree, paths: Iterable[TreePath], kind: Kind) -> bool:
+    return any((entry := shared.tree.get(path)) is not None and entry.kind is kind for path in paths)
+
+
 def tellable(
     entries: Iterable[Entry], pack: Callable[[Entry], bytes] = pack_entry
 ) -> tuple[list[tuple[Entry, bytes]], dict[TreePath, str]]:
@@ -255,14 +397,16 @@ def pieces(packed: Sequence[bytes]) -> list[tuple[int, bool, tuple[bytes, ...]]]
     return cut
 
 
-def lock_paths(entries: Iterable[Entry]) -> list[bytes]:
+def lock_paths(entries: Iterable[Entry], exact: bool = False) -> list[bytes]:
     """The paths to lock for these entries. If they are many, directories that cover them are locked instead.
 
     An existing directory is not locked itself: that would lock everything below it for a change of its times, and
     two versions of a directory merge without a loser. A batch of directories only locks no path.
+    ``exact``: lock the paths themselves, as far as peers take them.
     """
     paths = {e.path for e in entries if e.deleted or e.kind is not Kind.DIR}
-    while len(paths) > _MOST_LOCK_PATHS or sum(map(len, paths)) > _MOST_LOCK_BYTES:
+    max_paths, max_bytes = (_MAX_EXACT_PATHS, 2 * _MOST_LOCK_BYTES) if exact else (_MOST_LOCK_PATHS, _MOST_LOCK_BYTES)
+    while len(paths) > max_paths or sum(map(len, paths)) > max_bytes:
         deepest = max(path.count(b"/") for path in paths)
         paths = {parent(path) if path != ROOT and path.count(b"/") == deepest else path for path in paths}
     return sorted(paths)
@@ -273,10 +417,11 @@ def choose(shared: SharedTree, most_entries: int, most_bytes: int) -> tuple[list
 
     Parents come first, so that receivers can make directories before their content. An entry that is no directory any
     more comes after everything that was in it. Files whose content can't be read here are left out, and sent when
-    they can be read again.
+    they can be read again. Changes for which pointers wait go before all newer ones.
     """
     taken, own, size, lists, last = dict[TreePath, Entry](), dict[TreePath, bool](), 0, 0, ROOT
-    for path in nsmallest(most_entries + 1, shared.unsent.named):
+    awaited = [path for path in shared.unsent.pointers.blockers if path in shared.unsent.named]
+    for path in nsmallest(most_entries + 1, awaited or shared.unsent.named):
         if path not in shared.unsent.named:
             continue
         entry = shared.tree.get(path)
@@ -284,7 +429,7 @@ def choose(shared: SharedTree, most_entries: int, most_bytes: int) -> tuple[list
             before = shared.delta_bases.came_from(entry)
             needed = entry.size if entry.kind is Kind.FILE and before is None else 0
             lists += len(entry.chunks)
-            if taken and (len(taken) >= most_entries or size + needed > most_bytes or lists > _MOST_LISTS):
+            if taken and (len(taken) >= most_entries or size + needed > most_bytes or lists > MAX_CHUNK_LISTS):
                 break
             taken[path], own[path] = entry, shared.unsent.named[path]
             size += needed

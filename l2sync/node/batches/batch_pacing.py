@@ -9,7 +9,9 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping
 
 from l2sync.cluster import FanOut
+from l2sync.node.api import SECOND
 from l2sync.node.base.context import Context
+from l2sync.node.tree.unsent_changes import MAX_URGENT
 from l2sync.transfer import FarPacer, Pacer
 
 from .outgoing_batch import OutgoingBatch, Pass
@@ -55,6 +57,11 @@ class BatchPacing:
         """Receivers that are too slow, so that the others no longer wait for them."""
         return self.near.laggards() | self.far.laggards()
 
+    def carries(self, time: int) -> float:
+        """The bytes that all receivers can be sent within this time (ns), about."""
+        near = self.near.rate * time / SECOND
+        return min(near, self.far.carries(time)) if any(peer.far for peer in self.ctx.online()) else near
+
     def needs_two_passes(self, batch: OutgoingBatch, size: int) -> bool:
         """Whether near receivers would wait longer than ``remote_wait`` for the ``size`` bytes of a new batch."""
         cluster, settings = self.ctx.cluster, self.ctx.settings
@@ -79,18 +86,28 @@ class BatchPacing:
         """All batches, each with whether it may send new data. Those that only late receivers need come last.
 
         New data goes out batch by batch. Mixed, all batches would be complete late, and losses hard to tell. But a pass
-        that stays on the segment runs beside one that doesn't, unless a limit holds for both together.
+        that stays on the segment runs beside one that doesn't, unless a limit holds for both together. A batch
+        with little left to send goes first, whatever its tree.
         """
         taken = set[bool]()
-        for batch in sorted(self._batches.values(), key=lambda one: one.released or one.current_pass is Pass.FAR):
+        small, large = list[OutgoingBatch](), list[OutgoingBatch]()
+        for batch in self._batches.values():
+            (small if self.is_small(batch) else large).append(batch)
+        for batch in sorted(small, key=lambda one: one.batch_sender.left):
+            yield batch, True
+        for batch in sorted(large, key=lambda one: one.released or one.current_pass is Pass.FAR):
             beside = batch.current_pass is Pass.NEAR and not self._limited
             yield batch, beside not in taken
             if batch.batch_sender.unsent:
                 taken.add(beside)
 
+    def is_small(self, batch: OutgoingBatch) -> bool:
+        """Whether a batch has few entries, and little left to send."""
+        return len(batch.entries) <= MAX_URGENT and batch.batch_sender.left <= self.ctx.settings.push_bytes
+
     def may_read(self, batch: OutgoingBatch) -> bool:
         """Whether the batch's turn is near enough to read its content."""
-        if batch.current_pass is not Pass.FAR:
+        if batch.current_pass is not Pass.FAR or self.is_small(batch):
             return True
         waiting = (one for one in self._batches.values() if one.current_pass is Pass.FAR and one.batch_sender.unsent)
         return sum(one.number < batch.number for one in waiting) < _READING

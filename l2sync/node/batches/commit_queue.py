@@ -1,4 +1,4 @@
-"""The queue of received batches that can be committed: one at a time in each tree, parent directories first."""
+"""The queue of received batches that can be committed: one at a time in each tree, parents first, pointers last."""
 
 from __future__ import annotations
 
@@ -39,7 +39,12 @@ class CommitQueue:
         """The batch that is being committed, or the next that can be."""
         waiting = [self._batches[key] for key in self._queues.get(shared.name, []) if key in self._batches]
         under_way = next((batch for batch in waiting if batch.committing), None)
-        return under_way or next((batch for batch in waiting if not self._lacks_directories(batch)), None)
+        return under_way or next((batch for batch in waiting if self._may_commit(batch)), None)
+
+    def _may_commit(self, batch: IncomingBatch) -> bool:
+        # One that lacks directories may wait for this very batch. If it doesn't, their batch is followed as well.
+        older = (self._batches[key] for key in batch.follows if key in self._batches)
+        return all(map(self._lacks_directories, older)) and not self._lacks_directories(batch)
 
     def _lacks_directories(self, batch: IncomingBatch) -> bool:
         """Whether this batch needs directories that an earlier, uncommitted batch of the same node brings."""
@@ -51,6 +56,7 @@ class CommitQueue:
         if not earlier:
             return False
         above = {parent(entry.path) for entry in batch.relevant if entry.path != ROOT and not entry.deleted}
+        above.difference_update(entry.path for entry in batch.relevant if entry.kind is Kind.DIR)
         lacking = {path for path in above if not _is_directory(batch.shared.tree.get(path))}
         return any(entry.path in lacking and not entry.deleted for other in earlier for entry in other.relevant)
 

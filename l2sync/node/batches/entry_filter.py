@@ -11,6 +11,7 @@ from l2sync.node.tree.shared_tree import SharedTree
 
 from .incoming_batch import IncomingBatch
 from .merge_plan import is_news
+from .pointer_filter import without_early_pointers
 
 _SENDS_ONLY = 'changes of other hosts are not taken here: direction = "send"'
 
@@ -24,6 +25,7 @@ def choose_relevant(ctx: Context, batch: IncomingBatch, now: int) -> None:
     known = shared.holds.duplicate_identity is not None or check_rollback(ctx, shared, batch.entries, now)
     batch.passed_over = not known or shared.paused is not None or not shared.scanned
     if batch.passed_over:
+        shared.caught_up.missed(now)
         return
     news = [entry for entry in batch.entries if _news(shared, entry)]
     if shared.receives_only:
@@ -32,7 +34,9 @@ def choose_relevant(ctx: Context, batch: IncomingBatch, now: int) -> None:
         _decline(shared, news, now)
     held = [entry.path for entry in news if _held_back(shared, entry, now)] if shared.path_failures.failing else []
     batch.put_off = {path: shared.path_failures.failing[path].reason for path in held}
-    batch.relevant = tuple(entry for entry in news if entry.path not in batch.put_off)
+    news = [entry for entry in news if entry.path not in batch.put_off]
+    batch.has_pointers = any(entry.is_pointer for entry in news)
+    batch.relevant = tuple(without_early_pointers(ctx, batch, news))
 
 
 def _adopt_standing(ctx: Context, shared: SharedTree, news: list[Entry], now: int) -> list[Entry]:

@@ -64,7 +64,11 @@ class IncomingBatch:
     """Complete chunks that wait to be written to the staging area together with others."""
     failed: dict[TreePath, str] = field(default_factory=dict)
     put_off: dict[TreePath, str] = field(default_factory=dict)
-    """Entries that failed here a short while ago and are not tried yet, with the reason. The origin is told of them."""
+    """Entries that are not tried yet, as after a failure a short while ago, with the reason. The origin is told."""
+    has_pointers: bool = False
+    """Whether any of the relevant entries is a pointer."""
+    follows: frozenset[BatchKey] = frozenset()
+    """If it has pointers: the batches that the origin may have had when it released this one."""
     entry_bytes: int = 0
     """Bytes of memory, about, that the batch's entries take, and its chunks in the table."""
     largest: int = 0

@@ -88,6 +88,7 @@ class IncomingBatches(Component):
             if message.first:
                 return  # it goes on with a batch that was dropped or passed over
             if sum(b.peer == peer for b in self.batches.values()) >= _MOST_BATCHES_PER_PEER:
+                shared.caught_up.missed(now)
                 self._pass_over(peer, key, now)
                 return
             batch = self.batches[key] = IncomingBatch(key, peer, shared)
@@ -118,6 +119,7 @@ class IncomingBatches(Component):
         if batch.baseless:
             # The batch counts as staged with these entries failed. A comparison of trees brings them in full.
             self.ctx.counters["batches_without_base"] += 1
+            batch.shared.caught_up.missed(now)
             batch.tabulate(self.loss_reports.cadence(batch))
             batch.failed.update(dict.fromkeys(batch.baseless, _NO_BASE))
             return self.commits.complete(batch, now)
@@ -192,11 +194,25 @@ class IncomingBatches(Component):
             if not commit or batch.content is ContentState.LISTING:
                 self.commits.drop(batch)
                 continue
+            if batch.has_pointers and batch.relevant:
+                batch.follows = frozenset(other.key for other in self.batches.values() if self._precedes(other, batch))
             batch.advance(CommitState.RELEASED)
             if not batch.relevant and (batch.passed_over or batch.shared.paused is not None):
                 self.commits.drop(batch)  # without a word: the origin would take this node for one that has it all
             else:
                 self.commits.queue(batch, now)
+
+    def _precedes(self, other: IncomingBatch, batch: IncomingBatch) -> bool:
+        """Whether the origin of a batch that is released now may have committed another one.
+
+        A third node's release can arrive later here than there. If that batch has pointers, it may follow this one.
+        """
+        if other.shared is not batch.shared or not other.relevant:
+            return False
+        if other.released or other.key[0] == batch.key[0] or other.has_pointers:
+            return other.released
+        lock = self.ctx.cluster.locks.get(*other.key)
+        return other.staged and lock is not None and self.ctx.cluster.locks.earlier(lock) is None
 
     def gone(self, key: BatchKey, paths: set[bytes], now: int) -> None:
         """The origin no longer has the content of these paths (none: of any). A later batch brings newer versions."""

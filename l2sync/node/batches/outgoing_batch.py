@@ -75,6 +75,16 @@ class Pass(Enum):
     """Once more, to those on other segments. Near ones that were left behind get another pass after it."""
 
 
+class Lane(Enum):
+    """The queue from which a batch comes (decision 121)."""
+
+    ORDINARY = auto()
+    EXPRESS = auto()
+    """Small changes that overtake a backlog."""
+    POINTERS = auto()
+    """Links and renames. They are committed in order, and after all older changes."""
+
+
 _AWAITED = frozenset({Progress.TOLD, Progress.WANTING})
 """The others wait for a receiver in one of these states."""
 
@@ -102,8 +112,13 @@ class OutgoingBatch:
     far: set[int] = field(default_factory=set)
     """The receivers on other segments."""
     current_pass: Pass = Pass.ONLY
+    lane: Lane = Lane.ORDINARY
+    tiny: bool = False
+    """Whether it has so little content that it may be sent while the window is closed."""
+    precedes_pointers: bool = False
+    """Whether the tree's current group of pointers waits for its commit."""
     reminded_at: int = 0
-    """When far receivers were last told that content is still to come (ns)."""
+    """When the receivers were last told that content is still to come (ns)."""
     withdrawn: set[TreePath] = field(default_factory=set)
     """The paths of the entries whose content could not be read. Receivers may commit the batch without them."""
     _next_wants: dict[int, list[tuple[int, int]]] = field(default_factory=dict)
@@ -114,6 +129,11 @@ class OutgoingBatch:
     @property
     def number(self) -> int:
         return self.key[1]
+
+    @property
+    def locked(self) -> bool:
+        """Whether this node holds the lock of the batch."""
+        return self.state is OfferState.LOCKED
 
     @property
     def released(self) -> bool:

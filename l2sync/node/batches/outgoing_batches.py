@@ -32,7 +32,8 @@ from l2sync.transfer import BatchSender, chunk_table
 from .batch_composer import BatchComposer, NextBatch, pieces, pushable
 from .batch_pacing import BatchPacing
 from .incoming_batch import FEW_ENTRIES
-from .outgoing_batch import OfferState, OutgoingBatch, Pass, Progress
+from .outgoing_batch import Lane, OfferState, OutgoingBatch, Pass, Progress
+from .pointer_filter import CATCHING_UP
 from .refused_paths import RefusedPaths
 from .withdrawal import announce_withdrawal, withdraw_unreadable
 
@@ -63,9 +64,11 @@ class OutgoingBatches(Component):
         """By tree: bytes of all files in the batches since the start. Receivers have some of them already."""
         self.released_at: dict[str, int] = {}
         """By tree: when its receivers were last told to commit (ns)."""
+        self.last_number = 0
+        """The number of the latest batch."""
         self._send_data = send_data
         self.refused_paths = RefusedPaths()
-        self._composer = BatchComposer(context, self.batches, self.refused_paths)
+        self._composer = BatchComposer(context, self.batches, self.refused_paths, self.pacing)
 
     @property
     def room(self) -> int:
@@ -84,7 +87,8 @@ class OutgoingBatches(Component):
     def pending(self, shared: SharedTree) -> int:
         """The number of entries that are still to be sent, or sent and not committed."""
         waiting = sum(len(b.entries) for b in self.batches.values() if b.shared is shared and not b.released)
-        unsent = len(shared.unsent.named) + bool(shared.unsent.walk) + self._composer.behind_locks(shared)
+        unsent = len(shared.unsent.named) + len(shared.unsent.pointers) + bool(shared.unsent.walk)
+        unsent += self._composer.behind_locks(shared)
         return len(shared.found) + unsent + waiting
 
     def left(self, shared: SharedTree, peer: int | None = None) -> int:
@@ -125,10 +129,12 @@ class OutgoingBatches(Component):
         batch_sender = BatchSender(number, table, self.room, audience=audience)
         key = (self.ctx.cluster.session, number)
         batch = OutgoingBatch(key, shared, new.entries, table, batch_sender, audience, now, reminded_at=now)
+        batch.lane, batch.precedes_pointers, self.last_number = new.lane, new.precedes_pointers, number
         batch.far.update(peer.id for peer in self.ctx.online() if peer.far and peer.id in audience)
         size = sum(chunk.length for chunk in table.chunks)
         if self.pacing.needs_two_passes(batch, sum(table.chunks[index].length for index in pushed) or size):
             batch.serve_near_first()
+        batch.tiny = new.fresh and size <= self.ctx.settings.small_bytes
         self.batches[number] = batch
         self.told[shared.name] += size
         for first, last, run in told:
@@ -184,7 +190,7 @@ class OutgoingBatches(Component):
         if message.failed:
             batch.shared.peers_in_sync.discard(peer)
         for path, reason in message.failed:
-            if known.get(TreePath(path)) == reason:
+            if reason in (CATCHING_UP, known.get(TreePath(path))):
                 continue
             self.ctx.notify(
                 "peer_failed",
@@ -231,6 +237,8 @@ class OutgoingBatches(Component):
         self.ctx.cluster.send(Kind.DONE, Done(batch.number, Stage.GONE).pack(), now)
         if not batch.released:
             self.ctx.cluster.unlock(batch.number, False, now)
+            self._unlocked(batch)
+            batch.shared.unsent.pointers.regroup()  # its entries are sent again, and pointers have to follow them
         batch.enter(OfferState.OVER)
 
     def disk_reported(self, shared: SharedTree, event: DiskEvent, now: int) -> None:
@@ -281,7 +289,8 @@ class OutgoingBatches(Component):
             self._read(batch)
         if batch.state is OfferState.LOCKED:
             batch.note_far(batch.far, now)
-        if batch.ready():
+        if batch.ready() and not self._follows_another(batch):
+            self._unlocked(batch)
             batch.enter(OfferState.RELEASED)
             batch.released_at = self.released_at[batch.shared.name] = now
             self.ctx.cluster.unlock(batch.number, True, now)
@@ -290,6 +299,17 @@ class OutgoingBatches(Component):
                 self._end(oldest)
         if batch.released and batch.over(now, self.ctx.settings.late_timeout):
             self._end(batch)
+
+    def _follows_another(self, batch: OutgoingBatch) -> bool:
+        """Whether this is a batch of pointers, and an earlier one is uncommitted."""
+        return batch.lane is Lane.POINTERS and any(
+            one.lane is Lane.POINTERS and one.shared is batch.shared and one.number < batch.number and not one.released
+            for one in self.batches.values()
+        )
+
+    def _unlocked(self, batch: OutgoingBatch) -> None:
+        if batch.lane is Lane.POINTERS:
+            batch.shared.unsent.pointers.ended(batch.entries)
 
     def _end(self, batch: OutgoingBatch) -> None:
         """End a released batch. Whether those that have not committed it have all is only known from their digests."""
@@ -309,7 +329,9 @@ class OutgoingBatches(Component):
         self.pump(now)
 
     def settle(self, now: int) -> None:
-        """Send what has changed."""
+        """Commit pointers whose turn has come, and send what has changed."""
+        for batch in [batch for batch in self.batches.values() if batch.lane is Lane.POINTERS and batch.locked]:
+            self._advance(batch, now)
         if self.ctx.cluster.id != NOID:
             self.pump(now)
 
@@ -332,7 +354,7 @@ class OutgoingBatches(Component):
         if due is None or due > now:
             return
         pacers = self.pacing.pacers(batch)
-        budget = min(_BURST, *(pacer.budget(now) for pacer in pacers))
+        budget = min(_BURST, *(pacer.budget(now, batch.tiny) for pacer in pacers))
         if budget <= 0:
             return
         first = self.ctx.cluster.cluster_state.serial
@@ -349,10 +371,11 @@ class OutgoingBatches(Component):
             self._read(batch)
 
     def _remind(self, batch: OutgoingBatch, now: int) -> None:
-        """Tell far receivers that content is still to come. They give up a batch of which they hear nothing."""
-        if not batch.far or now < batch.reminded_at + _REMIND:
+        """Tell the receivers of a batch that waits for its turn. They give up a batch of which they hear nothing."""
+        if now < batch.reminded_at + _REMIND:
             return
-        if batch.batch_sender.unsent or any(map(batch.waits_for_its_pass, batch.receivers())):
+        waits = batch.batch_sender.unsent or any(map(batch.waits_for_its_pass, batch.receivers()))
+        if waits or (batch.locked and self._follows_another(batch)):
             batch.reminded_at = now
             nothing_more = Entries(False, len(batch.entries), ())
             self.ctx.cluster.send(Kind.UPDTREE, pack_updtree(batch.shared.tag, batch.number, nothing_more), now)

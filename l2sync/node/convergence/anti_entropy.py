@@ -222,7 +222,7 @@ class AntiEntropy(Component):
         for piece in message.pieces:
             if _many(shared):
                 break
-            found = shared.tree.differences(_to_tree_piece(piece))
+            found = shared.tree.differences(to_tree_piece(piece))
             deeper += found.deeper
             asks += found.ask if not shared.sends_only else [one for one in found.ask if _due(shared, one[0], now)]
             offer = self._takes(shared, peer, found.offer)
@@ -288,7 +288,7 @@ def _due(shared: SharedTree, path: TreePath, now: int) -> bool:
 
 
 def _many(shared: SharedTree) -> bool:
-    return len(shared.unsent.named) > MANY or bool(shared.unsent.walk)
+    return len(shared.unsent.named) + len(shared.unsent.pointers) > MANY or bool(shared.unsent.walk)
 
 
 def _memory(message: Digests) -> int:
@@ -303,7 +303,8 @@ def _to_frame_piece(tree: ModTree, path: TreePath, prefix: bytes) -> Piece:
     return Piece(*tree.piece(path, prefix))
 
 
-def _to_tree_piece(piece: Piece) -> TreePiece:
+def to_tree_piece(piece: Piece) -> TreePiece:
+    """A peer's piece as the tree compares it. Raises InvalidPath."""
     if any(len(child) > 255 or b"/" in child for child, _, _ in piece.names):
         raise InvalidPath("a name that is none")
     return TreePiece(tree_path(piece.path), piece.prefix, piece.total, piece.buckets, piece.names)

@@ -87,6 +87,7 @@ class LocalChanges(Component):
             event = self._come_back(shared, event, now)
         if not held and (shared.receives_only or shared.local_only.known):
             self._looked(shared, event)
+        shared.renamed |= event.renamed
         shared.found.extend(_in_order(shared, self._hold_manager.admit(shared, event, now)))
         if event.whole and shared.initial_scan is InitialScan.SCANNING:
             shared.initial_scan = INITIAL_SCAN.enter(shared.initial_scan, InitialScan.REPORTED)
@@ -162,6 +163,7 @@ class LocalChanges(Component):
                 self.ctx.emit(Persist(shared.name, tuple(made), shared.counter, silent))
         if shared.found:
             return
+        shared.renamed.clear()
         if shared.initial_scan is InitialScan.REPORTED:
             shared.initial_scan = INITIAL_SCAN.enter(shared.initial_scan, InitialScan.DONE)
         if shared.scan_parts is ScanParts.REPORTED:

@@ -80,6 +80,9 @@ class PathState:
 
     def _outgoing(self, shared: SharedTree, path: TreePath) -> Iterator[Remark]:
         waiting = sum(covers(path, one) for one in shared.unsent.named)
+        if pointers := sum(covers(path, one) for one in shared.unsent.pointers):
+            many = f" ({pointers} entries)" if pointers > 1 else ""
+            yield Remark(Note.PENDING, f"waiting for the changes before it, as links and renames do{many}")
         if waiting:
             yield Remark(Note.PENDING, "waiting to be sent" + (f" ({waiting} entries)" if waiting > 1 else ""))
         for batch in self.outgoing_batches.batches.values():

@@ -17,8 +17,8 @@ def check_rollback(ctx: Context, shared: SharedTree, entries: Iterable[Entry], n
     may be a copy of this one, and have made those writes.
     """
     own = shared.replica
-    known = max((count for entry in entries for replica, count in entry.version.dots if replica == own), default=0)
-    if known <= shared.counter:
+    known = (count for entry in entries for replica, count in entry.version.dots if replica == own)
+    if not any(map(shared.write_counter.is_foreign, known)):
         return True
     if not ctx.acquainted():
         return False

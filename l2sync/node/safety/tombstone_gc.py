@@ -150,7 +150,7 @@ class TombstoneGc(Component):
             self.ctx.emit(Forget(shared.name, {path: shared.tree.entry_digest(path) for path in paths}))
             for path in paths:
                 shared.tree.remove(path)
-                shared.unsent.named.pop(path, None)
+                shared.unsent.discard(path)
 
     def decide(self, shared: SharedTree, verdict: Verdict, now: int) -> bool:
         """A user decides on entries that only this node has. Returns whether there were any."""
@@ -162,7 +162,7 @@ class TombstoneGc(Component):
             self.ctx.emit(SetAside(shared.name, {path: shared.tree.entry_digest(path) for path in gone}))
             for path in gone:
                 shared.tree.remove(path)
-                shared.unsent.named.pop(path, None)
+                shared.unsent.discard(path)
         else:
             extras = shared.stale_rejoin.extras
             shared.stale_rejoin, self._memories[shared].last_in_sync_s = None, self.wall

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Container, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 
@@ -27,6 +27,7 @@ from l2sync.modtree import (
 )
 from l2sync.node.api import NodeSettings, ScanParts, TreeSetup
 
+from .caught_up import CaughtUp
 from .change_history import Listener
 from .conflict_copies import orphans
 from .deletion_guard import DeletionGuard
@@ -38,6 +39,9 @@ from .short_lived import ShortLivedFiles
 from .stale_rejoin import StaleRejoin
 from .unsent_changes import UnsentChanges, UnsentWalk
 from .write_counter import WriteCounter
+
+_FEW = 64
+"""Changes can be small only if a scan has found no more than this."""
 
 
 class InitialScan(Enum):
@@ -79,6 +83,7 @@ class SharedTree:
     """Changes that are not sent: those of a receive-only tree, and held deletions."""
     peers_in_sync: set[int] = field(default_factory=set)
     """Peers that once had everything that is here. They may lack what this node's batches have brought since."""
+    caught_up: CaughtUp = field(default_factory=CaughtUp)
     orphans: dict[TreePath, int] = field(default_factory=dict)
     """Small conflict copies whose file was deleted after they were made, and when that was noticed (ns)."""
     short_lived: ShortLivedFiles = field(init=False)
@@ -89,6 +94,8 @@ class SharedTree:
     scan_parts: ScanParts = ScanParts.NONE
     found: deque[Observation] = field(default_factory=deque)
     """Observations that have no version yet. They get theirs in portions: a million at once would block the node."""
+    renamed: set[TreePath] = field(default_factory=set)
+    """Those of ``found`` that have got their names by a rename."""
     changed_at: int = 0
     delta_bases: DeltaBases = field(default_factory=DeltaBases)
     tree: ModTree = field(init=False)
@@ -193,19 +200,21 @@ class SharedTree:
             self.holds.deletions.judge_at = 0  # the new settings may let it pass
 
     def observe(
-        self, observations: Iterable[Observation], author: str, now: int, wall: int | None = None
+        self, observations: Sequence[Observation], author: str, now: int, wall: int | None = None
     ) -> list[Entry]:
         """Make new versions of what a scan found. Returns the new entries. ``wall``: seconds since 1970."""
         made = list[Entry]()
         born = list[TreePath]()
         before = list[Entry | None]()
+        moved = self._moved_content(observations)
         for seen in observations:
             old = self.tree.get(seen.path)
             if _says_nothing_new(seen, old):
                 continue
             if seen.deleted and wall is not None:
                 seen = msgspec.structs.replace(seen, size=wall | seen.size & MOVED)
-            entry = to_entry(seen, old, self.replica, self.write_counter.next_dot(), author)
+            dot = self.write_counter.next_dot(self._must_follow(seen, moved))
+            entry = to_entry(seen, old, self.replica, dot, author)
             if (overtaken := self.local_only.overtaken.pop(seen.path, None)) is not None:
                 entry = msgspec.structs.replace(entry, version=entry.version.join(overtaken.version))
             self.delta_bases.note(old)
@@ -217,11 +226,37 @@ class SharedTree:
         if made:
             self._orphan(made, now)
             self.changed_at = now
+            if len(made) <= _FEW and self.stale_rejoin is None and self.scanned:
+                self.unsent.hurry([new.path for new, old in zip(made, before, strict=True) if self._is_small(new, old)])
             if self.on_change is not None and not self.first:
                 # The first scan of an unknown tree finds old files. Nobody has changed them, so they are not logged.
                 self.on_change(list(zip(made, before, strict=True)), True)
         self.deletion_guard.born(born, now)
         return made
+
+    def _moved_content(self, observations: Sequence[Observation]) -> set[bytes]:
+        """The chunk lists of the files that have vanished by a move."""
+        gone = (self.tree.get(one.path) for one in observations if one.size & MOVED and one.deleted)
+        return {old.chunks for old in gone if old is not None and old.chunks}
+
+    def _must_follow(self, seen: Observation, moved: Container[bytes]) -> bool:
+        """Whether to mark a write as a pointer: it is part of a rename, or must not overtake an uncommitted pointer."""
+        if seen.path in self.renamed or (moved and seen.chunks in moved):
+            return True
+        pointers = self.unsent.pointers
+        if self.first or not pointers.pending or seen.kind is Kind.LINK:
+            return False
+        # A deletion may remove what the former version of a link points to.
+        return seen.deleted or pointers.covers(seen.path)
+
+    def _is_small(self, entry: Entry, old: Entry | None) -> bool:
+        """Whether a change has little new content, and replaces no directory."""
+        if entry.kind is not Kind.DIR and self.tree.has_children(entry.path):
+            return False
+        if entry.kind is not Kind.FILE or entry.size <= self.settings.push_bytes:
+            return True
+        new = set(entry.chunk_list()).difference(old.chunk_list() if old is not None else ())
+        return sum(chunk.length for chunk in new) <= self.settings.push_bytes
 
     def bury(self, old: Entry, author: str, wall: int | None = None) -> tuple[list[Entry], Target | None]:
         """Delete a version whose held deletion gave way, and merge this deletion with what the path has now.
@@ -268,7 +303,7 @@ class SharedTree:
         self.write_counter.note(entry.path)
         self.tree.put(entry)
         if self.stale_rejoin is None:  # else only a comparison can tell what may be sent
-            self.unsent.add_own(entry.path)
+            self.unsent.add_own(entry.path, entry.is_pointer)
 
     def renew_replica(self, replica: int, author: str, now: int) -> list[Entry]:
         """Go on under a new replica number, and give new versions to what was written since the start.
@@ -279,16 +314,30 @@ class SharedTree:
         self.unsent.walk.since = 0
         for entry in remade:
             self.tree.put(entry)
-            self.unsent.add_own(entry.path)
+            self.unsent.add_own(entry.path, entry.is_pointer)
         self.changed_at = now
         return remade
 
     def offer(self, paths: Iterable[TreePath], now: int) -> None:
         """Queue these paths' entries for sending. They are collected for a moment, to go in one batch."""
+        pointers = self.unsent.pointers
         for path in paths:
-            if path not in self.unsent.named and not self._not_at_hand(path):
+            if path in self.unsent.named or pointers.has(path) or self._not_at_hand(path):
+                continue
+            entry = self.tree.get(path)
+            if entry is not None and (entry.is_pointer or (pointers.pending and pointers.covers(path))):
+                pointers.add(path, False)
+            else:
                 self.unsent.named[path] = False
-                self.unsent.ripe_at = now + self.settings.gather
+            self.unsent.ripe_at = now + self.settings.gather
+
+    def offer_in_order(self, paths: Iterable[TreePath], now: int) -> None:
+        """Queue entries as pointers, even if they are on their way. All pointers follow all that is unsent now."""
+        self.unsent.pointers.regroup()
+        for path in paths:
+            if not self._not_at_hand(path):
+                self.unsent.pointers.add(path, self.unsent.named.pop(path, False))
+        self.unsent.ripe_at = now + self.settings.gather
 
     def _not_at_hand(self, path: TreePath) -> bool:
         """Whether the disk has something else than the path's entry, so that other nodes can't get it from here.

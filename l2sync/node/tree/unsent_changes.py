@@ -6,9 +6,13 @@ from dataclasses import dataclass, field
 
 from l2sync.modtree import ROOT, ModTree, TreePath, paths_after, steps
 
+from .pointer_queue import PointerQueue
+
 MOST_NAMED = 50_000
 """The most unsent changes of this node that are held by name. Each takes 120 bytes."""
 SWEPT_AT_ONCE = 5000
+MAX_URGENT = 256
+"""More small changes than this are bulk work, and overtake nothing."""
 
 
 @dataclass(slots=True)
@@ -32,7 +36,7 @@ class UnsentWalk:
             self._again = True
 
     def more(self, tree: ModTree, replica: int, most: int) -> list[TreePath]:
-        """Walk ``most`` paths further. Returns those with unsent writes of this replica, directories first."""
+        """Walk ``most`` paths further. Returns those with unsent ordinary writes of this replica, parents first."""
         if self._at is None:
             return []
         paths = paths_after(tree, self._at, most)
@@ -44,6 +48,7 @@ class UnsentWalk:
             path
             for path in paths
             if (entry := tree.get(path)) is not None and entry.version.counter(replica) > self.since
+            if not entry.is_pointer
         ]
 
     def end(self, counter: int) -> None:
@@ -55,25 +60,43 @@ class UnsentWalk:
 class UnsentChanges:
     """The paths whose entries are to be sent. `OutgoingBatches` takes them out.
 
-    Invariant: each change that was made here and not sent is in ``named``, or ahead of the ``walk``.
+    Invariant: each change that was made here and not sent is in ``named`` or ``pointers``, or ahead of the ``walk``.
     """
 
     walk: UnsentWalk
     named: dict[TreePath, bool] = field(default_factory=dict)
     """True marks a new change that was made here; False an entry that a peer lacks."""
+    urgent: set[TreePath] = field(default_factory=set)
+    """Small changes that may overtake all others. Only those count that are in ``named``."""
+    pointers: PointerQueue = field(default_factory=PointerQueue)
     ripe_at: int = 0
     """When entries that peers lack are sent (ns): they are collected for a moment, to go in one batch."""
 
     def __bool__(self) -> bool:
         """Whether something has to be sent."""
-        return bool(self.named or self.walk)
+        return bool(self.named or self.walk or self.pointers)
 
-    def add_own(self, path: TreePath) -> None:
+    def add_own(self, path: TreePath, pointer: bool = False) -> None:
         """This path was changed here."""
-        if path in self.named or (len(self.named) < MOST_NAMED and not self.walk):
+        if pointer or (self.pointers.pending and self.pointers.has(path)):
+            self.named.pop(path, None)
+            self.pointers.add(path, True)
+        elif path in self.named or (len(self.named) < MOST_NAMED and not self.walk):
             self.named[path] = True
         else:
             self.walk.miss(path)
+
+    def hurry(self, paths: list[TreePath]) -> None:
+        """Let these small changes, which `add_own` has got, overtake all others."""
+        if len(self.urgent) + len(paths) <= MAX_URGENT:
+            paths = [path for path in paths if not self.pointers.has(path)]
+            self.urgent.update(paths)
+            self.named.update(dict.fromkeys(paths, True))
+
+    def discard(self, path: TreePath) -> None:
+        """Don't send this path."""
+        self.named.pop(path, None)
+        self.pointers.discard(path)
 
     def sweep_on(self, tree: ModTree, replica: int) -> None:
         """Name some more of the changes that the walk finds."""
@@ -83,4 +106,6 @@ class UnsentChanges:
     def all_told(self, counter: int) -> None:
         """All writes up to this counter were sent, or no node is there to receive them."""
         self.named.clear()
+        self.urgent.clear()
+        self.pointers.clear()
         self.walk.end(counter)

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 import msgspec
 
-from l2sync.modtree import Entry, ModTree, TreePath
+from l2sync.modtree import POINTER_STRIDE, Entry, ModTree, TreePath
 
 MOST_NAMED = 10_000
 """With more writes since the start than this, their paths are not remembered: the tree has to be searched."""
@@ -30,14 +30,29 @@ class WriteCounter:
     """Whether a peer has agreed, so that the counter can't have fallen back."""
     _written: set[TreePath] | None = field(default_factory=set)
     """Paths written since the start, until the counter is confirmed; None: too many to name."""
+    _skipped: dict[int, int] = field(default_factory=dict)
+    """Until the counter is confirmed: for the numbers of pointers, the number of the write before."""
 
     def __post_init__(self) -> None:
         self.persisted = self.counter
 
-    def next_dot(self) -> int:
-        """Take the number for the next write."""
-        self.counter += 1
+    def next_dot(self, pointer: bool = False) -> int:
+        """Take the number for the next write. It tells whether the write is a pointer (`Entry.is_pointer`)."""
+        before = self.counter
+        if pointer:
+            self.counter += POINTER_STRIDE - before % POINTER_STRIDE
+            if not self._confirmed and len(self._skipped) < MOST_NAMED:
+                self._skipped[self.counter] = before
+        else:
+            self.counter += 1 if (before + 1) % POINTER_STRIDE else 2
         return self.counter
+
+    def is_foreign(self, count: int) -> bool:
+        """Whether this node can't have made a write with this number: its counter must have fallen back."""
+        if count > self.counter:
+            return True
+        pointer = count + -count % POINTER_STRIDE
+        return self._skipped.get(pointer, pointer) < count < pointer
 
     def note(self, path: TreePath) -> None:
         """Remember that this path was written."""
@@ -50,6 +65,7 @@ class WriteCounter:
     def confirm(self) -> None:
         """This node has agreed with another one, which proves that its counter has not fallen back."""
         self._confirmed = True
+        self._skipped.clear()
         self._written = set()
 
     def renew(self, replica: int, tree: ModTree, author: str) -> list[Entry]:
@@ -59,12 +75,13 @@ class WriteCounter:
         """
         former, trusted = self.replica, self.persisted
         self.replica, self.counter = replica, 0
+        self._skipped.clear()
         remade = []
         for path in self._to_remake(tree):
             entry = tree.get(path)
             if entry is None or entry.version.counter(former) <= trusted:
                 continue
-            dot = (replica, self.next_dot())
+            dot = (replica, self.next_dot(entry.is_pointer))
             version = entry.version.cut(former, trusted).advance(*dot)
             remade.append(msgspec.structs.replace(entry, version=version, dot=dot, author=author))
         self._written, self.persisted = set(), self.counter

@@ -40,6 +40,14 @@ payloads = st.one_of(
     st.builds(frames.Waiting, st.integers(0, 2**32 - 1), tuples_of(octets)),
     st.builds(frames.Ask, tuples_of(st.tuples(octets, st.booleans()))),
     st.builds(frames.Entries, st.booleans(), unsigned(32), tuples_of(octets)),
+    st.builds(frames.Compare, unsigned(32), st.booleans(), st.booleans(), tuples_of(pieces)),
+    st.builds(
+        frames.Compared,
+        unsigned(32),
+        st.sampled_from(frames.Outcome),
+        unsigned(32),
+        tuples_of(st.tuples(octets, st.just(b"a0"))),
+    ),
 )
 newcomers = st.builds(frames.Newcomer, unsigned(64), names, unsigned(16), nonces)
 echoes = st.builds(frames.Echo, unsigned(64), nonces)

@@ -1,0 +1,72 @@
+"""Keeps a receiver from committing a pointer before the changes that it follows (decision 121)."""
+
+from __future__ import annotations
+
+import posixpath
+from collections.abc import Iterable
+
+from l2sync.base.display_path import display_path
+from l2sync.frames import Feature
+from l2sync.modtree import Entry, Kind, TreePath, ancestors, parent
+from l2sync.node.base.context import Context
+
+from .incoming_batch import IncomingBatch
+
+CATCHING_UP = "it follows older changes, which this host is fetching"
+"""The reason for which an entry is deferred. It is no fault, so the origin does not log it."""
+_MAX_DIRECTORIES = 10_000
+
+
+def without_early_pointers(ctx: Context, batch: IncomingBatch, entries: list[Entry]) -> list[Entry]:
+    """The entries without the pointers that have come too early. Those are added to ``batch.put_off``."""
+    state = batch.shared.caught_up
+    if not batch.has_pointers and batch.key[0] not in state.deferred:
+        return entries
+    peer = ctx.cluster.cluster_state.sessions.get(batch.key[0])
+    if peer is None or batch.shared.sends_only or state.with_peer(peer, batch.number):
+        return entries
+    if peer.pinged and not ctx.supports(peer, Feature.CATCH_UP):
+        return entries
+    if any(entry.is_pointer for entry in entries):
+        state.defer(peer, batch.number)
+    if peer.session not in state.deferred:
+        return entries
+    for entry in entries:
+        # A deletion may remove what a deferred link still points to.
+        if entry.is_pointer or entry.deleted or not state.directories.isdisjoint(ancestors(entry.path)):
+            batch.put_off[entry.path] = CATCHING_UP
+            if _is_new_directory(batch, entry) and len(state.directories) < _MAX_DIRECTORIES:
+                state.directories.add(entry.path)
+    return [entry for entry in entries if entry.path not in batch.put_off]
+
+
+def _is_new_directory(batch: IncomingBatch, entry: Entry) -> bool:
+    if entry.kind is not Kind.DIR:
+        return False
+    mine = batch.shared.tree.get(entry.path)
+    return mine is None or mine.kind is not Kind.DIR
+
+
+def without_dangling_links(batch: IncomingBatch, entries: list[Entry]) -> list[Entry]:
+    """The entries without links to places where new files could not be put. Those are added to ``batch.put_off``."""
+    shared = batch.shared
+    if not batch.has_pointers or not (batch.failed or shared.path_failures.failing):
+        return entries
+    coming = {entry.path for entry in entries}
+    failed = (path for path in (*batch.failed, *shared.path_failures.failing) if path not in coming)
+    missing = [path for path in failed if (mine := shared.tree.get(path)) is None or mine.deleted]
+    incomplete = {place: path for path in missing for place in (path, *ancestors(path)) if place}
+    for entry in entries if incomplete else ():
+        for target in _targets(entry) if entry.kind is Kind.LINK else ():
+            if (path := incomplete.get(TreePath(target))) is not None and path != entry.path:
+                batch.put_off[entry.path] = f"its target lacks {display_path(path)}"
+    return [entry for entry in entries if entry.path not in batch.put_off]
+
+
+def _targets(link: Entry) -> Iterable[bytes]:
+    """The paths in the tree that a link may mean. Hosts keep the tree anywhere, so any tail of an absolute one may."""
+    target = posixpath.normpath(posixpath.join(parent(link.path), link.target))
+    if not target.startswith(b"/"):
+        return (target,)
+    steps = target.split(b"/")
+    return (b"/".join(steps[at:]) for at in range(1, len(steps)))

@@ -1,0 +1,95 @@
+"""The order in which a node sends its pointers, and how they are cut into batches (decision 121)."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+
+from l2sync.modtree import Entry, Kind, ModTree, TreePath, ancestors
+from l2sync.node.tree.shared_tree import SharedTree
+
+MAX_RENAMED = 20_000
+"""The most entries in a batch with a renamed directory. Up to this size, the directory appears in one commit."""
+MAX_CHUNK_LISTS = 4 << 20
+"""Limit in bytes of all chunk lists in a batch of several entries. Receivers use about ten times as much memory."""
+
+
+def in_order(tree: ModTree, paths: Iterable[TreePath]) -> list[TreePath]:
+    """Sort pointers as they were made. Paths without an entry are left out.
+
+    Counters of different replicas can't be compared, so replicas that have made links come last.
+    """
+    by_replica, with_links = dict[int, list[tuple[int, TreePath]]](), set[int]()
+    for path in paths:
+        if (entry := tree.get(path)) is not None:
+            by_replica.setdefault(entry.dot[0], []).append((entry.dot[1], path))
+            if entry.kind is Kind.LINK:
+                with_links.add(entry.dot[0])
+    replicas = sorted(by_replica, key=lambda replica: (replica in with_links, replica))
+    return [path for replica in replicas for _, path in sorted(by_replica[replica])]
+
+
+def choose_pointers(
+    shared: SharedTree, max_entries: int, max_bytes: int, lock_over: Callable[[Entry], object]
+) -> tuple[list[Entry], bool]:
+    """Take the next batch from the front of the current group. The second value: are all of them new changes made here?
+
+    ``lock_over`` returns the user's lock on an entry, or None. All entries of a batch have the same.
+    """
+    group = shared.unsent.pointers.group
+    taken, skipped, locks = dict[TreePath, Entry](), list[TreePath](), list[object]()
+    size = lists = 0
+    renames = False
+    for path, entry in _with_prerequisites(shared):
+        if entry is None or (entry.chunks and shared.path_failures.without_content(path)):
+            skipped.append(path)
+            continue
+        if entry.kind is not Kind.DIR:
+            lock = lock_over(entry)
+            if locks and lock is not locks[0]:
+                break
+            locks = [lock]
+        if entry.kind is Kind.FILE and shared.delta_bases.came_from(entry) is None:
+            size += entry.size
+        lists += len(entry.chunks)
+        full = len(taken) >= MAX_RENAMED if renames else len(taken) >= max_entries or size > max_bytes
+        if taken and (full or lists > MAX_CHUNK_LISTS):
+            break
+        taken[path] = entry
+        renames = renames or entry.moved or (entry.kind is Kind.DIR and entry.is_pointer)
+    fresh = [group.pop(path) for path in taken]
+    for path in skipped:
+        del group[path]
+    return [taken[path] for path in sorted(taken)], all(fresh)
+
+
+def _with_prerequisites(shared: SharedTree) -> Iterator[tuple[TreePath, Entry | None]]:
+    """The group in order, but each path after the directories above it, and after the content that it replaces.
+
+    The old name of a moved file follows its new name, so that receivers still have the content. It waits no longer
+    than for the next link.
+    """
+    tree, group, seen = shared.tree, shared.unsent.pointers.group, set[TreePath]()
+    old_names = dict[TreePath, Entry]()
+
+    def once(paths: Iterable[TreePath]) -> Iterator[tuple[TreePath, Entry | None]]:
+        for path in paths:
+            if path in group and path not in seen:
+                seen.add(path)
+                yield path, old_names.pop(path, None) or tree.get(path)
+
+    for path in group:
+        entry = tree.get(path)
+        if entry is not None and entry.moved and len(old_names) < MAX_RENAMED:
+            if path not in seen:
+                old_names[path] = entry
+            continue
+        if entry is not None and entry.kind is Kind.LINK:
+            yield from once(sorted(old_names, reverse=True))
+        if entry is not None and not entry.deleted:
+            yield from once(reversed([above for above in ancestors(path) if above in group]))
+        if entry is not None and entry.kind is not Kind.DIR and tree.has_children(path):
+            yield from once(reversed(tree.paths(path)))
+        yield from once((path,))
+        if entry is not None and (before := shared.delta_bases.came_from(entry)) in old_names:
+            yield from once((before,))
+    yield from once(sorted(old_names, reverse=True))

@@ -1,0 +1,145 @@
+"""Helps a peer to catch up: sends it all that it lacks, and at last the pointers, in order (decision 121)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from itertools import islice
+
+from l2sync.cluster import Event, PeerOffline
+from l2sync.frames import Compare, Compared, Kind, Outcome, RemoteError, pack_updtree
+from l2sync.modtree import Differences, ModTree, TreePath, ancestors, child_path
+from l2sync.node.api import SECOND
+from l2sync.node.base.component import Component
+from l2sync.node.base.context import Context
+from l2sync.node.base.per_tree import PerTree
+from l2sync.node.batches.outgoing_batches import OutgoingBatches
+from l2sync.node.safety.tombstone_gc import TombstoneGc
+from l2sync.node.tree.shared_tree import SharedTree
+
+from .anti_entropy import MANY, to_tree_piece
+from .catch_up import PIECES_PER_REQUEST
+
+_PATHS_AT_ONCE = 2000
+_MAX_NAMES = 64
+"""No correct piece names more children."""
+_TIMEOUT = 60 * SECOND
+"""A comparison is forgotten if its peer asks nothing for so long (ns)."""
+
+
+@dataclass(slots=True)
+class _Comparison:
+    """A comparison for one peer. While ``request`` waits for its reply, ``lacking`` yields what the peer lacks."""
+
+    active_at: int
+    request: Compare | None = None
+    deeper: list[tuple[TreePath, bytes]] = field(default_factory=list)
+    lacking: Iterator[TreePath] = field(default_factory=lambda: iter(()))
+
+
+class CatchUpResponder(Component):
+    """Replies to `Compare`. Ordinary changes are sent as they are found; pointers and deletions are kept to the end."""
+
+    def __init__(self, context: Context, tombstone_gc: TombstoneGc, outgoing_batches: OutgoingBatches) -> None:
+        self.ctx = context
+        self._tombstone_gc = tombstone_gc
+        self._outgoing_batches = outgoing_batches
+        self._comparisons = PerTree[dict[int, _Comparison]](lambda _: {})
+        """By the peer's node id."""
+
+    def compare(self, peer: int, shared: SharedTree, request: Compare, now: int) -> None:
+        """A peer has sent pieces of its tree. Raises InvalidPath, RemoteError."""
+        if len(request.pieces) > PIECES_PER_REQUEST or any(len(one.names) > _MAX_NAMES for one in request.pieces):
+            raise RemoteError("malformed", "too much to compare")
+        comparisons = self._comparisons[shared]
+        ready = shared.paused is None and shared.scanned and any(one.id == peer for one, _ in self.ctx.sharing(shared))
+        if not ready or not (request.first or peer in comparisons):
+            self._reply(peer, shared, Compared(request.number, Outcome.REFUSED, 0, ()), now)
+            return
+        found = [shared.tree.differences(to_tree_piece(piece), listed=False) for piece in request.pieces]
+        deeper = [place for one in found for place in one.deeper]
+        comparison = comparisons[peer] = _Comparison(now, request, deeper, _below(shared.tree, found))
+        if shared.unsent.pointers.replay is None:
+            shared.unsent.pointers.replay = set()
+        for one in found:
+            asked = {path for path, _ in one.ask}
+            self._offer(shared, one.offer, set(one.offer) - asked, now)
+        self._go_on(peer, shared, comparison, now)
+
+    def _go_on(self, peer: int, shared: SharedTree, comparison: _Comparison, now: int) -> None:
+        """Offer some more of what the peer lacks, and reply after the last."""
+        request = comparison.request
+        if request is None or not _has_room(shared):
+            return
+        paths = list(islice(comparison.lacking, _PATHS_AT_ONCE))
+        self._offer(shared, paths, set(paths), now)
+        comparison.active_at = now
+        if len(paths) == _PATHS_AT_ONCE:
+            return
+        comparison.request = None
+        complete = request.last and not comparison.deeper
+        outcome = Outcome.COMPLETE if complete else Outcome.MORE
+        reply = Compared(request.number, outcome, self._outgoing_batches.last_number, tuple(comparison.deeper))
+        self._reply(peer, shared, reply, now)
+        if complete:
+            shared.offer_in_order(shared.unsent.pointers.replay or (), now)
+            self._end(peer, shared)
+
+    def _offer(self, shared: SharedTree, paths: list[TreePath], lacking: set[TreePath], now: int) -> None:
+        replay, ordinary = shared.unsent.pointers.replay, list[TreePath]()
+        assert replay is not None
+        for path in self._tombstone_gc.offerable(shared, paths, lacking):
+            entry = shared.tree.get(path)
+            if entry is not None and (entry.is_pointer or entry.deleted or not replay.isdisjoint(ancestors(path))):
+                replay.add(path)
+            else:
+                ordinary.append(path)
+        shared.offer(ordinary, now)
+
+    def _reply(self, peer: int, shared: SharedTree, reply: Compared, now: int) -> None:
+        self.ctx.cluster.send(Kind.UPDTREE, pack_updtree(shared.tag, 0, reply), now, peer)
+
+    def _end(self, peer: int, shared: SharedTree) -> None:
+        comparisons = self._comparisons[shared]
+        comparisons.pop(peer, None)
+        if not comparisons:
+            shared.unsent.pointers.replay = None
+
+    def cluster_reported(self, event: Event, now: int) -> None:
+        """A peer is offline."""
+        if isinstance(event, PeerOffline):
+            for shared in self.ctx.trees.values():
+                self._end(event.id, shared)
+
+    def handle_timer(self, now: int) -> None:
+        """Go on with long lists of what peers lack, and forget comparisons that were given up."""
+        for shared in self.ctx.trees.values():
+            if shared.unsent.pointers.replay is None:
+                continue
+            for peer, comparison in list(self._comparisons[shared].items()):
+                if now - comparison.active_at > _TIMEOUT:
+                    self._end(peer, shared)
+                else:
+                    self._go_on(peer, shared, comparison, now)
+
+    def next_deadline(self) -> int | None:
+        """When a list can go on (ns); None if none can."""
+        for shared in self.ctx.trees.values():
+            may = shared.unsent.pointers.replay is not None and _has_room(shared)
+            if may and any(one.request is not None for one in self._comparisons[shared].values()):
+                return self.ctx.timed_at
+        return None
+
+
+def _has_room(shared: SharedTree) -> bool:
+    return len(shared.unsent.named) <= MANY and shared.paused is None
+
+
+def _below(tree: ModTree, found: list[Differences]) -> Iterator[TreePath]:
+    """All paths with an entry in the subtrees that a peer lacks, parents first. The tree may change meanwhile."""
+    waiting = [path for one in found for path in one.lacking]
+    while waiting:
+        path = waiting.pop()
+        if path in tree:
+            yield path
+        waiting += [child_path(path, name) for name in tree.children(path)]

@@ -1,0 +1,59 @@
+"""Whose pointers this node may commit in one tree: it must have all that their sender had before (decision 121)."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+from l2sync.cluster import Peer
+from l2sync.modtree import TreePath
+
+
+@dataclass(slots=True)
+class CaughtUp:
+    """The peers of which this node has missed nothing, and those with which it has to catch up. Keys are sessions."""
+
+    deferred: dict[int, int] = field(default_factory=dict)
+    """The peers with which this node has to catch up, each with the last batch of which pointers were deferred."""
+    directories: set[TreePath] = field(default_factory=set)
+    """Some of the deferred directories. Nothing below them can be put in place."""
+    misses: int = 0
+    """How often a batch was missed."""
+    missed_at: int = -(1 << 62)
+    """When the last one was (ns)."""
+    _since: dict[int, tuple[int, int]] = field(default_factory=dict)
+    """The peers that are caught up with: the last batch that came too early, and `stream_gaps` then."""
+
+    def with_peer(self, peer: Peer, batch: int | None = None) -> bool:
+        """Whether the pointers in this batch of a peer may be committed. None: in those that it begins from now on."""
+        since = self._since.get(peer.session)
+        return since is not None and since[1] == stream_gaps(peer) and (batch is None or batch > since[0])
+
+    def reached(self, peer: Peer, last_batch: int = 0) -> None:
+        """This node has everything of a peer, or will get it before the pointers in batches after ``last_batch``."""
+        self._since[peer.session] = last_batch, stream_gaps(peer)
+        self._settle(peer.session)
+
+    def defer(self, peer: Peer, batch: int) -> None:
+        """Pointers of this batch were not taken. No later pointer may be, until this node has caught up."""
+        self._since.pop(peer.session, None)
+        self.deferred[peer.session] = max(batch, self.deferred.get(peer.session, 0))
+
+    def missed(self, now: int) -> None:
+        """A batch will not be committed here. Any peer may have committed it."""
+        self._since.clear()
+        self.misses, self.missed_at = self.misses + 1, now
+
+    def forget(self, session: int) -> None:
+        """A peer is offline, or can't help this node to catch up."""
+        self._since.pop(session, None)
+        self._settle(session)
+
+    def _settle(self, session: int) -> None:
+        self.deferred.pop(session, None)
+        if not self.deferred:
+            self.directories.clear()
+
+
+def stream_gaps(peer: Peer) -> int:
+    """How often messages of this peer to all were skipped."""
+    return 0 if peer.broadcast_in is None else peer.broadcast_in.gaps

@@ -1,0 +1,83 @@
+"""The unsent pointers of one tree: links, renames, and the changes that must not overtake them (decision 121)."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field
+from itertools import chain
+
+from l2sync.modtree import Entry, Kind, TreePath, ancestors
+
+
+@dataclass(slots=True)
+class PointerQueue:
+    """Pointers leave in groups. A group is sent once all ordinary changes that were known at its start are committed.
+
+    The values of ``waiting`` and ``group`` are as in `UnsentChanges.named`. Invariant: no path is in both.
+    """
+
+    waiting: dict[TreePath, bool] = field(default_factory=dict)
+    """The pointers of the next group, in no particular order."""
+    group: dict[TreePath, bool] = field(default_factory=dict)
+    """The current group, in the order of sending."""
+    blockers: set[TreePath] = field(default_factory=set)
+    """The ordinary changes that the group follows, and that are in no batch yet."""
+    in_flight: Counter[TreePath] = field(default_factory=Counter)
+    """The paths of uncommitted batches of pointers."""
+    replay: set[TreePath] | None = None
+    """While a peer catches up: the paths that it is to be sent in order at the end. None while no peer does."""
+
+    def __len__(self) -> int:
+        """The number of pointers that are in no batch yet."""
+        return len(self.waiting) + len(self.group)
+
+    def __iter__(self) -> Iterator[TreePath]:
+        return chain(self.group, self.waiting)
+
+    @property
+    def pending(self) -> bool:
+        """Whether any pointer is uncommitted."""
+        return bool(self.waiting or self.group or self.in_flight)
+
+    def has(self, path: TreePath) -> bool:
+        """Whether this path is an uncommitted pointer."""
+        return path in self.waiting or path in self.group or path in self.in_flight
+
+    def covers(self, path: TreePath) -> bool:
+        """Whether this path, or a directory above it, is an uncommitted pointer."""
+        return self.has(path) or any(map(self.has, ancestors(path)))
+
+    def add(self, path: TreePath, own: bool) -> None:
+        """Queue a path behind all that is known now. It leaves the current group, which follows less."""
+        self.waiting[path] = self.group.pop(path, False) or self.waiting.get(path, False) or own
+
+    def discard(self, path: TreePath) -> None:
+        """Don't send this path."""
+        self.waiting.pop(path, None)
+        self.group.pop(path, None)
+
+    def regroup(self) -> None:
+        """Dissolve the current group, because more changes have turned up that it has to follow."""
+        self.waiting.update(self.group)
+        self.group, self.blockers = {}, set()
+
+    def sent(self, entries: Iterable[Entry]) -> None:
+        """A batch with these pointers has begun."""
+        paths = _ordered(entries)
+        self.in_flight.update(paths)
+        if self.replay is not None:
+            self.replay.update(paths)
+
+    def ended(self, entries: Iterable[Entry]) -> None:
+        """The batch with these pointers was committed or withdrawn."""
+        self.in_flight -= Counter(_ordered(entries))
+
+    def clear(self) -> None:
+        """Forget all that is unsent."""
+        self.waiting, self.group, self.blockers = {}, {}, set()
+
+
+def _ordered(entries: Iterable[Entry]) -> list[TreePath]:
+    """The paths without ordinary directories. Those only travel along, and what is below them need not wait."""
+    return [entry.path for entry in entries if entry.kind is not Kind.DIR or entry.is_pointer]
