@@ -6,7 +6,7 @@ evenly. Digests are kept for each value of the hash's first byte. A comparison d
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable, Iterator, Set
+from collections.abc import Iterable, Iterator, Set
 from dataclasses import dataclass, field
 from functools import partial
 from typing import NamedTuple

@@ -170,7 +170,11 @@ class Host:
     def report(self, event: api.DiskEvent) -> None:
         """The disk has something to say."""
         if self.node is not None:
+            if isinstance(event, api.Committed):
+                self.world.order.committed(self, event)
             self.node.disk_reported(event, self.now)
+            if isinstance(event, api.Observed):
+                self.world.order.scanned(self, event)
             self.pump()
 
     def deadline(self) -> int | None:
@@ -206,6 +210,7 @@ class Host:
             case api.SendRun():
                 self._effects.extendleft(reversed(list(effect.singly())))
             case api.Persist(_, entries, counter):
+                self.world.order.made(self, entries)
                 self._waiting = True
                 self.post(lambda: self.store.persist(entries, counter), None, ends_wait=True)
             case api.ReplaceReplicaId(_, replica, counter):

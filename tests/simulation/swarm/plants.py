@@ -18,8 +18,8 @@ from l2sync.frames import Feature, Header
 from l2sync.frames import Kind as FrameKind
 from l2sync.modtree import Entry, Order, Resolution, conflict_path
 from l2sync.node.base import context
-from l2sync.node.batches import commit_stages, merge_plan
-from l2sync.node.tree import shared_tree
+from l2sync.node.batches import batch_composer, commit_stages, merge_plan
+from l2sync.node.tree import caught_up, shared_tree
 
 from . import applying, store
 
@@ -90,6 +90,10 @@ def _retired(self: state.ClusterState, header: Header, now: int) -> bool:
     return header.session in self.retired
 
 
+def _has_group(self: object, shared: shared_tree.SharedTree, flying: object) -> bool:
+    return bool(shared.unsent.pointers.group)
+
+
 def _nothing(*_: object, **__: object) -> None:
     return None
 
@@ -136,6 +140,11 @@ PLANTS: dict[str, Plant] = {
     "retired-for-good": Plant(
         "a session that was taken for over is never heard again", state.ClusterState, "over", _retired
     ),
+    "pointers-first": Plant(
+        "pointers wait for no older change", batch_composer.BatchComposer, "_group_is_free", _has_group
+    ),
+    "never-behind": Plant("a node takes pointers whatever it has missed", caught_up.CaughtUp, "with_peer", _yes),
+    "no-overtaking": Plant("small changes wait their turn", batch_composer.BatchComposer, "_would_wait", _no),
     "adopt-nothing": Plant("what a crash cut short is not adopted", store.Store, "_adopt", _none_of_them),
     "keep-no-bytes": Plant("the hashed bytes of a busy file are not kept", store.Store, "keep_bytes", _nothing),
     "give-up-batches": Plant("a file that changes ends its whole batch", context.Context, "supports", _cannot_withdraw),

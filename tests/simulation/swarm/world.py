@@ -13,6 +13,7 @@ from l2sync.testing.simulated_segment import Rules, SimulatedSegment
 
 from .host import Host
 from .ledger import Ledger
+from .order import OrderJudge
 from .plan import MS, SECOND, Scenario
 
 _GLANCE = 5 * MS
@@ -45,6 +46,7 @@ class World:
         )
         self.segment = _network(scenario, rules)
         self.ledger = Ledger(self)
+        self.order = OrderJudge(self)
         self._queue: list[tuple[int, int, Callable[[], None]]] = []
         self._order = 0
         self._stale: set[Host] = set()

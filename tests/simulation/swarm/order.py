@@ -1,0 +1,79 @@
+"""The rules of order and priority, checked at every step: pointers follow older files, and small changes go first."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from l2sync.modtree import Entry, Kind, TreePath, ancestors
+from l2sync.node import api
+from l2sync.node.batches.outgoing_batch import Lane
+
+from .ledger import Violation
+
+if TYPE_CHECKING:
+    from .host import Host
+    from .world import World
+
+SMALL = 1000
+"""Bytes of a file that must overtake everything."""
+
+
+class OrderJudge:
+    """Only files count that had one version ever, still stand on the pointer's origin, and met no disk fault."""
+
+    def __init__(self, world: World) -> None:
+        self.world = world
+        self._older: dict[tuple[int, int], tuple[Host, list[Entry]]] = {}
+        """By the dot of a pointer: its origin, and the files that were there before."""
+        self._faults = any(op.do in ("full", "refuse", "blind") for op in world.scenario.operations)
+
+    def made(self, host: Host, entries: tuple[Entry, ...]) -> None:
+        """A node has made versions."""
+        (shared,) = host.node.trees.values()
+        own = [entry for entry in entries if entry.dot[0] == shared.replica]
+        for pointer in own:
+            if pointer.is_pointer and not pointer.deleted and pointer.dot not in self._older:
+                files = (entry for entry in shared.tree.entries() if entry.kind is Kind.FILE)
+                self._older[pointer.dot] = host, [file for file in files if _is_older(file, pointer)]
+
+    def scanned(self, host: Host, event: api.Observed) -> None:
+        """A node has got a scan's results. Its small changes must be in a batch now. Raises Violation."""
+        if event.whole or len(event.observations) > 20:
+            return
+        ctx, (shared,) = host.node.ctx, host.node.trees.values()
+        flying = [one for one in host.node.outgoing_batches.batches.values() if not one.released]
+        lane_is_full = sum(one.lane is Lane.EXPRESS for one in flying) >= ctx.settings.batches_in_flight
+        can_send = ctx.acquainted() and shared.scanned and shared.paused is None and any(ctx.sharing(shared))
+        if lane_is_full or not can_send or ctx.cluster.lock_manager.users(shared.tag):
+            return
+        for entry in event.observations:
+            small = entry.kind is Kind.FILE and entry.size <= SMALL and not shared.tree.has_children(entry.path)
+            if small and shared.unsent.named.get(entry.path):
+                raise Violation(f"held up: {entry.path!r} waits at {host.name} behind {len(flying)} batches")
+
+    def committed(self, host: Host, event: api.Committed) -> None:
+        """A host has put entries in place. Raises Violation."""
+        for pointer in () if self._faults or self.world.ledger.excused else event.applied:
+            origin, files = self._older.get(pointer.dot, (host, ()))
+            if origin is host or ".conflict-" in repr(pointer.path):
+                continue
+            for file in files:
+                if self._undisturbed(origin, file) and self._is_missing(host, file.path):
+                    raise Violation(f"too early: {host.name} shows {pointer.path!r} without the older {file.path!r}")
+
+    def _undisturbed(self, origin: Host, file: Entry) -> bool:
+        versions = self.world.ledger.versions
+        if len(versions.get(file.path, ())) != 1 or origin.store.observe(file.path).look() != file.look():
+            return False
+        return all(one.kind is Kind.DIR for above in ancestors(file.path) for one in versions.get(above, ()))
+
+    def _is_missing(self, host: Host, path: TreePath) -> bool:
+        """Whether a file is not there, and the host's own users are not in its way."""
+        touched = self.world.ledger.farewells.touched[host.number]
+        in_the_way = any(place in touched for place in (path, *ancestors(path)) if place)
+        return path not in host.store.volume.live and not in_the_way
+
+
+def _is_older(file: Entry, pointer: Entry) -> bool:
+    """Pointers of different origins have no order among themselves."""
+    return file.dot[1] < pointer.dot[1] if file.dot[0] == pointer.dot[0] else not file.is_pointer
