@@ -165,10 +165,10 @@ def _lost(one: Entry, other: Entry) -> bool:
 def _outlived(stands: Entry, wanted: Entry, latest: list[Entry]) -> bool:
     """Whether a directory that somebody replaced stands with the attributes that it had before.
 
-    On one node it had beaten the wanted directory; on others, what replaced it had lost to that one already. Each of
-    the two then knows of the other's end, and the newer one stands.
+    On one node it had beaten the wanted version; on others, what replaced it had lost to that one already. Each of
+    the two then knows of the other's end, and the greater one stands.
     """
-    both = stands.kind is wanted.kind is Kind.DIR and _rank(stands) > _rank(wanted)
+    both = stands.kind is Kind.DIR and _rank(stands) > _rank(wanted)
     return both and any(_saw(one, stands) and _rank(one) < _rank(wanted) for one in latest)
 
 
