@@ -192,7 +192,7 @@ class BatchComposer:
         ordered = {path: pointers.waiting[path] for path in in_order(shared.tree, pointers.waiting)}
         pointers.waiting = {}
         pointers.blockers = {path for paths in self._behind_locks[shared].values() for path in paths}
-        idle = not (flying or pointers.blockers or self.ctx.cluster.lock_manager.users(shared.tag))
+        idle = not (flying or pointers.blockers or self.ctx.cluster.lock_manager.users(shared.name_tag))
         if idle and self._fit_one_batch(shared, ordered):
             # One batch can bring both, because a commit puts its pointers in place last.
             ordered = dict(sorted(named.items())) | ordered
@@ -230,7 +230,7 @@ class BatchComposer:
     def _lock_over(self, shared: SharedTree, entry: Entry) -> LockEntry | None:
         """The first user's lock that covers an entry."""
         return next(
-            (lock for lock in self.ctx.cluster.lock_manager.users(shared.tag) if lock.covers((entry.path,))), None
+            (lock for lock in self.ctx.cluster.lock_manager.users(shared.name_tag) if lock.covers((entry.path,))), None
         )
 
     def _awaited_locks(self, shared: SharedTree) -> set[tuple[int, int]]:

@@ -44,7 +44,7 @@ class OrderJudge:
         flying = [one for one in host.node.outgoing_batches.batches.values() if not one.released]
         lane_is_full = sum(one.lane is Lane.EXPRESS for one in flying) >= ctx.settings.batches_in_flight
         can_send = ctx.acquainted() and shared.scanned and shared.paused is None and any(ctx.sharing(shared))
-        if lane_is_full or not can_send or ctx.cluster.lock_manager.users(shared.tag):
+        if lane_is_full or not can_send or ctx.cluster.lock_manager.users(shared.name_tag):
             return
         for entry in event.observations:
             small = entry.kind is Kind.FILE and entry.size <= SMALL and not shared.tree.has_children(entry.path)
