@@ -33,17 +33,31 @@ def has_writer(child: bytes, directory: int) -> bool:
     try:
         # By O_PATH first: the name may have become a device or a user's mount, and opening these has effects.
         with FileHandle(child, directory) as held:
-            if not stat.S_ISREG(held.status.st_mode):
-                return False
-            with opened(os.open(held.path, _READ)) as fd:
-                return is_open_for_writing(fd)
+            return stat.S_ISREG(held.status.st_mode) and _test(held.path, None, _READ)
+    except OSError:
+        return False
+
+
+def _test(path: bytes, directory: int | None, flags: int) -> bool:
+    try:
+        fd = os.open(path, flags, dir_fd=directory)
     except OSError as error:
         return error.errno == errno.EWOULDBLOCK  # a file server holds a write lease for its client
+    try:
+        return is_open_for_writing(fd)
+    finally:
+        os.close(fd)
 
 
 def check_unused(child: bytes, directory: int, status: os.stat_result) -> None:
     """Raise InUse if the child, which was seen as ``status``, is a file that is open for writing."""
     if stat.S_ISREG(status.st_mode) and has_writer(child, directory):
+        raise InUse
+
+
+def check_moved_unused(child: bytes, area: int, status: os.stat_result) -> None:
+    """As `check_unused`, but cheaper: for a name in the staging area, which no user can give to another file."""
+    if stat.S_ISREG(status.st_mode) and _test(child, area, _READ | os.O_NOFOLLOW):
         raise InUse
 
 

@@ -17,7 +17,7 @@ from typing import TypeAlias
 from l2sync.modtree import Entry, Kind, TreePath, conflict_path
 from l2sync.store.fs.copy_area import rescue_as_copy
 from l2sync.store.fs.file_handle import FileHandle, same_thing
-from l2sync.store.fs.in_use import check_unused
+from l2sync.store.fs.in_use import check_moved_unused, check_unused
 from l2sync.store.fs.openat import RENAME_EXCHANGE, RENAME_NOREPLACE, rename_beneath
 from l2sync.store.fs.stat import signature, without_ctime
 
@@ -76,6 +76,7 @@ def put(
             return
         try:
             judge(staged, area, expected)
+            check_moved_unused(staged, area, expected)
             _destroy(staged, area, expected, keep, freeing)
         except (OSError, Raced):
             _give_back(staged, area, child, directory, ours, keep)
@@ -110,6 +111,7 @@ def take(
         return
     try:
         judge(spare, area, expected)
+        check_moved_unused(spare, area, expected)
         _destroy(spare, area, expected, keep, freeing)
     except (OSError, Raced):
         put_back(spare, area, child, directory)
@@ -128,6 +130,7 @@ def set_aside(child: bytes, directory: int, spare: bytes, area: int, expected: o
         return
     try:
         judge(spare, area, expected)
+        check_moved_unused(spare, area, expected)
     except (OSError, Raced):
         put_back(spare, area, child, directory)
         raise
@@ -232,7 +235,7 @@ def _move(child: bytes, directory: int, spare: bytes, area: int) -> bool:
 
 
 def judge(child: bytes, directory: int, expected: os.stat_result) -> None:
-    """Raise Raced if a name no longer has what was expected, InUse if that has a writer, OSError if it has nothing."""
+    """Raise Raced if a name no longer has what was expected, and OSError if it has nothing."""
     found = os.stat(child, dir_fd=directory, follow_symlinks=False)
     if stat.S_ISDIR(expected.st_mode) and stat.S_ISDIR(found.st_mode):
         if not same_thing(found, expected):
@@ -240,7 +243,6 @@ def judge(child: bytes, directory: int, expected: os.stat_result) -> None:
         return  # its content needs no check, since only an empty directory is removed
     if without_ctime(signature(found)) != without_ctime(signature(expected)):
         raise Raced
-    check_unused(child, directory, found)
 
 
 def _destroy(
