@@ -26,6 +26,7 @@ def says(agent: Agent, text: str) -> bool:
 def test_a_reader_on_another_host_costs_a_live_database_no_commit(cluster: Callable[[int], Cluster]) -> None:
     hosts = cluster(2)
     a, b = hosts.agents
+    a.config.write_text(a.config.read_text() + "close_wait_s = 1\n")
     hosts.start()
     hosts.settle()
     with closing(sqlite3.connect(a.tree / "shop.db", isolation_level=None)) as shop:

@@ -6,7 +6,7 @@ import contextlib
 import shutil
 from collections.abc import Iterable
 
-from l2sync.modtree import ROOT, Kind, TreePath, name, parent
+from l2sync.modtree import ROOT, Kind, TreePath, has_copy_name, name, parent
 from l2sync.store.fs.file_handle import make
 from l2sync.store.fs.in_use import check_unused
 from l2sync.store.fs.open_directories import Directories
@@ -113,4 +113,5 @@ class HiddenDirectories:
 
 def _is_new_pointer(job: Job) -> bool:
     stands = job.status is not None and kind_of(job.status) is Kind.DIR
-    return job.entry.kind is Kind.DIR and job.entry.is_pointer and not stands
+    # What has the name of a conflict copy may lie in the copy area, where no directory can be exchanged with it.
+    return job.entry.kind is Kind.DIR and job.entry.is_pointer and not stands and not has_copy_name(job.path)
