@@ -13,11 +13,12 @@ from .root.root_guard import Paused
 from .root.root_identity import file_identity
 from .scan.explain import Seen
 from .scan.preview_scan import PreviewScan, glance
+from .scan.scan_result import ScanResult
 from .staging.prepare import StagingResult
 from .tree_store import TreeStore, index_place
 from .watch.choice import open_watcher
 from .watch.debounce import Debouncer
-from .watch.watcher import Touched, Watcher
+from .watch.watcher import Naming, Touched, Watcher
 
 __all__ = [
     "Batch",
@@ -25,10 +26,12 @@ __all__ = [
     "CannotRestore",
     "CommitResult",
     "Debouncer",
+    "Naming",
     "NotCrossed",
     "Outbox",
     "Paused",
     "PreviewScan",
+    "ScanResult",
     "Seen",
     "Settled",
     "StagingResult",

@@ -27,6 +27,7 @@ from .root.mounts import Mounts, View
 from .root.privileges import Privileges
 from .root.root_guard import Paused, RootGuard
 from .scan.explain import Seen, look_at
+from .scan.scan_result import ScanResult
 from .scan.scan_session import ScanSession
 from .staging.deferred_free import DeferredFree
 from .staging.prepare import StagingResult
@@ -365,6 +366,10 @@ class TreeStore:
         with self._access.trusted() as beneath:
             self._batches.interrupted.adopt(beneath)
             return self._scans.on(beneath, anew)
+
+    def take_scan_result(self) -> ScanResult:
+        """All that the last scan, or its last portion, has found, beyond its observations. It is returned once."""
+        return self._scans.take_result()
 
     def take_adopted(self) -> tuple[Entry, ...]:
         """The entries that scans have adopted since the last call: interrupted commits had put them in place (decision

@@ -6,7 +6,7 @@ sync, because the path may have changed.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping, Set
+from collections.abc import Collection, Iterable, Iterator, Mapping, Set
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
@@ -21,6 +21,9 @@ FIRST_WAIT = 2 * SECOND
 _MOST_WAIT = 60 * SECOND
 _MANY = 16
 """If more paths than this fail one by one, the whole tree is scanned instead: the cause isn't a single file."""
+_MAX_UNSETTLED = 3 * SECOND
+"""For how long a path may hold up pointers that has no new reports, but can't be scanned (ns)."""
+_NEVER = 1 << 63
 _CHANGING = "it changes while it is read"
 
 
@@ -37,6 +40,8 @@ class Scan:
     whole: int | None = None
     attributes_only: Set[TreePath] = frozenset()
     """The directories among the paths that need not be listed."""
+    active: dict[TreePath, int] = field(default_factory=dict)
+    """What `PendingScans._active` had of the paths."""
 
     @property
     def owed(self) -> int | None:
@@ -66,6 +71,13 @@ class PendingScans:
         self._whole_failure: _Failure | None = None
         self._failures: dict[TreePath, _Failure] = {}
         self._changing: set[TreePath] = set()
+        self._active: dict[TreePath, int] = {}
+        """The files that were open or changing at their last scan, each with the time of its last report (ns).
+
+        Such a file is complete at its last report at the earliest; any other path may be at its first.
+        """
+        self._closed: set[TreePath] = set()
+        """The open files among them that were closed since. Their time stays."""
         self._under_way: list[Scan] = []
         self._at_once: int | None = None
         """The most paths in one scan, after a scan of more has failed. So the path that causes it is isolated."""
@@ -73,19 +85,33 @@ class PendingScans:
     # --- reports ----------------------------------------------------------------------------------
 
     def report(
-        self, paths: Iterable[TreePath], now: int, rest: int = 0, attributes_only: Set[TreePath] = frozenset()
+        self,
+        paths: Iterable[TreePath],
+        now: int,
+        rest: int = 0,
+        attributes_only: Set[TreePath] = frozenset(),
+        still_open: bool = False,
     ) -> None:
         """Note paths that may have changed. ``rest``: the time that they need to settle (ns), if longer than usual.
 
-        ``attributes_only``: see `Touched`.
+        ``attributes_only``: see `Touched`. ``still_open``: the last event of each path was a write, not a close.
         """
         paths = list(paths)
         self._attributes_only.difference_update(path for path in paths if path not in attributes_only)
         self._attributes_only.update(path for path in paths if path in attributes_only and path not in self._paths)
         for path in paths:
             self._paths.setdefault(path, now)
+        for path in (self._active.keys() & paths) - self._closed if self._active else ():
+            self._active[path] = now
+            if not still_open and path not in self._changing:
+                self._closed.add(path)
         self.unclosed.reported(paths, now)
         self.settler.touched(paths, now, rest)
+
+    def defer(self, paths: Collection[TreePath], since: int) -> None:
+        """Make paths pending again, since this time, whose scan's result was not used."""
+        self._put_back(dict.fromkeys(paths, since))
+        self.settler.touched(paths, since)
 
     def report_all(self, now: int) -> None:
         """Note that any path may have changed, so that the whole tree has to be scanned."""
@@ -120,6 +146,45 @@ class PendingScans:
         times = (self.settler.next_deadline(), self._whole_at if self._whole is not None else None)
         return min((at for at in times if at is not None), default=None)
 
+    # --- what pointers wait for -------------------------------------------------------------------
+
+    def oldest_complete(self) -> int | None:
+        """The earliest time at which an unscanned change may have been complete (ns); None if there is none.
+
+        Files that are still being written don't count, nor do paths whose scans fail.
+        """
+        times = [at for _, at in self._complete(self._paths, self._active)]
+        for scan in self._under_way:
+            times += (at for _, at in self._complete(scan.paths, scan.active))
+        if not self.failing:
+            times += (at for at in (self._whole, *(scan.whole for scan in self._under_way)) if at is not None)
+        return oldest if (oldest := min(times, default=_NEVER)) < _NEVER else None
+
+    def complete_by(self, until: int) -> list[TreePath]:
+        """The pending paths that may have been complete at this time, except those that have yet to settle again."""
+        found = self._complete(self._paths, self._active)
+        return [path for path, at in found if at <= until and path not in self._changing][: self._at_once]
+
+    def with_predecessors(self, due: list[TreePath], until: int | None) -> list[TreePath]:
+        """The paths that are ``due``, and those that a pointer of that time among them would wait for.
+
+        That saves a second scan. Nothing is added while the cause of a failure is being isolated.
+        """
+        if until is None or self._failures or self._at_once is not None:
+            return due
+        return list({*due, *self.complete_by(until)})
+
+    def _complete(self, paths: dict[TreePath, int], active: dict[TreePath, int]) -> Iterator[tuple[TreePath, int]]:
+        return ((path, active.get(path, at)) for path, at in paths.items() if path not in self._failures)
+
+    def since(self, path: TreePath) -> int | None:
+        """Since when a path has been pending, or being scanned (ns); None if it isn't."""
+        since = self._paths.get(path)
+        for scan in self._under_way:
+            if (at := scan.paths.get(path)) is not None and (since is None or at < since):
+                since = at
+        return since
+
     # --- scans ------------------------------------------------------------------------------------
 
     def begin(self, paths: Collection[TreePath] | None, now: int) -> Scan:
@@ -133,12 +198,28 @@ class PendingScans:
             scan.attributes_only = self._attributes_only.intersection(paths)
             self._attributes_only -= scan.attributes_only
             self.settler.forget(paths)
+        scan.active = {path: self._active.pop(path) for path in self._active.keys() & scan.paths.keys()}
+        self._closed.difference_update(scan.active)
         self._under_way.append(scan)
         return scan
 
-    def succeed(self, scan: Scan, unsettled: Collection[TreePath], now: int) -> None:
-        """End a scan that succeeded. The ``unsettled`` paths changed meanwhile, and are scanned again."""
+    def succeed(
+        self,
+        scan: Scan,
+        unsettled: Collection[TreePath],
+        now: int,
+        waiting: Mapping[TreePath, int] | None = None,
+        logs: Collection[TreePath] = (),
+        hashing: Collection[TreePath] = (),
+    ) -> None:
+        """End a scan that succeeded. The ``unsettled`` paths changed meanwhile, and are scanned again.
+
+        ``waiting``: the files that stay pending until they are closed, each with the end of its wait (ns). ``logs``:
+        the other open files. ``hashing``: the unsettled files that are read in the background, or wait for that.
+        """
+        waiting = waiting or {}
         self._under_way.remove(scan)
+        self._note_active(scan, unsettled, (*waiting, *logs), hashing, now)
         if scan.everything:
             self._whole_failure = None
             self._failures.clear()
@@ -153,19 +234,33 @@ class PendingScans:
         since = scan.began if scan.owed is None else min(scan.began, scan.owed)
         self._put_back({path: min(since, scan.paths.get(path, since)) for path in unsettled})
         self.settler.touched(unsettled, now)
-
-    def await_close(self, scan: Scan, waiting: Mapping[TreePath, int], now: int) -> None:
-        """After `succeed`, keep files pending that wait until they are closed. ``waiting``: until when at most (ns)."""
         self.unclosed.update(waiting, now)
-        if not waiting:
-            return
-        since = scan.began if scan.owed is None else min(scan.began, scan.owed)
         for path in waiting:
             if path not in self._paths:
                 self.settler.touched([path], now, self.unclosed.poll_interval(path, now))
             elif path not in scan.paths:
                 continue
             self._put_back({path: scan.paths.get(path, since)})
+
+    def _note_active(
+        self,
+        scan: Scan,
+        unsettled: Collection[TreePath],
+        open_: Iterable[TreePath],
+        hashing: Collection[TreePath],
+        now: int,
+    ) -> None:
+        """Renew `_active` after a scan, before its paths are put back."""
+        known = self._active
+        active = {path: known.get(path, self._paths.get(path, _NEVER)) for path in open_}
+        for path in unsettled:
+            # Without a new report it may be complete: a scan also puts off a large file that was just written.
+            last = scan.active.get(path, scan.paths.get(path, scan.began))
+            retried = path in scan.active and path in self._changing and path not in hashing
+            hopeless = retried and now - last > _MAX_UNSETTLED
+            active[path] = known.get(path, self._paths.get(path, _NEVER if hopeless else last))
+        self._active = active
+        self._closed.intersection_update(active)
 
     def fail(self, scan: Scan, reason: str, now: int) -> None:
         """End a scan that failed. Its paths stay pending, and are tried again after growing waits."""

@@ -239,6 +239,7 @@ class TreeExecutor:
                 committed = api.Committed(self.name, effect.key, (), (), failed)
             else:
                 self.own_writes.committed(placing)
+                self.scans.committed(committed.applied)
             if quiet:
                 self.on_placing(False)
             for event in (*staged, committed):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass
 from functools import partial
 from typing import NamedTuple
@@ -12,9 +12,11 @@ import outcome
 from l2sync.modtree import Entry, Observation, TreePath
 from l2sync.node import api
 from l2sync.node.api.scan_parts import SCAN_PARTS
+from l2sync.store import ScanResult
 
 from .crash_marker import Work
 from .disk_jobs import DiskJobs, reason_of
+from .ordered_reports import OrderedReports
 from .pending_scans import PendingScans, Scan
 
 Done = Callable[[int | Exception], None]
@@ -31,6 +33,11 @@ class Look(NamedTuple):
     adopted: tuple[Entry, ...]
     waiting: Mapping[TreePath, int]
     """The files that wait until they are closed, each with the end of its wait (ns)."""
+    logs: frozenset[TreePath]
+    """The other files that are open for writing."""
+    hashing: Set[TreePath]
+    """The files that are read in the background, or may be waiting for their turn."""
+    details: ScanResult
 
 
 @dataclass(slots=True)
@@ -74,6 +81,8 @@ class TreeScans:
         self._store.hashing.background.on_done = partial(jobs.worker.call_in_loop, self._hashed)
         self._hashed_paths: set[TreePath] = set()
         """Paths whose readings in the background have ended while a scan was under way."""
+        self.reports = OrderedReports(jobs, pending, self, clock)
+        """The results on their way to the node."""
         self._portions: _Portions | None = None
         self._unreadable: dict[TreePath, str] = {}
         """The unreadable paths and their reasons, as last reported to the node."""
@@ -82,6 +91,11 @@ class TreeScans:
         self._warnings: tuple[str, ...] = ()
         """The store's warnings, as last logged."""
 
+    @property
+    def in_parts(self) -> bool:
+        """Whether a scan has further parts to come."""
+        return self._portions is not None
+
     def begin(
         self,
         paths: Iterable[TreePath] | None,
@@ -89,13 +103,17 @@ class TreeScans:
         reported: bool = True,
         number: int = 0,
         at_once: bool = False,
+        await_report: bool = True,
     ) -> None:
         """Scan these paths, or the whole tree (None).
 
         Differences are reported to the node. Then ``done`` is called with their number, or with the error. What fails
         is scanned again later. ``reported``: False for a periodic scan of the whole tree, which no event has caused.
-        ``number``: the node's number for this scan. ``at_once``: see the store's `look_at`.
+        ``number``: the node's number for this scan. ``at_once``: see the store's `look_at`. ``await_report``: False
+        if ``done`` is to be called at the scan's end, even if its result is held for earlier changes.
         """
+        if await_report and done is not _unheard:
+            done = partial(self._when_reported, done)
         now = self._clock()
         wanted = None if paths is None else list(paths)
         if wanted is None and reported:
@@ -114,6 +132,7 @@ class TreeScans:
                 if look.more and self._jobs.paused_reason is None:
                     self._portions = _Portions(scan, done, False, len(look.found), number)
                     self._tell(look, False)
+                    self.reports.advance()
                     return
                 self._tell(look, wanted is None, None if wanted is None else tuple(wanted), number)
             self._end(scan, look)
@@ -142,6 +161,7 @@ class TreeScans:
                 number = 0 if look.more else portions.number
                 self._tell(look, portions.whole and not look.more, number=number, ends_parts=not look.more)
                 if goes_on:
+                    self.reports.advance()
                     return
             self._portions = None
             self._end(portions.scan, look)
@@ -161,6 +181,9 @@ class TreeScans:
             if paths and self._jobs.paused_reason is None and not self._jobs.worker.closed:
                 self.begin(paths)
 
+    def _when_reported(self, done: Done, result: int | Exception) -> None:
+        self.reports.when_reported(partial(done, result))
+
     def _end(self, scan: Scan, look: Look | Exception) -> None:
         """Note the end of a scan. Paths whose result did not reach the node are scanned again."""
         self.under_way -= 1
@@ -170,11 +193,9 @@ class TreeScans:
         elif isinstance(look, Exception):
             self.pending.fail(scan, reason_of(look), now)
         else:
-            self.pending.succeed(scan, look.unsettled, now)
-            self.pending.await_close(scan, look.waiting, now)
+            self.pending.succeed(scan, look.unsettled, now, look.waiting, look.logs, look.hashing)
+        self.reports.advance()
         self._take_hashed()
-        if self.pending.next_deadline() is not None:
-            self.on_pending()
 
     def _post_look(
         self, scan: Callable[[], tuple[list[Observation], bool]], finish: Callable[[Look | Exception], None]
@@ -184,8 +205,10 @@ class TreeScans:
             store = self._store
             store.note_databases([*(one.path for one in found), *store.unsettled, *store.open_files.waiting])
             unsettled, unreadable = set(store.unsettled), dict(store.unreadable)
-            waiting = store.open_files.waiting
-            return Look(found, more, unsettled, unreadable, store.unwitnessed, store.take_adopted(), waiting)
+            open_files = store.open_files.waiting, store.open_files.logs
+            hashing = unsettled if store.hashing.background.full else store.hashing.background.paths
+            adopted, details = store.take_adopted(), store.take_scan_result()
+            return Look(found, more, unsettled, unreadable, store.unwitnessed, adopted, *open_files, hashing, details)
 
         def finished(result: outcome.Outcome[Look]) -> None:
             try:
@@ -195,6 +218,7 @@ class TreeScans:
                 finish(error)
             else:
                 if found.adopted:
+                    self.committed(found.adopted)
                     self._jobs.report(api.Adopted(self._jobs.name, found.adopted))
                 finish(found)
             if self._store.freeing.waiting and not self._jobs.worker.closed:
@@ -224,7 +248,7 @@ class TreeScans:
             if looked is not None:
                 looked = tuple(path for path in looked if path not in look.unsettled and path not in look.waiting)
             told = (look.unreadable, look.more, looked, number, look.unwitnessed)
-            self._jobs.report(api.Observed(self._jobs.name, tuple(look.found), whole, *told))
+            self.reports.add(api.Observed(self._jobs.name, tuple(look.found), whole, *told), look.details)
         if whole:
             self._tell_carried()
         self._tell_warnings()
@@ -246,11 +270,17 @@ class TreeScans:
 
     def start_over(self) -> None:
         """The node has dropped its state of the tree: end the scan whose next part it would ask for."""
+        self.reports.drop()
         if (portions := self._portions) is not None and portions.turn is api.ScanParts.REPORTED:
             self._portions = None
             self._end(portions.scan, RuntimeError("the tree was restarted"))
             portions.done(RuntimeError("the tree was restarted"))
         self._unreadable = {}
+
+    def committed(self, entries: Iterable[Entry]) -> None:
+        """These entries were put in place. Call it before the node is told."""
+        if self.reports.holding:
+            self.reports.committed({entry.path for entry in entries})
 
     def unfinished(self, path: TreePath) -> str | None:
         """Why a file at or below this path isn't sent yet, in words that follow "It is"; None if none waits."""

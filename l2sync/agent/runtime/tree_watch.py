@@ -65,6 +65,10 @@ class TreeWatch:
         self._ear = trio.CancelScope()
         self._behind = False
         """Whether the watcher has read reports from the kernel that it has yet to process in a thread."""
+        self._listeners: list[Callable[[], None]] = []
+        """Callbacks that wait until the kernel's reports have been read."""
+        self._listener_added = trio.Event()
+        tree_executor.scans.reports.after_events = self._after_events
         tree_executor.scans.on_pending = self._awake
         tree_executor.on_placing = self._mute
         self._log = structlog.get_logger().bind(tree=tree_executor.name)
@@ -101,6 +105,7 @@ class TreeWatch:
             async with trio.open_nursery() as nursery:
                 await self._begin()
                 nursery.start_soon(self._listen)
+                nursery.start_soon(self._serve_listeners)
                 nursery.start_soon(self._settle)
                 nursery.start_soon(self._look_at_all)
                 nursery.start_soon(self._check_health)
@@ -152,13 +157,37 @@ class TreeWatch:
 
     def owed(self) -> str | None:
         """The scans that are pending after all reports up to now, in words; None if there are none."""
-        heard = self.hear()
+        heard = self.hear() and not self.tree_executor.scans.reports.holding
         return self.pending.reason(self._clock()) or (None if heard else "reports of changes are being read")
 
-    async def scan(self, paths: Iterable[TreePath] | None, at_once: bool = False) -> int:
+    def _after_events(self, callback: Callable[[], None]) -> None:
+        """Call back when all that the kernel has reported up to now is pending: at once, unless that takes long."""
+        with suppress(OSError):  # `_listen` meets the same error
+            if not self.hear():
+                self._listeners.append(callback)
+                self._listener_added.set()
+                return
+        callback()
+
+    async def _serve_listeners(self) -> None:
+        while True:
+            await self._listener_added.wait()
+            self._listener_added, count = trio.Event(), len(self._listeners)
+            try:
+                with suppress(OSError, ValueError):  # `_listen` meets the same error
+                    await self._drain()
+            except BaseException:
+                self._listener_added.set()  # the next watch serves them
+                raise
+            served, self._listeners = self._listeners[:count], self._listeners[count:]
+            for callback in served:
+                callback()
+
+    async def scan(self, paths: Iterable[TreePath] | None, at_once: bool = False, await_report: bool = True) -> int:
         """Scan these paths, or the whole tree (None), and wait; returns the number of differences.
 
-        ``at_once``: somebody waits, so no path is put off. Raises the scan's error.
+        ``at_once``: somebody waits, so no path is put off. ``await_report``: wait also until the node has the result.
+        Raises the scan's error.
         """
         finished, results = trio.Event(), list[int | Exception]()
 
@@ -166,7 +195,9 @@ class TreeWatch:
             results.append(result)
             finished.set()
 
-        self.tree_executor.scans.begin(paths, done, reported=False, at_once=at_once)
+        if paths is None:
+            self._note_blindness()
+        self.tree_executor.scans.begin(paths, done, reported=False, at_once=at_once, await_report=await_report)
         await finished.wait()
         if isinstance(results[0], Exception):
             raise results[0]
@@ -183,7 +214,12 @@ class TreeWatch:
             self._log.warning("not_watched", reason=str(error), remedy=f"the whole tree is scanned every {BLIND_S:g} s")
         self._warn_of_limit()
         self._opened.set()
+        self._note_blindness()
         self.tree_executor.scans.begin(None)
+
+    def _note_blindness(self) -> None:
+        """Call it before a scan of the whole tree."""
+        self.tree_executor.scans.reports.blind_since = self._clock() if self.blind else None
 
     def _warn_of_limit(self) -> None:
         warning = None if self.watcher is None else self.watcher.warning
@@ -193,7 +229,7 @@ class TreeWatch:
 
     def _close_watcher(self) -> None:
         watcher, self.watcher = self.watcher, None
-        self._opened = trio.Event()
+        self._opened, self._behind = trio.Event(), False
         if watcher is not None:
             trio.lowlevel.notify_closing(watcher.fileno())
             watcher.close()
@@ -242,9 +278,10 @@ class TreeWatch:
             )
             self.tree_executor.scans.begin(None)
         self._warn_of_limit()
+        self.tree_executor.scans.reports.name_events.note(touched.named, now)
         ours = self.tree_executor.own_writes.touching(touched.paths)
         self.pending.report(touched.paths - touched.open - ours, now, attributes_only=touched.attributes_only)
-        self.pending.report(touched.open - ours, now, _CLOSING)
+        self.pending.report(touched.open - ours, now, _CLOSING, still_open=True)
         self.pending.report(ours, now, _ECHO, touched.attributes_only)
         self._awake()
 
@@ -264,12 +301,13 @@ class TreeWatch:
         while True:
             # Only one scan runs at a time. Changes that are reported meanwhile go into the next one.
             if self.tree_executor.jobs.paused_reason is not None:
+                self.tree_executor.scans.reports.advance()  # nobody is to wait for held results
                 await trio.sleep(PAUSED_S)
                 continue
             if self.tree_executor.scans.under_way == 0:
                 now = self._clock()
                 whole = self.pending.whole_due(now)
-                paths = None if whole else self.pending.due(now)
+                paths = None if whole else self._due(now)
                 if paths or whole:
                     await self._try_scan(paths)
                     continue
@@ -280,6 +318,10 @@ class TreeWatch:
             wait = float("inf") if deadline is None else max(0.0, (deadline - self._clock()) / SECOND)
             with trio.move_on_after(wait):
                 await self._wake.wait()
+
+    def _due(self, now: int) -> list[TreePath]:
+        due = self.pending.due(now)
+        return self.pending.with_predecessors(due, self.tree_executor.scans.reports.name_events.last_rename(due))
 
     async def _look_at_all(self) -> None:
         last = self._clock()
@@ -303,7 +345,7 @@ class TreeWatch:
     async def _try_scan(self, paths: Iterable[TreePath] | None) -> None:
         # An error needs no handling here: the executor has logged it, and the paths stay pending.
         try:
-            await self.scan(paths)
+            await self.scan(paths, await_report=False)
         except Exception as error:
             self._log.debug("scan_failed", reason=str(error))
 

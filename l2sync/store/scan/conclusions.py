@@ -139,6 +139,7 @@ class Conclusions:
         opened = self.opened.intersection(chain.from_iterable(places))
         if opened := {path for path in opened if path not in self._overdue}:
             self.found.withhold(opened)
+        self.found.opened = frozenset(self.opened)
         self.found.observations.sort(key=lambda seen: seen.path)
         return self.found
 

@@ -6,6 +6,7 @@ from collections.abc import Set
 from dataclasses import dataclass, field
 
 from l2sync.modtree import Observation, TreePath, ancestors
+from l2sync.store.fs.stat import signed_ctime
 
 
 @dataclass(slots=True)
@@ -27,6 +28,15 @@ class ScanResult:
     """Whether the whole tree must be scanned instead, for instance because other files in a directory are ignored than
     before.
     """
+    opened: frozenset[TreePath] = frozenset()
+    """Directories that let in more people than before."""
+    moved: set[TreePath] = field(default_factory=set)
+    """Observed paths that were renamed, by their inodes. Of a renamed directory, only the directory is named."""
+
+    def ctime(self, path: TreePath) -> int | None:
+        """The ctime of an observed path, in ns since 1970; None for any other."""
+        signed = self.signatures.get(path)
+        return None if signed is None else signed_ctime(signed[0])
 
     def withhold(self, tops: Set[TreePath]) -> None:
         """Remove these directories, and all below them, from the result. They are to be scanned again."""

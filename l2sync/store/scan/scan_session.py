@@ -20,6 +20,7 @@ from l2sync.store.root.root_guard import RootGuard
 from .conclusions import PASSING
 from .file_hasher import FileHasher, Hashing
 from .incremental_scan import IncrementalScan, InitialScan, PathScan
+from .moves import moved_paths
 from .open_files import OpenFiles
 from .recent_commits import RecentCommits
 from .rewrite_limit import WITHHELD, RewriteLimit
@@ -74,6 +75,7 @@ class ScanSession:
         self._fresh = False
         self._unnamed: set[TreePath] = set()
         """The unreadable paths whose owner has no name."""
+        self._result = ScanResult()
         self._closed_places: dict[TreePath, str] = {}
         """The problems with mounted file systems that were reported last."""
         self.unwitnessed: frozenset[TreePath] = frozenset()
@@ -178,6 +180,11 @@ class ScanSession:
         else:
             self._update_carried(beneath)
         return self._recorded(found, beneath), more
+
+    def take_result(self) -> ScanResult:
+        """All that the last scan, or its last portion, has found. It is returned once."""
+        result, self._result = self._result, ScanResult()
+        return result
 
     def take_signed(self, entries: Iterable[Entry]) -> list[tuple[Entry, bytes]]:
         """The entries, each with the signature that the last scan read, as the index is to record them.
@@ -287,6 +294,8 @@ class ScanSession:
         make_durable(fresh, beneath)
         self.seen.update(found.signatures)
         self._index.set_signatures(found.refreshed)
+        found.moved = moved_paths(found, self._index)
+        self._result = found
         return portable
 
     def _update_carried(self, beneath: Beneath) -> None:

@@ -23,6 +23,7 @@ MOVED_TO = 0x80
 CREATE = 0x100
 DELETE = 0x200
 Q_OVERFLOW = 0x4000
+RENAME = 0x10000000
 ONDIR = 0x40000000
 _ON_CHILD = 0x08000000
 _CHANGES = MODIFY | ATTRIB | CLOSE_WRITE | MOVED_FROM | MOVED_TO | CREATE | DELETE | ONDIR
@@ -37,7 +38,7 @@ _IGNORE_EVICTABLE = 0x400 | 0x40 | 0x200
 
 _METADATA = struct.Struct("=IBxHQii")
 _INFO = struct.Struct("=BxH8xI")
-_DFID_NAME = 2
+_DFID_NAME, _OLD_DFID_NAME, _NEW_DFID_NAME = 2, 10, 12
 _HANDLE_AT = 12
 """Offset of the file handle in an information record: its length, type and bytes."""
 _AT_EMPTY_PATH = 0x1000
@@ -53,12 +54,14 @@ _libc = ctypes.CDLL(None, use_errno=True)
 class Event(NamedTuple):
     """A change of the child ``name`` of the directory with this handle.
 
-    ``mask`` says what happened; "." is the directory itself.
+    ``mask`` says what happened; "." is the directory itself. A `RENAME` names the new place, and has the old one
+    as ``source``; a place whose directory is muted may be missing, and has an empty handle then.
     """
 
     mask: int
     handle: bytes
     name: bytes
+    source: tuple[bytes, bytes] = (b"", b"")
 
 
 class Fanotify:
@@ -74,10 +77,21 @@ class Fanotify:
         )
         try:
             self._mark(_ADD | _FILE_SYSTEM, _CHANGES, root)
+            self.pairs_renames = self._add_renames()
+            """Whether each rename is reported as a `RENAME` too. That needs Linux 5.17."""
             os.close(self.open(handle_of(root)))  # test now whether the handles of events can be opened
         except OSError:
             os.close(self.fd)
             raise
+
+    def _add_renames(self) -> bool:
+        try:
+            self._mark(_ADD | _FILE_SYSTEM, RENAME | ONDIR, self._root)
+        except OSError as error:
+            if error.errno != errno.EINVAL:
+                raise
+            return False
+        return True
 
     def read(self) -> Iterator[Event]:
         """The events of one read; none if nothing has happened."""
@@ -93,7 +107,7 @@ class Fanotify:
     def ignore(self, directory: int) -> None:
         """Stop reporting a directory's children, except directories, until `heed_all`."""
         # Directories are still reported, since one of them may be the tree's root.
-        self._mark(_ADD | _IGNORE_EVICTABLE, _CHANGES & ~ONDIR | _ON_CHILD, directory)
+        self._mark(_ADD | _IGNORE_EVICTABLE, _CHANGES & ~ONDIR | RENAME | _ON_CHILD, directory)
 
     def heed_all(self) -> None:
         """Undo every `ignore`."""
@@ -140,12 +154,16 @@ def _events(raw: bytes) -> Iterator[Event]:
             yield Event(mask, b"", b"")
         info = at + skip
         at += length
+        source = target = b"", b""
         while info < at:
             kind, size, handle_bytes = _INFO.unpack_from(raw, info)
-            if kind == _DFID_NAME:
+            if kind in (_DFID_NAME, _OLD_DFID_NAME, _NEW_DFID_NAME):
                 end = info + _HANDLE_AT + 8 + handle_bytes
-                yield Event(mask, raw[info + _HANDLE_AT : end], raw[end : raw.index(b"\0", end)])
+                place = raw[info + _HANDLE_AT : end], raw[end : raw.index(b"\0", end)]
+                source, target = (place, target) if kind == _OLD_DFID_NAME else (source, place)
             info += size
+        if source[0] or target[0]:
+            yield Event(mask, *target, source)
 
 
 def _checked(result: int) -> int:

@@ -19,7 +19,7 @@ from l2sync.store.fs.descriptor import opened
 
 from . import fanotify
 from .fanotify import Event, Fanotify
-from .watcher import Touched, Watcher, child_in
+from .watcher import Naming, Touched, Watcher, child_in
 
 _REMEMBERED = 1 << 16
 """Number of directories whose path is remembered. Above it, all are forgotten, which costs a few system calls each."""
@@ -108,12 +108,14 @@ class FileSystemWatcher(Watcher):
             if event.mask & fanotify.Q_OVERFLOW:
                 overflow = True
                 self._forget()
+            elif event.mask & fanotify.RENAME:
+                self._take_rename(event, touched)
             else:
                 self._take(event, touched, writing)
-        return self._with_altered(Touched(frozenset(touched), overflow, frozenset(writing)))
+        return self._finish(touched, overflow, writing)
 
     def _take(self, event: Event, touched: set[TreePath], writing: set[TreePath]) -> None:
-        mask, handle, child = event
+        mask, handle, child, _ = event
         directory = self._places.get(handle)
         if directory is None:
             directory = self._find(handle)
@@ -139,6 +141,32 @@ class FileSystemWatcher(Watcher):
         elif mask & ~fanotify.ATTRIB:
             writing.discard(path)
         touched.add(path)
+        if mask & (fanotify.CREATE | fanotify.DELETE):
+            self._name(path, Naming.REMOVED if mask & fanotify.DELETE else Naming.CREATED)
+        if mask & _MOVES and not self._fanotify.pairs_renames:
+            # The halves can't be paired. To take a move into the tree for a rename can only delay it.
+            self._name(path, Naming.RENAMED if mask & fanotify.MOVED_TO else Naming.REMOVED)
+
+    def _take_rename(self, event: Event, touched: set[TreePath]) -> None:
+        """Note the names of a rename. Its halves follow, but may have been merged into earlier events."""
+        source, target = self._child(*event.source, touched), self._child(event.handle, event.name, touched)
+        if source is not None and target is not None:
+            self._rename(source, target)
+        elif source is not None:
+            self._name(source, Naming.REMOVED)
+        elif target is not None:
+            self._name(target, Naming.CREATED)
+
+    def _child(self, handle: bytes, child: bytes, touched: set[TreePath]) -> TreePath | None:
+        """The path of a directory's child, which is added to ``touched``; None if it isn't in the tree."""
+        directory = self._places.get(handle) if handle else 0
+        if directory is None:
+            directory = self._find(handle)
+        path = None if isinstance(directory, int) else child_in(directory, child, touched)
+        if path is None or path == PRIVATE:
+            return None
+        touched.add(path)
+        return path
 
     def _find(self, handle: bytes) -> TreePath | int:
         """The path of a directory; 0 if it is outside the tree, ignored or gone. Raises OSError."""

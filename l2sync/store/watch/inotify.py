@@ -13,11 +13,12 @@ from pathlib import Path
 
 from inotify_simple import Event, INotify, flags
 
+from l2sync.base.bounded_dict import BoundedDict
 from l2sync.modtree import ROOT, TreePath, parent
 from l2sync.store.fs.openat import DIRECTORY
 from l2sync.store.root.mounts import View, entered
 
-from .watcher import FEW, GONE, Touched, Watcher, child_in
+from .watcher import FEW, GONE, Naming, Touched, Watcher, child_in
 
 _MASK = (
     flags.CLOSE_WRITE
@@ -31,6 +32,10 @@ _MASK = (
     | flags.ONLYDIR
 )
 _ENTERS = flags.CREATE | flags.MOVED_TO
+_NAMES = int(_ENTERS | flags.DELETE | flags.MOVED_FROM)
+_CREATE = int(flags.CREATE)
+_MAX_MOVES = 1024
+"""Number of renames whose first half is remembered. Events of other processes may come between the halves."""
 _OPENS = flags.CREATE | flags.MODIFY
 _ALTERS = (flags.ISDIR | flags.ATTRIB, flags.ISDIR | flags.MODIFY)
 """Events of a directory's attributes. Setting its modification time alone is reported as MODIFY."""
@@ -63,6 +68,8 @@ class InotifyWatcher(Watcher):
         self._listen_to(self._inotify.fileno())
         self._held: list[Event] = []
         """Events that were read, but not handled yet."""
+        self._sources = BoundedDict[int, TreePath](_MAX_MOVES)
+        """The old paths of renames whose second event has not come, by cookie."""
         self._paths: dict[int, TreePath] = {}
         self._numbers: dict[TreePath, int] = {}
         self._below: dict[TreePath, set[TreePath]] = {}
@@ -140,7 +147,7 @@ class InotifyWatcher(Watcher):
             # A directory could not be watched, for want of memory or descriptors. The events that were read must not be
             # lost.
             overflow = True
-        return self._with_altered(Touched(frozenset(touched), overflow, frozenset(writing)))
+        return self._finish(touched, overflow, writing)
 
     def close(self) -> None:
         """Stop watching."""
@@ -159,6 +166,8 @@ class InotifyWatcher(Watcher):
             self._altered.add(path)
         elif path is not None:
             touched.add(path)
+            if event.mask & _NAMES:
+                self._take_name(event, path, touched)
             if event.mask & flags.ISDIR:
                 self._directory_moved(path, event.mask, touched)
             elif event.mask & _OPENS:
@@ -166,6 +175,18 @@ class InotifyWatcher(Watcher):
             elif not event.mask & flags.ATTRIB:
                 writing.discard(path)
         return False
+
+    def _take_name(self, event: Event, path: TreePath, touched: set[TreePath]) -> None:
+        if not event.cookie:
+            self._name(path, Naming.CREATED if event.mask & _CREATE else Naming.REMOVED)
+        elif (source := self._sources.pop(event.cookie, None)) is not None:
+            self._rename(source, path)
+            touched.add(source)
+        elif event.mask & flags.MOVED_FROM:
+            self._sources[event.cookie] = path
+            self._name(path, Naming.REMOVED)
+        else:
+            self._name(path, Naming.CREATED)
 
     def _watch_anew(self) -> list[TreePath]:
         for path in [path for path in self._numbers if path != ROOT and self._ignored(path)]:

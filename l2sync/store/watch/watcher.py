@@ -7,8 +7,9 @@ import os
 import select
 import threading
 from abc import ABC, abstractmethod
-from collections.abc import Callable
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from enum import Enum, auto
 from pathlib import Path
 from typing import ClassVar
 
@@ -24,18 +25,28 @@ FEW = 4096
 """Up to this many bytes, events are handled faster at once than by a thread."""
 
 
+class Naming(Enum):
+    """How a path got or lost its name. A move into the tree is a creation, and one out of it a removal."""
+
+    CREATED = auto()
+    RENAMED = auto()
+    REMOVED = auto()
+
+
 @dataclass(frozen=True, slots=True)
 class Touched:
     """Changed paths, to be scanned. After an ``overflow`` events were lost, so the whole tree must be scanned.
 
     ``open``: those that somebody is still writing, as far as events show. ``attributes_only``: directories of which
     only the attributes have changed. What is in them has events of its own, so they need not be listed.
+    ``named``: those that got or lost their name, in the order of the last such event of each.
     """
 
     paths: frozenset[TreePath]
     overflow: bool = False
     open: frozenset[TreePath] = frozenset()
     attributes_only: frozenset[TreePath] = frozenset()
+    named: Mapping[TreePath, Naming] = field(default_factory=dict, compare=False)
 
 
 def child_in(directory: TreePath, name: bytes, touched: set[TreePath]) -> TreePath | None:
@@ -79,6 +90,9 @@ class Watcher(ABC):
         """The descriptor of the kernel's events."""
         self._altered: set[TreePath] = set()
         """Directories whose attributes have changed, by the events that are being handled."""
+        self._named: dict[TreePath, Naming] = {}
+        """`Touched.named`, by the same events."""
+        self._last_rename: tuple[TreePath, TreePath] | None = None
         self._closing = threading.Lock()
         self._closed = False
         if isinstance(ignored, IgnoredDirectories):
@@ -127,10 +141,22 @@ class Watcher(ABC):
             os.close(self._again)
         self._beneath.close()
 
-    def _with_altered(self, touched: Touched) -> Touched:
-        """Add the directories whose attributes have changed. One that has other events too must be listed."""
-        altered, self._altered = frozenset(self._altered - touched.paths), set()
-        return replace(touched, paths=touched.paths | altered, attributes_only=altered) if altered else touched
+    def _finish(self, touched: set[TreePath], overflow: bool, writing: set[TreePath]) -> Touched:
+        """The result of a read. A directory that has other events besides those of its attributes must be listed."""
+        altered, self._altered = frozenset(self._altered - touched), set()
+        named, self._named = self._named, {}
+        return Touched(altered.union(touched), overflow, frozenset(writing), altered, named)
+
+    def _name(self, path: TreePath, naming: Naming) -> None:
+        self._named.pop(path, None)
+        self._named[path] = naming
+
+    def _rename(self, source: TreePath, target: TreePath) -> None:
+        """Note a rename within the tree. The new name goes first, so that peers can copy from the old one."""
+        exchanged = self._last_rename == (target, source)  # an exchange is reported as a rename and its reverse
+        self._last_rename = source, target
+        self._name(target, Naming.RENAMED)
+        self._name(source, Naming.RENAMED if exchanged else Naming.REMOVED)
 
     def _patterns_changed(self) -> None:
         """Note that other directories are ignored now. Called in the tree's thread: it only makes `fileno` readable."""

@@ -169,3 +169,29 @@ def test_a_directory_is_listed_unless_all_reports_were_of_its_attributes() -> No
     pending.report([only], 2, attributes_only={only})
     pending.succeed(scan, [only], 3)
     assert not pending.begin([only], 4).attributes_only, "it changed while it was scanned"
+
+
+@pytest.mark.parametrize("in_background", [False, True])
+def test_a_file_that_is_put_off_holds_up_pointers_for_a_while_or_until_it_is_hashed(in_background: bool):
+    pending, file = PendingScans(), TreePath(b"file")
+    pending.report([file], 1)
+    for now in (2, SECOND, 10 * SECOND):
+        assert pending.oldest_complete() == 1
+        pending.succeed(pending.begin([file], now), {file}, now, hashing={file} if in_background else ())
+    assert pending.oldest_complete() == (1 if in_background else None)
+
+
+def test_a_file_that_changes_all_the_time_holds_up_no_pointer():
+    pending, file = PendingScans(), TreePath(b"file")
+    pending.report([file], 1)
+    pending.succeed(pending.begin([file], 2), {file}, 3)
+    for now in (4, 5):
+        pending.report([file], now)
+        assert pending.oldest_complete() == now
+
+
+def test_a_path_whose_scan_fails_holds_up_no_pointer():
+    pending, file = PendingScans(), TreePath(b"file")
+    pending.report([file], 1)
+    pending.fail(pending.begin([file], 2), "Input/output error", 3)
+    assert pending.oldest_complete() is None

@@ -252,8 +252,8 @@ async def test_what_is_reported_while_a_large_batch_is_put_in_place_is_taken_tog
         for name in ("one", "two", "three"):
             (t.root / name).write_text("x")
         await until(lambda: b"three" in t.seen)
-        first, *others = drained
-        assert first - start >= 0.3 and not others
+        first, *after_the_scan = drained
+        assert first - start >= 0.3 and len(after_the_scan) <= 1
 
 
 def _watching(watcher: Watcher) -> Watcher:

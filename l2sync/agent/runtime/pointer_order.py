@@ -1,0 +1,159 @@
+"""Tells which observations are pointers, and in which order they were made. It does no I/O.
+
+A *pointer* is a symbolic link or a renamed path: it makes other files visible. Deletions are ordered with the pointers,
+because they remove what the pointer before them led to.
+"""
+
+from __future__ import annotations
+
+import heapq
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from typing import NamedTuple
+
+from l2sync.modtree import ROOT, Kind, Observation, TreePath, parent
+from l2sync.store import Naming, ScanResult
+
+_LINK, _DIR, _TOMBSTONE = Kind.LINK, Kind.DIR, Kind.TOMBSTONE
+
+
+class Moment(NamedTuple):
+    """When a path got or lost its name.
+
+    ``heard``: a time by which the watcher had reported all earlier changes (monotonic, ns). ``number``: the position of
+    its event among all events; 0 if there was none. ``made``: the time itself, as far as it is known (monotonic, ns).
+    """
+
+    heard: int
+    number: int
+    made: int
+
+
+class Change(NamedTuple):
+    """An observation. ``moment`` is None if its order doesn't matter.
+
+    ``rank`` orders the content of a renamed directory, which has one moment: files, then pointers, then deletions.
+    """
+
+    seen: Observation
+    moment: Moment | None = None
+    renamed: bool = False
+    rank: int = 0
+
+
+class NameEvents:
+    """For each path, the last event that gave or took its name, until the path is scanned."""
+
+    def __init__(self) -> None:
+        self._events: dict[TreePath, tuple[int, int, Naming]] = {}
+        """When the event was read (monotonic, ns), its number, and what happened."""
+        self._count = 0
+
+    def note(self, named: Mapping[TreePath, Naming], now: int) -> None:
+        """Add the events of one read of the watcher, in their order."""
+        for number, (path, naming) in enumerate(named.items(), self._count + 1):
+            self._events[path] = now, number, naming
+        self._count += len(named)
+
+    def last_rename(self, paths: Iterable[TreePath]) -> int | None:
+        """When the last rename to one of these paths was read (ns); None if there was none."""
+        events = (self._events[path] for path in self._events.keys() & paths)
+        return max((heard for heard, _, naming in events if naming is Naming.RENAMED), default=None)
+
+    def prune(self, pending_since: Callable[[TreePath], int | None]) -> None:
+        """Forget the events whose paths were scanned since."""
+        events = self._events.items()
+        self._events = {path: event for path, event in events if _no_later(pending_since(path), event[0])}
+
+    def classify(self, observations: Iterable[Observation], found: ScanResult, now: int, epoch: int) -> list[Change]:
+        """Give the pointers and deletions of a scan their moments. All events up to the scan's end must be noted.
+
+        ``epoch``: the wall-clock time at which the monotonic clock was 0 (ns).
+        """
+        return list(map(_Classifier(self._events, found, now, epoch).change, observations))
+
+
+def _no_later(since: int | None, time: int) -> bool:
+    return since is not None and since <= time
+
+
+class _Classifier:
+    def __init__(
+        self, events: Mapping[TreePath, tuple[int, int, Naming]], found: ScanResult, now: int, epoch: int
+    ) -> None:
+        self._events, self._found, self._now, self._epoch = events, found, now, epoch
+        self._renames: dict[TreePath, Moment | None] = {ROOT: None}
+        """For each directory: the last rename of it, or of one above it."""
+
+    def change(self, seen: Observation) -> Change:
+        path = seen.path
+        if seen.kind is _TOMBSTONE:
+            return Change(seen, self._deletion(path), rank=2)
+        above = self._last_rename(parent(path)) if path else None
+        own = self._rename(path)
+        renamed = own is not None or above is not None
+        if own is None and seen.kind is _LINK:
+            event = self._events.get(path)
+            own = self._moment(path, event) if event is not None or above is None else None
+        elif not renamed:
+            return Change(seen)
+        is_pointer = seen.kind is _LINK or (own is not None and seen.kind is not _DIR)
+        return Change(seen, _later(own, above), renamed, int(is_pointer))
+
+    def _last_rename(self, directory: TreePath) -> Moment | None:
+        unknown = []
+        while directory not in self._renames:
+            unknown.append(directory)
+            directory = parent(directory)
+        last = self._renames[directory]
+        for path in reversed(unknown):
+            last = self._renames[path] = _later(self._rename(path), last)
+        return last
+
+    def _rename(self, path: TreePath) -> Moment | None:
+        event = self._events.get(path)
+        if event is not None and event[2] is Naming.RENAMED:
+            return self._moment(path, event)
+        if path not in self._found.moved:
+            return None
+        if self._found.ctime(path) == self._found.signatures[path][1].mtime_ns:
+            return Moment(self._now, 0, 0)  # it was written after the rename, so that may precede all others
+        return self._moment(path, None)
+
+    def _moment(self, path: TreePath, event: tuple[int, int, Naming] | None) -> Moment:
+        heard, number = (self._now, 0) if event is None else event[:2]
+        ctime = self._found.ctime(path)
+        return Moment(heard, number, heard if ctime is None else min(heard, ctime - self._epoch))
+
+    def _deletion(self, path: TreePath) -> Moment:
+        """The event of the path, or of the directory with which it went. Without one, it comes after all others."""
+        event = self._events.get(path)
+        if event is None or event[2] is Naming.CREATED:
+            event = None
+            while path and event is None:
+                path = parent(path)
+                event = self._events.get(path)
+        return Moment(self._now, 0, self._now) if event is None else Moment(event[0], event[1], event[0])
+
+
+def _later(own: Moment | None, above: Moment | None) -> Moment | None:
+    """The moment of a path, which is never before the rename of its directory."""
+    if own is None or above is None:
+        return own or above
+    return own if (own.number, own.made) > (above.number, above.made) else above
+
+
+def in_order(changes: Iterable[Change]) -> Iterator[Change]:
+    """Ordinary changes, parents first; then pointers and deletions by their events, or else by their ctimes."""
+    ordinary, reported, unreported = list[Change](), list[Change](), list[Change]()
+    for change in changes:
+        (ordinary if change.moment is None else reported if change.moment.number else unreported).append(change)
+    ordinary.sort(key=lambda change: change.seen.path)
+    reported.sort(key=lambda change: (_moment(change).number, change.rank, change.seen.path))
+    unreported.sort(key=lambda change: (_moment(change).made, change.rank, change.seen.path))
+    yield from ordinary
+    yield from heapq.merge(unreported, reported, key=lambda change: _moment(change).made)
+
+
+def _moment(change: Change) -> Moment:
+    assert change.moment is not None
+    return change.moment
