@@ -101,11 +101,10 @@ def test_a_copied_tree_is_the_same_as_one_that_was_written_under_the_agent(clust
     first.start()
     made.settle()
     written = first.tree / "written"
-    with written.open("wb") as file:
-        for _ in range(5):
+    for _ in range(5):
+        with written.open("ab") as file:
             file.write(os.urandom((4 << 20) + 1000))
-            file.flush()
-            assert first.ask("flush").returncode == 0
+        assert first.ask("flush").returncode == 0
     data = written.read_bytes()
     written.write_bytes(data[: 9 << 20] + b"put in" + data[9 << 20 :])
     assert first.ask("flush").returncode == 0
