@@ -24,7 +24,12 @@ EARLIER = next((Path(__file__).parent / "released").glob("e8db0998*"))
 
 def copies(agent: Agent) -> list[Path]:
     """The conflict copies on a host's disk, in the tree or in the copy area."""
-    return [one for one in agent.tree.rglob("*.conflict-*") if "versions" not in one.relative_to(agent.tree).parts]
+    return [
+        Path(directory, name)
+        for directory, _, names in os.walk(agent.tree)  # which passes over directories that vanish meanwhile
+        for name in names
+        if ".conflict-" in name and "/.l2sync/versions/" not in directory
+    ]
 
 
 def test_no_copy_ever_appears_in_the_tree_and_the_commands_work(place: Path) -> None:
@@ -92,11 +97,11 @@ def test_a_lock_file_of_three_hosts_leaves_no_copy(place: Path, more: str) -> No
         end, most = time.monotonic() + 20, 0
         while time.monotonic() < end:
             for number, lock in enumerate(locks):
-                lock.write_text(f"{number} {time.time_ns()}\n")
-            time.sleep(rng.uniform(0.02, 0.15))
-            for lock in locks:
-                lock.unlink(missing_ok=True)
-            time.sleep(rng.uniform(0.02, 0.15))
+                if rng.random() < 0.5:
+                    lock.unlink(missing_ok=True)
+                else:
+                    lock.write_text(f"{number} {time.time_ns()}\n")
+            time.sleep(rng.uniform(0.02, 0.12))
             most = max(most, len(copies(made.agents[0])))
 
         def is_gone() -> bool:

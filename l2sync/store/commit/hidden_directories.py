@@ -57,7 +57,7 @@ class HiddenDirectories:
         """Make the directory in the staging area, with its owner and mode. Raises InUse, OSError."""
         try:
             if job.status is not None:
-                check_unused(name(job.path), self._directories.get(parent(job.path)), job.status)
+                check_unused(name(job.path), self._directories.holder(job.path), job.status)
             staged, area = HIDDEN + self._batch.fresh_name(), self._batch.at(job.path)
             made = make(job.entry, staged, area, self._directories.system(job.path).xattrs)
         except BaseException:

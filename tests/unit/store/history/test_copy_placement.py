@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import dataclasses
 import os
+import re
 import shutil
 from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
+import l2sync.store
 from l2sync.agent.control.conflicts import copies_of, copy_named
+from l2sync.gate.api.operations.places import Place
 from l2sync.modtree import Entry, TreePath, copy_of, has_copy_name, settled_path
 from l2sync.node.tree.conflict_copies import conflicts_in
 from l2sync.schema.named import Named
@@ -118,7 +121,7 @@ def test_another_directory_at_the_path_does_not_get_the_copy(replica: Make) -> N
     host, copy = in_conflict(replica)
     shutil.rmtree(host.root / "sites")
     (host.root / "sites").mkdir(0o777)
-    host.scan()
+    host.scan(b"sites", SITE)
     assert host.entries[copy.path].deleted
     change_setting(host, aside=False)
     assert os.listdir(host.root / "sites") == []
@@ -131,6 +134,8 @@ def test_a_copy_that_root_removes_is_deleted_everywhere(replica: Make) -> None:
     (listed,) = copies_of("tree", host.root, tree.conflicts, conflicts_in(tree))
     place = host.root / os.fsdecode(listed.path)
     assert listed.of == SITE and copy_named(Named(bytes(place)), [listed]) == ("tree", *tree.conflicts)
+    from_web_ui = Place(tree="tree", path_base64=listed.path).named()
+    assert copy_named(from_web_ui, [listed]) == ("tree", *tree.conflicts)
     place.unlink()
     other.mirror(host)
     assert stored(other) == []
@@ -183,3 +188,10 @@ def test_a_lost_index_and_a_quarantine_find_the_copy(replica: Make) -> None:
     assert [entry.path for entry in host.scan()] == [copy.path]
     host.set_aside(copy.path)
     assert stored(host) == [] and stored(host, "aside") == ["lost"]
+
+
+def test_the_store_finds_no_file_by_its_parent_directory_alone() -> None:
+    """That would miss a copy in the copy area: `Directories.holder` is the way."""
+    by_parent = re.compile(r"name\(([\w.]+)\), (?:dir_fd=)?[\w.]+\.get\(parent\(\1\)\)")
+    modules = Path(l2sync.store.__file__).parent.rglob("*.py")
+    assert [one.name for one in modules if by_parent.search(one.read_text())] == ["versions.py"], "only in .l2sync"
