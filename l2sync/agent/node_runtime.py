@@ -278,6 +278,7 @@ def _connect(tree: _OpenTree, node: Node, driver: Driver, looker: Worker) -> Tre
     tree_executor.looker = looker
     tree.worker.failed = looker.failed = driver.fail
     tree_executor.scans.being_sent = partial(node.being_sent, section.name)
+    tree_executor.scans.backlog = lambda: bool(node.trees[section.name].found)
     tree_executor.scans.every_look = partial(_has_secrets, node, section.name)
     return TreeWatch(
         tree_executor, partial(_watch, section, store), section.rescan_s, coalesced_timers=driver.coalesced_timers

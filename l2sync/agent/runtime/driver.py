@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 
 import structlog
 import trio
@@ -23,6 +23,7 @@ from l2sync.node import api
 from .effect_runner import SLOW, EffectRunner
 from .frame_reader import FrameReader
 from .interfaces import NodePort, SocketLink
+from .standby_pings import standby_pings
 from .tree_executor import TreeExecutor
 
 _TURN = 3_000_000
@@ -31,6 +32,9 @@ _LULL = 20_000_000
 """If nothing has come in for this long (ns), a deadline that the node no longer names is dropped."""
 KEEP_ALIVE_S = 0.5
 """While effects wait for the disk, a ping and the acks that are owed are sent this often (s)."""
+CHANGES_PER_PING = 5000
+"""The changes of one scan that a node judges within a second, even on a host that is short of CPU time."""
+_MAX_STANDBY_PINGS = 20
 
 
 class Driver:
@@ -102,9 +106,17 @@ class Driver:
 
     def report(self, event: api.DiskEvent) -> None:
         """Pass a disk event to the node. Never raises."""
-        with self._contained():
+        with self._contained(), self._pinging(event):
             self.node.disk_reported(event, self._clock())
         self._act()
+
+    def _pinging(self, event: api.DiskEvent) -> AbstractContextManager[None]:
+        """A block in which the node takes an event. A large scan is judged as a whole, which may take seconds."""
+        count = len(event.observations) // CHANGES_PER_PING if isinstance(event, api.Observed) else 0
+        if count < 2 or self.effect_runner.stuck is not None:
+            return nullcontext()
+        rounds = [self.node.keep_alive(self._clock()) for _ in range(min(count, _MAX_STANDBY_PINGS))]
+        return standby_pings(rounds, self.effect_runner.carry_out_now)
 
     def fail(self, error: Exception) -> None:
         """End `run` with this error, because something has failed that all trees need."""

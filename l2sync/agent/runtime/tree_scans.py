@@ -74,6 +74,8 @@ class TreeScans:
         """The number of scans that were requested and have not ended."""
         self.every_look: Callable[[], bool] = lambda: False
         """Tells whether scans that find nothing are reported to the node, too."""
+        self.backlog: Callable[[], bool] = lambda: False
+        """Tells whether results of scans wait for their versions, and so are not in the index yet."""
         self.on_pending: Callable[[], None] = lambda: None
         """Called when paths have to be scanned again."""
         self.being_sent: Callable[[], Sequence[Sequence[Entry]]] = tuple

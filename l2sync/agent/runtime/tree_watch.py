@@ -139,6 +139,8 @@ class TreeWatch:
             found = await self.scan(None)
         if not self.blind:
             await self._drain()
+        if self.pending.whole_due(self._clock()):
+            found += await self.scan(None)
         began = self._clock()
         # Scan even if nothing was reported: scans run in order, so an earlier one has then ended, too.
         return found + await self.scan(self.pending.now(), at_once=True), began
@@ -276,7 +278,7 @@ class TreeWatch:
                 reason="the kernel's queue of reports overflowed; the whole tree is scanned",
                 remedy=f"raise {self.watcher.queue_limit} with sysctl if this is frequent",
             )
-            self.tree_executor.scans.begin(None)
+            self.pending.report_all(now)  # one scan follows, however often the queue overflows before it begins
         self._warn_of_limit()
         self.tree_executor.scans.reports.name_events.note(touched.named, now)
         ours = self.tree_executor.own_writes.touching(touched.paths)
@@ -304,7 +306,7 @@ class TreeWatch:
                 self.tree_executor.scans.reports.advance()  # nobody is to wait for held results
                 await trio.sleep(PAUSED_S)
                 continue
-            if self.tree_executor.scans.under_way == 0:
+            if self.tree_executor.scans.under_way == 0 and not self._whole_waits():
                 now = self._clock()
                 whole = self.pending.whole_due(now)
                 paths = None if whole else self._due(now)
@@ -318,6 +320,10 @@ class TreeWatch:
             wait = float("inf") if deadline is None else max(0.0, (deadline - self._clock()) / SECOND)
             with trio.move_on_after(wait):
                 await self._wake.wait()
+
+    def _whole_waits(self) -> bool:
+        """Whether a scan of the whole tree waits for the index: it would read again all that the index lacks."""
+        return self.pending.whole_due(self._clock()) and self.tree_executor.scans.backlog()
 
     def _due(self, now: int) -> list[TreePath]:
         due = self.pending.due(now)
@@ -336,6 +342,7 @@ class TreeWatch:
                 self._clock() - last < every * SECOND
                 or self.tree_executor.jobs.paused_reason is not None
                 or self.tree_executor.scans.under_way
+                or self.tree_executor.scans.backlog()
             ):
                 continue
             last = self._clock()

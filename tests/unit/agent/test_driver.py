@@ -12,13 +12,15 @@ import trio
 import trio.lowlevel
 from trio.testing import wait_all_tasks_blocked
 
-from l2sync.agent.runtime import frame_reader
-from l2sync.agent.runtime.driver import Driver
+from l2sync.agent.runtime import frame_reader, standby_pings
+from l2sync.agent.runtime.driver import CHANGES_PER_PING, Driver
 from l2sync.agent.runtime.tree_executor import TreeExecutor
 from l2sync.base.wakeups import Urgency
 from l2sync.consensus import Envelope, Member, Send
 from l2sync.consensus.messages import Submit
 from l2sync.frames import Kind
+from l2sync.modtree import Kind as EntryKind
+from l2sync.modtree import Observation, TreePath
 from l2sync.node import api
 from l2sync.store import Paused, TreeStore
 
@@ -129,6 +131,23 @@ async def test_while_the_index_is_written_peers_hear_that_the_node_is_alive(auto
         tree_executor.allowed.set()
         await trio.sleep(10)
         assert b.link.sent[4:] == [b"after"]
+
+
+async def test_pings_go_on_while_the_node_judges_a_large_scan(monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr(standby_pings, "INTERVAL_S", 0.001)
+    async with bench() as b:
+        heard: list[int] = []
+
+        def judge(event: api.DiskEvent, now: int) -> None:
+            end = time.monotonic() + 60
+            while len(b.link.sent) < 3 and time.monotonic() < end:
+                time.sleep(0.001)
+            heard.append(len(b.link.sent))
+
+        monkeypatch.setattr(b.node, "disk_reported", judge)
+        gone = Observation(path=TreePath(b"f"), kind=EntryKind.TOMBSTONE)
+        b.driver.report(api.Observed("t", (gone,) * 3 * CHANGES_PER_PING))
+        assert heard == [3] and b.link.sent == [b"alive"] * 3
 
 
 async def test_disk_work_goes_to_the_executor_of_its_tree():

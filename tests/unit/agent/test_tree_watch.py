@@ -187,15 +187,34 @@ async def test_a_tree_that_outgrows_its_way_of_watching_is_watched_in_another(tm
         await until(lambda: b"a/b/f" in t.seen)
 
 
+class Overflowing(InotifyWatcher):
+    overflows = 0
+
+    def read_some(self) -> None:
+        return None
+
+    def read(self) -> Touched:
+        lost = bool(super().read().paths)
+        self.overflows += lost
+        return Touched(frozenset(), overflow=lost)
+
+
+async def test_overflows_share_one_scan_which_waits_until_the_index_has_the_last_results(tmp_path: Path):
+    async with tree(tmp_path, lambda t: _watching(Overflowing(t.root))) as t:
+        watcher, before, backlog = t.watch.watcher, t.whole(), [True]
+        assert isinstance(watcher, Overflowing)
+        t.tree_executor.scans.backlog = lambda: backlog[0]
+        for number in range(5):
+            os.symlink("target", t.root / str(number))
+            await until(lambda number=number: watcher.overflows > number)
+        await t.worker.run(lambda: None)
+        assert t.whole() == before and t.watch.pending.owes()
+        backlog[0] = False
+        await until(lambda: b"4" in t.seen)
+        assert t.whole() <= before + 2  # the last overflow may be handled after the first scan has begun
+
+
 async def test_after_an_overflow_the_whole_tree_is_looked_at(tmp_path: Path):
-    class Overflowing(InotifyWatcher):
-        def read_some(self) -> None:
-            return None
-
-        def read(self) -> Touched:
-            super().read()
-            return Touched(frozenset(), overflow=True)
-
     async with tree(tmp_path, lambda t: _watching(Overflowing(t.root))) as t:
         before = t.whole()
         (t.root / "lost event").write_text("x")
