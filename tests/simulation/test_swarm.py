@@ -33,6 +33,9 @@ def test_what_once_broke_a_promise_breaks_none_any_more(case: Path) -> None:
     ("bug", "case"),
     [
         ("copies-too-late", "killed-between-a-winner-and-its-copy"),
+        ("never-behind", "link-switched-while-a-host-is-away"),
+        ("no-overtaking", "small-change-behind-a-backlog"),
+        ("pointers-first", "link-switched-while-its-release-is-sent"),
         ("no-graves", "deleted-by-who-knew-it-and-by-who-did-not"),
         ("trust-old-state", "state-restored-from-a-moment-ago"),
     ],

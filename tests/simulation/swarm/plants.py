@@ -154,7 +154,7 @@ copies-share-dots 26. A change of the protocol may need other seeds.
 
 `busy.make_busy(0)` finds keep-no-bytes and give-up-batches.
 
-Recorded cases find copies-too-late, trust-old-state and no-graves (tests/simulation/test_swarm.py). None of 208 seeds
+Recorded cases find some that seeds seldom do (tests/simulation/test_swarm.py). None of 208 seeds
 finds show-unfinished: it needs a second fault, because nodes commit nothing that is incomplete.
 """
 
