@@ -4,19 +4,21 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from random import Random
+from unittest.mock import patch
 
 import pytest
 
 from l2sync.frames import Feature
-from l2sync.modtree import TreePath
-from l2sync.testing.simulated_disk import SimDisk
+from l2sync.modtree import Kind, TreePath
+from l2sync.node.api import Observed
+from l2sync.testing.simulated_disk import Node, SimDisk
 from l2sync.testing.simulated_segment import Rules
 from l2sync.testing.world import SECOND, Host, World
 
 from .swarm.busy import make_busy
 from .swarm.plants import planted
 from .swarm.run import run
-from .test_world import contents, settled
+from .test_world import contents, settled, started
 
 SIZE = 600_000
 
@@ -69,6 +71,23 @@ def test_a_chunk_that_two_files_have_is_read_from_the_one_that_stays() -> None:
     settled(world, 3)
     assert batch.withdrawn == {TreePath(b"a")}
     assert contents(world.hosts[2])[b"b"] == twin
+
+
+def test_a_link_waits_for_the_next_version_of_a_withdrawn_file() -> None:
+    world = started(2)
+    (a, b), rng = world.hosts, Random(0)
+    for name in (b"release/a", b"release/b"):
+        a.disk.write(name, rng.randbytes(SIZE), 5)
+    a.disk.files[TreePath(b"current")] = Node(Kind.LINK, target=b"release")
+    scanned = a.disk.scan(None)
+    a.disk.write(b"release/a", rng.randbytes(SIZE), 9)
+    with patch.object(a.disk, "scan", return_value=Observed(scanned.tree, ())):  # the next scan is slow
+        world.report(a, scanned)
+        world.run(SECOND)
+    assert contents(b).keys() == {b"release/b"} and b"current" not in b.disk.files
+    world.report(a, a.disk.scan(None))
+    assert world.run(SECOND, lambda: b"current" in b.disk.files)
+    assert contents(b) == contents(a)
 
 
 @pytest.mark.seeds(quick=1, deep=20)

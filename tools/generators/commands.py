@@ -94,7 +94,7 @@ and node concerned:
 | `unplaced` | sessions that were challenged |
 | `retransmissions` | messages that were sent again for lack of an ack |
 | `left_behind` | receivers that were so slow that a batch was committed without them |
-| `batches_abandoned` | batches that were given up |
+| `batches_abandoned` | batches that were made anew because one file was gone, for receivers that can't leave it out |
 | `kernel_drops` | frames that the kernel dropped because the agent read too slowly |
 | `data_rate` | bytes per second that the pacer allows now |
 | `data_rate_cuts` | how often the pacer lowered that rate after losses |

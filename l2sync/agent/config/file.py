@@ -209,8 +209,8 @@ class TreeSection(msgspec.Struct, frozen=True):
     settle_ms: Annotated[int, msgspec.Meta(ge=0, le=2000)] = 50
     """Milliseconds for which a file must be unchanged before it is sent.
 
-    A file that changes continuously is sent every two seconds; above 64 MiB less often (every 32 s for 1 GiB), because
-    receivers copy all of it each time. It is sent at once after a second without a change, and for `l2sync flush`.
+    A file that changes continuously is sent every two seconds; less often above 1 GiB, or while a peer is still
+    taking a large one. It is sent at once after a second without a change, and for `l2sync flush`.
     """
     close_wait_s: Annotated[int, msgspec.Meta(ge=0, le=86400)] = 30
     """Seconds for which a new file waits at most until its writer closes it, so that no other host sees a half-written

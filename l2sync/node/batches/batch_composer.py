@@ -184,6 +184,8 @@ class BatchComposer:
 
     def _may_group(self, shared: SharedTree) -> bool:
         """Whether all changes that pointers may follow are known by name."""
+        if shared.unsent.pointers.awaits_successors(shared.tree, self.ctx.now):
+            return False
         return not (shared.unsent.walk or shared.found or shared.scan_parts is not ScanParts.NONE)
 
     def _group(self, shared: SharedTree, flying: list[OutgoingBatch]) -> None:

@@ -12,7 +12,6 @@ from l2sync.frames import (
     NOID,
     Done,
     Entries,
-    Feature,
     Kind,
     Message,
     Purpose,
@@ -35,7 +34,7 @@ from .incoming_batch import FEW_ENTRIES
 from .outgoing_batch import Lane, OfferState, OutgoingBatch, Pass, Progress
 from .pointer_filter import CATCHING_UP
 from .refused_paths import RefusedPaths
-from .withdrawal import announce_withdrawal, withdraw_unreadable
+from .withdrawal import announce_withdrawal, hold_pointers, receivers_can_do_without, withdraw_unreadable
 
 _BURST = 1600 << 10
 """The most bytes that are sent at a time. Each burst costs a turn of all the node's timers."""
@@ -262,12 +261,14 @@ class OutgoingBatches(Component):
         """Go on without these entries. If a receiver can't, end the batch, and send its other entries in a new one."""
         if not lost:
             return
-        self.refused_paths.note_withdrawn(batch.shared, lost)
+        # Only once for each path: else a file that can never be sent would hold up pointers for ever.
+        reorder = hold_pointers(batch, self.refused_paths.note_withdrawn(batch.shared, lost), now)
         others = [entry.path for entry in batch.entries if entry.path not in batch.withdrawn]
-        if others and all(self.ctx.supports(peer, Feature.WITHDRAW_ENTRIES) for peer in batch.lacking()):
+        understood = receivers_can_do_without(self.ctx, batch)
+        if others and understood and not reorder:
             announce_withdrawal(self.ctx, batch, lost, now)
         else:
-            self.ctx.counters["batches_abandoned"] += bool(others)
+            self.ctx.counters["batches_abandoned"] += bool(others) and not understood
             batch.shared.peers_in_sync.difference_update(batch.lacking())
             if not batch.released:
                 batch.shared.offer(others, now)

@@ -22,11 +22,16 @@ class RefusedPaths:
         self._withdrawn: dict[tuple[str, TreePath], None] = {}
         """Paths whose last version was withdrawn from its batch, oldest first."""
 
-    def note_withdrawn(self, shared: SharedTree, paths: Iterable[TreePath]) -> None:
-        """The entries of these paths were withdrawn from a batch, so that peers may lack them."""
-        self._withdrawn.update(((shared.name, path), None) for path in paths)
+    def note_withdrawn(self, shared: SharedTree, paths: Iterable[TreePath]) -> set[TreePath]:
+        """The entries of these paths were withdrawn from a batch, so that peers may lack them.
+
+        Returns those of the paths whose version before was not withdrawn.
+        """
+        first = {path for path in paths if (shared.name, path) not in self._withdrawn}
+        self._withdrawn.update(((shared.name, path), None) for path in sorted(first))
         for key in list(self._withdrawn)[:-_MOST_REFUSED]:
             del self._withdrawn[key]
+        return first
 
     def note(self, peer: int, batch: OutgoingBatch, message: Done) -> None:
         """A peer has staged or committed a batch, but for the paths that its message names."""

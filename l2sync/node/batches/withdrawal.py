@@ -7,8 +7,10 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable
 
-from l2sync.frames import Done, Kind, Stage
+from l2sync.frames import Done, Feature, Kind, Stage
 from l2sync.modtree import Entry, TreePath
+from l2sync.modtree import Kind as EntryKind
+from l2sync.node.api import SECOND
 from l2sync.node.base.context import Context
 from l2sync.node.base.size_limited import portions
 
@@ -18,6 +20,8 @@ from .outgoing_batch import OutgoingBatch
 _MAX_PATHS = 1000
 _MAX_PATH_BYTES = 64 << 10
 """Limits of the paths in one message."""
+_SUCCESSOR = 5 * SECOND
+"""For how long pointers wait for the next version of a withdrawn entry (ns)."""
 
 
 def withdraw_unreadable(batch: OutgoingBatch, gone: Collection[int]) -> list[TreePath]:
@@ -41,6 +45,28 @@ def withdraw_unreadable(batch: OutgoingBatch, gone: Collection[int]) -> list[Tre
         table.places[index] = places[table.chunks[index].hash]
     batch.batch_sender.push(moved)
     return lost
+
+
+def hold_pointers(batch: OutgoingBatch, paths: Collection[TreePath], now: int) -> bool:
+    """Have pointers wait for the next versions of withdrawn paths: else a link could lead to a release without them.
+
+    Returns whether the batch itself has a link or a renamed directory, which can only wait in a new batch.
+    """
+    if not paths or batch.released:
+        return False
+    batch.shared.unsent.pointers.follow_successors(
+        (one for one in batch.entries if one.path in paths), now + _SUCCESSOR
+    )
+    return any(entry.is_pointer and entry.kind in (EntryKind.LINK, EntryKind.DIR) for entry in batch.entries)
+
+
+def receivers_can_do_without(ctx: Context, batch: OutgoingBatch) -> bool:
+    """Whether no receiver is known to drop a whole batch for a withdrawn entry.
+
+    One whose ping has not come yet may. Then the batch goes on without it, and a comparison of trees serves it.
+    """
+    known = (peer for number in batch.lacking() if (peer := ctx.cluster.peers.get(number)) is not None and peer.trees)
+    return all(ctx.supports(peer, Feature.WITHDRAW_ENTRIES) for peer in known)
 
 
 def announce_withdrawal(ctx: Context, batch: OutgoingBatch, paths: Iterable[TreePath], now: int) -> None:

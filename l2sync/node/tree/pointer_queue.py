@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from itertools import chain
 
-from l2sync.modtree import Entry, Kind, TreePath, ancestors
+from l2sync.modtree import Entry, Kind, ModTree, TreePath, ancestors
 
 
 @dataclass(slots=True)
@@ -27,6 +27,8 @@ class PointerQueue:
     """The paths of uncommitted batches of pointers."""
     replay: set[TreePath] | None = None
     """While a peer catches up: the paths that it is to be sent in order at the end. None while no peer does."""
+    withdrawn: list[tuple[Entry, int]] = field(default_factory=list)
+    """Entries whose content was gone, each with the time up to which pointers wait for its next version (ns)."""
 
     def __len__(self) -> int:
         """The number of pointers that are in no batch yet."""
@@ -61,6 +63,19 @@ class PointerQueue:
         """Dissolve the current group, because more changes have turned up that it has to follow."""
         self.waiting.update(self.group)
         self.group, self.blockers = {}, set()
+
+    def follow_successors(self, entries: Iterable[Entry], until: int) -> None:
+        """These entries could not be sent, so pointers have to follow their next versions, if those come in time."""
+        self.withdrawn += ((entry, until) for entry in entries)
+        self.regroup()
+
+    def awaits_successors(self, tree: ModTree, now: int) -> bool:
+        """Whether no group may be formed, because a withdrawn entry has no next version yet."""
+        if self.withdrawn:
+            self.withdrawn = [
+                (old, until) for old, until in self.withdrawn if now < until and tree.get(old.path) == old
+            ]
+        return bool(self.withdrawn)
 
     def sent(self, entries: Iterable[Entry]) -> None:
         """A batch with these pointers has begun."""

@@ -11,10 +11,14 @@ import os
 import stat
 from collections.abc import Callable
 
+from l2sync.store.fs.descriptor import close_in_background
+
 LARGE = 16 << 20
 """From this size on (bytes), freeing a file takes longer than putting one in its place."""
 MOST = 32
 """Number of files that are held. More than these are freed at once."""
+_HUGE = 128 << 20
+"""From this size on (bytes), freeing a file would hold up small changes noticeably."""
 _HOLD = os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC
 
 
@@ -45,4 +49,16 @@ class DeferredFree:
     def finish(self) -> None:
         """Free the space of the files that are held."""
         while self._held:
-            os.close(self._held.pop())
+            fd = self._held.pop()
+            if _can_wait(fd):
+                close_in_background(fd)
+            else:
+                os.close(fd)
+
+
+def _can_wait(fd: int) -> bool:
+    """Whether a removed file takes long to free, and nothing is likely to need its space meanwhile."""
+    with contextlib.suppress(OSError):
+        size, space = os.fstat(fd).st_blocks * 512, os.fstatvfs(fd)
+        return size >= _HUGE and space.f_bavail * space.f_frsize >= 4 * size
+    return False

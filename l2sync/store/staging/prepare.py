@@ -22,7 +22,7 @@ from .reusable_staging import ReusableStaging
 from .spare_files import SpareFiles
 from .staging import StagedBatch
 
-STEP = 32 << 20
+STEP = 16 << 20
 """Bytes of local files that are read in one step of a preparation."""
 _T = TypeVar("_T")
 
