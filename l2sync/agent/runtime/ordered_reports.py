@@ -20,11 +20,13 @@ from l2sync.node import api
 from l2sync.store import ScanResult
 
 from .disk_jobs import DiskJobs
-from .pending_scans import PendingScans
+from .pending_scans import PendingScans, Scan
 from .pointer_order import Change, NameEvents, in_order
 
 _TICK = 10_000_000
 """By how much a ctime may be earlier than the change (ns)."""
+_MAX_UNREAD = 10_000_000_000
+"""How old a change can be that the watcher reports only after a scan has begun (ns), generously."""
 
 
 class Scans(Protocol):
@@ -34,8 +36,8 @@ class Scans(Protocol):
     on_pending: Callable[[], None]
 
     @property
-    def in_parts(self) -> bool:
-        """Whether a scan has further parts to come."""
+    def in_parts(self) -> Scan | None:
+        """The scan that has further parts to come, if any."""
 
     def begin(self, paths: Iterable[TreePath] | None) -> None:
         """Scan these paths."""
@@ -47,6 +49,7 @@ class _Result:
 
     event: api.Observed
     found: ScanResult
+    settled: bool
     heard: bool = False
     asked: bool = False
 
@@ -106,9 +109,9 @@ class OrderedReports:
         """Whether the node is yet to get something that a scan has found."""
         return bool(self._results or self._held.changes or self._held.events)
 
-    def add(self, event: api.Observed, found: ScanResult) -> None:
-        """Add the result of a scan, or of a part of one."""
-        self._results.append(_Result(event, found, heard=not event.observations))
+    def add(self, event: api.Observed, found: ScanResult, settled: bool) -> None:
+        """Add the result of a scan, or of a part of one. ``settled``: scans have left no path to a later one."""
+        self._results.append(_Result(event, found, settled, heard=not event.observations))
 
     def when_reported(self, callback: Callable[[], None]) -> None:
         """Call back when the node has all results up to now, or they were dropped."""
@@ -142,7 +145,7 @@ class OrderedReports:
             self._sort_in(self._results.popleft())
         if self._jobs.paused_reason is not None:
             self._held = _Held()  # the whole tree is scanned after a pause
-        elif self.holding and not self._results and not self._scans.in_parts:
+        elif self.holding and not self._results and self._scans.in_parts is None:
             self._try_release()
         if not self.holding:
             self.name_events.prune(self._pending.since)
@@ -166,6 +169,9 @@ class OrderedReports:
         if not held.changes:  # the same for all that is held, or equal ctimes would differ
             self._epoch = time.time_ns() - self._clock()
         changes = self.name_events.classify(event.observations, result.found, self._clock(), self._epoch)
+        if event.more and result.found.only_links and result.settled and self._precede_all(changes):
+            self._jobs.report(event)
+            return
         if event.more:
             waits = [held.must_take(change) or change.seen.path in opened for change in changes]
             held.add(change for change, wait in zip(changes, waits, strict=True) if wait)
@@ -181,6 +187,19 @@ class OrderedReports:
         else:
             held.events[:] = [replace(one, unreadable=event.unreadable) for one in held.events]
             self._jobs.report(event)
+
+    def _precede_all(self, links: list[Change]) -> bool:
+        """Whether links from the end of a scan in parts have nothing to wait for. Then they need not be kept."""
+        scan = self._scans.in_parts
+        if scan is None or self._held.changes or self._held.events:
+            return False
+        if any(link.renamed or link.moment is None or link.moment.number for link in links):
+            return False
+        oldest = self._pending.oldest_complete(besides=scan)
+        if oldest is None and self.blind_since is None:
+            return True
+        made = max((link.moment.made for link in links if link.moment is not None), default=0)
+        return made < scan.began - _MAX_UNREAD and (oldest is None or oldest > scan.began)
 
     def _try_release(self) -> None:
         held = self._held

@@ -148,16 +148,18 @@ class PendingScans:
 
     # --- what pointers wait for -------------------------------------------------------------------
 
-    def oldest_complete(self) -> int | None:
+    def oldest_complete(self, besides: Scan | None = None) -> int | None:
         """The earliest time at which an unscanned change may have been complete (ns); None if there is none.
 
-        Files that are still being written don't count, nor do paths whose scans fail.
+        Files that are still being written don't count, nor do paths whose scans fail, nor those of the scan
+        ``besides``.
         """
+        others = [scan for scan in self._under_way if scan is not besides]
         times = [at for _, at in self._complete(self._paths, self._active)]
-        for scan in self._under_way:
+        for scan in others:
             times += (at for _, at in self._complete(scan.paths, scan.active))
         if not self.failing:
-            times += (at for at in (self._whole, *(scan.whole for scan in self._under_way)) if at is not None)
+            times += (at for at in (self._whole, *(scan.whole for scan in others)) if at is not None)
         return oldest if (oldest := min(times, default=_NEVER)) < _NEVER else None
 
     def complete_by(self, until: int) -> list[TreePath]:

@@ -94,9 +94,9 @@ class TreeScans:
         """The store's warnings, as last logged."""
 
     @property
-    def in_parts(self) -> bool:
-        """Whether a scan has further parts to come."""
-        return self._portions is not None
+    def in_parts(self) -> Scan | None:
+        """The scan that has further parts to come, if any."""
+        return None if self._portions is None else self._portions.scan
 
     def begin(
         self,
@@ -250,7 +250,8 @@ class TreeScans:
             if looked is not None:
                 looked = tuple(path for path in looked if path not in look.unsettled and path not in look.waiting)
             told = (look.unreadable, look.more, looked, number, look.unwitnessed)
-            self.reports.add(api.Observed(self._jobs.name, tuple(look.found), whole, *told), look.details)
+            event = api.Observed(self._jobs.name, tuple(look.found), whole, *told)
+            self.reports.add(event, look.details, settled=not look.unsettled)
         if whole:
             self._tell_carried()
         self._tell_warnings()

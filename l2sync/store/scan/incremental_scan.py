@@ -16,6 +16,7 @@ from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.ignore.matcher import IgnoreMatcher
 from l2sync.store.index.index import Index
 
+from .link_spool import links_last
 from .listing import Owned, owned
 from .scan_options import ScanOptions
 from .scan_result import ScanResult
@@ -38,7 +39,7 @@ class IncrementalScan(ABC):
         """The next portion, and whether there is more. If the root was opened anew, the scan starts again."""
         if self._portions is None or beneath is not self._beneath:
             self._beneath = beneath
-            self._portions = self._begin(beneath)
+            self._portions = links_last(self._begin(beneath), beneath, PORTION)
         try:
             return next(self._portions), True
         except StopIteration as end:

@@ -30,6 +30,8 @@ class ScanResult:
     """
     opened: frozenset[TreePath] = frozenset()
     """Directories that let in more people than before."""
+    only_links: bool = False
+    """Whether this portion has the next symbolic links by ctime, and the scan has reported everything else."""
     moved: set[TreePath] = field(default_factory=set)
     """Observed paths that were renamed, by their inodes. Of a renamed directory, only the directory is named."""
 

@@ -284,3 +284,35 @@ async def test_without_events_a_link_made_during_a_scan_waits_for_another(
         monkeypatch.setattr(t.store, "look_on", miss_the_file)
         await t.watch.scan(None)
         assert positions(t)["missed"] < positions(t)["current"]
+
+
+async def test_many_links_come_last_in_portions(tmp_path: Path):
+    files = release(tmp_path / "root/releases/2")
+    links = [f"{path}.link" for path in files]
+    for path in links:
+        (tmp_path / "root" / path).symlink_to("x")
+    async with watched(tmp_path) as t:
+        at = positions(t)
+        assert max(at[path] for path in files) < min(at[path] for path in links)
+        counts = [sum(one.kind is Kind.LINK for one in event.observations) for event in t.of(api.Observed)]
+        assert sum(counts) == len(links) and max(counts) <= 2 * incremental_scan.PORTION
+        assert await t.watch.scan(None) == 0
+
+
+async def test_a_link_that_changes_before_its_portion_is_reported_as_it_is(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+):
+    async with watched(tmp_path) as t:
+        never_settle(t)
+        release(t.root / "new")
+        (t.root / "new/link").symlink_to("before")
+        look_on = t.store.look_on
+
+        def change(anew: bool) -> tuple[list[Observation], bool]:
+            monkeypatch.setattr(t.store, "look_on", look_on)
+            swap(t.root / "new/link", "after")
+            return look_on(anew)
+
+        monkeypatch.setattr(t.store, "look_on", change)
+        await t.watch.see_all()
+        assert [one.target for one in t.observed() if one.kind is Kind.LINK] == [b"after"]
