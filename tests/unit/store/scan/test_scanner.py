@@ -18,7 +18,7 @@ from l2sync.store.fs.chunker import Unsettled, hash_file
 from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.fs.xattrs import Xattrs
 from l2sync.store.index.index import Index, Row
-from l2sync.store.scan import file_reader, incremental_scan
+from l2sync.store.scan import file_hasher, incremental_scan
 from l2sync.testing.replica import Replica
 
 
@@ -54,7 +54,7 @@ def test_a_file_that_cannot_be_read_is_named_and_not_missed(
         raise error
 
     with monkeypatch.context() as patch:
-        patch.setattr(file_reader, "hash_file", broken)
+        patch.setattr(file_hasher, "hash_file", broken)
         assert [seen.path for seen in a.store.scan(paths)] in ([b"new"], [b"", b"new"])
     assert a.store.unreadable == {path("g"): reason}
     assert a.store.unsettled == set(), "it is not tried again at once"
@@ -69,7 +69,7 @@ def test_a_passing_trouble_is_looked_at_again_soon(a: Replica, monkeypatch: pyte
         raise OSError(errno.EMFILE, "Too many open files")
 
     with monkeypatch.context() as patch:
-        patch.setattr(file_reader, "hash_file", broken)
+        patch.setattr(file_hasher, "hash_file", broken)
         assert a.store.scan(None) == []
     assert a.store.unsettled == {path("g")} and a.store.unreadable == {}
 
