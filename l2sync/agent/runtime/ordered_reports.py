@@ -109,6 +109,11 @@ class OrderedReports:
         """Whether the node is yet to get something that a scan has found."""
         return bool(self._results or self._held.changes or self._held.events)
 
+    @property
+    def awaits_events(self) -> bool:
+        """Whether a result waits for the watcher. A scan that began now would find the same again."""
+        return bool(self._results)
+
     def add(self, event: api.Observed, found: ScanResult, settled: bool) -> None:
         """Add the result of a scan, or of a part of one. ``settled``: scans have left no path to a later one."""
         self._results.append(_Result(event, found, settled, heard=not event.observations))

@@ -48,11 +48,13 @@ class NameEvents:
         """When the event was read (monotonic, ns), its number, and what happened."""
         self._count = 0
 
-    def note(self, named: Mapping[TreePath, Naming], now: int) -> None:
-        """Add the events of one read of the watcher, in their order."""
+    def note(self, named: Mapping[TreePath, Naming], now: int, overflow: bool) -> None:
+        """Add the events of one read of the watcher, in their order. ``overflow``: other events were lost."""
         for number, (path, naming) in enumerate(named.items(), self._count + 1):
             self._events[path] = now, number, naming
         self._count += len(named)
+        if overflow:  # any path may have been named again, so only its ctime tells when
+            self._events = {path: (now, 0, naming) for path, (_, _, naming) in self._events.items()}
 
     def last_rename(self, paths: Iterable[TreePath]) -> int | None:
         """When the last rename to one of these paths was read (ns); None if there was none."""

@@ -280,7 +280,7 @@ class TreeWatch:
             )
             self.pending.report_all(now)  # one scan follows, however often the queue overflows before it begins
         self._warn_of_limit()
-        self.tree_executor.scans.reports.name_events.note(touched.named, now)
+        self.tree_executor.scans.reports.name_events.note(touched.named, now, touched.overflow)
         ours = self.tree_executor.own_writes.touching(touched.paths)
         self.pending.report(touched.paths - touched.open - ours, now, attributes_only=touched.attributes_only)
         self.pending.report(touched.open - ours, now, _CLOSING, still_open=True)
@@ -306,7 +306,8 @@ class TreeWatch:
                 self.tree_executor.scans.reports.advance()  # nobody is to wait for held results
                 await trio.sleep(PAUSED_S)
                 continue
-            if self.tree_executor.scans.under_way == 0 and not self._whole_waits():
+            scans = self.tree_executor.scans
+            if scans.under_way == 0 and not scans.reports.awaits_events and not self._whole_waits():
                 now = self._clock()
                 whole = self.pending.whole_due(now)
                 paths = None if whole else self._due(now)

@@ -62,7 +62,8 @@ class ChangedPaths:
         if kind is Kind.FILE and (reason := excess_of_size(status.st_size)) is not None:
             self._conclusions.leave_out(path, reason)
             return
-        open_files = self._options.open_files
+        told = self._told(path, kind, status, row)
+        open_files = self._options.open_files if told is None else None
         if kind is Kind.FILE and open_files is not None and open_files.must_wait(path, status, directory, row):
             self._conclusions.await_close(path, replaces=before is not None)
             return
@@ -70,9 +71,8 @@ class ChangedPaths:
             self._conclusions.put_off(path)
             return
         try:
-            told = self._options.told.get(path)
-            if told is not None and told[0] == signature(status) and status.st_nlink == 1:
-                sig, seen = told  # a receive-only tree makes no version of it, so it isn't read again
+            if told is not None:
+                sig, seen = told
             else:
                 may = May.CHANGE if path in self._options.restless else May.GROW
                 if may is May.GROW and being_copied(before, status, self._options.settle_ns):
@@ -104,6 +104,18 @@ class ChangedPaths:
             self._links.meet(path, sighting)
         else:
             self._conclusions.conclude(sighting)
+
+    def _told(
+        self, path: TreePath, kind: Kind, status: os.stat_result, row: Row | None
+    ) -> tuple[bytes, Observation] | None:
+        """What an earlier scan has read of a path, if it is unchanged and so needn't be read again.
+
+        The index lacks it because the tree only receives, or because the result is held for earlier changes.
+        """
+        told = self._options.told.get(path)
+        if told is None and kind is Kind.FILE and (row is None or not row.alive or row.signature):
+            told = self._options.ahead.get(path)
+        return told if told is not None and told[0] == signature(status) and status.st_nlink == 1 else None
 
     def linked_names(self) -> dict[TreePath, Row]:
         """Other names that the inodes of changed paths have, or had, with their rows in the index."""

@@ -16,6 +16,7 @@ from l2sync.modtree import Kind, Observation, TreePath, to_entry
 from l2sync.node import api
 from l2sync.store import Touched
 from l2sync.store.scan import incremental_scan
+from l2sync.store.scan.file_reader import FileReader
 
 from .fakes import until
 from .watched_tree import HOUR, WAYS, WatchedTree, watched
@@ -316,3 +317,31 @@ async def test_a_link_that_changes_before_its_portion_is_reported_as_it_is(
         monkeypatch.setattr(t.store, "look_on", change)
         await t.watch.see_all()
         assert [one.target for one in t.observed() if one.kind is Kind.LINK] == [b"after"]
+
+
+async def test_a_held_file_is_not_read_again(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    async with watched(tmp_path) as t:
+        never_settle(t)
+        read, examine = list[bytes](), FileReader.examine
+        monkeypatch.setattr(FileReader, "examine", lambda *given: read.append(given[1]) or examine(*given))
+        (t.root / "x.tmp").write_text("x")
+        (t.root / "x.tmp").rename(t.root / "x")
+        await t.watch.scan([TreePath(b"")])
+        assert renamed(t) == {"x"} and read.count(b"x") == 1
+
+
+async def test_a_link_follows_files_whose_events_were_lost(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    async with watched(tmp_path) as t:
+        never_settle(t)
+        swap(t.root / "current", "first")
+        t.watch.hear()
+        (t.root / "second").write_text("2")
+        swap(t.root / "current", "second")
+        watcher = t.watch.watcher
+        assert watcher is not None
+        watcher.read()
+        with monkeypatch.context() as patch:
+            patch.setattr(watcher, "read_some", lambda: Touched(frozenset(), overflow=True))
+            t.watch.hear()
+        await t.watch.scan([TreePath(b"current")])
+        assert positions(t)["second"] < positions(t)["current"]
