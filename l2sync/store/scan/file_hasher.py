@@ -26,7 +26,7 @@ _WAIT_S = 0.02
 """For how long one scan waits for background readings in all. With ``settle_ms = 0`` this spaces the scans."""
 _QUICK = 16 << 20
 _TRIES = 3
-"""A busy file of up to `_QUICK` bytes is read so often in the hope of a pass during which nobody writes."""
+"""A file of up to `_QUICK` bytes that is written in place is read so often, for a pass during which nobody writes."""
 
 
 @dataclass(slots=True)
@@ -152,9 +152,11 @@ def _hash(
     stop: threading.Event | None,
 ) -> Read:
     """Read a file, in any thread. If its chunks are kept, it may change meanwhile."""
-    if keep is None:
-        return hash_file(child, directory, xattrs, before, wait=wait, may=may, stop=stop)
-    for _ in range(_TRIES if status.st_size <= _QUICK else 0):
+    in_place = before is not None and before.size == status.st_size
+    for _ in range(_TRIES if status.st_size <= _QUICK and (in_place or keep is not None) else 0):
         with suppress(Unsettled):
-            return hash_file(child, directory, xattrs, before, wait=wait, may=May.NOTHING, keep=keep)
-    return hash_file(child, directory, xattrs, before, wait=wait, may=May.CHANGE, keep=keep, stop=stop)
+            read = hash_file(child, directory, xattrs, before, wait=wait, keep=keep)
+            if keep is not None or read.status.st_size == status.st_size:  # else it is being written anew
+                return read
+    may = may if keep is None else May.CHANGE
+    return hash_file(child, directory, xattrs, before, wait=wait, may=may, keep=keep, stop=stop)

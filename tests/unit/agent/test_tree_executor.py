@@ -3,21 +3,25 @@
 from __future__ import annotations
 
 import errno
+import os
 import threading
 from pathlib import Path
 from types import SimpleNamespace
 from unittest.mock import patch
 
+import msgspec
 import pytest
 import trio
 from structlog.testing import capture_logs
 
+from l2sync.agent.runtime import long_preparations
 from l2sync.agent.runtime.tree_executor import DiskRequest
 from l2sync.base.wakeups import Wake
 from l2sync.modtree import Target, TreePath, to_entry
 from l2sync.node import api
 from l2sync.store.index.index import Index
 from l2sync.store.scan import incremental_scan
+from l2sync.store.staging import prepare
 
 from .fakes import until
 from .test_tree_watch import Tree
@@ -95,6 +99,29 @@ async def test_what_a_commit_touches_is_its_own_until_a_moment_after(tmp_path: P
     assert tree.tree_executor.own_writes.touching(touched) == {b"d", b""}
     now[0] = 21 * MS
     assert tree.tree_executor.own_writes.touching(touched) == set()
+    await tree.worker.run(tree.store.close)
+    await tree.worker.close()
+
+
+async def test_a_large_batch_is_staged_in_steps_that_only_other_work_overtakes(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(long_preparations, "MIN_SIZE", 1)
+    monkeypatch.setattr(prepare, "STEP", 1)
+    tree = Tree(tmp_path)
+    await tree.open()
+    (tree.root / "large").write_bytes(os.urandom(1 << 19))
+    seen = await tree.worker.run(lambda: tree.store.scan(None))
+    known = [to_entry(one, None, tree.store.replica, number, "here") for number, one in enumerate(seen, 1)]
+    await tree.worker.run(lambda: tree.store.persist(known, len(known)))
+    copy = to_entry(msgspec.structs.replace(seen[-1], path=TreePath(b"copy")), None, 7, 1, "other")
+    tree.events.clear()
+    tree.tree_executor.carry_out(api.Prepare("t", (1, 1), (copy,), tuple(copy.chunk_list())))
+    tree.tree_executor.carry_out(api.Commit("t", (1, 1), (Target(copy, None),)))
+    tree.tree_executor.carry_out(api.ReadChunks("t", (2, 2), ()))
+    await until(lambda: bool(tree.of(api.Committed)))
+    assert [type(event) for event in tree.events] == [api.ChunksRead, api.Prepared, api.Committed]
+    assert (tree.root / "copy").read_bytes() == (tree.root / "large").read_bytes()
     await tree.worker.run(tree.store.close)
     await tree.worker.close()
 

@@ -120,6 +120,17 @@ def test_of_a_large_file_only_the_changed_chunks_are_kept_until_a_peer_needs_mor
     assert content(a, entry)
 
 
+def test_a_small_file_is_read_again_at_once_if_a_write_has_spoilt_the_pass(
+    a: Replica, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    a.scan()
+    overwrite(a.root / "image", 0)
+    writes = iter([(0,)])
+    with meanwhile(monkeypatch, lambda: overwrite(a.root / "image", *next(writes, ()))):
+        (entry,) = a.scan(IMAGE)
+    assert content(a, entry) == (a.root / "image").read_bytes()
+
+
 def test_a_large_file_that_was_overwritten_once_is_not_busy(a: Replica, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(busy_files, "SMALL", CHUNK)
     miss(a)
