@@ -181,7 +181,10 @@ def examples() -> list[Example]:
             for form, payload in PAYLOADS.items():
                 body = frames.Updtree(TREE, 9, payload.FORM, frames.Codec.RAW, payload.pack()).pack()
                 title = f"updtree, {form}"
-                made.append(Example(title, kind, 0, frames.NOID, 40 + payload.FORM, body, (16 + payload.FORM, 0)))
+                if isinstance(payload, frames.Digests | frames.Ask | frames.Entries):
+                    made.append(Example(title, kind, 0, frames.NOID, 40 + payload.FORM, body, (16 + payload.FORM, 0)))
+                else:
+                    made.append(Example(title, kind, 0, 6, 60 + payload.FORM, body, (payload.FORM, frames.UNICAST)))
         else:
             src, dst = _PLACE.get(kind, (0, frames.NOID))
             stream = _STREAM.get(kind)

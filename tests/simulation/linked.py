@@ -95,7 +95,7 @@ class LinkedWorld(World):
         """Whether all say that they are in sync, and are."""
         return self.in_sync() and self.same()
 
-    def _rescan(self, host: Host, life: int, paths: tuple[TreePath, ...]) -> None:
+    def _rescan(self, host: Host, life: int, paths: tuple[TreePath, ...], renamed: TreePath | None) -> None:
         self.report(host, host.disk.scan(None))
 
 

@@ -85,6 +85,7 @@ class _Answers:
         self.faults = self.kernel_drops = self.refused = self.reopened = 0
         history = SimpleNamespace(versions=lambda path: [], restore=lambda path, version: ([path], {}))
         store = SimpleNamespace(warnings=(), history=history, allow_mount=lambda place: "it is right")
+        store.mounts, store.options = None, SimpleNamespace(copies_aside=False)
         self.tree_executors = {"t": SimpleNamespace(store=store, worker=self, name="t")}
 
     def status(self, now: int) -> Status:
@@ -98,6 +99,9 @@ class _Answers:
         """Nothing has come."""
 
     def lacking(self, tree: str | None) -> list[str]:
+        return []
+
+    def waiting_paths(self, tree: str | None) -> list[str]:
         return []
 
     def undoes(self, tree: str, path: TreePath) -> bool:

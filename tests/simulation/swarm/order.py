@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from l2sync.frames import NOID
 from l2sync.modtree import Entry, Kind, TreePath, ancestors
 from l2sync.node import api
 from l2sync.node.batches.outgoing_batch import Lane
@@ -44,7 +45,7 @@ class OrderJudge:
         flying = [one for one in host.node.outgoing_batches.batches.values() if not one.released]
         lane_is_full = sum(one.lane is Lane.EXPRESS for one in flying) >= ctx.settings.batches_in_flight
         can_send = ctx.acquainted() and shared.scanned and shared.paused is None and any(ctx.sharing(shared))
-        if lane_is_full or not can_send or ctx.cluster.lock_manager.users(shared.name_tag):
+        if lane_is_full or not can_send or ctx.cluster.id == NOID or ctx.cluster.lock_manager.users(shared.name_tag):
             return
         for entry in event.observations:
             small = entry.kind is Kind.FILE and entry.size <= SMALL and not shared.tree.has_children(entry.path)

@@ -13,6 +13,7 @@ import trio
 from starlette.requests import Request
 from starlette.responses import JSONResponse
 from starlette.routing import Route
+from structlog.testing import capture_logs
 
 from l2sync.consensus import Member, Message, pack_message, unpack_message
 from l2sync.consensus.messages import Accept, Accepted, Prepare, Submit
@@ -97,9 +98,11 @@ async def test_an_answer_comes_back_with_the_number_of_its_request(agent: FakeAg
 
 async def test_one_message_that_fails_does_not_hold_up_the_others(agent: FakeAgent) -> None:
     async with served(HttpSettings(listen=LOCAL)) as url, courier(agent):
-        agent.send(url, b"not a message")
-        agent.send(url, Accept(2, 3))
-        await agent.be_told()
+        with capture_logs() as logs:  # rendering the traceback can take so long that waiting messages become stale
+            agent.send(url, b"not a message")
+            agent.send(url, Accept(2, 3))
+            await agent.be_told()
+    assert [one["event"] for one in logs if one["log_level"] == "error"] == ["message_failed"]
     assert [number for number, _ in agent.answers] == [2]
 
 
