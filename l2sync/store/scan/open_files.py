@@ -66,7 +66,8 @@ class OpenFiles:
 
         ``directory``: descriptor of its directory. ``row``: the path's row in the index.
         """
-        if not self.limit_ns or time.time_ns() - status.st_mtime_ns >= self.limit_ns:
+        idle = time.time_ns() - status.st_mtime_ns >= self.limit_ns
+        if not self.limit_ns or (idle and path not in self._waits):  # one that has waited becomes a log below
             return False
         birth = _birth_if_open(path, directory)
         if birth is None:

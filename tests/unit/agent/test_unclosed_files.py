@@ -122,6 +122,20 @@ async def test_a_new_log_is_reported_after_the_limit_and_then_as_it_grows(tmp_pa
             assert t.sizes("log") == [4, 8]
 
 
+async def test_a_log_that_was_silent_during_its_wait_has_a_successor_that_does_not_wait(tmp_path: Path):
+    async with tree(tmp_path) as t:
+        with FileIO(t.root / "log", "ab"):
+            await t.watch.catch_up()
+            t.executor.take_up(replace(t.store.options, close_wait_ns=1), look=False)
+            await t.watch.see_all()
+            t.executor.take_up(replace(t.store.options, close_wait_ns=HOUR), look=False)
+            (t.root / "log").rename(t.root / "log.1")
+            with FileIO(t.root / "log", "ab") as successor:
+                successor.write(b"new")
+                await t.watch.catch_up()
+                assert t.sizes("log")[-1] == 3
+
+
 @pytest.mark.parametrize("rotation", ["rename", "rename, scan", "copytruncate"])
 async def test_a_log_never_waits_nor_does_its_successor(tmp_path: Path, rotation: str):
     async with tree(tmp_path) as t:
