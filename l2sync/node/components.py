@@ -97,10 +97,13 @@ class Components:
         self.in_order = components
         self.settling = implementers(components, Component.settle)
         self.timed = implementers(components, Component.handle_timer)
+        self.cluster_listeners = implementers(components, Component.cluster_reported)
+        self.disk_listeners = implementers(components, Component.disk_reported)
+        self._working = implementers(components, Component.busy)
 
     def _busy(self, shared: SharedTree) -> bool:
         """Whether a change of this tree is under way in any component."""
-        return any(component.busy(shared) for component in self.in_order)
+        return any(component.busy(shared) for component in self._working)
 
     def _calm(self, shared: SharedTree) -> bool:
         """Whether a tree is the same on all online nodes, and no change of it is waiting or on its way."""

@@ -199,7 +199,7 @@ class Node:
         shared = self.ctx.trees[event.tree]
         # After an error, other events answer questions from before it, or report what will be scanned again.
         if shared.outage is None or isinstance(event, Stored | TakenUp):
-            for component in self.components.in_order:
+            for component in self.components.disk_listeners:
                 component.disk_reported(shared, event, now)
         self._after(now)
 
@@ -294,9 +294,11 @@ class Node:
         """End a call of the driver: let all components draw their conclusions, and send what they want to send."""
         self._said = self._deadline_known = False
         self._handle_events(now)
+        cluster_state = self.cluster.cluster_state
         for component in self.components.settling:
             component.settle(now)
-            self._handle_events(now)
+            if cluster_state.events:
+                self._handle_events(now)
         if (heard := self.cluster.to_hear()) is not None:
             self.ctx.emit(Hear(heard))
         self.frame_sender.flush()
@@ -312,7 +314,7 @@ class Node:
                 self.message_dispatcher.deliver(event, now)
                 continue
             # The event concerns all trees. If one of them fails, the event stays, and the others still get it.
-            for component in self.components.in_order:
+            for component in self.components.cluster_listeners:
                 component.cluster_reported(event, now)
             if isinstance(event, PeerOffline):
                 self.message_dispatcher.forget(event.session)

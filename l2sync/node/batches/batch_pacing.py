@@ -89,6 +89,8 @@ class BatchPacing:
         that stays on the segment runs beside one that doesn't, unless a limit holds for both together. A batch
         with little left to send goes first, whatever its tree.
         """
+        if not self._batches:
+            return
         taken = set[bool]()
         small, large = list[OutgoingBatch](), list[OutgoingBatch]()
         for batch in self._batches.values():

@@ -74,7 +74,7 @@ class UnsentChanges:
 
     def __bool__(self) -> bool:
         """Whether something has to be sent."""
-        return bool(self.named or self.walk or self.pointers)
+        return bool(self.named or self.pointers.waiting or self.pointers.group or self.walk)
 
     def add_own(self, path: TreePath, pointer: bool = False) -> None:
         """This path was changed here."""

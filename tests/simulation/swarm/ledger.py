@@ -158,7 +158,7 @@ class Ledger:
         node = host.node
         assert node is not None
         self._granted[host.number] = {}
-        node.components.in_order = (_Grants(lambda number: self._was_granted(host, number)), *node.components.in_order)
+        node.components.arrange(_Grants(lambda number: self._was_granted(host, number)), *node.components.in_order)
 
     def notified(self, host: Host, effect: api.Notify) -> None:
         """A node tells its log something."""

@@ -108,7 +108,7 @@ def test_an_error_while_a_tree_is_stopped_ends_the_session(node: Node) -> None:
         def forget(self, shared: object, now: int) -> None:
             raise ValueError("another bug")
 
-    node.components.in_order = (Forgets(),)
+    node.components.arrange(Forgets())
     with pytest.raises(ValueError, match="another bug") as another:
         node.break_off(ValueError("a bug"), 20 * SECOND, "www")
     assert not node.break_off(another.value, 20 * SECOND)
