@@ -24,6 +24,7 @@ from .config.file import Config, load_config
 from .config.host_identity import identity_faults
 from .config_reload import goes_on, take_up
 from .control.server import ControlServer
+from .host.capabilities import warn_without_leases
 from .host.clocks import Clocks
 from .host.coalesced_timers import CoalescedTimers
 from .host.instance_lock import only_agent
@@ -64,6 +65,7 @@ def run_agent(file: Path) -> None:
     """
     config, keys = _read(file)
     set_up_logs(config.log.format, config.log.level)
+    warn_without_leases()
     tame_allocator()
     agent = Agent(file, config, keys)
     tame_collector()

@@ -13,20 +13,22 @@ from l2sync.agent.config.errors import ConfigError, Fault
 from l2sync.agent.config.file import Config, TreeSection
 from l2sync.agent.config.host_identity import identity_faults
 from l2sync.agent.config.writers import who_renames_in
+from l2sync.agent.host.capabilities import CAP_CHOWN, CAP_LEASE, WITHOUT_LEASES, effective_capabilities
 from l2sync.agent.host.key_file import read_keys
 from l2sync.agent.host.machine_identity import machine_fault
 
 from .harden import unit_faults
+from .installed_unit import lease_faults
 
 _NETWORK = Path("/sys/class/net")
 _ETHERNET = "1"
 _LOCAL = ("veth", "docker", "br-", "virbr", "vnet", "tap", "ifb", "dummy")
 _CAPABILITIES = {
-    "CAP_CHOWN": (0, True, "files cannot get their owners"),
+    "CAP_CHOWN": (CAP_CHOWN, True, "files cannot get their owners"),
     "CAP_DAC_OVERRIDE": (1, True, "files of other users cannot be read and written"),
     "CAP_FOWNER": (3, True, "modes and times of other users' files cannot be set"),
     "CAP_FSETID": (4, False, "set-group-id bits are lost"),
-    "CAP_LEASE": (28, False, "files that other users have open for writing can be replaced or removed"),
+    "CAP_LEASE": (CAP_LEASE, False, WITHOUT_LEASES),
     "CAP_NET_ADMIN": (12, False, "the receive buffer stays small, so frames are lost and sent again"),
     "CAP_NET_RAW": (13, True, "frames cannot be sent or received"),
 }
@@ -51,6 +53,7 @@ def host_faults(config: Config) -> list[Fault]:
     found += _watch_faults()
     found += _data_path_faults()
     found += unit_faults(config)
+    found += lease_faults()
     return found
 
 
@@ -91,7 +94,7 @@ def _interface_faults(config: Config, name: str) -> Iterator[Fault]:
 
 
 def _capability_faults(config: Config) -> Iterator[Fault]:
-    held = int(_status_field("CapEff") or "0", 16)
+    held = effective_capabilities()
     for name, (bit, needed, why) in _CAPABILITIES.items():
         if not held >> bit & 1:
             remedy = "run as root, or add it to the service's CapabilityBoundingSet"
@@ -168,14 +171,6 @@ def _data_path_faults() -> Iterator[Fault]:
     if os.environ.get("L2SYNC_DATA_PATH") == "python":
         remedy = "unset L2SYNC_DATA_PATH"
     yield Fault("l2sync", "data path", reason, remedy, fatal=False)
-
-
-def _status_field(name: str) -> str:
-    for line in _read(Path("/proc/self/status")).splitlines():
-        key, _, value = line.partition(":")
-        if key == name:
-            return value.strip()
-    return ""
 
 
 def _read(path: Path) -> str:
