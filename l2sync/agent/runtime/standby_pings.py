@@ -27,9 +27,13 @@ def standby_pings(rounds: Sequence[Sequence[api.Effect]], send: Callable[[api.Ef
             ended.wait(INTERVAL_S)
 
     thread = threading.Thread(target=run, name="l2sync-pings", daemon=True)
-    thread.start()
+    finish: Callable[[], None] = thread.join
+    try:
+        thread.start()
+    except RuntimeError:  # the limit of threads is reached
+        finish = run
     try:
         yield
     finally:
         ended.set()
-        thread.join()
+        finish()

@@ -64,6 +64,10 @@ class Accounts:
                 found.append(lookup())
 
         self._lookup = threading.Thread(target=run, name="accounts", daemon=True)
-        self._lookup.start()
-        self._lookup.join(TIMEOUT_S)
+        try:
+            self._lookup.start()
+        except RuntimeError:  # the limit of threads is reached
+            run()
+        else:
+            self._lookup.join(TIMEOUT_S)
         return found[0] if found else None
