@@ -196,6 +196,8 @@ class TreeStore:
     def pause(self, until: int | None) -> None:
         """Set `paused_until`, also for later runs. Raises Paused if the index can't be written."""
         self.freeing.finish()
+        if until is not None:
+            self._batches.spares.clear()
         with self._access.index_errors():
             self.guard.pause(until)
 

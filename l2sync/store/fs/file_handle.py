@@ -158,6 +158,12 @@ def restrict(fd: int, mode: int, owner: tuple[int, int] | None) -> None:
         raise
 
 
+def seize(fd: int) -> None:
+    """Make an open file the agent's alone. The owner goes first, so that he can't undo the mode. Raises OSError."""
+    os.chown(fd, os.geteuid(), os.getegid())
+    os.chmod(fd, 0o600)
+
+
 def set_time(fd: int, mtime_ns: int) -> None:
     """Set the modification time of an open file or directory, in ns. Raises OSError."""
     os.utime(fd, ns=(mtime_ns, mtime_ns))

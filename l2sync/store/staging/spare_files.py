@@ -17,6 +17,7 @@ from dataclasses import dataclass
 
 from l2sync.modtree import Entry, Kind, TreePath, ancestors
 from l2sync.store.fs.descriptor import close_in_background, opened
+from l2sync.store.fs.file_handle import seize
 from l2sync.store.fs.openat import DIRECTORY
 from l2sync.store.fs.stat import signature, signed_inode
 from l2sync.store.fs.tree_root import Beneath
@@ -51,6 +52,8 @@ class SpareFiles:
         self._index = index
         self._placed: dict[TreePath, _Placed] = {}
         self._beneath: Beneath | None = None
+        self._unwanted: set[bytes] = set()
+        """Spares that are yet to be removed: that fails while the root is closed."""
 
     def note_commit(self, beneath: Beneath, records: Sequence[tuple[Entry, bytes]], staged: Iterable[int]) -> None:
         """A commit is in the index. ``records``: its entries with their signatures. ``staged``: the inodes it made."""
@@ -117,6 +120,7 @@ class SpareFiles:
         self._beneath = beneath
         oldest = time.monotonic_ns() - IDLE_NS
         self._forget([path for path, placed in self._placed.items() if placed.at <= oldest])
+        self._remove_unwanted()
 
     def clear(self) -> None:
         """Remove all spares."""
@@ -127,15 +131,22 @@ class SpareFiles:
             self._remove(self._placed.pop(path))
 
     def _remove(self, placed: _Placed) -> None:
-        spare, placed.spare = placed.spare, None
-        if spare is None or self._beneath is None:
+        if placed.spare is not None:
+            self._unwanted.add(placed.spare)
+            placed.spare = None
+            self._remove_unwanted()
+
+    def _remove_unwanted(self) -> None:
+        if not self._unwanted or self._beneath is None:
             return
         with contextlib.suppress(OSError), opened(self._beneath.open(STAGING_AREA, DIRECTORY)) as area:
-            held = os.open(spare, os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=area)
-            try:
-                os.unlink(spare, dir_fd=area)
-            finally:
-                close_in_background(held)
+            while self._unwanted:
+                spare = self._unwanted.pop()
+                held = os.open(spare, os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=area)
+                try:
+                    os.unlink(spare, dir_fd=area)
+                finally:
+                    close_in_background(held)
 
 
 def _rights(entry: Entry) -> tuple[object, ...]:
@@ -153,8 +164,7 @@ def _make_private(spare: bytes, area: int, size: int) -> bool:
         # As in `is_open_for_writing`: the default signal for a broken lease would end the process.
         fcntl.fcntl(fd, fcntl.F_SETSIG, signal.SIGURG)
         fcntl.fcntl(fd, fcntl.F_SETLEASE, fcntl.F_WRLCK)
-        os.chown(fd, os.geteuid(), os.getegid())
-        os.chmod(fd, 0o600)
+        seize(fd)
         if fcntl.fcntl(fd, fcntl.F_GETLEASE) != fcntl.F_WRLCK or os.fstat(fd).st_nlink > 1:
             return False  # somebody has opened or linked it meanwhile, through /proc
         os.ftruncate(fd, size)

@@ -31,14 +31,17 @@ NAMES_IN = {
     "file_handle": {"link", "symlink", "mkdir", "mknod"},  # fresh, in an area of our own; a link of what is held open
     "swap": {"rename_beneath", "rename", "unlink", "rmdir"},  # moves, then judges what it has moved
     "new_files": {"rename_files"},  # from our own area, to free names only
-    "expendable": {"unlink", "rmdir"},  # in directories whose owner could remove it himself
+    "expendable": {"rmdir"},  # in directories whose owner could remove it himself
     "directories": {"rmdir"},  # takes what is empty only
     "deferred_free": {"unlink"},  # what placing has judged, in our own area
     "quarantine": {"rename_beneath", "mkdir"},  # an administrator's: all that stands there, whatever it is
     "copy_area": {"rename_beneath", "mkdir"},  # from our own area, to free names only; folders in the copy area
+    "hidden_directories": {"rename_beneath", "rmtree"},  # in our own area, under a name that no exchange has used
     # The rest is in the private directory, where nobody else has names.
     "staging": {"mkdir", "unlink", "rmdir", "write_files"},
     "copy_placement": {"rename_beneath", "rmdir"},
+    "spare_files": {"rename", "unlink"},
+    "kept_chunks": {"unlink"},
     "content_sources": {"unlink"},
     "copy": {"symlink", "unlink"},
     "versions": {"rename_beneath", "mkdir", "unlink", "rmdir"},
@@ -49,6 +52,7 @@ NAMES_IN = {
     # The state directory, outside of all trees.
     "database": {"mkdir"},
     "preview_scan": {"copyfile"},  # of the index, into a directory of its own
+    "owner_switch": {"replace", "unlink"},
     "damage": {"replace", "unlink"},
 }
 

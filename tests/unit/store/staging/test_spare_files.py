@@ -153,3 +153,21 @@ def test_what_has_come_of_a_withdrawn_entry_is_not_sent_again(pair: Pair) -> Non
     assert not b.commit(key, [entry for entry in entries if entry.path != TreePath(b"large")]).failed
     b.prepare(a.scan())
     assert b.missing == [0]
+
+
+def test_a_pause_frees_the_spares(busy: Pair) -> None:
+    a, b = busy
+    next_version(a, b)
+    assert spares(b)
+    b.store.pause(0)
+    assert not spares(b)
+
+
+def test_a_spare_that_is_given_up_while_the_root_is_closed_goes_later(busy: Pair) -> None:
+    a, b = busy
+    next_version(a, b)
+    b.store.guard.close()
+    image(a).chmod(0o600)
+    next_version(a, b)
+    assert b.store.health() is None
+    assert not spares(b)
