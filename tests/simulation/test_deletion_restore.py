@@ -8,6 +8,7 @@ import pytest
 
 from l2sync.frames import Verdict
 from l2sync.modtree import TreePath
+from l2sync.node.api import Observed
 from l2sync.node.safety import deletion_restore
 from l2sync.testing.world import SECOND, World
 
@@ -98,6 +99,23 @@ def test_restored_files_that_two_scans_report_are_not_taken_for_an_old_snapshot(
     world.report(a, found)
     world.report(a, found)
     assert tree(world, a).state != "held"
+
+
+@pytest.mark.slow
+def test_a_move_that_two_scans_report_is_not_held() -> None:
+    """The second scan comes while the deletions of the first still wait for their versions."""
+    world = filled(1, 2100)
+    (a,) = world.hosts
+    assert a.node is not None
+    a.disk.rename(b"a", b"c")
+    found = a.disk.scan(None)
+    assert isinstance(found, Observed)
+    again = replace(found, observations=tuple(one for one in found.observations if one.deleted))
+    world.report(a, found)
+    world.report(a, again)
+    assert not any("being deleted" in reason for reason in a.node.status(world.now).reasons)
+    settled(world)
+    assert state(world) == {"in sync"}
 
 
 def test_what_was_moved_is_not_given_back_whoever_asks() -> None:

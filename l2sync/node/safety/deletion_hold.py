@@ -79,7 +79,10 @@ class HoldManager(Component):
             news = [one for one in seen if not (one.deleted and one.path in known)] if known else seen
             restored = self._kept_deletions.restored(shared)
             lost = losses(shared.tree, news, restored)
-            if lost.older and shared.found:  # what passed in an earlier scan may still wait for its version
+            if (lost.older or lost.vanished) and shared.found:
+                # What passed in an earlier scan may still wait for its version. It is not judged a second time.
+                deleted = {one.path: one.deleted for one in shared.found}
+                news = [one for one in news if not (one.deleted and deleted.get(one.path))]
                 lost = losses(shared.tree, news, {*restored, *(one.path for one in shared.found if not one.deleted)})
             restored.difference_update(one.path for one in (seen if restored else ()))
             if len(lost.older) >= shared.deletion_guard.least:
