@@ -35,7 +35,8 @@ from l2sync.modtree import (
     to_entry,
     unpack_entry,
 )
-from l2sync.node.batches.batch_composer import lock_paths, pieces, tellable
+from l2sync.node.batches.batch_locks import lock_paths
+from l2sync.node.batches.batch_packing import pieces, tellable
 from l2sync.node.batches.merge_plan import make_plan
 from l2sync.testing.world import SECOND
 

@@ -1,52 +1,38 @@
-"""Composes the next batch that this node sends: which entries it has, how they are packed, and which paths it locks."""
+"""Composes the next batch that this node sends: which lane is due, and which entries it takes."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 from functools import partial
-from heapq import nsmallest
 from typing import TypeAlias
 
 from l2sync.cluster import LockEntry
 from l2sync.modtree import (
-    MOST_ENTRY,
-    ROOT,
-    SHORTEST_CHUNK,
     Entry,
     Kind,
-    MalformedEntry,
     TreePath,
     base_of,
-    covers,
     directories_above,
-    excess,
     is_patch,
-    is_zeros,
     pack_entry,
-    parent,
 )
 from l2sync.node.api import ScanParts
 from l2sync.node.base.context import Context
 from l2sync.node.base.per_tree import PerTree
-from l2sync.node.base.size_limited import portions
 from l2sync.node.tree.shared_tree import SharedTree
 from l2sync.node.tree.unsent_changes import MAX_URGENT
-from l2sync.transfer import ChunkTable
 
+from .batch_locks import lock_paths
 from .batch_pacing import BatchPacing
+from .batch_packing import tellable
+from .ordinary_order import choose
 from .outgoing_batch import Lane, OutgoingBatch
-from .pointer_order import MAX_CHUNK_LISTS, choose_pointers, in_order
+from .pointer_order import choose_pointers, in_order
 from .refused_paths import RefusedPaths
 
-_PIECE_BYTES = 64 << 10
-_PIECE_ENTRIES = 500
-_MOST_LOCK_PATHS = 100
-_MAX_EXACT_PATHS = 1000
 _BRIEF = 250_000_000
 """A batch that takes longer to send (ns) locks no directories in place of its files: other changes would wait."""
-_MOST_LOCK_BYTES = 64 << 10
-"""Limit in bytes of the paths in one lock. Peers bound those in all locks of a node (`LockTable.MOST_BYTES`)."""
 _MOST_WAITING = 32
 """Limit of a tree's uncommitted batches, including those that wait for users' locks."""
 LEAST_OF_MANY = 200
@@ -366,108 +352,3 @@ class BatchComposer:
 
 def _any_is(shared: SharedTree, paths: Iterable[TreePath], kind: Kind) -> bool:
     return any((entry := shared.tree.get(path)) is not None and entry.kind is kind for path in paths)
-
-
-def tellable(
-    entries: Iterable[Entry], pack: Callable[[Entry], bytes] = pack_entry
-) -> tuple[list[tuple[Entry, bytes]], dict[TreePath, str]]:
-    """Pack entries for sending. Also returns, by path, why an entry can't be sent.
-
-    Such an entry is left out, since it would hold up all others for ever. No entry within the bounds is one, and
-    entries beyond the bounds should never get into a tree.
-    """
-    told, left_out = list[tuple[Entry, bytes]](), dict[TreePath, str]()
-    for entry in entries:
-        try:
-            packed = pack(entry)
-        except MalformedEntry as error:
-            left_out[entry.path] = f"it cannot be sent to the other nodes: {error}"
-            continue
-        if len(packed) > MOST_ENTRY:
-            left_out[entry.path] = f"it cannot be sent to the other nodes: {excess(entry) or 'its entry is too large'}"
-        else:
-            told.append((entry, packed))
-    return told, left_out
-
-
-def pieces(packed: Sequence[bytes]) -> list[tuple[int, bool, tuple[bytes, ...]]]:
-    """Divide packed entries into messages: (index of the first entry, whether this is the last message, entries)."""
-    cut, first = list[tuple[int, bool, tuple[bytes, ...]]](), 0
-    for run in portions(packed, len, _PIECE_ENTRIES, _PIECE_BYTES):
-        cut.append((first, first + len(run) == len(packed), run))
-        first += len(run)
-    return cut
-
-
-def lock_paths(entries: Iterable[Entry], exact: bool = False) -> list[bytes]:
-    """The paths to lock for these entries. If they are many, directories that cover them are locked instead.
-
-    An existing directory is not locked itself: that would lock everything below it for a change of its times, and
-    two versions of a directory merge without a loser. A batch of directories only locks no path.
-    ``exact``: lock the paths themselves, as far as peers take them.
-    """
-    paths = {e.path for e in entries if e.deleted or e.kind is not Kind.DIR}
-    max_paths, max_bytes = (_MAX_EXACT_PATHS, 2 * _MOST_LOCK_BYTES) if exact else (_MOST_LOCK_PATHS, _MOST_LOCK_BYTES)
-    while len(paths) > max_paths or sum(map(len, paths)) > max_bytes:
-        deepest = max(path.count(b"/") for path in paths)
-        paths = {parent(path) if path != ROOT and path.count(b"/") == deepest else path for path in paths}
-    return sorted(paths)
-
-
-def choose(shared: SharedTree, most_entries: int, most_bytes: int) -> tuple[list[Entry], bool]:
-    """Take the next entries to send out of ``shared.unsent``. The second value: are all of them new changes made here?
-
-    Parents come first, so that receivers can make directories before their content. An entry that is no directory any
-    more comes after everything that was in it. Files whose content can't be read here are left out, and sent when
-    they can be read again. Changes for which pointers wait go before all newer ones.
-    """
-    taken, own, size, lists, last = dict[TreePath, Entry](), dict[TreePath, bool](), 0, 0, ROOT
-    awaited = [path for path in shared.unsent.pointers.blockers if path in shared.unsent.named]
-    for path in nsmallest(most_entries + 1, awaited or shared.unsent.named):
-        if path not in shared.unsent.named:
-            continue
-        entry = shared.tree.get(path)
-        if entry is not None and not (entry.chunks and shared.path_failures.without_content(path)):
-            before = shared.delta_bases.came_from(entry)
-            needed = entry.size if entry.kind is Kind.FILE and before is None else 0
-            lists += len(entry.chunks)
-            if taken and (len(taken) >= most_entries or size + needed > most_bytes or lists > MAX_CHUNK_LISTS):
-                break
-            taken[path], own[path] = entry, shared.unsent.named[path]
-            size += needed
-            if before is not None and (gone := _deleted(shared, before)) is not None:
-                # Receivers can move the inode if both paths are in one batch. Else they copy the file.
-                taken[before], own[before] = gone, shared.unsent.named.pop(before)
-        del shared.unsent.named[path]
-        last = path
-    early = [path for path, entry in taken.items() if entry.kind is not Kind.DIR and _is_early(shared, path, last)]
-    if len(early) < len(taken):  # if all are early, they are sent all the same: receivers can handle any order
-        for path in early:
-            shared.unsent.named[path] = own.pop(path)
-            del taken[path]
-    return list(taken.values()), all(own.values())
-
-
-def _is_early(shared: SharedTree, path: TreePath, last: TreePath) -> bool:
-    """Whether something below a path is still to be sent after everything up to ``last``."""
-    if last >= path + b"0":  # the byte after the slash
-        return False
-    return any(covers(path, other) for other in shared.unsent.named)
-
-
-def _deleted(shared: SharedTree, path: TreePath) -> Entry | None:
-    entry = shared.tree.get(path) if path in shared.unsent.named else None
-    return entry if entry is not None and entry.deleted else None
-
-
-def pushable(shared: SharedTree, table: ChunkTable, most: int) -> list[tuple[int, int]]:
-    """Ranges of chunks to send before anyone asks: new content of at most ``most`` bytes in all, else none."""
-    fresh, size = list[tuple[int, int]](), 0
-    for i, chunk in enumerate(table.chunks):
-        if shared.delta_bases.has(chunk.hash) or (chunk.length >= SHORTEST_CHUNK and is_zeros(chunk)):
-            continue
-        fresh.append((i, i))
-        size += chunk.length
-        if size > most:
-            return []
-    return fresh

@@ -28,8 +28,9 @@ from l2sync.node.base.frame_output import SendData
 from l2sync.node.tree.shared_tree import SharedTree
 from l2sync.transfer import BatchSender, chunk_table
 
-from .batch_composer import BatchComposer, NextBatch, pieces, pushable
+from .batch_composer import BatchComposer, NextBatch
 from .batch_pacing import BatchPacing
+from .batch_packing import pieces, pushable
 from .incoming_batch import FEW_ENTRIES
 from .outgoing_batch import Lane, OfferState, OutgoingBatch, Pass, Progress
 from .pointer_filter import CATCHING_UP
