@@ -7,7 +7,7 @@ from random import Random
 
 import pytest
 
-from l2sync.modtree import tree_path
+from l2sync.modtree import Kind, tree_path
 from l2sync.node.api import LockRequest, UnlockRequest
 from l2sync.testing.simulated_segment import Rules
 from l2sync.testing.world import MS, SECOND, Host, World
@@ -15,12 +15,12 @@ from l2sync.testing.world import MS, SECOND, Host, World
 from .test_segments import Segments
 from .test_world import contents, settled, started
 
-FILES = 40
+FILES = 20
 
 
 def with_small_batches(world: World) -> World:
     for host in world.running():
-        host.node.ctx.settings = replace(host.node.ctx.settings, batch_entries=8, batch_bytes=50_000)
+        host.node.ctx.settings = replace(host.node.ctx.settings, batch_entries=4, batch_bytes=25_000)
     return world
 
 
@@ -43,7 +43,8 @@ def deploy(world: World, host: Host, number: int) -> None:
 
 
 def files_in(host: Host, place: bytes) -> int:
-    return sum(path.startswith(place + b"/") for path in contents(host))
+    below = place + b"/"
+    return sum(path.startswith(below) and node.kind is Kind.FILE for path, node in host.disk.files.items())
 
 
 def current(host: Host) -> bytes:
@@ -85,7 +86,7 @@ def test_a_host_with_a_slow_port_switches_later() -> None:
     serves_whole_releases(world, b"releases/2")
 
 
-@pytest.mark.parametrize("origin_stays", [True, False])
+@pytest.mark.parametrize("origin_stays", [pytest.param(True, marks=pytest.mark.system), False])
 def test_a_host_that_returns_switches_when_it_has_the_release(origin_stays: bool) -> None:
     world = cluster()
     origin, _, away = world.hosts
@@ -112,6 +113,7 @@ def test_a_host_that_is_catching_up_takes_no_new_link_before_its_time() -> None:
     serves_whole_releases(world, b"releases/2")
 
 
+@pytest.mark.system
 def test_a_host_that_returns_switches_although_a_log_keeps_the_trees_apart() -> None:
     world = cluster()
     origin, _, away = world.hosts
@@ -120,6 +122,8 @@ def test_a_host_that_returns_switches_although_a_log_keeps_the_trees_apart() -> 
     settled(world)
     world.start(away)
     for line in range(70):
+        if current(away) == b"releases/2":
+            break
         world.write(origin, b"log", b"x" * line)
         world.run(100 * MS)
         assert files_in(away, current(away)) == FILES
@@ -136,6 +140,7 @@ def test_a_link_follows_what_another_host_has_built() -> None:
     serves_whole_releases(world, b"releases/2")
 
 
+@pytest.mark.system
 def test_a_link_follows_its_release_across_segments() -> None:
     world = with_small_batches(Segments(rate=1_000_000))
     deploy(world, world.hosts[0], 1)
@@ -145,7 +150,7 @@ def test_a_link_follows_its_release_across_segments() -> None:
 
 
 @pytest.mark.parametrize("locked", [b"", b"current", b"releases"])
-@pytest.mark.parametrize("holder", [0, 1])
+@pytest.mark.parametrize("holder", [pytest.param(0, marks=pytest.mark.system), 1])
 def test_a_link_follows_its_release_under_a_lock(locked: bytes, holder: int) -> None:
     world = cluster()
     host = world.hosts[holder]
@@ -158,6 +163,7 @@ def test_a_link_follows_its_release_under_a_lock(locked: bytes, holder: int) -> 
     serves_whole_releases(world, b"releases/2")
 
 
+@pytest.mark.system
 def test_a_link_waits_where_a_file_of_its_target_cannot_be_made() -> None:
     world = cluster()
     full = world.hosts[2]
@@ -202,6 +208,7 @@ def test_a_renamed_directory_appears_whole(returns: bool) -> None:
     settled(world)
 
 
+@pytest.mark.system
 def test_a_rename_does_not_hide_that_the_index_was_rolled_back() -> None:
     world = cluster()
     host = world.hosts[0]

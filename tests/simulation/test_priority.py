@@ -50,7 +50,7 @@ def test_five_bytes_overtake_a_transfer(load: str, writer: int) -> None:
     assert len(contents(world.hosts[1])) <= LOADS[load][0], "the transfer is still under way"
 
 
-@pytest.mark.slow
+@pytest.mark.system
 def test_the_transfer_loses_little_to_small_changes() -> None:
     def transfer_takes(changes: int) -> int:
         world = two_hosts()
@@ -65,12 +65,13 @@ def test_the_transfer_loses_little_to_small_changes() -> None:
     assert transfer_takes(10) < 1.05 * transfer_takes(0)
 
 
-@pytest.mark.slow
+@pytest.mark.system
 def test_a_batch_that_waits_long_for_its_turn_keeps_its_lock() -> None:
     world = two_hosts()
     receiver = world.hosts[1].node.cluster.cluster_state
     receiver.settings = replace(receiver.settings, claim_patience=6 * SECOND)
     world.hosts[0].node.outgoing_batches.pacing.limit(125_000)
     begin_transfer(world, 2, 1_000_000)
+    assert world.run(30 * SECOND, lambda: b"media/f1" in world.hosts[1].disk.files)
     settled(world)
     assert not [note for host in world.hosts for note in host.notes if note.level == "warning"]

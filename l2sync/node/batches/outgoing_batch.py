@@ -140,6 +140,11 @@ class OutgoingBatch:
         """Whether the lock has ended, so that the receivers commit."""
         return self.state is OfferState.RELEASED
 
+    @property
+    def holds_up_pointers(self) -> bool:
+        """Whether the tree's current group of pointers follows this batch. If not, the batch is newer than it."""
+        return self.precedes_pointers or self.lane is Lane.POINTERS
+
     def enter(self, state: OfferState) -> None:
         """Note how far this node is with the batch."""
         self.state = OFFER.enter(self.state, state)

@@ -238,7 +238,8 @@ class OutgoingBatches(Component):
         if not batch.released:
             self.ctx.cluster.unlock(batch.number, False, now)
             self._unlocked(batch)
-            batch.shared.unsent.pointers.regroup()  # its entries are sent again, and pointers have to follow them
+            if batch.holds_up_pointers:
+                batch.shared.unsent.pointers.regroup()  # its entries are sent again, and pointers have to follow them
         batch.enter(OfferState.OVER)
 
     def disk_reported(self, shared: SharedTree, event: DiskEvent, now: int) -> None:
@@ -266,14 +267,16 @@ class OutgoingBatches(Component):
         reorder = hold_pointers(batch, self.refused_paths.note_withdrawn(batch.shared, lost), now)
         others = [entry.path for entry in batch.entries if entry.path not in batch.withdrawn]
         understood = receivers_can_do_without(self.ctx, batch)
-        if others and understood and not reorder:
+        if understood and not reorder:
+            # Also if nothing is left: receivers would count the batch as missed, and defer all pointers.
             announce_withdrawal(self.ctx, batch, lost, now)
-        else:
+        if not others or not understood or reorder:
             self.ctx.counters["batches_abandoned"] += bool(others) and not understood
             batch.shared.peers_in_sync.difference_update(batch.lacking())
-            if not batch.released:
+            released = batch.released
+            self._withdraw(batch, now)  # first, because pointers in an uncommitted batch are not queued again
+            if not released:
                 batch.shared.offer(others, now)
-            self._withdraw(batch, now)
         self.ctx.emit(Rescan(batch.shared.name, tuple(lost)))
 
     def _read(self, batch: OutgoingBatch) -> None:

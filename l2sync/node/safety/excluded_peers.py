@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from l2sync.base.pause_text import pause_text
 from l2sync.cluster import Event, Peer, PeerOffline, PeerPinged
 from l2sync.frames import Done, Entries, Feature, Kind, Stage, TreeNote, TreeOption, TreeState, features_in
-from l2sync.modtree import unpack_entry
+from l2sync.modtree import base_of, is_patch, unpack_entry
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context, exclusion
 from l2sync.node.tree.shared_tree import SharedTree
@@ -103,6 +103,8 @@ def decline(ctx: Context, peer: int, batch: int, message: Entries, reason: str, 
 
     An older agent shows the reason in its status and its log. It has no other way to learn of it.
     """
-    failed = ((bytes(unpack_entry(message.entries[0])[0].path), reason),)
+    first = message.entries[0]
+    path = base_of(first)[0] if is_patch(first) else unpack_entry(first)[0].path
+    failed = ((bytes(path), reason),)
     for stage in (Stage.STAGED, Stage.COMMITTED):
         ctx.cluster.send(Kind.DONE, Done(batch, stage, failed).pack(), now, peer)

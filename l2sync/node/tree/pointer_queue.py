@@ -65,9 +65,8 @@ class PointerQueue:
         self.group, self.blockers = {}, set()
 
     def follow_successors(self, entries: Iterable[Entry], until: int) -> None:
-        """These entries could not be sent, so pointers have to follow their next versions, if those come in time."""
+        """These entries could not be sent, so later groups follow their next versions, if those come in time."""
         self.withdrawn += ((entry, until) for entry in entries)
-        self.regroup()
 
     def awaits_successors(self, tree: ModTree, now: int) -> bool:
         """Whether no group may be formed, because a withdrawn entry has no next version yet."""

@@ -28,6 +28,10 @@ class UnsentWalk:
         """Whether a walk is under way."""
         return self._at is not None
 
+    def will_reach(self, path: TreePath) -> bool:
+        """Whether a walk is under way that finds this path without beginning once more."""
+        return self._at is not None and (self._again or steps(path) > steps(self._at))
+
     def miss(self, path: TreePath) -> None:
         """This path was written and is not held by name: the walk has to find it."""
         if self._at is None:
@@ -81,7 +85,8 @@ class UnsentChanges:
         if pointer or (self.pointers.pending and self.pointers.has(path)):
             self.named.pop(path, None)
             self.pointers.add(path, True)
-        elif path in self.named or (len(self.named) < MOST_NAMED and not self.walk):
+        elif path in self.named or (len(self.named) < MOST_NAMED and not self.walk.will_reach(path)):
+            # Also behind a walk: else a file that keeps changing would restart it for ever, and pointers would wait.
             self.named[path] = True
         else:
             self.walk.miss(path)

@@ -1,0 +1,95 @@
+"""Order and priority beside withdrawn entries, pauses and the walk for unsent changes."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from random import Random
+
+import pytest
+
+from l2sync.modtree import tree_path
+from l2sync.node.api import ReadChunks, TreePaused
+from l2sync.node.base.context import Context
+from l2sync.node.tree import unsent_changes
+from l2sync.testing.simulated_segment import Rules
+from l2sync.testing.world import MS, SECOND, Host, World
+
+from .test_world import settled, started
+
+pytestmark = pytest.mark.system
+
+
+def remove_when_read(world: World, prefix: bytes) -> None:
+    """Have files with this prefix vanish just before their content is read for sending."""
+
+    def observe(host: Host, what: object) -> None:
+        if isinstance(what, ReadChunks):
+            for path in [path for path in host.disk.files if path.startswith(prefix)]:
+                host.disk.delete(path)
+
+    world.observer = observe
+
+
+def test_a_withdrawn_batch_of_pointers_is_made_anew() -> None:
+    world = started(2)
+    origin, other = world.hosts
+    comparisons = [host.node.ctx.counters["comparisons"] for host in world.hosts]
+    remove_when_read(world, b"live/gone")
+    origin.disk.write(b"stage/gone", b"vanishes", world.now)
+    origin.disk.write(b"stage/stays", b"stays", world.now)
+    world.rename(origin, b"stage", b"live")
+    queued = origin.node.ctx.trees["www"].unsent.pointers
+    assert world.run(SECOND, lambda: bool(queued.withdrawn))
+    assert {b"live", b"live/stays"} <= set(queued)
+    assert world.run(SECOND, lambda: b"live/stays" in other.disk.files)
+    assert [host.node.ctx.counters["comparisons"] for host in world.hosts] == comparisons
+
+
+def test_newer_files_that_vanish_do_not_hold_up_a_link() -> None:
+    world = started(2)
+    origin, other = world.hosts
+    origin.node.outgoing_batches.pacing.limit(500_000)
+    origin.node.ctx.settings = replace(origin.node.ctx.settings, push_bytes=10_000)
+    remove_when_read(world, b"spool")
+    for i in range(8):
+        world.write(origin, b"film%d" % i, Random(i).randbytes(250_000))
+        if not i:
+            world.symlink(origin, b"link", b"film0")
+        world.run(100 * MS)
+        world.write(origin, b"spool%d" % i, b"job %d" % i)
+        world.run(100 * MS)
+    assert b"link" in other.disk.files
+    assert not other.node.ctx.trees["www"].caught_up.misses
+
+
+def test_a_growing_log_does_not_keep_the_walk_going(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(unsent_changes, "MOST_NAMED", 10)
+    monkeypatch.setattr(unsent_changes, "SWEPT_AT_ONCE", 4)
+    world = started(2, 1, Rules(delay=5 * MS))
+    origin, other = world.hosts
+    origin.node.ctx.settings = replace(origin.node.ctx.settings, batch_entries=4)
+    for i in range(70):
+        origin.disk.write(b"import/f%d" % i, Random(i).randbytes(100), world.now)
+    world.touch(origin, tree_path(b"import"))
+    world.symlink(origin, b"link", b"import")
+    for line in range(80):
+        world.write(origin, b"access.log", b"%d" % line)
+        if world.run(10 * MS, lambda: b"link" in other.disk.files):
+            break
+    assert b"link" in other.disk.files
+
+
+def test_a_paused_host_declines_a_patch(monkeypatch: pytest.MonkeyPatch) -> None:
+    world = started(3)
+    origin, _, paused = world.hosts
+    data = Random(1).randbytes(3_000_000)
+    monkeypatch.setattr("l2sync.node.tree.delta_bases.LEAST_CHUNKS", 2)
+    world.write(origin, b"image", data)
+    assert world.run(10 * SECOND, world.same)
+    settled(world)
+    violations = []
+    monkeypatch.setattr(Context, "report_violation", lambda _, session, kind, error: violations.append(error))
+    world.report(paused, TreePaused("www", "paused for maintenance", until=0))
+    world.write(origin, b"image", data + b"more")
+    world.run(SECOND)
+    assert not violations
