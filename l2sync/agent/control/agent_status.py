@@ -128,6 +128,7 @@ class AgentStatus:
         free, size = store.room
         own: dict[str, object] = {"watch": watch.way, "privileged": store.trust.privileged}
         own |= {"warnings": store.warnings, "disk_free": free, "disk_size": size}
+        own["pending"] = tree.pending + len(watch.pending.unclosed)
         if owed is not None and tree.state in ("in sync", "partial"):
             own["state"] = "syncing"
         return replace(tree, **own)

@@ -24,6 +24,9 @@ class UnclosedFiles:
     def __iter__(self) -> Iterator[TreePath]:
         return iter(self._ends)
 
+    def __len__(self) -> int:
+        return len(self._ends)
+
     def update(self, ends: Mapping[TreePath, int], now: int) -> None:
         """Set the waiting files, each with the end of its wait."""
         self._ends = ends
