@@ -252,7 +252,7 @@ def test_new_names_come_at_a_time_as_a_cluster_does_and_then_so_many_a_minute() 
     assert not accused(world) or work_goes_on(world, b"after")
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_all_tables_at_once_are_bounded_against_one_member_under_many_names(seed: int) -> None:

@@ -63,7 +63,7 @@ def unlock(host: Host, world: World, number: int = 1) -> None:
 
 
 @pytest.mark.parametrize("shape", SHAPES)
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.seeds(quick=1, deep=3)
 def test_no_two_hosts_hold_one_lock_at_any_time_and_each_gets_it(shape: str, seed: int) -> None:
     # Given hosts that start one after the other, each in hearing of one that runs, and ask for one lock at once
     hosts, heard = SHAPES[shape]

@@ -56,7 +56,7 @@ def test_no_host_is_cut_off_farther_than_frames_are_handed_on(seed: int) -> None
         assert reached | 1 << host == everybody
 
 
-@pytest.mark.seeds(quick=5, deep=200)
+@pytest.mark.seeds(quick=3, deep=200)
 def test_a_seed_breaks_no_promise(seed: int) -> None:
     assert told(make(seed)) is None, f"tools/swarm --from {seed} --seeds 1 tells it in short"
 
@@ -68,8 +68,7 @@ def test_hosts_on_several_segments_break_no_promise(seed: int, segments: int) ->
     assert told(widen(make(seed, 2 * segments), segments)) is None
 
 
-@pytest.mark.system
-@pytest.mark.seeds(quick=1, deep=12)
+@pytest.mark.seeds(quick=0, deep=12)
 def test_segments_that_the_seed_chooses_break_no_promise(seed: int) -> None:
     assert told(make_wide(seed)) is None, f"tools/swarm --segments any --from {seed} --seeds 1 tells it in short"
 

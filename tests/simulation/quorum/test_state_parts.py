@@ -87,6 +87,7 @@ def test_a_candidate_gets_a_witness_state_in_parts() -> None:
     assert hosts[1].machine.snapshot() == expected and len(set(sent)) >= 3
 
 
+@pytest.mark.deep
 def test_parts_in_the_wrong_place_are_found() -> None:
     with planted("parts-misplaced"):
         world, hosts = quorum_of(3, settings=PARTS)

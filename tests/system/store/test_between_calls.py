@@ -38,6 +38,7 @@ def test_nothing_that_a_user_does_between_two_calls_gains_him_anything(seed: int
     assert found.returncode == 0, found.stdout + found.stderr
 
 
+@pytest.mark.deep
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "plant",
