@@ -103,6 +103,12 @@ def _pack(entry: Entry) -> bytes:
     dots = entry.version.dots
     try:
         author = entry.author.encode()
+        if dots == (entry.dot,) and not (entry.xattrs or entry.target or entry.link_group):  # the same, but faster
+            head = CODED_HEAD.pack(
+                FORMAT, entry.kind, entry.mode, entry.uid, entry.gid, seconds, ns, entry.size, entry.rdev, *entry.dot,
+                len(entry.path), 0, len(author), 0, 1, 0, len(entry.chunks) // CHUNK_RECORD,
+            )  # fmt: skip
+            return b"".join((head, entry.path, author, _DOT.pack(*entry.dot), entry.chunks))
         parts = [
             CODED_HEAD.pack(
                 FORMAT,

@@ -237,7 +237,7 @@ def to_entry(seen: Observation, old: Entry | None, replica: int, counter: int, a
     A tombstone keeps the attributes of the old entry, so that a deleted directory can be restored as it was.
     """
     mode, uid, gid, mtime, xattrs = seen.mode, seen.uid, seen.gid, seen.mtime_ns, seen.xattrs
-    if seen.deleted and old is not None:
+    if old is not None and seen.deleted:
         mode, uid, gid, mtime = old.mode, old.uid, old.gid, old.mtime_ns
         xattrs = tombstone_xattrs(old)
     return Entry(
@@ -284,7 +284,7 @@ def only_time(one: Observation, other: Observation) -> bool:
 def looks_new(old: Entry | None, entry: Entry) -> bool:
     """Whether users see that an entry replaced the ``old`` one."""
     if old is None or old.deleted:
-        return not entry.deleted
+        return entry.kind is not TOMBSTONE
     # Nearly all changes of a file change its time, and that is quicker to see.
     return (old.mtime_ns != entry.mtime_ns and entry.kind is not Kind.DIR) or not only_time(old, entry)
 
@@ -305,7 +305,9 @@ def lingering(tombstone: Entry) -> Entry:
 
 def as_written(entry: Entry) -> Entry:
     """The entry as its author wrote it: for a lingering directory the tombstone, for any other entry itself."""
-    return msgspec.structs.replace(entry, kind=Kind.TOMBSTONE, size=entry.size - 1) if entry.lingers else entry
+    if entry.kind is DIR and entry.lingers:
+        return msgspec.structs.replace(entry, kind=TOMBSTONE, size=entry.size - 1)
+    return entry
 
 
 def may_follow(entry: Entry, known: Entry) -> bool:

@@ -106,8 +106,9 @@ class ModTree:
         if path:
             place, _, child = path.rpartition(b"/")
             own = self._directories.get(place)  # type: ignore[call-overload]
-            found = None if own is None else own.find(child)
-            record = b"" if found is None else found[0].records[found[1]]
+            if own is None:
+                return None
+            record = own.record(child)
         else:
             record = self._root[0]
         return self._records.entry(path, record) if record else None
@@ -141,6 +142,10 @@ class ModTree:
     def has_children(self, path: TreePath) -> bool:
         """Whether any entry is below a path, be it a tombstone."""
         return path in self._directories and bool(self._directories[path])
+
+    def with_children(self, paths: Iterable[TreePath]) -> list[TreePath]:
+        """Those of the paths for which `has_children` is true."""
+        return [path for path in filter(self._directories.__contains__, paths) if self._directories[path]]
 
     def paths(self, under: TreePath = ROOT, most: int = 1 << 62) -> list[TreePath]:
         """The paths with an entry at and below ``under``, parents first.
@@ -312,8 +317,9 @@ class ModTree:
         """As `_digest_with`, in one pass. Most directories are so small that they keep no digests of their buckets."""
         parts, last, bucket = [entry], b"", b""
         rows = sorted([(blake3(child).digest(1), child, digest) for child, _, digest in own.rows()])
+        deeper = own.deeper
         for byte, child, digest in rows:
-            row = self._part_of_digest(path, child, digest, own.deeper)
+            row = digest_input(child, self._known_digest(path, child) if child in deeper else digest)
             if byte == last:
                 bucket += row
                 parts[-1] = blake3(bucket).digest()
@@ -403,7 +409,9 @@ class ModTree:
             self._root = (record, digest)
             return
         place, child = split_path(path)
-        above = self._reach(place)
+        above = self._directories.get(place)
+        if above is None:
+            above = self._reach(place)
         if above.add_if_easy(child, record, digest):
             return
         found = above.find(child)
@@ -428,10 +436,7 @@ class ModTree:
             self.size -= size if kind is FILE else 0
 
     def _reach(self, directory: TreePath) -> Children:
-        """The children of a directory. If it is new, it is added to the directories above, even without an entry."""
-        own = self._directories.get(directory)
-        if own is not None:
-            return own
+        """Add a new directory, also to the directories above, even without an entry. Returns its children."""
         own = self._directories[directory] = Children()
         place = directory
         while True:

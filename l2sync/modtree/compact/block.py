@@ -85,6 +85,15 @@ class Block:
         self._digests += digest
         self.records.append(record)
 
+    def add_if_new(self, name: bytes, record: bytes, digest: bytes) -> bool:
+        """Add a child if it is new, and the directory needn't be divided. Returns whether it did."""
+        if len(self.records) >= _MOST_IN_ONE or self._names.find(name.join(_ENDS)) >= 0:
+            return False
+        self._names += name + _END
+        self._digests += digest
+        self.records.append(record)
+        return True
+
     def set(self, at: int, record: bytes, digest: bytes) -> None:
         """Replace the record and the digest at a position."""
         self.records[at] = record
@@ -144,13 +153,16 @@ class Children:
         if self._bits == 4 and len(part) > MAX_IN_PART:
             self._divide(8)
 
+    def record(self, name: bytes) -> bytes:
+        """The record of a child; empty if it has none, or there is no such child."""
+        block = self._whole if self._whole is not None else self._parts.get(self._part(name))
+        at = -1 if block is None else block.find(name)
+        return b"" if block is None or at < 0 else block.records[at]
+
     def add_if_easy(self, name: bytes, record: bytes, digest: bytes) -> bool:
         """Add a child if it is new, and no block has to be chosen and no digest invalidated. Returns whether it did."""
         block = self._whole
-        if block is None or self.digest is not None or len(block.records) >= _MOST_IN_ONE or block.find(name) >= 0:
-            return False
-        block.add(name, record, digest)
-        return True
+        return block is not None and self.digest is None and block.add_if_new(name, record, digest)
 
     def drop(self, name: bytes) -> None:
         """Remove a child, which must be here."""

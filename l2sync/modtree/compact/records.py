@@ -44,11 +44,7 @@ class _Common(NamedTuple):
     """The index in ``replicas`` of the one that wrote the version."""
     replicas: tuple[int, ...]
     author: str
-    wide: bool
-
-    @property
-    def form(self) -> struct.Struct:
-        return _form(self.wide, len(self.replicas))
+    form: struct.Struct
 
 
 _Key = tuple[bytes, int, tuple[int, ...], bytes, bool]
@@ -114,23 +110,15 @@ class Records:
             rest = record[head:] if record[:2] == _WHOLE else expand(record[head:])
             return unpack_entry(record[2:head] + path + rest, sound=True)[0]
         common = self._common[_NUMBER.unpack_from(record)[0]]
-        form = common.form
+        kind, mode, uid, gid, writer, replicas, author, form = common
         _, seconds, ns, size, *counters = form.unpack_from(record)
         digest = record[form.size :]
-        dots = tuple(zip(common.replicas, counters, strict=True))
+        chunks = digest + size.to_bytes(CHUNK_RECORD - _HASH, "big") if digest else b""
+        dots = ((replicas[0], counters[0]),) if len(replicas) == 1 else tuple(zip(replicas, counters, strict=True))
         return Entry(
-            path=path,
-            kind=common.kind,
-            mode=common.mode,
-            uid=common.uid,
-            gid=common.gid,
-            mtime_ns=seconds * 1_000_000_000 + ns,
-            size=size,
-            chunks=digest + size.to_bytes(CHUNK_RECORD - _HASH, "big") if digest else b"",
-            version=VersionVector(dots),
-            author=common.author,
-            dot=dots[common.writer],
-        )
+            path, kind, mode, uid, gid, seconds * 1_000_000_000 + ns, size, b"", 0, (), b"", chunks,
+            VersionVector(dots), author, dots[writer],
+        )  # fmt: skip
 
     def kind_and_size(self, record: bytes) -> tuple[Kind, int]:
         """The kind and the size of a record, without building the entry."""
@@ -159,7 +147,8 @@ class Records:
             if kind == Kind.TOMBSTONE:
                 self._tombstones.add(_NUMBER.pack(number))
             _, writer, replicas, author, wide = key
-            self._common.append(_Common(Kind(kind), mode, uid, gid, writer, replicas, author.decode(), wide))
+            form = _form(wide, len(replicas))
+            self._common.append(_Common(Kind(kind), mode, uid, gid, writer, replicas, author.decode(), form))
         return number
 
 
