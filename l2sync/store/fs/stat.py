@@ -49,7 +49,7 @@ class Shows(Protocol):
 def kind_of(status: os.stat_result, special: bool = True) -> Kind | None:
     """The kind of a file; None for sockets, and for FIFOs and devices unless ``special``."""
     kind = _KINDS.get(stat.S_IFMT(status.st_mode))
-    return None if kind in SPECIAL and not special else kind
+    return None if not special and kind in SPECIAL else kind
 
 
 def is_regular(status: os.stat_result) -> bool:

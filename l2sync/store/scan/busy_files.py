@@ -46,6 +46,9 @@ class BusyFiles:
         """The entries of the batches that a peer has yet to commit. Any thread may replace it."""
         self._files: dict[TreePath, _BusyFile] = {}
 
+    def __contains__(self, path: TreePath) -> bool:
+        return path in self._files
+
     @property
     def kept_bytes(self) -> int:
         """The space that the kept chunks take."""

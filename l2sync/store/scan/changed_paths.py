@@ -18,6 +18,7 @@ from .hard_links import LinkedNames, Sighting
 from .rewrite_limit import being_copied
 from .scan_options import ScanOptions
 from .scan_result import ScanResult
+from .small_files import SmallFiles
 
 MOST_LISTS = 256 << 20
 """Bytes of chunk lists that one scan may collect: those of 1 TB of files.
@@ -46,6 +47,7 @@ class ChangedPaths:
         self._options = options
         self._conclusions = conclusions
         self._reader = FileReader(beneath, index, options.hasher)
+        self._small_files = SmallFiles(beneath, options)
         self._links = LinkedNames(index, beneath)
         self._list_bytes = 0
         """Bytes of the chunk lists that were collected."""
@@ -58,6 +60,8 @@ class ChangedPaths:
         ``directory``: descriptor of its directory, if open. ``row``: the path's row in the index. ``known``: its
         signature when the scan began; empty if nothing should stand there.
         """
+        if row is None and kind is Kind.FILE and self._read_small(path, status, directory):
+            return
         before = row.entry() if row is not None and row.alive else None
         if kind is Kind.FILE and (reason := excess_of_size(status.st_size)) is not None:
             self._conclusions.leave_out(path, reason)
@@ -104,6 +108,20 @@ class ChangedPaths:
             self._links.meet(path, sighting)
         else:
             self._conclusions.conclude(sighting)
+
+    def _read_small(self, path: TreePath, status: os.stat_result, directory: int) -> bool:
+        """Read and conclude a new file the short way. Returns False if it has to go the general one."""
+        if path in self._options.told or path in self._options.ahead:
+            return False
+        try:
+            seen = self._small_files.read(path, status, directory)
+        except Exception:  # the general way meets the same error, and reports it (decision 52)
+            return False
+        if seen is None or unfit(seen) is not None:
+            return False
+        self._list_bytes += len(seen.chunks)
+        self._conclusions.conclude_new(seen, signature(status))
+        return True
 
     def _told(
         self, path: TreePath, kind: Kind, status: os.stat_result, row: Row | None

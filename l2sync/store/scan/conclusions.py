@@ -57,6 +57,12 @@ class Conclusions:
         self.found.observations.append(seen)
         self.found.signatures[seen.path] = (sig, seen)
 
+    def conclude_new(self, seen: Observation, sig: bytes) -> None:
+        """Report what stands at a path that the index lacks."""
+        self.concluded.add(seen.path)
+        self.found.observations.append(seen)
+        self.found.signatures[seen.path] = (sig, seen)
+
     def reported_otherwise(self, path: TreePath) -> bool:
         """Whether an earlier scan reported something else at this path than the index has. Then even an unchanged path
         must be reported.

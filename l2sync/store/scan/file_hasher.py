@@ -61,6 +61,10 @@ class FileHasher:
         self._at_once, self._partial_scan, self._sends = at_once, partial_scan, sends
         self._wait_s = _WAIT_S
 
+    def tracks(self, path: TreePath) -> bool:
+        """Whether a file is busy, or is being read in the background. Then only `hash` may read it."""
+        return path in self._busy or path in self._background
+
     def hash(
         self, path: TreePath, status: os.stat_result, directory: int, system: System, before: Entry | None, may: May
     ) -> Read:

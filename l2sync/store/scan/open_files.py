@@ -61,13 +61,16 @@ class OpenFiles:
         """The files that were open when they were last read."""
         return frozenset(self._logs)
 
+    def may_wait(self, path: TreePath, status: os.stat_result) -> bool:
+        """Whether it matters if a file is open: it was written lately, or it has waited and may become a log."""
+        return bool(self.limit_ns) and (time.time_ns() - status.st_mtime_ns < self.limit_ns or path in self._waits)
+
     def must_wait(self, path: TreePath, status: os.stat_result, directory: int, row: Row | None) -> bool:
         """Whether a changed regular file is left out of this scan. Raises sqlite3.Error.
 
         ``directory``: descriptor of its directory. ``row``: the path's row in the index.
         """
-        idle = time.time_ns() - status.st_mtime_ns >= self.limit_ns
-        if not self.limit_ns or (idle and path not in self._waits):  # one that has waited becomes a log below
+        if not self.may_wait(path, status):
             return False
         birth = _birth_if_open(path, directory)
         if birth is None:

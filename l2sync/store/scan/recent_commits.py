@@ -11,7 +11,7 @@ from collections import deque
 from collections.abc import Iterable, Mapping, Set
 from typing import NamedTuple
 
-from l2sync.modtree import Entry, Kind, TreePath, name, parent, split_path
+from l2sync.modtree import Entry, Kind, TreePath, name, parent
 from l2sync.native import lstat_signatures, read_signatures
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.stat import signature
@@ -57,8 +57,8 @@ class RecentCommits:
             if path and ((row := known.get(path)) is None or not row.alive):
                 self._names[path] = set()
         for entry, sig in records:
-            above, child = split_path(entry.path)
-            siblings = self._names.get(above)
+            above, _, child = entry.path.rpartition(b"/")
+            siblings = self._names.get(TreePath(above))
             if entry.kind is not tombstone:
                 self._signatures[entry.path] = sig
                 paths.append(entry.path)
