@@ -38,7 +38,7 @@ from .directories import NOT_EMPTY, CommitDirectories, Unsynced
 from .hidden_directories import HiddenDirectories
 from .job import Job
 from .link_plan import LinkPlan
-from .new_files import NewFiles
+from .new_files import NewFiles, signatures_of
 from .outcomes import Blocked, CommitResult, Outcomes
 from .pointer_order import PointerOrder
 from .precondition import Precondition, PreconditionCheck
@@ -144,8 +144,13 @@ class Applier:
             records, unusual = self._new_files.records(self._directories)
             self._result.applied += [entry for entry, _ in records]
             self._records += records
+            signatures = signatures_of(self._ended, self._directories) if self._beneath.plain else {}
             for job in unusual + self._ended:
-                self.record(job)
+                if (sig := signatures.get(job.path)) is None:
+                    self.record(job)
+                else:
+                    self._result.applied.append(job.entry)
+                    self._records.append((job.entry, sig))
             self._refresh()
         return self._result, self._records
 
@@ -195,8 +200,8 @@ class Applier:
                 self._hidden.drop(job.path)
             elif job.entry.deleted:
                 self._outcomes.each([job], self._remove)
-            else:
-                self._outcomes.each(self._place_new([job]), self._follow)
+            elif left := self._place_new([job]):
+                self._outcomes.each(left, self._follow)
         os.sched_yield()
 
     def _place_all(self, jobs: list[Job]) -> None:
@@ -352,10 +357,12 @@ class Applier:
         for job in jobs:
             path = job.entry.path
             if job.staged is not None and job.before is None and path in self._jobs and not self._links.follows(job):
-                with contextlib.suppress(OSError):  # the way that checks first meets the same error, and reports it
+                try:
                     if put_if_free(job.staged, self._batch.fd, name(path), self._written.enter_for(path)):
                         self._ended.append(job)
                         continue
+                except OSError:
+                    pass  # the way that checks first meets the same error, and reports it
             left.append(job)
         return left
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable, Container, Iterator
 
-from l2sync.modtree import Entry, TreePath, has_copy_name, split_path
+from l2sync.modtree import Entry, Kind, TreePath, has_copy_name, split_path
 from l2sync.native import read_signatures, rename_files
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.stat import is_signature_of
@@ -84,6 +84,24 @@ class NewFiles:
                 else:
                     left.append(_job(file))
         return records, left
+
+
+def signatures_of(jobs: list[Job], directories: Directories) -> dict[TreePath, bytes]:
+    """The signatures of those of a large commit's finished jobs whose new plain files look exactly as expected."""
+    by_directory: dict[TreePath, dict[bytes, Job]] = {}
+    for job in jobs if len(jobs) >= MIN_ENTRIES else ():
+        entry = job.entry
+        plain = entry.kind is Kind.FILE and not entry.xattrs and not has_copy_name(job.path)
+        if plain and job.staged is not None and job.inode:
+            above, child = split_path(job.path)
+            by_directory.setdefault(above, {})[child] = job
+    found = {}
+    for above, some in by_directory.items():
+        with contextlib.suppress(OSError):
+            for job, sig in zip(some.values(), read_signatures(directories.get(above), list(some)), strict=True):
+                if is_signature_of(sig, job.entry, job.inode):
+                    found[job.path] = sig
+    return found
 
 
 def _job(file: StagedFile) -> Job:

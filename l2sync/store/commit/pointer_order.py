@@ -70,7 +70,8 @@ class PointerOrder:
                 turns[path] = _Turn(self._dot(job), _REMOVE if job.entry.deleted else rank)
         self._after_new_names(jobs, hidden, turns)
         _after_links(jobs, turns)
-        _after_children(jobs, turns)
+        if any(job.before is not None and _ends_directory(job) for job in jobs.values()):
+            _after_children(jobs, turns)
         _after_leaders(jobs, hidden, links, turns)
         early = [job for path, job in sorted(jobs.items()) if path not in turns and job.entry.kind is not Kind.DIR]
 
@@ -81,13 +82,15 @@ class PointerOrder:
         return Steps(early, [jobs[path] for path in sorted(turns, key=key)])
 
     def _dot(self, job: Job) -> tuple[int, int]:
-        top = None if job.path == ROOT else self._top(job.path)
+        top = self._top(job.path) if self._renamed and job.path else None
         return job.entry.dot if top is None else self._dots[top]
 
     def _after_new_names(
         self, jobs: Mapping[TreePath, Job], hidden: Mapping[TreePath, TreePath], turns: dict[TreePath, _Turn]
     ) -> None:
         """What was renamed loses its old name only when it has the new one."""
+        if all(job.before is None for job in jobs.values()):
+            return
         arrivals: dict[tuple[object, ...], tuple[int, int]] = {}
         for path, job in jobs.items():
             if not job.entry.deleted and (turn := turns.get(hidden.get(path, path))) is not None:
