@@ -18,8 +18,10 @@ class Descriptor(int):
     __slots__ = ()
 
     def __del__(self) -> None:
-        with contextlib.suppress(OSError):
+        try:
             os.close(self)
+        except OSError:
+            return
 
 
 def close_in_background(fd: int) -> None:

@@ -104,7 +104,8 @@ class IgnoreMatcher:
             return True
         if self.private and path in self.private:
             return True
-        return self._rules(path).ignores(path, directory)
+        rules = self._rules(path)
+        return bool(rules.patterns) and rules.ignores(path, directory)
 
     def why(self, path: TreePath, directory: bool) -> str | None:
         """The pattern that ignores a path or a directory above it, and where it is written; None if none does."""
@@ -144,11 +145,11 @@ class IgnoreMatcher:
 
     def _rules(self, path: TreePath) -> Rules:
         """The rules for a path: those of the ignore files above it, and of the configuration."""
-        return self._set(self._nested.above(parent(path)))
+        return self._set(self._nested.above(parent(path))) if self._nested.any_patterns else self._alone
 
     def _compile(self) -> None:
         first, self._bad = read_patterns(self._file.text)
-        alone = self._joined(first)
+        alone = self._alone = self._joined(first)
 
         @lru_cache(_MOST_SETS)
         def joined(above: Above) -> Rules:

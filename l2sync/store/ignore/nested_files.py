@@ -110,6 +110,11 @@ class NestedIgnoreFiles:
             known.pop(place, None)
         self._beyond.discard(place)
 
+    @property
+    def any_patterns(self) -> bool:
+        """Whether `above` may return anything."""
+        return bool(self._weighed)
+
     def above(self, directory: TreePath) -> Above:
         """The ignore files that apply to what is in a directory.
 

@@ -23,6 +23,7 @@ CREATE TABLE IF NOT EXISTS outbox(number INTEGER PRIMARY KEY, at_ms INTEGER NOT 
 CREATE TABLE IF NOT EXISTS blind(path BLOB PRIMARY KEY) WITHOUT ROWID;
 CREATE TEMP TABLE wanted_path(path BLOB PRIMARY KEY) WITHOUT ROWID;
 """
+_ROWS_OF_REST = 8
 _ROWS_A_STEP = 64
 
 
@@ -91,12 +92,13 @@ class Database:
 
         Each statement releases the interpreter lock, which has to be got back (decision 43).
         """
-        whole = len(rows) - len(rows) % _ROWS_A_STEP
-        for at in range(0, whole, _ROWS_A_STEP):
-            some = rows[at : at + _ROWS_A_STEP]
-            self._db.execute(_inserting(into, len(some[0]), len(some)), [*chain.from_iterable(some)])
-        if rows[whole:]:
-            self._db.executemany(_inserting(into, len(rows[0]), 1), rows[whole:])
+        at = 0
+        for count in (_ROWS_A_STEP, _ROWS_OF_REST):
+            while len(rows) - at >= count:
+                some = rows[at : (at := at + count)]
+                self._db.execute(_inserting(into, len(some[0]), count), [*chain.from_iterable(some)])
+        if rows[at:]:
+            self._db.executemany(_inserting(into, len(rows[0]), 1), rows[at:])
 
     @contextmanager
     def transaction(self) -> Iterator[None]:

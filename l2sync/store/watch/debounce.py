@@ -39,22 +39,29 @@ class Debouncer:
     def touched(self, paths: Iterable[TreePath], now: int, rest: int = 0) -> None:
         """Add changed paths. ``rest``: how long (ns) they must be left alone, if longer than usual."""
         wanted = max(rest, self._settle)
+        first = (now, now, wanted)
+        deadline = self._deadline(*first)
         for path in paths:
             before = self._times.get(path)
-            times = (now if before is None else before[0], now, wanted)
-            self._times[path] = times
-            if before is None or wanted < before[2]:
+            if before is None:
+                self._times[path] = first
+                heapq.heappush(self._heap, (deadline, path))
+                continue
+            times = self._times[path] = (before[0], now, wanted)
+            if wanted < before[2]:
                 heapq.heappush(self._heap, (self._deadline(*times), path))
 
     def due(self, now: int) -> list[TreePath]:
         """Remove and return the paths that have settled, or have been written for too long."""
-        found = []
+        found, deadlines = [], dict[tuple[int, int, int], int]()  # paths of one read have the same times
         while self._heap and self._heap[0][0] <= now:
             _, path = heapq.heappop(self._heap)
             times = self._times.get(path)
             if times is None:
                 continue
-            deadline = self._deadline(*times)
+            deadline = deadlines.get(times)
+            if deadline is None:
+                deadline = deadlines[times] = self._deadline(*times)
             if deadline > now:
                 heapq.heappush(self._heap, (deadline, path))
             else:

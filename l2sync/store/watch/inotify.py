@@ -33,7 +33,8 @@ _MASK = (
 )
 _ENTERS = flags.CREATE | flags.MOVED_TO
 _NAMES = int(_ENTERS | flags.DELETE | flags.MOVED_FROM)
-_CREATE = int(flags.CREATE)
+_CREATE, _MOVED_FROM, _ATTRIB = int(flags.CREATE), int(flags.MOVED_FROM), int(flags.ATTRIB)
+_ISDIR, _OVERFLOW, _ENDS = int(flags.ISDIR), int(flags.Q_OVERFLOW), int(flags.IGNORED | flags.DELETE_SELF)
 _MAX_MOVES = 1024
 """Number of renames whose first half is remembered. Events of other processes may come between the halves."""
 _OPENS = flags.CREATE | flags.MODIFY
@@ -156,23 +157,24 @@ class InotifyWatcher(Watcher):
 
     def _take(self, event: Event, touched: set[TreePath], writing: set[TreePath]) -> bool:
         """Handle one event. Returns True if it says that others were lost."""
-        if event.mask & flags.Q_OVERFLOW:
+        mask = event.mask
+        if mask & _OVERFLOW:
             return True
-        if event.mask & (flags.IGNORED | flags.DELETE_SELF):
+        if mask & _ENDS:
             self._ended(event.wd)
             return False
         path = self._path_of(event.wd, os.fsencode(event.name), touched)
-        if path is not None and event.mask in _ALTERS:
+        if path is not None and mask in _ALTERS:
             self._altered.add(path)
         elif path is not None:
             touched.add(path)
-            if event.mask & _NAMES:
+            if mask & _NAMES:
                 self._take_name(event, path, touched)
-            if event.mask & flags.ISDIR:
-                self._directory_moved(path, event.mask, touched)
-            elif event.mask & _OPENS:
+            if mask & _ISDIR:
+                self._directory_moved(path, mask, touched)
+            elif mask & _OPENS:
                 writing.add(path)
-            elif not event.mask & flags.ATTRIB:
+            elif not mask & _ATTRIB:
                 writing.discard(path)
         return False
 
@@ -182,7 +184,7 @@ class InotifyWatcher(Watcher):
         elif (source := self._sources.pop(event.cookie, None)) is not None:
             self._rename(source, path)
             touched.add(source)
-        elif event.mask & flags.MOVED_FROM:
+        elif event.mask & _MOVED_FROM:
             self._sources[event.cookie] = path
             self._name(path, Naming.REMOVED)
         else:
