@@ -48,6 +48,11 @@ def _within(path: bytes, locked: Container[bytes]) -> bool:
     return True
 
 
+def _any_below(paths: Iterable[bytes], locked: Container[bytes]) -> bool:
+    """Whether ``locked`` has a directory above any of the paths. Those of one directory take one search together."""
+    return any(_within(directory, locked) for directory in {path.rpartition(b"/")[0] for path in paths})
+
+
 @dataclass(slots=True)
 class LockEntry:
     """One node's lock, or its request for one, on paths of one tree. It gets all of the paths or none.
@@ -112,7 +117,7 @@ class LockEntry:
         if self.tree != other.tree:
             return False
         ours, theirs = set(self.paths), set(other.paths)
-        return any(_within(path, theirs) for path in ours) or any(_within(path, ours) for path in theirs)
+        return not ours.isdisjoint(theirs) or _any_below(ours, theirs) or _any_below(theirs, ours)
 
 
 class LockTable:
@@ -168,7 +173,7 @@ class LockTable:
     def _load(self, session: int, paths: tuple[bytes, ...]) -> float:
         """The share of its limits that a session uses, with a further entry for these paths."""
         held = [paths, *(c.paths for c in self._entries.values() if c.session == session)]
-        size = sum(len(path) for some in held for path in some)
+        size = sum(sum(map(len, some)) for some in held)
         number = sum(map(len, held))
         return max(len(held) / self.MOST_PER_SESSION, number / self.MOST_PATHS, size / self.MOST_BYTES)
 
