@@ -24,6 +24,8 @@ from l2sync.modtree import (
     parent,
 )
 
+_DIR = Kind.DIR
+
 
 def is_news(mine: Entry | None, theirs: Entry) -> bool:
     """Whether their entry says anything that ours does not include already."""
@@ -74,7 +76,7 @@ class MergePlan:
         If something is at a conflict copy's path already, the two are merged in turn. The copy's name contains its
         version, so only a file that a user has put there can be in the way. Each such file is met once, so this ends.
         """
-        if self.view(theirs.path) is None:
+        if theirs.path not in self.targets and self.standing(theirs.path) is None:
             self._set_target(as_written(theirs))
             return
         waiting = [theirs]
@@ -109,7 +111,8 @@ class MergePlan:
         (decision 63).
         """
         places = set(self.below)
-        places.update(path for path, entry in self.targets.items() if entry.lingers or self.tree.has_children(path))
+        places.update(self.tree.with_children(self.targets))
+        places.update(path for path, entry in self.targets.items() if entry.kind is _DIR and entry.lingers)
         waiting = [(-len(path), path) for path in places]
         heapify(waiting)  # longest paths first: the content of a directory is settled before the directory
         last = None
@@ -167,13 +170,13 @@ class MergePlan:
     def _set_target(self, entry: Entry) -> None:
         self.targets[entry.path] = entry
         path = entry.path
-        while path != ROOT:
+        while path:
             child, path = path, parent(path)
             if path in self.below:
                 self.below[path].add(child)
             else:
                 self.below[path] = {child}
-            if self.view(path) is not None:
+            if path in self.targets or self.standing(path) is not None:
                 break
 
     def as_targets(self) -> list[Target]:

@@ -11,6 +11,7 @@ Pairs: TypeAlias = Sequence[tuple[Entry, Entry | None]]
 """New entries, each with the entry that its path had before."""
 Listener: TypeAlias = Callable[[Pairs, bool], None]
 """Called with changes as they become known; the flag tells if they were made on this node. Must not wait or raise."""
+_TOMBSTONE = Kind.TOMBSTONE
 
 
 class Change(NamedTuple):
@@ -28,7 +29,7 @@ def changes(pairs: Pairs) -> list[Change]:
     A file that appears with the content of a deleted one was moved. A directory of which only the time differs is left
     out, since the changes in it are listed.
     """
-    gone = {old.chunks: old.path for entry, old in pairs if entry.deleted and _is_full(old) and old is not None}
+    gone = {old.chunks: old.path for entry, old in pairs if old is not None and entry.deleted and _is_full(old)}
     moved = dict[TreePath, TreePath]()
     for entry, old in pairs if gone else ():
         if _is_full(entry) and (old is None or old.deleted) and entry.chunks in gone:
@@ -37,7 +38,7 @@ def changes(pairs: Pairs) -> list[Change]:
     told = []
     for entry, old in pairs:
         lived = old is not None and not old.deleted
-        if entry.deleted:
+        if entry.kind is _TOMBSTONE:
             if lived and entry.path not in sources:
                 told.append(Change(entry.path, "deleted", entry.host))
         elif old is None or not lived:

@@ -77,7 +77,8 @@ class _Places:
         for one in seen:
             if len(self._noted) >= _REMEMBERED:
                 return
-            self.forget((one.path,))
+            if one.path in self._noted:
+                self.forget((one.path,))
             face = _face(one)
             self._noted[one.path] = face, self.now
             self._alike.setdefault(face, {}).setdefault(name(one.path), {})[one.path] = None

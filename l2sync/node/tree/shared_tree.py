@@ -40,6 +40,7 @@ from .stale_rejoin import StaleRejoin
 from .unsent_changes import UnsentChanges, UnsentWalk
 from .write_counter import WriteCounter
 
+_TOMBSTONE = Kind.TOMBSTONE
 _FEW = 64
 """Changes can be small only if a scan has found no more than this."""
 
@@ -211,17 +212,18 @@ class SharedTree:
             old = self.tree.get(seen.path)
             if _says_nothing_new(seen, old):
                 continue
-            if seen.deleted and wall is not None:
+            if seen.kind is _TOMBSTONE and wall is not None:
                 seen = msgspec.structs.replace(seen, size=wall | seen.size & MOVED)
             dot = self.write_counter.next_dot(self._must_follow(seen, moved))
             entry = to_entry(seen, old, self.replica, dot, author)
             if (overtaken := self.local_only.overtaken.pop(seen.path, None)) is not None:
                 entry = msgspec.structs.replace(entry, version=entry.version.join(overtaken.version))
-            self.delta_bases.note(old)
+            if old is not None:
+                self.delta_bases.note(old)
             self._written(entry)
             made.append(entry)
             before.append(old)
-            if not entry.deleted and (old is None or old.deleted):
+            if entry.kind is not _TOMBSTONE and (old is None or old.deleted):
                 born.append(entry.path)
         if made:
             self._orphan(made, now)
@@ -244,7 +246,7 @@ class SharedTree:
         if seen.path in self.renamed or (moved and seen.chunks in moved):
             return True
         pointers = self.unsent.pointers
-        if self.first or not pointers.pending or seen.kind is Kind.LINK:
+        if not pointers.pending or self.first or seen.kind is Kind.LINK:
             return False
         # A deletion may remove what the former version of a link points to.
         return seen.deleted or pointers.covers(seen.path)
@@ -361,10 +363,11 @@ class SharedTree:
         if self.on_change is not None and entries:
             self.on_change(entries, False)
         for entry, old in entries:
-            if not entry.deleted and (old is None or old.deleted):
+            if entry.kind is not _TOMBSTONE and (old is None or old.deleted):
                 born.append(entry.path)
             self.tree.put(entry)
-            self.path_failures.applied(entry.path)
+            if self.path_failures.failing:
+                self.path_failures.applied(entry.path)
             if entry.path in self.local_only.known and (old is None or not old.same_state(entry)):
                 standing = self.local_only.known.pop(entry.path)
                 if standing.kind is Kind.TOMBSTONE and as_written(entry).deleted:
