@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Mapping
 from random import Random
 
-from l2sync.base.deadlines import earliest
 from l2sync.base.implementers import implementers
 from l2sync.base.wakeups import Urgency
 from l2sync.frames import FRAME_KINDS, NOID, Header, TreeState
@@ -360,8 +359,11 @@ class Cluster:
 
     def next_deadline(self) -> int | None:
         """When `handle_timer` has to be called next (ns); None if nothing is due."""
-        times = [component.next_deadline() for component in self._timed]
-        return earliest(times)
+        due = None
+        for component in self._timed:
+            if (at := component.next_deadline()) is not None and (due is None or at < due):
+                due = at
+        return due
 
     def take_frames(self) -> list[OutFrame]:
         """Return the frames to be encrypted and sent, in order, and clear the list."""

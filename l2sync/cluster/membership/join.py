@@ -341,14 +341,7 @@ class Membership(Component):
 
     def next_deadline(self) -> int | None:
         """When `handle_timer` has to be called next (ns); None if nothing is due."""
-        times = []
-        if self.state is SelfState.HELLO:
-            times.append(self._hello_at)
-        if self.active:
-            times += [
-                self.pending_peers.due,
-                self.registration_batch.due,
-                self._register_at,
-                self.liveness.next_deadline(),
-            ]
-        return earliest(times)
+        if not self.active:
+            return self._hello_at if self.state is SelfState.HELLO else None
+        liveness = self.liveness.next_deadline()
+        return earliest((self.pending_peers.due, self.registration_batch.due, self._register_at, liveness))

@@ -133,7 +133,10 @@ class Context:
 
     def awaits_trees(self) -> bool:
         """Whether a peer came online lately and has yet to announce its trees. A correct one does so once a second."""
-        return any(not peer.pinged and self.now - peer.met_at < _PATIENCE for peer in self.online())
+        for peer in self.cluster.peers.values():
+            if not peer.pinged and peer.state is PeerState.ONLINE and self.now - peer.met_at < _PATIENCE:
+                return True
+        return False
 
     def knows_company(self) -> bool:
         """Whether this node has joined, and all online peers have announced their trees."""
@@ -141,10 +144,12 @@ class Context:
 
     def sharing(self, shared: SharedTree) -> Iterator[tuple[Peer, TreeState]]:
         """The online peers that have this tree, each with the state that it last announced. See `exclusion`."""
-        for peer in self.online():
-            for state in peer.trees:
-                if state.tree == shared.tag and (not readiness(state) or exclusion(peer, shared) is None):
-                    yield peer, state
+        tag, online = shared.tag, PeerState.ONLINE
+        for peer in self.cluster.peers.values():
+            if peer.state is online:
+                for state in peer.trees:
+                    if state.tree == tag and (not readiness(state) or exclusion(peer, shared) is None):
+                        yield peer, state
 
     def excluded_states(self, shared: SharedTree) -> list[TreeState]:
         """The states of this tree on the online peers that `sharing` leaves out."""

@@ -22,7 +22,7 @@ class PerTree(Generic[_T]):
         self._known: dict[str, tuple[SharedTree, _T]] = {}
 
     def __getitem__(self, shared: SharedTree) -> _T:
-        known = self._known.get(shared.name)
+        known = self._known.get(shared.setup.name)
         if known is None or known[0] is not shared:
             known = self._known[shared.name] = shared, self._make(shared)
         return known[1]

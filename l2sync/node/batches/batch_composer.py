@@ -247,12 +247,12 @@ class BatchComposer:
         """When the next batch of each tree is due (ns). Without receivers, none is: their pings will tell of them."""
         if not self.ctx.acquainted():
             return []
-        return [
-            max(shared.unsent.ripe_at, self.ctx.timed_at + 1_000_000)
-            for shared in self.ctx.trees.values()
-            if shared.unsent and shared.scanned and shared.paused is None and self._waits_for_time(shared)
-            if any(self.ctx.sharing(shared))
-        ]
+        times = []
+        for shared in self.ctx.trees.values():
+            waits = shared.unsent and shared.scanned and shared.paused is None and self._waits_for_time(shared)
+            if waits and any(self.ctx.sharing(shared)):
+                times.append(max(shared.unsent.ripe_at, self.ctx.timed_at + 1_000_000))
+        return times
 
     def _waits_for_time(self, shared: SharedTree) -> bool:
         """Whether something can be sent without the end of a batch or a scan."""

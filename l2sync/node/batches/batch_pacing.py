@@ -89,7 +89,9 @@ class BatchPacing:
         that stays on the segment runs beside one that doesn't, unless a limit holds for both together. A batch
         with little left to send goes first, whatever its tree.
         """
-        if not self._batches:
+        if len(self._batches) < 2:
+            for batch in list(self._batches.values()):
+                yield batch, True
             return
         taken = set[bool]()
         small, large = list[OutgoingBatch](), list[OutgoingBatch]()

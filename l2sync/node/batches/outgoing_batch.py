@@ -85,7 +85,7 @@ class Lane(Enum):
     """Links and renames. They are committed in order, and after all older changes."""
 
 
-_AWAITED = frozenset({Progress.TOLD, Progress.WANTING})
+_AWAITED = (Progress.TOLD, Progress.WANTING)  # not a set: the hash of an enum member is a Python call
 """The others wait for a receiver in one of these states."""
 
 

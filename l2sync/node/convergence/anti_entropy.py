@@ -157,8 +157,11 @@ class AntiEntropy(Component):
 
     def next_deadline(self) -> int | None:
         """When to check again (ns); None if all trees are equal."""
-        times = map(self._deadline, self.ctx.trees.values())
-        return earliest(times)
+        due = None
+        for name, shared in self.ctx.trees.items():
+            if self._rounds[name].differ_since is not None or self._waiting[name]:
+                due = earliest((due, self._deadline(shared)))
+        return due
 
     def _deadline(self, shared: SharedTree) -> int | None:
         if self._waiting[shared.name]:
@@ -177,7 +180,7 @@ class AntiEntropy(Component):
         The farthest peer is told of a commit, and its new digest comes back, in one round trip. A file that changes all
         the time must not keep trees apart. So the wait has an end.
         """
-        farthest = max((peer.rtt_ns or 0 for peer, _ in self.ctx.sharing(shared)), default=0)
+        farthest = max([peer.rtt_ns or 0 for peer, _ in self.ctx.sharing(shared)], default=0)
         changed = max(differ_since, shared.changed_at, self._outgoing_batches.released_at.get(shared.name, 0))
         settled = changed + self.ctx.settings.reconcile_settle + farthest
         return min(settled, max(differ_since, current.last) + _CHANGING_MOST)

@@ -16,6 +16,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 
+from l2sync.base.deadlines import earliest
 from l2sync.modtree import Entry, TreePath, cleared, copy_of, is_copy
 from l2sync.node.api import Commit
 from l2sync.node.base.component import Component
@@ -93,15 +94,11 @@ class CopyCleanup(Component):
 
     def next_deadline(self) -> int | None:
         """When to check again (ns); None if there is nothing to check."""
-        soonest = self.ctx.timed_at + self.ctx.settings.copies_each // 60
-        times = [
-            max(due, soonest)
-            for shared in self.ctx.trees.values()
-            if shared.tree.conflicts and shared.paused is None and not shared.receives_only
-            for due in (self._looks[shared.name].next_at, self._leftovers_due(shared))
-            if due is not None
-        ]
-        return min(times, default=None)
+        due = None
+        for shared in self.ctx.trees.values():
+            if shared.tree.conflicts and shared.paused is None and not shared.receives_only:
+                due = earliest((due, self._looks[shared.name].next_at, self._leftovers_due(shared)))
+        return None if due is None else max(due, self.ctx.timed_at + self.ctx.settings.copies_each // 60)
 
     def _may(self, shared: SharedTree) -> bool:
         if shared.paused is not None or shared.receives_only or shared.stale_rejoin is not None:

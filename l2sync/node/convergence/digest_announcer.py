@@ -45,9 +45,11 @@ class DigestAnnouncer(Component):
 
     def settle(self, now: int) -> None:
         """Announce what may have changed. A tree's state goes out at once; a digest is costly, and may wait."""
-        trees = self.ctx.trees.values()
-        changes = sum(shared.tree.changes for shared in trees)
-        if not self._changed and changes == self._changes and not any(shared.changed_at >= now for shared in trees):
+        changes, changed = 0, self._changed
+        for shared in self.ctx.trees.values():
+            changes += shared.tree.changes
+            changed = changed or shared.changed_at >= now
+        if not changed and changes == self._changes:
             return
         self._changed, self._changes = False, changes
         stands = [(shared.name, _readiness(shared), shared.replica) for shared in self.ctx.trees.values()]

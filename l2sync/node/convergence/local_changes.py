@@ -70,15 +70,15 @@ class LocalChanges(Component):
 
     def next_deadline(self) -> int | None:
         """When to go on (ns); None if all changes have versions and all files can be read."""
-        times = list[int | None]()
+        times: list[int | None] = []
         for shared in self.ctx.trees.values():
             if shared.found:
                 author = self._authors[shared]
                 known = not shared.first or author.name is not None or self.ctx.knows_company()
                 times.append(self.ctx.timed_at if known else author.decide_by)
-            if shared.paused is None:
+            if shared.path_failures.unreadable and shared.paused is None:
                 times.append(shared.path_failures.next_deadline())
-        return earliest(times)
+        return earliest(times) if times else None
 
     def observed(self, shared: SharedTree, event: Observed, now: int) -> None:
         """A scan has ended, or has reported a part of its results."""

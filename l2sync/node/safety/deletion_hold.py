@@ -403,7 +403,8 @@ class HoldManager(Component):
 
     def next_deadline(self) -> int | None:
         """When something is due (ns); None if nothing is."""
-        holds = (shared.holds.whole_tree for shared in self.ctx.trees.values())
-        times = [hold.look_at for hold in holds if hold is not None]
-        times.append(self.pending_deletions.next_deadline())
-        return earliest(times)
+        due = self.pending_deletions.next_deadline()
+        for shared in self.ctx.trees.values():
+            if (hold := shared.holds.whole_tree) is not None:
+                due = earliest((due, hold.look_at))
+        return due

@@ -154,5 +154,9 @@ class KeptDeletions(Component):
 
     def next_deadline(self) -> int | None:
         """When the next peer may be served (ns); None if none waits."""
-        queues = map(self._queues.__getitem__, self.ctx.trees.values())
-        return earliest([queue.free_at for queue in queues if queue.wanted and queue.begun is None])
+        times = []
+        for shared in self.ctx.trees.values():
+            queue = self._queues[shared]
+            if queue.wanted and queue.begun is None:
+                times.append(queue.free_at)
+        return earliest(times) if times else None

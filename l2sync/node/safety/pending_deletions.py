@@ -154,7 +154,7 @@ class PendingDeletions:
 
     def next_deadline(self) -> int | None:
         """When `handle_timer` has something to do (ns); None if never."""
-        times = list[int | None]()
+        times: list[int | None] = []
         for shared in self.ctx.trees.values():
             held = shared.holds.deletions
             if held is None and shared.holds.kept is not None:
@@ -162,8 +162,9 @@ class PendingDeletions:
             if held is not None:
                 changed = len(shared.local_only.known) != held.count
                 times += [held.judge_at, held.alarm_at, self.ctx.timed_at if changed else None]
-            times += [other.alarm_at for other in shared.holds.deletions_elsewhere.values()]
-        return earliest(times)
+            for other in shared.holds.deletions_elsewhere.values():
+                times.append(other.alarm_at)
+        return earliest(times) if times else None
 
     def _judge(self, shared: SharedTree, held: Withheld, now: int) -> None:
         held.judge_at = None
