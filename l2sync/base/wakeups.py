@@ -43,11 +43,13 @@ class Wake(Enum):
     # The disk.
     RESULT = Urgency.AT_ONCE, 0, "a result of the disk that the node needs to go on"
     STAGING = Urgency.WITH_NEXT, 0, "the staging of a small change, which is committed at once"
+    READ_AHEAD = Urgency.WITH_NEXT, 0, "content that was read for a new batch, whose entries are written next"
     LATE_CHUNK = Urgency.SOON, 3 * MS, "a small change that is not complete: the disk is asked what it has of it"
     COMMITTED = Urgency.SOON, 20 * MS, "the report that a small change is in place, and the kernel's reports of it"
     # The kernel's reports of changes in a tree.
     OWN_WRITES = Urgency.SOON, 50 * MS, "what the agent writes itself for a large change"
     OWN_SCAN = Urgency.SOON, 100 * MS, "the scan of what the agent has written itself, which rarely finds anything"
+    BESIDE_CHANGE = Urgency.SOON, 100 * MS, "pings and periodic checks, while a small change is on its way"
     HOUSEKEEPING = Urgency.WITH_OTHERS, 1500 * MS, "periodic checks of the host, the trees and the memory"
 
     def __init__(self, urgency: Urgency, delay: int, what: str) -> None:

@@ -10,10 +10,10 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterable, Mapping
 from functools import partial
+from operator import attrgetter
 from random import Random
 
 from l2sync import __version__
-from l2sync.base.deadlines import earliest
 from l2sync.base.wakeups import Urgency, Wake
 from l2sync.cluster import BanRecord, Cluster, ClusterSettings, Delivered, Event, FanOut, PeerOffline
 from l2sync.consensus import Send as SendToQuorum
@@ -30,6 +30,8 @@ from .frame_input import DataFrameReceiver, Frames
 from .tree.conflict_copies import Conflict, conflicts_in
 from .tree.local_only import LocalChange
 from .tree.shared_tree import SharedTree
+
+_DUTY = attrgetter("duty")
 
 
 class Node:
@@ -93,6 +95,8 @@ class Node:
         """The states of the trees in the last ping that the driver has taken."""
         self._sent_trees: tuple[TreeState, ...] | None = None
         """The same for the last ping that it is known to have sent. So these states are durable."""
+        self._hurried_since: int | None = None
+        """Since when `hurries` has seen a small change at each call (ns)."""
         self._deadline: int | None = None
         self._deadline_known = False
         """Whether ``_deadline`` still holds. Each call to the node ends that, but for those of the quorum."""
@@ -246,9 +250,12 @@ class Node:
         """The time (ns) by which `handle_timer` must be called; None if nothing is due."""
         if self._deadline_known:
             return self._deadline
-        times = [self.cluster.next_deadline(), *[component.next_deadline() for component in self.components.timed]]
-        self._deadline, self._deadline_known = earliest(times), True
-        return self._deadline
+        due = self.cluster.next_deadline()
+        for component in self.components.timed:
+            if (at := component.next_deadline()) is not None and (due is None or at < due):
+                due = at
+        self._deadline, self._deadline_known = due, True
+        return due
 
     @property
     def ping_urgency(self) -> Urgency:
@@ -256,6 +263,25 @@ class Node:
         awaited = self.components.requests.waiting or self.cluster.lock_manager.unagreed
         awaited = awaited or self.ctx.awaits_trees()
         return Wake.AWAITED_PING.urgency if awaited else Wake.PING.urgency
+
+    def hurries(self, now: int) -> bool:
+        """Whether a small change is on its way, for which work that nobody waits for is put off.
+
+        If such changes follow each other without a gap, this ends after the delay of `Wake.BESIDE_CHANGE`.
+        """
+        if not self.outgoing_batches.has_tiny and not self.incoming_batches.has_small:
+            self._hurried_since = None
+            return False
+        if self._hurried_since is None:
+            self._hurried_since = now
+        return now - self._hurried_since < Wake.BESIDE_CHANGE.delay
+
+    def needs_pings(self, now: int) -> bool:
+        """Whether waiting pings have to be read before `handle_timer`. They have if it checks for silent peers."""
+        if not self.hurries(now):
+            return True
+        due = self.cluster.next_deadline()
+        return due is not None and due <= now
 
     @property
     def expected_bytes(self) -> int | None:
@@ -270,7 +296,7 @@ class Node:
         self._sent_trees, self._taken_trees = self._taken_trees, self.cluster.liveness.told_trees
         effects, self.ctx.effects = self.ctx.effects, []
         if len(effects) > 1:
-            effects.sort(key=lambda effect: effect.duty)
+            effects.sort(key=_DUTY)
         return effects
 
     def keep_alive(self, now: int) -> list[Effect]:
@@ -293,15 +319,17 @@ class Node:
     def _after(self, now: int) -> None:
         """End a call of the driver: let all components draw their conclusions, and send what they want to send."""
         self._said = self._deadline_known = False
-        self._handle_events(now)
         cluster_state = self.cluster.cluster_state
+        if self._untaken or cluster_state.events:
+            self._handle_events(now)
         for component in self.components.settling:
             component.settle(now)
             if cluster_state.events:
                 self._handle_events(now)
         if (heard := self.cluster.to_hear()) is not None:
             self.ctx.emit(Hear(heard))
-        self.frame_sender.flush()
+        if cluster_state.out:
+            self.frame_sender.flush()
 
     def _handle_events(self, now: int) -> None:
         """Pass on what the cluster machine has reported, in order."""

@@ -5,6 +5,8 @@ A wake-up of a sleeping agent costs more than most of this work.
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 import trio
 
 from l2sync.base.wakeups import Wake
@@ -13,7 +15,9 @@ from l2sync.base.wakeups import Wake
 class CoalescedTimers:
     """All coalesced timers of one agent. Code that has just been woken up calls `awake`."""
 
-    def __init__(self) -> None:
+    def __init__(self, put_off: Callable[[], bool] = lambda: False) -> None:
+        """While ``put_off`` returns True, `awake` lets no timer go on: somebody waits for the agent's other work."""
+        self._put_off = put_off
         self._due: dict[trio.Event, float] = {}
 
     @property
@@ -34,6 +38,8 @@ class CoalescedTimers:
 
     def awake(self) -> None:
         """Let all timers that are due go on, because the loop is awake."""
+        if self._put_off():
+            return
         now = trio.current_time()
         for event, due in self._due.items():
             if due <= now:

@@ -20,7 +20,7 @@ from l2sync.cluster import BanRecord
 from l2sync.consensus import Send as SendToQuorum
 from l2sync.node import api
 
-from .effect_runner import SLOW, EffectRunner
+from .effect_runner import EffectRunner, any_slow
 from .frame_reader import FrameReader
 from .interfaces import NodePort, SocketLink
 from .standby_pings import standby_pings
@@ -35,6 +35,8 @@ KEEP_ALIVE_S = 0.5
 CHANGES_PER_PING = 5000
 """The changes of one scan that a node judges within a second, even on a host that is short of CPU time."""
 _MAX_STANDBY_PINGS = 20
+_NO_DEADLINE = -1
+"""Differs from each deadline of a node, and from None."""
 
 
 class Driver:
@@ -51,7 +53,7 @@ class Driver:
         clock: Callable[[], int] = time.monotonic_ns,
         remember_bans: Callable[[tuple[BanRecord, ...]], None] = lambda records: None,
     ) -> None:
-        self.coalesced_timers = CoalescedTimers()
+        self.coalesced_timers = CoalescedTimers(lambda: node.hurries(clock()))
         """Timers of other tasks, which run when the driver is awake anyway."""
         self.node = node
         self.link = link
@@ -70,6 +72,8 @@ class Driver:
         """When the node is to be given the time, if the driver is awake then (ns)."""
         self._next: int | None = None
         """When the driver has to wake up (ns)."""
+        self._nap_until: int | None = _NO_DEADLINE
+        """The deadline of the node at which the nap ends (ns). Most calls to the node leave it as it is."""
         self._asked_at = 0
         """When the node was last asked for its deadline (ns)."""
         self._left: list[api.Effect] = []
@@ -106,8 +110,11 @@ class Driver:
 
     def report(self, event: api.DiskEvent) -> None:
         """Pass a disk event to the node. Never raises."""
-        with self._contained(), self._pinging(event):
-            self.node.disk_reported(event, self._clock())
+        try:
+            with self._pinging(event):
+                self.node.disk_reported(event, self._clock())
+        except Exception as error:
+            self._contain(error)
         self._act()
 
     def _pinging(self, event: api.DiskEvent) -> AbstractContextManager[None]:
@@ -235,7 +242,7 @@ class Driver:
         end = self._clock() + _TURN
         while True:
             while effects := self.node.take_effects():
-                if any(isinstance(effect, SLOW) for effect in effects):
+                if any_slow(effects):
                     self._left = effects
                     return False
                 for number, effect in enumerate(effects):
@@ -244,7 +251,8 @@ class Driver:
                         return False
             now = self._clock()
             if not self._time_is_up(now):
-                self._nap.deadline = trio.current_time() + self._rest(now)
+                if self._next != self._nap_until or self.node.ping_urgency is Urgency.SOON:
+                    self._nap.deadline = trio.current_time() + self._rest(now)
                 return True
             if now >= end or self._failure is not None:
                 return False
@@ -269,16 +277,17 @@ class Driver:
         if self._due is None or self._due > now:
             return False
         self._due = None
-        self.reader.catch_up_if_stale(now)
-        self.node.handle_timer(self._clock())
+        if self.node.needs_pings(now):
+            self.reader.catch_up_if_stale(now)
+            now = self._clock()
+        self.node.handle_timer(now)
         return True
 
-    async def _carry_out(self, effects: list[api.Effect]) -> None:
-        if any(isinstance(effect, SLOW) for effect in effects):
-            self._waits_for_disk, self._disk_wait.deadline = True, trio.current_time() + KEEP_ALIVE_S
+    async def _carry_out_slow(self, effects: list[api.Effect]) -> None:
+        """Carry out effects of which some wait for the disk."""
+        self._waits_for_disk, self._disk_wait.deadline = True, trio.current_time() + KEEP_ALIVE_S
         await self.effect_runner.carry_out(effects)
-        if self._waits_for_disk:
-            self._waits_for_disk, self._disk_wait.deadline = False, math.inf
+        self._waits_for_disk, self._disk_wait.deadline = False, math.inf
 
     async def _keep_alive(self) -> None:
         """Keep peers from taking this node offline while a write to an index waits, as behind a long scan.
@@ -303,7 +312,11 @@ class Driver:
             if self._failure is not None:
                 raise self._failure
             effects, self._left = self._left or self.node.take_effects(), []
-            await self._carry_out(effects)
+            if any_slow(effects):
+                await self._carry_out_slow(effects)
+                turn = self._clock()  # other tasks have run meanwhile
+            elif effects:
+                await self.effect_runner.carry_out(effects)
             if self._clock() - turn > _TURN:
                 await trio.lowlevel.checkpoint()
                 turn = self._clock()
@@ -322,7 +335,9 @@ class Driver:
             turn = self._clock()
 
     def _rest(self, now: int) -> float:
-        """The time until the driver has to wake up by itself (s)."""
+        """The time until the driver has to wake up by itself (s). The caller makes that the end of the nap."""
         rest = (self._next - now) / 1e9 if self._next is not None else float("inf")
         # Pings don't wake the driver, so it has to look for them while something waits for them.
-        return min(rest, Wake.AWAITED_PING.delay_s) if self.node.ping_urgency is Urgency.SOON else rest
+        awaited = self.node.ping_urgency is Urgency.SOON
+        self._nap_until = _NO_DEADLINE if awaited else self._next
+        return min(rest, Wake.AWAITED_PING.delay_s) if awaited else rest

@@ -8,6 +8,7 @@ from contextlib import contextmanager
 import structlog
 import trio
 
+from l2sync.base.wakeups import Wake
 from l2sync.cluster import BanRecord
 from l2sync.consensus import Envelope
 from l2sync.link import FrameTooLong, LinkDown
@@ -19,8 +20,13 @@ from .tree_executor import TreeExecutor
 
 _RETRY_S = 1.0
 _QUEUE_FULL_S = 0.0005
-SLOW = (api.Persist, api.RememberIds, api.RememberBans, api.ReplaceReplicaId)
+SLOW = frozenset({api.Persist, api.RememberIds, api.RememberBans, api.ReplaceReplicaId})
 """Effects that must be durable before the next effect is carried out (decision 32)."""
+
+
+def any_slow(effects: Sequence[api.Effect]) -> bool:
+    """Whether one of the effects is in `SLOW`."""
+    return not SLOW.isdisjoint(map(type, effects))
 
 
 class EffectRunner:
@@ -71,8 +77,8 @@ class EffectRunner:
 
         Reads change nothing, and their content is needed next.
         """
-        overlapped = any(isinstance(effect, api.Persist) for effect in effects)
-        ahead = [effect for effect in effects if overlapped and isinstance(effect, api.ReadChunks)]
+        overlapped = api.Persist in map(type, effects)
+        ahead = [effect for effect in effects if isinstance(effect, api.ReadChunks)] if overlapped else []
         for effect in effects:
             if isinstance(effect, api.Send | api.SendRun):
                 await self._send(effect)
@@ -163,7 +169,7 @@ class EffectRunner:
             nonlocal ahead
             # The reads begin before the write, so that the content can be sent together with its announcement.
             for read in ahead:
-                self._tree_executors[read.tree].carry_out(read)
+                self._tree_executors[read.tree].read_chunks(read, Wake.READ_AHEAD.urgency)
             ahead = ()
             await self._tree_executors[effect.tree].persist(effect)()
 

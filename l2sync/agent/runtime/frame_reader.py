@@ -193,10 +193,16 @@ class FrameReader:
     def _with_what_was_said_before(self, batch: Sequence[ReceivedRun]) -> list[ReceivedRun]:
         """Put waiting unhurried frames before a batch. Pings are held back while the batch belongs to a change only."""
         ahead = self._receive_unhurried()
-        self._pings += [ping for ping in ahead if ping[0][3:4] == _PING]
-        if len(self._pings) >= _BATCH or not all(_kind(one) in OF_A_CHANGE for one in batch):
-            batch, self._pings = [*self._pings, *batch], []
-        return [*(frame for frame in ahead if frame[0][3:4] != _PING), *batch]
+        first = list[ReceivedRun]()
+        for frame in ahead:
+            if frame[0][3:4] == _PING:
+                self._pings.append(frame)
+            else:
+                first.append(frame)
+        if self._pings and (len(self._pings) >= _BATCH or not OF_A_CHANGE.issuperset(map(_kind, batch))):
+            first += self._pings
+            self._pings = []
+        return [*first, *batch]
 
     def _hand_over(self, batch: Sequence[ReceivedRun], now: int) -> None:
         at = 0

@@ -122,7 +122,7 @@ class TreeExecutor:
             case api.Discard(_, key):
                 self.jobs.do(lambda: self.store.discard(key), lambda _: None, lambda _: None)
             case api.ReadChunks():
-                self._read_chunks(effect)
+                self.read_chunks(effect)
             case api.Rescan(_, paths, number):
                 self.scans.begin(paths, number=number)
             case api.ContinueScan():
@@ -249,13 +249,15 @@ class TreeExecutor:
             self.on_placing(True)
         self.jobs.post(Work.COMMIT, work, finish, effect.urgency)
 
-    def _read_chunks(self, effect: api.ReadChunks) -> None:
+    def read_chunks(self, effect: api.ReadChunks, urgency: Urgency = Urgency.AT_ONCE) -> None:
+        """Queue a read of content. ``urgency``: how soon its result is reported."""
         reads = [(r.index, r.path, r.offset, r.length, r.digest) for r in effect.reads]
         self.jobs.do(
             lambda: self.store.read_chunks(reads),
             lambda chunks: api.ChunksRead(self.name, effect.key, tuple(chunks)),
             lambda _: api.ChunksRead(self.name, effect.key, tuple((r.index, None) for r in effect.reads)),
-            kind=Work.READ,
+            urgency,
+            Work.READ,
         )
 
     def _set_aside(self, effect: api.SetAside) -> None:

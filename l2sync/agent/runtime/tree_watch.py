@@ -250,7 +250,8 @@ class TreeWatch:
                         await trio.lowlevel.wait_readable(watcher.fileno())
                     if self.tree_executor.own_writes.many:
                         await trio.sleep(GATHER_S)
-                await self._drain()
+                if self._behind or not self.hear():
+                    await self._drain()
                 if self.watcher is watcher and watcher.outgrown:
                     await self._begin()
             except (trio.ClosedResourceError, OSError, ValueError):
@@ -281,10 +282,15 @@ class TreeWatch:
             self.pending.report_all(now)  # one scan follows, however often the queue overflows before it begins
         self._warn_of_limit()
         self.tree_executor.scans.reports.name_events.note(touched.named, now, touched.overflow)
+        if not (touched.paths or touched.open or touched.overflow):
+            return
         ours = self.tree_executor.own_writes.touching(touched.paths)
-        self.pending.report(touched.paths - touched.open - ours, now, attributes_only=touched.attributes_only)
-        self.pending.report(touched.open - ours, now, _CLOSING, still_open=True)
-        self.pending.report(ours, now, _ECHO, touched.attributes_only)
+        if closed := touched.paths - touched.open - ours:
+            self.pending.report(closed, now, attributes_only=touched.attributes_only)
+        if still_open := touched.open - ours:
+            self.pending.report(still_open, now, _CLOSING, still_open=True)
+        if ours:
+            self.pending.report(ours, now, _ECHO, touched.attributes_only)
         self._awake()
 
     def _mute(self, placing: bool) -> None:

@@ -117,7 +117,8 @@ class Worker:
     def _work(self) -> None:
         held: list[Result] = []
         try:
-            while (job := self._next(held)) is not None:
+            urgency = Urgency.AT_ONCE
+            while (job := self._next(held, urgency is Urgency.WITH_NEXT)) is not None:
                 work, done, urgency = job
                 held.append((done, outcome.capture(work if self._last in (None, work) else _not_begun)))
                 if urgency is Urgency.AT_ONCE:
@@ -128,12 +129,15 @@ class Worker:
         except trio.RunFinishedError:
             return
 
-    def _next(self, held: list[Result]) -> Job | None:
-        """Wait for a job; None at the end. Held results go first if somebody waits for it, or if none comes soon."""
+    def _next(self, held: list[Result], with_next: bool) -> Job | None:
+        """Wait for a job; None at the end. Held results go first if somebody waits for it, or if none comes soon.
+
+        ``with_next``: they are of no use before the next job is done, so they go with its result.
+        """
         if held:
             with suppress(queue.Empty):
                 job = self._jobs.get(timeout=Wake.COMMITTED.delay_s)
-                if job is not None and job[2] is Urgency.AT_ONCE:
+                if job is not None and job[2] is Urgency.AT_ONCE and not with_next:
                     self._tell(held)
                 return job
             self._tell(held)

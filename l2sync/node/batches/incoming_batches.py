@@ -55,9 +55,14 @@ class IncomingBatches(Component):
         self.staging = StagingRequests(context, self.receive_budget.budget)
         self.commits = BatchCommits(context, self.batches, self.staging, self.receive_budget)
 
+    @property
+    def has_small(self) -> bool:
+        """Whether a small batch has yet to be committed."""
+        return bool(self.batches) and any(batch.is_small for batch in self.batches.values())
+
     def busy(self, shared: SharedTree) -> bool:
         """Whether this tree has an incoming batch."""
-        return any(batch.shared is shared for batch in self.batches.values())
+        return bool(self.batches) and any(batch.shared is shared for batch in self.batches.values())
 
     def pending(self, shared: SharedTree) -> int:
         """The number of entries in this tree's incoming batches."""
@@ -303,7 +308,7 @@ class IncomingBatches(Component):
     def next_deadline(self) -> int | None:
         """When the next report or request is due (ns); None if none is."""
         due: int | None = None
-        if self.staging.behind:
+        if not self.batches or self.staging.behind:
             return None
         for batch in self.batches.values():
             if batch.batch_receiver is not None and not batch.staged:

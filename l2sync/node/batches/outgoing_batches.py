@@ -75,9 +75,14 @@ class OutgoingBatches(Component):
         """The largest symbol that fits into a frame now, in bytes."""
         return self.ctx.cluster.cluster_state.room - DATA_OVERHEAD
 
+    @property
+    def has_tiny(self) -> bool:
+        """Whether a receiver has yet to commit a batch of fresh changes with little content."""
+        return bool(self.batches) and any(batch.tiny for batch in self.batches.values())
+
     def busy(self, shared: SharedTree) -> bool:
         """Whether this tree has an outgoing batch that is not committed."""
-        return any(b.shared is shared and not b.released for b in self.batches.values())
+        return bool(self.batches) and any(b.shared is shared and not b.released for b in self.batches.values())
 
     def has_all(self, shared: SharedTree, peer: int) -> bool:
         """Whether a peer has everything that this node has. It may have more, such as changes that wait for a lock."""
@@ -335,8 +340,9 @@ class OutgoingBatches(Component):
 
     def settle(self, now: int) -> None:
         """Commit pointers whose turn has come, and send what has changed."""
-        for batch in [batch for batch in self.batches.values() if batch.lane is Lane.POINTERS and batch.locked]:
-            self._advance(batch, now)
+        if self.batches:
+            for batch in [batch for batch in self.batches.values() if batch.lane is Lane.POINTERS and batch.locked]:
+                self._advance(batch, now)
         if self.ctx.cluster.id != NOID:
             self.pump(now)
 
@@ -387,16 +393,15 @@ class OutgoingBatches(Component):
 
     def next_deadline(self) -> int | None:
         """When data may be sent, or a receiver's time is over (ns)."""
-        times: list[int] = []
-        for batch, turn in self.pacing.in_turn():
+        times = self._composer.deadlines()
+        for batch, turn in self.pacing.in_turn() if self.batches else ():
             if (at := _send_at(batch, turn)) is not None:
                 times.append(max(at, *(pacer.next_deadline() for pacer in self.pacing.pacers(batch))))
             settings = self.ctx.settings
             over = batch.next_deadline(settings.stage_timeout, settings.late_timeout, settings.remote_wait)
             if over is not None:
                 times.append(max(over, self.ctx.timed_at + _LOOK_AGAIN))
-        times += self._composer.deadlines()
-        return min(times, default=None)
+        return min(times) if times else None
 
 
 def _send_at(batch: OutgoingBatch, turn: bool) -> int | None:

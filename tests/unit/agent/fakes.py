@@ -125,6 +125,7 @@ class FakeNode:
         self.peers: tuple[PeerInfo, ...] = ()
         self.timers = 0
         self.ping_urgency = Urgency.WITH_OTHERS
+        self.hurried = False
         self.expected_bytes: int | None = None
         self.times: list[int] = []
         """When frames and timers were handed over."""
@@ -180,6 +181,12 @@ class FakeNode:
     def take_effects(self) -> list[api.Effect]:
         effects, self.effects = self.effects, []
         return effects
+
+    def hurries(self, now: int) -> bool:
+        return self.hurried
+
+    def needs_pings(self, now: int) -> bool:
+        return not self.hurried
 
     def keep_alive(self, now: int) -> list[api.Effect]:
         return [api.Send(b"alive", None)]

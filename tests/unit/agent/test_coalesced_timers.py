@@ -31,6 +31,17 @@ async def test_a_chore_waits_no_longer_than_its_slack(autojump_clock: object):
     assert told == [start + 7]
 
 
+async def test_a_chore_is_put_off_while_somebody_waits_for_other_work(autojump_clock: object):
+    told, start = list[float](), trio.current_time()
+    coalesced_timers = CoalescedTimers(lambda: trio.current_time() < start + 3)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(ended, coalesced_timers, 1, 10, told)
+        for _ in range(3):
+            await trio.sleep(2)
+            coalesced_timers.awake()
+    assert told == [start + 4]
+
+
 async def test_a_cancelled_chore_is_forgotten(autojump_clock: object):
     coalesced_timers = CoalescedTimers()
     with trio.move_on_after(1):

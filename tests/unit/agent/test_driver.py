@@ -64,6 +64,9 @@ class SlowExecutor:
     def carry_out(self, effect: object) -> None:
         self.done.append(effect)
 
+    def read_chunks(self, effect: api.ReadChunks, urgency: Urgency) -> None:
+        self.done.append(effect)
+
 
 @asynccontextmanager
 async def bench() -> AsyncIterator[Bench]:
@@ -322,6 +325,15 @@ async def test_what_nobody_waits_for_is_handed_over_before_time_is():
         b.poke()
         await until(lambda: "timer" in b.node.seen)
         assert b.node.seen.index(PING[0]) < b.node.seen.index("timer")
+
+
+async def test_pings_do_not_hold_up_a_small_change():
+    async with bench() as b:
+        b.link.unhurried, b.node.hurried = [PING], True
+        b.node.deadline = b.clock()
+        b.poke()
+        await until(lambda: b.node.timers > 0)
+        assert PING[0] not in b.node.seen
 
 
 async def test_what_is_waited_for_all_the_same_is_looked_for():

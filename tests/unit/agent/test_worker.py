@@ -60,6 +60,19 @@ async def test_a_result_that_nobody_waits_for_comes_with_the_next_one():
         assert b.worker.waiting == 0
 
 
+async def test_a_result_that_is_of_use_only_with_the_next_one_waits_for_it():
+    async with bench() as b:
+        begun, may_end = threading.Event(), threading.Event()
+        b.post("read", Urgency.WITH_NEXT, held_up=True)
+        b.worker.post(lambda: (begun.set(), may_end.wait(10)), lambda _: b.told.append("persist"))
+        b.held_up.set()
+        await until(begun.is_set)
+        await trio.sleep(0.01)
+        assert b.told == []
+        may_end.set()
+        await until(lambda: b.told == ["read", "persist"])
+
+
 async def test_a_result_that_nobody_waits_for_comes_by_itself_after_a_while():
     async with bench() as b:
         b.post("commit", Urgency.SOON, held_up=True)
