@@ -29,6 +29,14 @@ def contents(tree: Path) -> dict[str, bytes]:
     return {str(path.relative_to(tree)): path.read_bytes() for path in files}
 
 
+def has(tree: Path, wanted: dict[str, bytes]) -> bool:
+    """Whether a tree, which an agent may be changing, has these contents."""
+    try:
+        return contents(tree) == wanted
+    except FileNotFoundError:
+        return False
+
+
 @pytest.mark.parametrize("injection", KILLS + ERRORS)
 def test_an_agent_killed_or_refused_leaves_files_old_or_new_and_converges(
     cluster: Callable[[int], Cluster], injection: str
@@ -53,7 +61,7 @@ def test_an_agent_killed_or_refused_leaves_files_old_or_new_and_converges(
         assert b.process.wait(120) == -9
         b.process = None
     else:
-        assert wait(lambda: contents(b.tree) == new or b.process is None or b.process.poll() is not None)
+        assert wait(lambda: has(b.tree, new) or b.process is None or b.process.poll() is not None)
         b.end()
     for path, found in contents(b.tree).items():
         assert found in (old.get(path), new.get(path)), f"{path} is neither old nor new"

@@ -58,7 +58,7 @@ class OneSegment(Play):
         with self.timed("all nodes are in sync again"):
             victim.start()
             self.settle(LATER_S)
-        copies = sorted(path.name for path in other.tree.glob(f"{shared}.conflict-*"))
+        copies = sorted(path.name for path in other.tree.glob(f".l2sync/conflicts/*/{shared}.conflict-*"))
         if not copies:
             raise Failure(f"both sides edited {shared}, but there is no conflict copy")
-        self.say(f"both versions are kept on every node: {shared} and {', '.join(copies)}")
+        self.say(f"both versions are kept on every node: {shared}, and in .l2sync/conflicts {', '.join(copies)}")

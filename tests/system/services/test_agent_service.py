@@ -105,8 +105,9 @@ def test_a_flush_has_also_what_the_kernel_reports_to_nobody(pair: tuple[Agent, A
     """Given a file that a program has mapped, when it writes there and goes on, then a flush brings it."""
     one, other = pair
     (one.tree / "file").write_text("before")
+    with Client(one.socket) as client:
+        client.request(FlushQuery(None, 10))  # while the file is new, it would wait for its close
     with Client(one.socket) as client, open(one.tree / "file", "r+b") as file, mmap.mmap(file.fileno(), 0) as mapped:
-        client.request(FlushQuery(None, 10))
         mapped[:] = b"mapped"
         client.request(FlushQuery(None, 10))
         assert (other.tree / "file").read_text() == "mapped"

@@ -307,14 +307,23 @@ def killed_at(call: Call) -> Verdict:
         return Verdict(came, wrong + verdict(made) + lost(made) + after_the_restart(made))
 
 
+def _twice(judge: Callable[[], object]) -> object:
+    """Judge again after an error. The number of calls varies with timing, so the injected one may hit the judge."""
+    try:
+        return judge()
+    except OSError:
+        return judge()
+
+
 def failed_at(error: str, call: Call) -> Verdict:
     """Fail a call of an application, which then goes on; judge it before a restart and after."""
     with scene() as made:
+        root = made.receiver.root
 
         def act() -> bool:
             with contextlib.suppress(Paused):
                 made.apply()
-            return not verdict(made) and made.persevere() and look(made.receiver.root) == made.new
+            return not _twice(lambda: verdict(made)) and made.persevere() and _twice(lambda: look(root)) == made.new
 
         code, came = trial(act, made.place / "trace", f"{call.name}:error={error}:when={call.nth}")
         wrong = [] if code == 0 else [f"ended with {code}"]
