@@ -16,7 +16,7 @@ import pytest
 
 from l2sync.modtree import Entry, TreePath
 from l2sync.store.fs.chunker import Unsettled
-from l2sync.store.scan import file_reader, scanner
+from l2sync.store.scan import file_hasher, scanner
 from l2sync.testing.replica import Replica, differences
 
 USER = 12345
@@ -124,7 +124,7 @@ def test_while_something_in_it_cannot_be_read_nobody_else_is_let_in(
     exchanged(a)
     fill(a.root, "open", "d/sub/secret")
     (a.root / "elsewhere").touch()
-    real = file_reader.hash_file
+    real = file_hasher.hash_file
 
     def changing(child: bytes, *words: object, **more: object) -> object:
         if child == b"secret":
@@ -132,7 +132,7 @@ def test_while_something_in_it_cannot_be_read_nobody_else_is_let_in(
         return real(child, *words, **more)
 
     with monkeypatch.context() as patch:
-        patch.setattr(file_reader, "hash_file", changing)
+        patch.setattr(file_hasher, "hash_file", changing)
         b.receive(a, a.scan() if whole else a.scan(b"d/both", b"elsewhere"))
     assert (b.root / "d").stat().st_mode & 0o777 == 0o700 and (b.root / "elsewhere").exists()
     assert (b.root / "d/both").read_text() == "secret d/both", "what is new might be as private as the directory"
@@ -154,14 +154,14 @@ def test_who_exchanges_a_file_without_a_pause_does_not_hold_up_a_tree_for_long(
     b.mirror(a)
     a.root.chmod(0o755)
     fill(a.root, "new", "elsewhere")
-    real, now = file_reader.hash_file, time.monotonic_ns()
+    real, now = file_hasher.hash_file, time.monotonic_ns()
 
     def changing(child: bytes, *words: object, **more: object) -> object:
         if child == b"both":
             raise Unsettled
         return real(child, *words, **more)
 
-    monkeypatch.setattr(file_reader, "hash_file", changing)
+    monkeypatch.setattr(file_hasher, "hash_file", changing)
     told = []
     with open(a.root / "other/both"):  # so that no other file gets its inode number
         for seconds in (0, 5, 9, 11):
@@ -183,7 +183,7 @@ def test_a_file_that_stays_and_changes_holds_up_no_directory(a: Replica, monkeyp
     with open(a.root / "d/both", "a") as file:
         file.write("more")
     (a.root / "d").chmod(0o755)
-    monkeypatch.setattr(file_reader, "hash_file", changing)
+    monkeypatch.setattr(file_hasher, "hash_file", changing)
     assert [entry.path for entry in a.scan(b"d/both")] == [b"d"]
 
 
