@@ -37,7 +37,7 @@ def name_hash(child: bytes) -> bytes:
     return blake3(child).digest(length=_NAME_HASH)
 
 
-@lru_cache(maxsize=1024)  # the names of a batch are looked up several times
+@lru_cache(maxsize=2048)  # the names of a batch are looked up several times
 def first_byte(child: bytes) -> int:
     """The first byte of a name's hash, which is the number of its bucket."""
     return blake3(child).digest(length=1)[0]

@@ -26,6 +26,7 @@ from l2sync.modtree import (
     pack_entry,
     tree_path,
 )
+from l2sync.modtree.compact.block import first_byte
 
 from .make import entries, file, folder, written
 
@@ -141,7 +142,9 @@ def test_an_entry_that_several_wrote_takes_a_sixth_of_a_kilobyte(beside: int) ->
     tracemalloc.start()
     try:
         tree = ModTree.of_packed(packed)
-        assert tree.root_digest and tracemalloc.get_traced_memory()[0] / len(tree) < 190
+        assert tree.root_digest
+        first_byte.cache_clear()  # it has a fixed size
+        assert tracemalloc.get_traced_memory()[0] / len(tree) < 190
     finally:
         tracemalloc.stop()
 
