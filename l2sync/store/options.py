@@ -28,8 +28,6 @@ class TreeOptions:
     """
     receive: bool = False
     """Whether the tree only receives: scans make no versions, so local changes never reach the index."""
-    owners_by_name: bool = False
-    """Whether entries name their users and groups. Else they have this host's numbers."""
     settle_ns: int = 50 * MS
     settle_most_ns: int = 2000 * MS
     keep_versions_ns: int = 0
@@ -41,3 +39,5 @@ class TreeOptions:
     """For how long at most a new file waits until it is no longer open for writing; 0: not at all."""
     copies_aside: bool = False
     """Whether conflict copies are stored in `.l2sync/conflicts`, and not beside their files."""
+    owners_by_name: bool = False
+    """Whether entries name their users and groups. Else they have this host's numbers."""
