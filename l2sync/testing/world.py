@@ -5,6 +5,7 @@ from __future__ import annotations
 import copy
 import copyreg
 import heapq
+import struct
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial
@@ -44,6 +45,7 @@ copyreg.pickle(AESGCM, lambda cipher: "AESGCM")
 
 # For `Host.snapshot`: chunks that wait for the disk are views, which can't be copied by themselves.
 copyreg.pickle(memoryview, lambda view: (memoryview, (bytes(view),)))
+copyreg.pickle(struct.Struct, lambda form: (struct.Struct, (form.format,)))
 
 
 @dataclass

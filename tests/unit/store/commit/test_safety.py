@@ -279,19 +279,19 @@ def test_a_file_that_grows_while_it_is_read_is_told_as_it_was_and_looked_at_agai
     synced: Pair, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     a, _ = synced
-    (a.root / "g").write_text("first")
+    (a.root / "g").write_text("the first")
     real = os.pread
 
     def written(fd: int, size: int, offset: int) -> bytes:
         data = real(fd, size, offset)
-        (a.root / "g").write_text("first, and more")
+        (a.root / "g").write_text("the first, and more")
         return data
 
     with monkeypatch.context() as patch:
         patch.setattr(os, "pread", written)
         (told,) = a.store.scan([path("g")])
-        assert told.size == len("first")
-    assert [seen.size for seen in a.store.scan([path("g")])] == [len("first, and more")]
+        assert told.size == len("the first")
+    assert [seen.size for seen in a.store.scan([path("g")])] == [len("the first, and more")]
     assert a.store.unsettled == set()
 
 
