@@ -57,6 +57,9 @@ def pytest_collection_modifyitems(config, items):
     if tier is not None:
         config.hook.pytest_deselected(items=[item for item in items if tier_of(item) != tier])
         items[:] = [item for item in items if tier_of(item) == tier]
+    if tier == "quick":
+        # The longest cases go first, or one of them ends alone while all other cores are idle.
+        items.sort(key=lambda item: item.path.name != "test_swarm.py")
     for item in items:
         if os.geteuid() != 0 and item.get_closest_marker("root"):
             item.add_marker(pytest.mark.skip(reason=f"{_LEFT_OUT}root"))
