@@ -142,6 +142,7 @@ def test_changes_cross_while_zookeeper_is_away(place: Path) -> None:
             cluster.start()
             cluster.start_gates()
             cluster.settle()
+            assert all(says(host, "JOINED: 2 segments, 3 hosts") for host in cluster.agents)
             # when it has gone for longer than any lock lasts
             servers.kill(0)
             assert all(says(host, "ZooKeeper") for host in cluster.agents)
