@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import posixpath
 import re
 import unicodedata
 from collections.abc import Iterable, Iterator
@@ -131,6 +132,19 @@ def ancestors(path: TreePath) -> Iterator[TreePath]:
     while path:
         path = parent(path)
         yield path
+
+
+def link_targets(link: TreePath, target: bytes) -> Iterator[bytes]:
+    """The paths in the tree to which a symbolic link may lead. They are not validated.
+
+    Hosts keep the tree anywhere, so any tail of an absolute target may be one.
+    """
+    target = posixpath.normpath(posixpath.join(parent(link), target))
+    if not target.startswith(b"/"):
+        yield target
+        return
+    while target := target.partition(b"/")[2]:
+        yield target
 
 
 def directories_above(paths: Iterable[TreePath]) -> set[TreePath]:

@@ -30,7 +30,7 @@ def tellable(
     Such an entry is left out, since it would hold up all others for ever. No entry within the bounds is one, and
     entries beyond the bounds should never get into a tree.
     """
-    told, left_out = list[tuple[Entry, bytes]](), dict[TreePath, str]()
+    sendable, left_out = list[tuple[Entry, bytes]](), dict[TreePath, str]()
     for entry in entries:
         try:
             packed = pack(entry)
@@ -40,8 +40,8 @@ def tellable(
         if len(packed) > MOST_ENTRY:
             left_out[entry.path] = f"it cannot be sent to the other nodes: {excess(entry) or 'its entry is too large'}"
         else:
-            told.append((entry, packed))
-    return told, left_out
+            sendable.append((entry, packed))
+    return sendable, left_out
 
 
 def pieces(packed: Sequence[bytes]) -> list[tuple[int, bool, tuple[bytes, ...]]]:

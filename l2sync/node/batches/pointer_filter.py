@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-import posixpath
-from collections.abc import Iterable
-
 from l2sync.base.display_path import display_path
 from l2sync.frames import Feature
-from l2sync.modtree import Entry, Kind, TreePath, ancestors, parent
+from l2sync.modtree import Entry, Kind, TreePath, ancestors, link_targets
 from l2sync.node.base.context import Context
 
 from .incoming_batch import IncomingBatch
@@ -57,16 +54,7 @@ def without_dangling_links(batch: IncomingBatch, entries: list[Entry]) -> list[E
     missing = [path for path in failed if (mine := shared.tree.get(path)) is None or mine.deleted]
     incomplete = {place: path for path in missing for place in (path, *ancestors(path)) if place}
     for entry in entries if incomplete else ():
-        for target in _targets(entry) if entry.kind is Kind.LINK else ():
+        for target in link_targets(entry.path, entry.target) if entry.kind is Kind.LINK else ():
             if (path := incomplete.get(TreePath(target))) is not None and path != entry.path:
                 batch.put_off[entry.path] = f"its target lacks {display_path(path)}"
     return [entry for entry in entries if entry.path not in batch.put_off]
-
-
-def _targets(link: Entry) -> Iterable[bytes]:
-    """The paths in the tree that a link may mean. Hosts keep the tree anywhere, so any tail of an absolute one may."""
-    target = posixpath.normpath(posixpath.join(parent(link.path), link.target))
-    if not target.startswith(b"/"):
-        return (target,)
-    steps = target.split(b"/")
-    return (b"/".join(steps[at:]) for at in range(1, len(steps)))

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import posixpath
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
-from l2sync.modtree import ROOT, Entry, Kind, TreePath, ancestors, parent
+from l2sync.modtree import ROOT, Entry, Kind, TreePath, ancestors, link_targets, parent
 
 from .job import Job
 from .link_plan import LinkPlan
@@ -121,21 +120,11 @@ def _after_links(jobs: Mapping[TreePath, Job], turns: dict[TreePath, _Turn]) -> 
     left: dict[bytes, tuple[int, int]] = {}
     for path, turn in turns.items():
         if (before := jobs[path].before) is not None and before.kind is Kind.LINK and not jobs[path].entry.deleted:
-            for target in _targets(before):
+            for target in link_targets(before.path, before.target):
                 left[target] = max(turn.dot, left.get(target, turn.dot))
     for path in [path for path in turns if jobs[path].entry.deleted] if left else ():
         for above in left.keys() & {path, *ancestors(path)}:
             _delay(turns, path, left[above])
-
-
-def _targets(link: Entry) -> Iterator[bytes]:
-    """The paths in the tree that a link may lead to. Of an absolute target, any tail may be one."""
-    target = posixpath.normpath(posixpath.join(parent(link.path), link.target))
-    if not target.startswith(b"/"):
-        yield target
-        return
-    while target := target.partition(b"/")[2]:
-        yield target
 
 
 def _after_children(jobs: Mapping[TreePath, Job], turns: dict[TreePath, _Turn]) -> None:
