@@ -2,20 +2,23 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import os
+import resource
 import select
 import shutil
 import signal
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any, Generic, TypeVar
 
 from l2sync.agent.control.client import Client, NoAgent, RequestFailed
-from l2sync.schema.requests import StatusQuery
+from l2sync.agent.host.key_file import write_key
+from l2sync.schema.requests import FlushQuery, Query, Reply, StatusQuery
 
 from .lab import Host, Lab
 
@@ -80,6 +83,31 @@ class Agent:
         command = [sys.executable, "-m", "l2sync.cli", *words]
         return subprocess.run(command, env=environment, capture_output=True, text=True, timeout=timeout, check=False)
 
+    def ask_until(self, expected: Sequence[str], *words: str) -> subprocess.CompletedProcess[str]:
+        """Repeat a command that changes nothing until its output has all ``expected`` texts. Raises AssertionError.
+
+        For answers that depend on other hosts: a stalled host is left out of them, or is not up to date yet.
+        """
+        runs: list[subprocess.CompletedProcess[str]] = []
+
+        def has_all() -> bool:
+            runs.append(self.ask(*words))
+            return all(text in runs[-1].stdout for text in expected)
+
+        assert wait(has_all), f"expected {expected}: {runs[-1].stdout}{runs[-1].stderr}"
+        return runs[-1]
+
+    def request(self, query: Query, timeout: float = PATIENCE_S) -> Reply:
+        """Send a request to the control socket, without the cost of starting an interpreter for a command.
+
+        Raises NoAgent, RequestFailed, TimeoutError.
+        """
+        with Client(self.socket) as client:
+            client.send(query)
+            if not select.select([client], (), (), timeout)[0]:
+                raise TimeoutError(f"the agent at {self.socket} doesn't answer")
+            return client.receive()
+
     def start(self) -> None:
         """Start the agent."""
         with open(self.place / "log", "ab") as log:
@@ -94,15 +122,22 @@ class Agent:
         process.send_signal(how)
         return process.wait(PATIENCE_S)
 
+    @contextlib.contextmanager
+    def stopped(self) -> Iterator[None]:
+        """Stop the agent with SIGSTOP meanwhile, so that it sees several steps of a test as one."""
+        assert self.process is not None
+        self.process.send_signal(signal.SIGSTOP)
+        try:
+            # This returns when all threads have stopped. An exit status is left for `Popen`.
+            os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
+            yield
+        finally:
+            self.process.send_signal(signal.SIGCONT)
+
     def status(self) -> dict[str, Any] | None:
         """The output of `l2sync status --json`; None if no agent answers."""
-        # Not by the command: tests poll this, and each start of an interpreter takes a tenth of a second.
         try:
-            with Client(self.socket) as client:
-                client.send(StatusQuery())
-                if not select.select([client], (), (), PATIENCE_S)[0]:
-                    raise TimeoutError(f"the agent at {self.socket} doesn't answer")
-                status: dict[str, Any] = json.loads(bytes(client.receive().data))
+            status: dict[str, Any] = json.loads(bytes(self.request(StatusQuery()).data))
         except (NoAgent, RequestFailed):
             return None
         return status
@@ -126,14 +161,14 @@ class Group(Generic[A]):
     def make_key(self) -> None:
         """Make the cluster's key."""
         self.place.mkdir(exist_ok=True)
-        subprocess.run([sys.executable, "-m", "l2sync.cli", "keygen", str(self.key)], check=True, capture_output=True)
+        write_key(self.key)
 
     def remove(self) -> None:
         """Kill the agents, and remove all files."""
         for agent in self.agents:
             if agent.process is not None:
                 agent.process.kill()
-                agent.process.wait(20)
+                agent.process.wait(PATIENCE_S)
         shutil.rmtree(self.place, ignore_errors=True)
 
     def start(self) -> None:
@@ -163,13 +198,15 @@ class Group(Generic[A]):
             raise AssertionError(f"not in sync after {seconds} s: {told}\n{logs}")
 
     def flush(self) -> None:
-        """Run `l2sync flush` on all running agents, twice, so that each flush also covers the others' last changes."""
+        """Flush all running agents twice, so that each flush also covers the others' last changes; then `settle`."""
         for agent in self.running():
             assert wait(agent.answers)
         for _ in range(2):
             for agent in self.running():
-                done = agent.ask("flush", "--timeout", f"{PATIENCE_S:g}", timeout=2 * PATIENCE_S)
-                assert done.returncode == 0, done.stderr
+                try:
+                    agent.request(FlushQuery(timeout_s=PATIENCE_S), 2 * PATIENCE_S)
+                except (NoAgent, RequestFailed) as error:
+                    raise AssertionError(f"the flush on web{agent.number} failed: {error}") from None
         self.settle()
 
     def judge(self) -> None:
@@ -215,10 +252,21 @@ def times(tree: Path) -> dict[str, int]:
 
 
 def wait(until: Callable[[], bool], seconds: float = PATIENCE_S) -> bool:
-    """Call ``until`` repeatedly until it is true, or the time is over; returns its last value."""
+    """Call ``until`` repeatedly until it is true, or the time is over; returns its last value.
+
+    A FileNotFoundError counts as false, except in the last call: the file may be yet to come.
+    """
     end = time.monotonic() + seconds
     while time.monotonic() < end:
-        if until():
-            return True
-        time.sleep(0.05)
+        before = _children_cpu_s()
+        with contextlib.suppress(FileNotFoundError):
+            if until():
+                return True
+        # Polling by commands would otherwise take a whole core from the processes that are awaited.
+        time.sleep(min(max(0.05, 2 * (_children_cpu_s() - before)), 0.5))
     return until()
+
+
+def _children_cpu_s() -> float:
+    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return usage.ru_utime + usage.ru_stime
