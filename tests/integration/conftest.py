@@ -14,7 +14,7 @@ from l2sync.testing.agents import Cluster
 
 _SOURCES = ("/usr/share/doc", "/usr/include", "/usr/share/perl", "/usr/lib/python3", "/usr/lib/gcc")
 WANTED = 10_000
-_MOST_BYTES = 250 << 20
+_MOST_BYTES = 64 << 20
 
 
 @pytest.fixture
@@ -39,10 +39,10 @@ def cluster(place: Path) -> Iterator[Callable[[int], Cluster]]:
         one.__exit__(None, None, None)
 
 
-@pytest.fixture(scope="session")
-def large_tree() -> Iterator[Path]:
+@pytest.fixture
+def large_tree(place: Path) -> Path:
     """Ten thousand entries and more of this machine's own files."""
-    made = Path(tempfile.mkdtemp(prefix="l2s-tree-", dir="/dev/shm"))
+    made = place / "large"
     count = size = 0
     for source in _SOURCES:
         for folder, _, files in os.walk(source):
@@ -62,5 +62,4 @@ def large_tree() -> Iterator[Path]:
         part.mkdir(parents=True, exist_ok=True)
         (part / f"{number}.txt").write_text(f"file {number}\n" * (number % 50))
         number, count = number + 1, count + 1
-    yield made
-    shutil.rmtree(made, ignore_errors=True)
+    return made

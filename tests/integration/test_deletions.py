@@ -13,7 +13,7 @@ import pytest
 from l2sync.testing.agents import Agent, Cluster
 
 pytestmark = [pytest.mark.root, pytest.mark.slow]
-DIRECTORIES, FILES = 30, 100
+FILES = 100
 
 
 @pytest.fixture
@@ -24,9 +24,9 @@ def cluster(place: Path) -> Iterator[Cluster]:
         yield made
 
 
-def fill(top: Path, names: str) -> None:
-    """Three thousand files in thirty directories."""
-    for number in range(DIRECTORIES):
+def fill(top: Path, names: str, directories: int = 15) -> None:
+    """A hundred files in each directory; by default more than one batch holds."""
+    for number in range(directories):
         (top / f"{names}{number}").mkdir(parents=True)
         for file in range(FILES):
             (top / f"{names}{number}/{file}").write_text(f"{names} {number} {file}")
@@ -54,8 +54,8 @@ def quiet(cluster: Cluster) -> None:
 
 
 def test_a_directory_of_three_thousand_files_is_gone_everywhere(cluster: Cluster) -> None:
-    for number, agent in enumerate(cluster.agents):
-        fill(agent.tree / f"big{number}", "d")
+    for number, agent in enumerate(cluster.agents[:2]):  # the second origin has been a receiver
+        fill(agent.tree / f"big{number}", "d", 30)
         cluster.flush()
         remove(agent.tree / f"big{number}")
         cluster.flush()

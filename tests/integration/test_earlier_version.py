@@ -29,10 +29,10 @@ COMMITS = [path.name.removesuffix(".tar.xz") for path in RELEASED]
 Make = Callable[[int], Cluster]
 
 
-@pytest.fixture(params=RELEASED, ids=COMMITS)
-def earlier(request: pytest.FixtureRequest, place: Path) -> Path:
+@pytest.fixture(params=RELEASED, ids=COMMITS, scope="module")
+def earlier(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A directory with an earlier version's package, which names its commit, as an installed one does."""
-    code = place / "earlier"
+    code = tmp_path_factory.mktemp("earlier")  # shared, so that its bytecode is compiled once
     with tarfile.open(request.param) as archive:
         archive.extractall(code)
     named = code / "l2sync/__init__.py"

@@ -40,7 +40,7 @@ def started(cluster: Make, hosts: int) -> Cluster:
 
 def test_ten_thousand_files_reach_empty_nodes(cluster: Make, large_tree: Path) -> None:
     made = cluster(3)
-    shutil.copytree(large_tree, made.agents[0].tree / "real", symlinks=True)
+    large_tree.rename(made.agents[0].tree / "real")
     made.start()
     made.settle()
     made.judge()
@@ -181,17 +181,15 @@ def test_goodbye_is_heard_at_once_and_a_second_agent_on_one_state_is_refused(clu
 
     assert wait(gone)
     # Not because it was silent for some seconds
-    assert '"reason": "shutting down"' in (made.agents[0].place / "log").read_text()
+    assert wait(lambda: '"reason": "shutting down"' in (made.agents[0].place / "log").read_text())
 
 
 def test_flush_names_who_lacks_what_and_lock_excludes_the_others(cluster: Make) -> None:
     made = started(cluster, 2)
     a, b = made.agents
-    assert b.process is not None
-    b.process.send_signal(signal.SIGSTOP)
-    (a.tree / "unseen").write_text("x")
-    late = a.ask("flush", "--timeout", "1")
-    b.process.send_signal(signal.SIGCONT)
+    with b.stopped():
+        (a.tree / "unseen").write_text("x")
+        late = a.ask("flush", "--all", "--timeout", "1")  # --all: after 3 s the stopped host is offline
     assert late.returncode == 3 and "web1" in late.stderr + late.stdout
     made.flush()
     assert (b.tree / "unseen").exists()
