@@ -90,7 +90,8 @@ def braked(place: Path) -> Iterator[Cluster]:
 def test_nothing_of_a_mass_deletion_leaks_while_all_else_goes_on_and_all_comes_back(braked: Cluster) -> None:
     a, b, c = braked.agents
     before = snapshot(braked, b)
-    empty(a.tree)
+    with a.stopped():  # if rm stalls, what it has deleted so far is a small deletion, which rightly passes
+        empty(a.tree)
     assert wait(lambda: all_held(braked))
     (a.tree / "on a").write_text("a")
     (b.tree / "a/d0/on b").write_text("b")
@@ -99,8 +100,9 @@ def test_nothing_of_a_mass_deletion_leaks_while_all_else_goes_on_and_all_comes_b
     (a.tree / "on a").unlink()
     assert wait(lambda: not (c.tree / "on a").exists() and not (a.tree / "a/d0/on b").exists())
     assert count(a) == 0 and is_as(c.tree, before, "a/d0")
-    assert "entries are missing (100 %, the limit is 50 % within a minute): " in held(c) and "web0" in held(c)
-    assert "NOT IN SYNC" in c.ask("status").stdout and "since" in c.ask("status").stdout
+    reason = "entries are missing (100 %, the limit is 50 % within a minute): "
+    assert wait(lambda: reason in (text := held(c)) and "web0" in text), held(c)
+    c.ask_until(["NOT IN SYNC", "since"], "status")
     done = c.ask("restore", "www")
     assert done.returncode == 0 and "entries are back" in done.stdout, done.stderr
     assert count(a) == 601, "it is said when it is so"
@@ -114,13 +116,14 @@ def test_what_is_put_back_as_it_was_was_never_missed(braked: Cluster) -> None:
     before = snapshot(braked, b)
     aside = braked.place / "aside"
     aside.mkdir()
-    for name in ("a", "b"):
-        (a.tree / name).rename(aside / name)
+    with a.stopped():  # the first alone is few enough to pass
+        for name in ("a", "b"):
+            (a.tree / name).rename(aside / name)
     assert wait(lambda: all_held(braked))
     for name in ("a", "b"):
         (aside / name).rename(a.tree / name)
     assert wait(lambda: not any(map(held, braked.agents)))
-    assert "all files are back" in (a.place / "log").read_text()
+    assert wait(lambda: "all files are back" in (a.place / "log").read_text())
     braked.flush()
     assert all(is_as(agent.tree, before) for agent in braked.agents)
 
@@ -129,7 +132,7 @@ def test_what_is_put_back_as_it_was_was_never_missed(braked: Cluster) -> None:
 def test_approved_it_goes_everywhere_and_for_a_time_all_does(braked: Cluster) -> None:
     a, b, c = braked.agents
     empty(a.tree)
-    assert wait(lambda: all_held(braked))
+    assert wait(lambda: all_held(braked) and "(100 %" in held(b)), "an approval covers only what was found by then"
     assert b.ask("approve", str(b.tree)).returncode == 0
     assert wait(lambda: count(b) == count(c) == 0)
     for number in range(100):
@@ -147,16 +150,18 @@ def test_a_slow_deletion_that_is_held_comes_back_with_what_had_gone_before(brake
     a, b, _ = braked.agents
     before = snapshot(braked, b)
     files = sorted(path for path in a.tree.rglob("f*") if path.is_file())
-    for file in files[:40]:
+    for file in files[:19]:
         file.unlink()
         time.sleep(0.05)
-    empty(a.tree)
+    assert wait(lambda: count(b) == 601 - 19), "fewer than 20 pass at once"
+    with a.stopped():
+        empty(a.tree)
     assert wait(lambda: all_held(braked))
-    assert 601 - 20 < count(b) < 601
+    assert count(b) == 601 - 19
     done = a.ask("restore", "www")
     assert done.returncode == 0, done.stderr
     braked.flush()
-    worked = {str(file.parent.relative_to(a.tree)) for file in files[:40]}
+    worked = {str(file.parent.relative_to(a.tree)) for file in files[:19]}
     assert all(is_as(agent.tree, before, *worked) for agent in braked.agents)
 
 
@@ -244,7 +249,7 @@ def test_git_may_go_to_a_branch_that_has_nothing_in_common_once_a_user_has_said_
     assert a.ask("approve", "--for", "10m", "www").returncode == 0
     for branch in ("one~1", "two~1", "one~1"):
         git("checkout", branch)
-        assert a.ask("flush", "--timeout", "30").returncode == 0
+        assert a.ask("flush", "--all").returncode == 0
         assert count(b) == count(a) > 300
     made.flush()
     made.judge()
@@ -304,7 +309,7 @@ def test_an_unmounted_disk_is_held_and_ends_by_itself_or_is_filled_again(cluster
         made.flush()
         everywhere(unmount)
         assert wait(lambda: all_held(made))
-        assert "is its disk mounted?" in held(a)
+        assert wait(lambda: "is its disk mounted?" in held(a)), held(a)
         everywhere(mount)
         made.settle()
         everywhere(unmount)
