@@ -83,7 +83,8 @@ def test_all_that_file_systems_hold_arrives_and_changes(mixed: Cluster) -> None:
         (c / "many" / "new").write_text("one of very many")
         mixed.flush()
         judge(mixed)
-        told = mixed.agents[2].ask("why", "www:" + (DEEP + b"/file").decode())
+        everywhere = [f"{name}: has this version." for name in ("web0", "web1", "web2 (here)")]
+        told = mixed.agents[2].ask_until(everywhere, "why", "www:" + (DEEP + b"/file").decode())
         assert told.returncode == 0 and told.stdout.count("has this version.") == 3, told.stdout + told.stderr
     finally:
         os.close(deep)
@@ -112,8 +113,7 @@ def test_a_deep_path_that_waits_is_told_by_status_and_why(mixed: Cluster) -> Non
         edges.write(deep, "back", b"waits")
         path = (DEEP + b"/back").decode()
         assert wait(lambda: [one["path"] for one in (b.status() or {})["trees"][0]["failing"]] == [path])
-        told = c.ask("why", "www:" + path)
-        assert "web1: has an older version" in told.stdout and "Operation not permitted" in told.stdout
+        c.ask_until(["web1: has an older version", "Operation not permitted"], "why", "www:" + path)
     finally:
         subprocess.run(["chattr", "-i", "back"], cwd=f"/proc/self/fd/{there}", check=False)
         os.close(there)

@@ -25,12 +25,15 @@ def test_a_users_largest_files_end_no_agent_and_hold_up_nobody(cluster: Callable
     made.start()
     made.flush()
     first, second = made.agents
+    # Made outside of the tree: a scan between two steps would find files that are within the limits.
     for size in (9, 40):
-        with open(first.tree / f"huge{size}", "wb") as file:
+        with open(first.place / f"huge{size}", "wb") as file:
             file.truncate(size * TIB)
-    (first.tree / "bloated").write_text("x")
+    (first.place / "bloated").write_text("x")
     for number in range(300):
-        os.setxattr(first.tree / "bloated", f"user.{number}", bytes(1 << 16))
+        os.setxattr(first.place / "bloated", f"user.{number}", bytes(1 << 16))
+    for name in ("huge9", "huge40", "bloated"):
+        (first.place / name).rename(first.tree / name)
     (first.tree / "roots").write_text("by root")
     for again in range(2):
         assert wait(lambda: (second.tree / "huge9").exists() and (second.tree / "roots").exists())

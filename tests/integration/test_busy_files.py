@@ -65,7 +65,7 @@ def test_versions_of_a_busy_file_arrive_also_at_a_host_that_has_none(cluster: Ma
                 written = header(here)
                 assert wait(lambda written=written: there.exists() and header(there) > written, 120)
             written = header(here)
-            done = made.agents[0].ask("flush", "--timeout", "60", timeout=90)
+            done = made.agents[0].ask("flush", "--all")
             assert done.returncode == 0, done.stderr
             assert header(there) >= written
     made.flush()

@@ -44,7 +44,7 @@ def test_no_copy_ever_appears_in_the_tree_and_the_commands_work(place: Path) -> 
             agent.end()
         (sites[0] / "site").write_text("listen 81;\n")
         (sites[1] / "site").write_text("listen 82;\n")
-        os.utime(sites[0] / "site", (time.time() - 5,) * 2)
+        os.utime(sites[0] / "site", ((sites[1] / "site").stat().st_mtime - 5,) * 2)
         with ExitStack() as stack:
             watchers = [
                 stack.enter_context(closing(open_watcher(agent.tree, lambda _: False, "inotify")))

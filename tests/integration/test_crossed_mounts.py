@@ -38,6 +38,13 @@ def inside(agent: Agent, *words: str | Path) -> None:
     subprocess.run(["nsenter", "-t", str(agent.process.pid), "-m", *words], check=True)
 
 
+def unmount(agent: Agent, path: Path) -> None:
+    """Unmount among the agent's mounts. The file system is busy while the agent scans or checks it."""
+    assert agent.process is not None
+    command = ["nsenter", "-t", str(agent.process.pid), "-m", "umount", str(path)]
+    assert wait(lambda: subprocess.run(command, check=False).returncode == 0)
+
+
 def told(agent: Agent) -> str:
     """All that its status says; in JSON, as the table for people breaks lines."""
     return json.dumps(agent.status())
@@ -58,7 +65,7 @@ def test_a_mounted_file_system_is_in_sync_and_what_goes_with_it_is_not_deleted(
     assert (aside / "there").read_bytes() == (other.tree / "disk/there").read_bytes()
     assert not (other.tree / "disk/.l2sync").exists()
 
-    inside(one, "umount", one.tree / "disk")
+    unmount(one, one.tree / "disk")
     assert wait(lambda: "was mounted here" in told(one))
     (other.tree / "disk/meanwhile").write_text("made while it was away")
     (one.tree / "beside").write_text("all else goes on")
@@ -74,7 +81,7 @@ def test_a_mounted_file_system_is_in_sync_and_what_goes_with_it_is_not_deleted(
     cluster.flush()
     assert (other.tree / "disk/there").exists() and (other.tree / "disk/here").exists()
 
-    inside(one, "umount", one.tree / "disk")
+    unmount(one, one.tree / "disk")
     assert wait(lambda: "was mounted here" in told(one))
     said = one.ask("approve", "www:disk")
     assert said.returncode == 0 and "does not come back" in said.stdout, said.stderr

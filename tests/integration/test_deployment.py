@@ -26,19 +26,27 @@ events {{}}
 http {{ access_log off; server {{ listen 127.0.0.1:8080; root {tree}/current; }} }}
 """
 VISITOR = """
-import json, os, random, sys, time, urllib.request
+import json, os, random, socket, sys, time
 files, stop = int(sys.argv[1]), sys.argv[2]
-fetch = urllib.request.build_opener(urllib.request.ProxyHandler({})).open
+def fetch(number):  # without urllib, which takes several times the CPU time
+    with socket.socket() as server:
+        server.connect(("127.0.0.1", 8080))
+        server.sendall(f"GET /{number % 10}/{number}.html HTTP/1.0\\r\\n\\r\\n".encode())
+        head, _, page = server.makefile("rb").read().partition(b"\\r\\n\\r\\n")
+    if not head.startswith(b"HTTP/1.1 200 ") or not page.endswith(b" page %d\\n" % number):
+        raise OSError(head[:40] + page[:40])
+    return page
 served, failed = set(), []
 while True:
     last = os.path.exists(stop)
     for number in (files - 1, random.randrange(files)):
         try:
-            page = fetch(f"http://127.0.0.1:8080/{number % 10}/{number}.html", timeout=100).read()
-            served.add(page.split()[0].decode())
+            release = fetch(number).split()[0].decode()
+            if release not in served:
+                served.add(release)
+                open(f"{stop}.served-{release}", "w").close()
         except OSError as error:
             failed.append(f"{number}: {error}")
-    open(stop + ".begun", "w").close()
     if last:
         break
     time.sleep(0.005)
@@ -73,7 +81,8 @@ def serve(agent: Agent, files: int) -> subprocess.Popen:
     agent.host.popen([sys.executable, "-m", "l2sync.cli", "hooks", "--config", str(agent.config)])
     command = [sys.executable, "-c", VISITOR, str(files), str(agent.place / "stop")]
     visitor = agent.host.popen(command, stdout=subprocess.PIPE)
-    assert wait((agent.place / "stop.begun").exists)
+    assert wait((agent.place / "stop.served-1").exists)
+    assert wait(lambda: [hook["state"] for hook in (agent.status() or {}).get("hooks", ())] == ["ready"])
     return visitor
 
 
@@ -101,6 +110,7 @@ def test_no_request_fails_on_any_host_during_a_deployment(cluster) -> None:
     assert all(os.readlink(agent.tree / "current") == "releases/2" for agent in hosts.agents)
     for agent in hosts.agents:
         assert wait(lambda agent=agent: "reconfiguring" in (agent.place / "nginx/error.log").read_text())
+        assert wait((agent.place / "stop.served-2").exists)
 
     away.end()
     deploy(origin, 3, files, commands.replace("--all", ""))

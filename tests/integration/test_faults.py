@@ -45,7 +45,7 @@ def test_what_one_file_does_to_the_agent_holds_up_no_other_and_is_told(cluster: 
     for name in ("raises", "beside it"):
         (sick.tree / name).write_text("x")
     assert wait(lambda: (sound.tree / "beside it").exists())
-    assert "int too big" in reasons(sick)
+    assert wait(lambda: "int too big" in reasons(sick)), reasons(sick)
     flushed = sick.ask("flush", "--timeout", "1")
     assert flushed.returncode == 3 and "int too big" in flushed.stderr
     (sick.tree / "raises").unlink()
@@ -71,7 +71,8 @@ def test_a_tree_that_kills_the_agent_at_each_start_is_left_alone_until_a_user_sa
         start(sick)
     (other / "meanwhile").write_text("x")
     assert wait(lambda: (sound.place / "other/meanwhile").exists())
-    assert "killed 3 times in a row while it scanned it" in reasons(sick) and "l2sync approve www" in reasons(sick)
+    assert wait(lambda: "killed 3 times in a row while it scanned it" in reasons(sick)), reasons(sick)
+    assert "l2sync approve www" in reasons(sick)
     (sick.tree / "kills").unlink()
     assert sick.ask("approve", "www").returncode == 0
     (sick.tree / "healed").write_text("x")

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from l2sync.testing.agents import Agent, Cluster, wait
+from l2sync.testing.agents import Agent, Cluster, times, wait
 from l2sync.testing.file_systems import KINDS, fill, mounted
 
 pytestmark = [pytest.mark.root, pytest.mark.slow]
@@ -39,6 +39,11 @@ def paused(agent: Agent) -> str:
     return str((told or {"trees": [{}]})["trees"][0].get("paused_reason") or "")
 
 
+def when_not_busy(*command: str | Path) -> None:
+    """Run a command that fails while the agent has a file open, as in a scan or a health check."""
+    assert wait(lambda: subprocess.run(command, check=False).returncode == 0)
+
+
 def converged(cluster: Cluster) -> None:
     cluster.flush()
     cluster.judge()
@@ -57,8 +62,7 @@ def test_every_kind_of_file_system_gives_to_every_other(field: Cluster) -> None:
     for agent in field.agents:
         (agent.tree / f"of{(agent.number + 1) % 4}/d0").rename(agent.tree / f"moved{agent.number}")
     converged(field)
-    found = [path.relative_to(field.agents[0].tree) for path in field.agents[0].tree.rglob("f*")]
-    assert len([path for path in found if path.parts[0] != ".l2sync"]) == 120
+    assert sum(Path(path).name.startswith("f") for path in times(field.agents[0].tree)) == 120
 
 
 @pytest.mark.parametrize("number", [0, 2], ids=["ext4", "btrfs"])
@@ -79,7 +83,7 @@ def test_a_full_disk_pauses_its_tree_alone_and_catches_up_with_room(field: Clust
 def test_a_file_system_remounted_read_only_pauses_and_goes_on_when_writable(field: Cluster) -> None:
     one, other = field.agents[0], field.agents[1]
     disk = one.tree.parent
-    subprocess.run(["mount", "-o", "remount,ro", disk], check=True)
+    when_not_busy("mount", "-o", "remount,ro", disk)
     (other.tree / "meanwhile").write_text("written while it was read-only")
     assert wait(lambda: "read-only" in paused(one))
     subprocess.run(["mount", "-o", "remount,rw", disk], check=True)
@@ -99,7 +103,7 @@ def test_a_root_unmounted_and_mounted_again_deletes_nothing_anywhere(field: Clus
     found = subprocess.run(["findmnt", "-no", "SOURCE", disk], check=True, capture_output=True, text=True)
     (one.tree / "kept").write_text("before")
     converged(field)
-    before = {path.relative_to(other.tree) for path in other.tree.rglob("*")}
+    before = {*times(other.tree)}
     inside(one, "umount", "-l", disk)
     inside(one, "mkdir", one.tree)  # what a start script may leave at a mount point
     assert wait(lambda: "is its disk mounted?" in paused(one))
@@ -107,7 +111,7 @@ def test_a_root_unmounted_and_mounted_again_deletes_nothing_anywhere(field: Clus
     inside(one, "rmdir", one.tree)
     inside(one, "mount", found.stdout.strip(), disk)
     converged(field)
-    assert {path.relative_to(other.tree) for path in other.tree.rglob("*")} >= before
+    assert times(other.tree).keys() >= before and (other.tree / ".l2sync/id").exists()
     assert (one.tree / "meanwhile too").exists() and (one.tree / "kept").read_text() == "before"
 
 
@@ -124,6 +128,7 @@ def test_a_file_system_mounted_within_the_tree_is_not_part_of_it(field: Cluster)
     assert wait(lambda: (other.tree / "within/beside").exists())
     assert not (other.tree / "within/below/inside").exists()
     assert (other.tree / "within/below/file").read_text() == "of the tree", "what it hides is not deleted"
-    inside(one, "umount", below)
+    assert one.process is not None
+    when_not_busy("nsenter", "-t", str(one.process.pid), "-m", "umount", below)
     converged(field)
     assert (below / "file").exists() and (below / "later").exists()

@@ -36,8 +36,8 @@ def test_a_reader_on_another_host_costs_a_live_database_no_commit(cluster: Calla
         hosts.settle()
         assert rows(b.tree / "shop.db") == 1
         assert wait(lambda: says(b, "open for writing on web0, so changes wait: shop.db, shop.db-shm, shop.db-wal"))
-        assert says(a, "open for writing here, so changes wait: shop.db, shop.db-shm, shop.db-wal")
-        assert "open for writing" in b.ask("why", str(b.tree / "shop.db-wal")).stdout
+        assert wait(lambda: says(a, "open for writing here, so changes wait: shop.db, shop.db-shm, shop.db-wal"))
+        b.ask_until(["open for writing"], "why", str(b.tree / "shop.db-wal"))
         flushed = b.ask("flush", "--timeout", "1")
         assert flushed.returncode != 0
         assert "shop.db-wal" in flushed.stderr

@@ -47,10 +47,9 @@ def test_work_goes_on_under_a_flood_of_junk_from_spoofed_addresses(cluster: Make
         (agent.tree / f"small{number}").write_text("written under the flood")
     assert wait(lambda: all(arrived(agent, len(made.agents)) for agent in made.agents))
     assert flood.poll() is None
-    counted = [told["counters"] for told in (agent.status() for agent in made.agents) if told is not None]
     # What bears the first's session its own filter drops.
-    assert all(counters["bad_forged"] > 100 for counters in counted[1:])
-    assert all(counters["replayed"] > 100 for counters in counted[1:])
+    assert wait(lambda: all(counted(agent, "bad_forged") > 100 for agent in made.agents[1:]))
+    assert wait(lambda: all(counted(agent, "replayed") > 100 for agent in made.agents[1:]))
     for agent, held in zip(made.agents, before, strict=True):
         assert memory(agent) < held + MOST_MIB
         told = agent.status()
@@ -60,6 +59,12 @@ def test_work_goes_on_under_a_flood_of_junk_from_spoofed_addresses(cluster: Make
     flood.wait(60)
     made.flush()
     made.judge()
+
+
+def counted(agent: Agent, counter: str) -> int:
+    told = agent.status()
+    assert told is not None
+    return int(told["counters"].get(counter, 0))
 
 
 def arrived(agent: Agent, hosts: int) -> bool:

@@ -45,13 +45,14 @@ def test_a_growing_log_arrives_and_flush_answers(cluster: Make) -> None:
     with written(here):
         for _ in range(3):
             size = here.stat().st_size
-            done = made.agents[0].ask("flush", "--timeout", "60", timeout=90)
+            done = made.agents[0].ask("flush", "--all")
             assert done.returncode == 0, done.stderr
             assert there.stat().st_size >= size, "what was there when it was asked for has arrived"
             with here.open("rb") as ours, there.open("rb") as theirs:
                 ours.seek(30 << 20)
                 theirs.seek(30 << 20)
-                assert ours.read().startswith(theirs.read())
+                arrived = theirs.read()  # first, since both files grow
+                assert ours.read().startswith(arrived)
     made.flush()
     made.judge()
 

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from l2sync.testing.agents import Agent, Cluster
+from l2sync.testing.agents import PATIENCE_S, Agent, Cluster
 
 pytestmark = [pytest.mark.root, pytest.mark.slow]
 GIT = ["git", "-c", "user.name=A", "-c", "user.email=a@b", "-c", "init.defaultBranch=main", "-c", "safe.directory=*"]
@@ -64,12 +64,12 @@ def test_a_database_that_is_written_while_it_is_read(cluster: Cluster) -> None:
     done = threading.Event()
 
     def read() -> None:
-        base = sqlite3.connect(writer)
-        while not done.is_set():
+        base = sqlite3.connect(writer, timeout=PATIENCE_S)
+        while not done.wait(0.001):
             base.execute("SELECT count(*) FROM item").fetchone()
         base.close()
 
-    base = sqlite3.connect(writer)
+    base = sqlite3.connect(writer, timeout=PATIENCE_S)
     base.execute("CREATE TABLE item(number INTEGER PRIMARY KEY, text)")
     base.commit()
     thread = threading.Thread(target=read)

@@ -83,13 +83,14 @@ def test_owners_are_matched_by_name(cluster: Callable[[int], Cluster]) -> None:
     for agent in (a, b):
         configure(agent, BY_NAME)
     start(a)
-    assert wait(lambda: "group 4242 has no name" in told(a))
+    assert wait(lambda: "group 4242 has no name" in told(a) and a.status()["trees"][0]["state"] != "scanning")
     write(b.tree / "key", "one", 2001, 105)
     preview = b.host.run(with_accounts(b, "join", "--preview", "www"), capture_output=True, text=True)
     assert "owner ann:mail here, ann:cert there" in preview.stdout, preview
     (b.tree / "key").unlink()
     start(b)
     assert wait(lambda: "there is no user 'eve'" in told(b) and owner(b.tree / "shared") is not None)
+    assert wait(lambda: (b.tree / "key").exists() and {ACCESS, DEFAULT} <= {*os.listxattr(b.tree / "shared")})
     assert owner(b.tree / "key") == (2001, 110)
     assert [os.getxattr(b.tree / "shared", kind) for kind in (ACCESS, DEFAULT)] == [acl(2001, 110), acl(110, 105)]
     assert owner(b.tree / "of-eve") is owner(b.tree / "nameless") is None

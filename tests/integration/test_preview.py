@@ -7,12 +7,14 @@ import os
 import shutil
 import subprocess
 import sys
+import time
 from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
-from l2sync.testing.agents import Agent, Cluster
+from l2sync.base.wakeups import Wake
+from l2sync.testing.agents import Agent, Cluster, wait
 
 pytestmark = [pytest.mark.root, pytest.mark.slow]
 Make = Callable[[int], Cluster]
@@ -52,18 +54,35 @@ def test_it_tells_what_then_happens_and_changes_nothing_on_any_host(cluster: Mak
     hosts = [agent.place for agent in made.agents]
     # What agents that run write by themselves is none of the trees and indexes: who was here, the log, the changes.
     kept = ("tree", "state/trees", "state/nodes.json")
-    before = [everything(host / part) for host in hosts for part in kept if (host / part).exists()]
+
+    def snapshot() -> list[dict[str, tuple[int, ...]]]:
+        return [everything(host / part) for host in hosts for part in kept if (host / part).exists()]
+
+    def at_rest() -> bool:
+        earlier = snapshot()
+        time.sleep(Wake.HOUSEKEEPING.delay_s)  # the longest that an agent defers work
+        return snapshot() == earlier
+
+    assert wait(at_rest)
+    before = snapshot()
     told = preview(new, "www")
     assert told.returncode == 0, told.stderr
-    data = json.loads(preview(new, "www", "--json").stdout)
-    assert [everything(host / part) for host in hosts for part in kept if (host / part).exists()] == before
+    data = {}
+
+    def both_answer() -> bool:
+        """A preview waits for further hosts for only half a second after the first."""
+        data.update(json.loads(preview(new, "www", "--json").stdout))
+        return data["answered"] == ["web0", "web1"]
+
+    assert wait(both_answer), data
+    assert snapshot() == before
     assert not (new.place / "state").exists() and not (new.tree / ".l2sync").exists()
     status = first.status()
     assert status is not None and status["in_sync"] and [peer["name"] for peer in status["peers"]] == ["web1"]
 
     assert "    both/other\n        theirs wins: " in told.stdout and "Nothing was changed" in told.stdout
     assert (data["only_here"], data["only_there"]) == (["only2"], ["only0"])
-    assert data["answered"] == ["web0", "web1"] and data["equal"] == 2
+    assert data["equal"] == 2
     (other,) = [one for one in data["differing"] if one["path"]]
     assert (other["path"], other["winner"], other["copy"]) == ("both/other", "there", True)
 

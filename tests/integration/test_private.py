@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import shutil
-import signal
 import subprocess
 from collections.abc import Callable
 from pathlib import Path
@@ -59,9 +58,9 @@ def test_a_user_who_renames_it_stops_neither_this_host_nor_the_others(cluster: M
     inode = private.stat().st_ino
     assert as_user("mv", private, a.tree / "x") == 0
     go_on(made, 1)
-    a.process.send_signal(signal.SIGSTOP)  # or it may put the directory back between these two
-    assert as_user("mv", private, a.tree / "y") == as_user("mkdir", "-m", "0777", private) == 0
-    a.process.send_signal(signal.SIGCONT)
+    assert wait(private.exists)
+    with a.stopped():  # or it may put the directory back between these two
+        assert as_user("mv", private, a.tree / "y") == as_user("mkdir", "-m", "0777", private) == 0
     go_on(made, 2)
     assert private.stat().st_ino == inode and private.stat().st_uid == 0
     assert a.end() == 0
@@ -72,7 +71,8 @@ def test_a_user_who_renames_it_stops_neither_this_host_nor_the_others(cluster: M
     assert sorted(os.listdir(made.agents[1].tree)) == [".l2sync", "d", "y", "z"], "what the user has made himself"
     assert not any((agent.tree / name / "id").exists() for agent in made.agents for name in "yz")
     assert wait(lambda: "private_directory_restored" in (a.place / "log").read_text())
-    shutil.rmtree(private)
+    with a.stopped():  # or it may refill the directory before that is removed
+        shutil.rmtree(private)
     go_on(made, 4)
 
 

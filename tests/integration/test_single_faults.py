@@ -62,15 +62,14 @@ def test_what_one_host_cannot_put_in_place_waits_alone_and_heals(mounted: Cluste
     (a.tree / "huge").write_bytes(os.urandom(60 << 20))
     assert wait(lambda: failing(b).keys() == {"fixed", "huge"})
     assert failing(b)["fixed"] == "Operation not permitted" and failing(b)["huge"].startswith("no space for it")
-    assert (b.tree / "free").read_text() == "newer" and (b.tree / "fixed").read_text() == "old"
+    assert wait(lambda: (b.tree / "free").read_text() == "newer") and (b.tree / "fixed").read_text() == "old"
     assert wait(lambda: (c.tree / "huge").exists() and (c.tree / "fixed").read_text() == "newer")
-    told = c.ask("why", "www:fixed")
-    assert told.returncode == 1
-    assert "web1: has an older version" in told.stdout and "Operation not permitted (next try in" in told.stdout
-    assert "web0: has this version." in told.stdout and "web2 (here): has this version." in told.stdout
+    expected = ["web1: has an older version", "Operation not permitted (next try in"]
+    expected += ["web0: has this version.", "web2 (here): has this version."]
+    assert c.ask_until(expected, "why", "www:fixed").returncode == 1
     assert wait(lambda: below(a, "web1") == ["fixed", "huge"])
     (c.tree / "later").write_text("goes on")
-    assert wait(lambda: (b.tree / "later").exists() and (a.tree / "later").exists(), 30)
+    assert wait(lambda: (b.tree / "later").exists() and (a.tree / "later").exists())
     subprocess.run(["chattr", "-i", b.tree / "fixed"], check=True)
     os.unlink(a.tree / "huge")
     mounted.settle()
@@ -87,16 +86,16 @@ def test_a_file_that_its_host_cannot_read_waits_alone_and_heals(cluster: Make, t
     bad.write_text("old")
     made.flush()
     assert a.process is not None
-    process = Path(f"/proc/{a.process.pid}/status")
+    threads = Path(f"/proc/{a.process.pid}/task")
     inject = ["strace", "-f", "-qq", "-p", str(a.process.pid), "-o", str(tmp_path / "trace")]
     inject += ["-P", str(bad), "-e", "trace=pread64,read", "-e", "inject=pread64,read:error=EIO"]
     tracer = subprocess.Popen(inject)
     try:
-        assert wait(lambda: "TracerPid:\t0" not in process.read_text())
+        assert wait(lambda: all("TracerPid:\t0" not in (one / "status").read_text() for one in threads.iterdir()))
         bad.write_text("newer")
         (a.tree / "good").write_text("new")
         assert wait(lambda: failing(a) == {"bad": "Input/output error"})
-        assert wait(lambda: (b.tree / "good").exists(), 30) and (b.tree / "bad").read_text() == "old"
+        assert wait(lambda: (b.tree / "good").exists()) and (b.tree / "bad").read_text() == "old"
     finally:
         tracer.terminate()
         tracer.wait(60)
@@ -116,10 +115,10 @@ def test_asking_why_of_what_is_gone_ignored_or_outside(cluster: Make) -> None:
     made.flush()
     (a.tree / "x.swp").write_text("not for others")
     os.mkfifo(b.tree / "pipe")
-    gone = a.ask("why", str(a.tree / "gone"))
+    gone = a.ask("why", str(a.tree / "gone"), "--timeout", "60")
     assert gone.returncode == 0 and "It was deleted on web1" in gone.stdout
     assert "ignored by *.swp in .l2syncignore" in a.ask("why", "www:x.swp").stdout
-    assert "It is a FIFO there" in a.ask("why", "www:pipe").stdout
+    a.ask_until(["It is a FIFO there"], "why", "www:pipe")
     outside = a.ask("why", "/etc/passwd")
     assert outside.returncode == 64 and "in none of the trees" in outside.stderr
     private = a.ask("why", str(a.tree / ".l2sync/id"))

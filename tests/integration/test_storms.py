@@ -42,9 +42,8 @@ def segment(cluster: Cluster) -> dict[str, object]:
 def test_a_tree_arrives_by_another_way_where_broadcast_is_throttled_and_status_says_so(cluster: Cluster) -> None:
     cluster.lab.throttle(broadcast=64)
     copy_files(cluster, 1)
-    told = segment(cluster)
-    assert told["way"] == "multicast"
-    assert "broadcast is throttled" in str(told["suspects"])
+    assert wait(lambda: segment(cluster)["way"] == "multicast"), segment(cluster)
+    assert "broadcast is throttled" in str(segment(cluster)["suspects"])
     shown = " ".join(cluster.agents[0].ask("status", "--verbose").stdout.split())
     assert "frames to all nodes: multicast" in shown and "storm control?" in shown
 

@@ -34,10 +34,11 @@ def test_a_tree_that_is_not_privileged_takes_no_set_id_bit_and_nothing_of_roots(
     configured(b, "privileged = false")
     made.start()
     made.flush()
-    tool = a.tree / "tool"
+    tool = a.place / "tool"  # outside of the tree: between chown and chmod, it is a file that anybody takes
     tool.write_text("#!/bin/sh\n")
     os.chown(tool, USER, USER)
     tool.chmod(0o4755)
+    tool = tool.rename(a.tree / "tool")
     (a.tree / "roots").write_text("root's")
     plain = a.tree / "plain"
     plain.write_text("anybody's")

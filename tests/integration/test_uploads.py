@@ -28,10 +28,11 @@ def test_a_peer_never_has_a_part_of_an_upload_while_a_log_grows_there(tmp_path: 
                 assert not copy.exists()
             # And status, why and flush name the file
             waits = "www: 1 file waits until its writer closes it: uploads/film"
+            assert wait(lambda: waits in str(origin.status()))
             status = origin.status()
             assert status is not None and not status["in_sync"] and any(waits in one for one in status["reasons"])
             assert status["trees"][0]["pending"] >= 1
-            assert "It is still open for writing" in peer.ask("why", str(copy)).stdout
+            peer.ask_until(["It is still open for writing"], "why", str(copy))
             flushed = origin.ask("flush", "--timeout", "0.5")
             assert flushed.returncode != 0 and waits in flushed.stderr
         # When it is closed, it arrives whole

@@ -41,8 +41,8 @@ def change(agent: Agent, text: str) -> None:
 
 
 def deliver(agent: Agent) -> None:
-    """Wait until the other one has all that is on disk here."""
-    done = agent.ask("flush", "--timeout", "60", timeout=90)
+    """Wait until the other one has all that is on disk here, also if a stall takes it offline."""
+    done = agent.ask("flush", "--all")
     assert done.returncode == 0, done.stderr
 
 
@@ -101,4 +101,4 @@ def test_they_outlive_a_killed_agent_and_one_is_told_what_there_is_not(pair: Clu
     ]:
         done = b.ask(*words)
         assert done.returncode == 1 and text in done.stderr, done
-    assert os.listdir(b.tree / ".l2sync" / "staging") == []
+    assert wait(lambda: os.listdir(b.tree / ".l2sync" / "staging") == [])
