@@ -104,10 +104,11 @@ class HookWorker:
             return
         self._schedule.take(told, trio.current_time())
         self._trouble = ""
-        if self.info.state == "waiting":
-            self._show(state="failing" if self._schedule.failures else "ready")
         if self._noted is None or abs((self._schedule.position or 0) - self._noted) >= _FAR:
             await self._note()
+        # Only now: a new hook that is killed before its position is durable misses what has happened since.
+        if self.info.state == "waiting":
+            self._show(state="failing" if self._schedule.failures else "ready")
 
     async def _run(self) -> None:
         work = self._schedule.work
