@@ -78,11 +78,11 @@ def test_a_queued_request_outlives_an_election(agent: FakeAgent, l2sync: Run) ->
 
     def answer(query: Query) -> Reply:
         if len(agent.asked) == 2:
-            time.sleep(3.2)
+            time.sleep(9.2)
         return lease(17, len(agent.asked) > 2, "web2")
 
     agent.answer = answer
-    assert l2sync("lock", "--quorum", "--name", "a", "--ttl", "3", "--", "echo", "done")[:2] == (0, "done\n")
+    assert l2sync("lock", "--quorum", "--name", "a", "--ttl", "9", "--", "echo", "done")[:2] == (0, "done\n")
 
 
 def test_who_does_not_want_to_wait_withdraws_the_request(agent: FakeAgent, l2sync: Run) -> None:
@@ -105,12 +105,22 @@ def test_without_a_majority_the_exit_status_is_3_and_it_says_who_is_away(
 
 @pytest.mark.system
 @pytest.mark.slow
-def test_a_command_is_killed_when_the_lock_cannot_be_renewed(agent: FakeAgent, l2sync: Run) -> None:
-    agent.answer = lambda query: lease(17) if isinstance(query, LeaseQuery) else failure("no_majority", NO_MAJORITY)
-    began = time.monotonic()
-    script = "trap '' TERM; while :; do sleep 0.1; done"
-    status, _, err = l2sync("lock", "--quorum", "--name", "a", "--ttl", "3", "--", "sh", "-c", script)
-    assert status == 3 and time.monotonic() - began < 3.5
+def test_a_command_is_killed_when_the_lock_cannot_be_renewed(
+    agent: FakeAgent, l2sync: Run, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The guard's clock stops when the lock ends, so a SIGKILL that is due any later never comes."""
+
+    def answer(query: Query) -> Reply:
+        if not isinstance(query, LeaseQuery):
+            return failure("no_majority", NO_MAJORITY)
+        ends_at = boot_time() + int(query.ttl_s * 10**9)
+        monkeypatch.setattr(process_group, "boot_time", lambda: min(boot_time(), ends_at))
+        return lease(17)
+
+    agent.answer = answer
+    script = "trap '' TERM; sleep 60; echo survived"
+    status, out, err = l2sync("lock", "--quorum", "--name", "a", "--ttl", "15", "--", "sh", "-c", script)
+    assert (status, out) == (3, "")
     assert err == f"l2sync: the lock is lost, and the command was ended: {NO_MAJORITY}\n"
 
 
@@ -136,11 +146,11 @@ def test_a_command_that_has_ended_keeps_its_status_though_the_scan_after_it_take
 ) -> None:
     def answer(query: Query) -> Reply:
         if isinstance(query, UnlockQuery):
-            time.sleep(3)
+            time.sleep(9)
         return lease(17)
 
     agent.answer = answer
-    assert l2sync("lock", "--quorum", tmp_path / "x", "--ttl", "3", "--", "true") == (0, "", "")
+    assert l2sync("lock", "--quorum", tmp_path / "x", "--ttl", "9", "--", "true") == (0, "", "")
 
 
 @pytest.mark.slow

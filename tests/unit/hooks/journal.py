@@ -14,13 +14,14 @@ from l2sync.schema.status import HookInfo
 
 
 class JournalAgent:
-    """Keeps ``most`` events. ``hooks``: what was told of the hooks last."""
+    """Keeps ``most`` events. ``hooks``: what was told of the hooks last. ``reports``: all that was told."""
 
     def __init__(self, path: Path, most: int = 1000) -> None:
         self.path, self.most = path, most
         self.events: list[Event] = []
         self.last = 0
         self.hooks: tuple[HookInfo, ...] = ()
+        self.reports: list[HookInfo] = []
         self._changed = threading.Condition()
         self._connections: set[socket.socket] = set()
         self.start()
@@ -70,6 +71,7 @@ class JournalAgent:
                 if isinstance(query, SubscribeQuery):
                     connection.sendall(encode_line(success(self._tell(query))))
                 elif isinstance(query, HooksQuery):
+                    self.reports += query.hooks
                     self.hooks = query.hooks
                 else:
                     connection.sendall(encode_line(failure("bad_request", "this agent knows events only")))

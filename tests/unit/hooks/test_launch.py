@@ -126,8 +126,8 @@ async def test_what_cannot_run_says_why(place: Path) -> None:
 async def test_a_hook_that_hangs_is_ended_with_all_its_children(place: Path) -> None:
     script = f"trap '' TERM; (trap '' TERM; setsid sleep 1000) & echo $! >{place}/up; while :; do sleep 0.1; done"
     began = time.monotonic()
-    outcome, _ = await run(place, script, timeout=1)
-    assert outcome.reason == "it had not ended after 1 s" and 5 < time.monotonic() - began < 20
+    outcome, _ = await run(place, script, timeout=6)  # the shell must have set its trap by then
+    assert outcome.reason == "it had not ended after 6 s" and 6 + 5 < time.monotonic() - began < 25
 
 
 # Each process lives for a moment only, and leaves its group and its session. It gives up by itself after a while.

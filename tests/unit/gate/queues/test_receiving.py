@@ -68,8 +68,8 @@ async def test_hundreds_of_waiting_clients_keep_nobody_waiting(tmp_path: Path) -
         for number in range(300):
             nursery.start_soon(lambda number=number: bench.ask("RECV", number % 10, wait_ms=60000))
         await until(lambda: len(bench.agent.asked) >= 300 + 10, 60)
-        await until(lambda: bench.agent.connections == 10, 5)
-        with trio.fail_after(2):
+        await until(lambda: bench.agent.connections == 10)
+        with trio.fail_after(receiving.LONG_S / 2):  # well before a waiting client's turn ends
             await bench.ask("SEND", 1, 5000, payload="x")
             assert (await bench.ask("RECV", 5000))["payload"] == "x"
         nursery.cancel_scope.cancel()

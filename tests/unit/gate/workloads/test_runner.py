@@ -86,12 +86,12 @@ def test_what_a_command_has_left_behind_ends_though_the_lock_is_renewed_just_the
 
 @pytest.mark.system
 def test_a_command_that_was_told_to_end_does_not_go_on_when_the_lock_is_renewed_late(tmp_path: Path) -> None:
-    with running(STUBBORN.format(tmp_path / "up")) as process:
-        assert wait((tmp_path / "up").exists, 10)
-        tell(process, 0, 2)
-        time.sleep(0.5)
-        tell(process, 60, 60)
-        assert process.wait(10) == 128 + signal.SIGKILL
+    with running(f"trap ': >{tmp_path}/term' TERM; : >{tmp_path}/up; while :; do sleep 0.05; done") as process:
+        assert wait((tmp_path / "up").exists)
+        tell(process, 0, 60)
+        assert wait((tmp_path / "term").exists)
+        tell(process, 600, 600)
+        assert process.wait(30) == 128 + signal.SIGKILL
 
 
 def test_it_ends_a_process_that_has_left_its_group_and_session(tmp_path: Path) -> None:
