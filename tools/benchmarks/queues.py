@@ -144,7 +144,9 @@ def _receive(broker: Broker, member: int, begin: Any, told: Connection, seconds:
 
 def load(lab: Lab, broker: Broker, seconds: float, pause: float) -> Figures:
     """Let all clients work, each in a process of its own. Raises OSError if a message is lost."""
-    begin = _fork.Barrier(2 * _CLIENTS + 1)
+    # The barrier takes the time, because this process may wake up long after the clients.
+    began = _fork.RawValue("d")
+    begin = _fork.Barrier(2 * _CLIENTS + 1, lambda: setattr(began, "value", time.monotonic()))
 
     def start(work: Callable[..., None], number: int) -> Connection:
         """Start a process. It inherits the host's network."""
@@ -158,14 +160,14 @@ def load(lab: Lab, broker: Broker, seconds: float, pause: float) -> Figures:
     senders = [start(_send, number) for number in range(_CLIENTS)]
     receivers = [start(_receive, number + 1) for number in range(_CLIENTS)]
     begin.wait(60)
-    began, before = time.monotonic(), _cpu(broker)
+    before = _cpu(broker)
     found = Figures()
     for one in senders:
         found.sends += one.recv()
     for one in receivers:
         times, last = one.recv()
         found.deliveries += times
-        found.seconds = max(found.seconds, last - began)
+        found.seconds = max(found.seconds, last - began.value)
     found.cpu = _cpu(broker) - before
     if len(found.sends) != len(found.deliveries):
         raise OSError(f"{len(found.sends)} messages were sent, and {len(found.deliveries)} were delivered")
