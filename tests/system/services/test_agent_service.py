@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import mmap
 import os
@@ -10,7 +11,6 @@ import signal
 import socket
 import subprocess
 import sys
-import time
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import Any
@@ -21,6 +21,7 @@ from l2sync.agent.control.client import Client, NoAgent, RequestFailed
 from l2sync.agent.host.key_file import write_key
 from l2sync.agent.host.systemd import Notifier
 from l2sync.schema.requests import ChangesTold, FlushQuery, LogQuery, ReloadQuery, StatusQuery, VersionsQuery
+from l2sync.testing.agents import PATIENCE_S, wait
 from l2sync.testing.lab import Host, Lab
 
 pytestmark = [
@@ -56,15 +57,30 @@ class Agent:
     def end(self, number: int = signal.SIGTERM) -> int:
         assert self.process is not None
         self.process.send_signal(number)
-        return self.process.wait(10)
+        return self.process.wait(PATIENCE_S)
 
     def status(self) -> dict[str, Any]:
         with Client(self.socket) as client:
             found: dict[str, Any] = client.ask(StatusQuery(), dict)
             return found
 
+    def session(self) -> str | None:
+        try:
+            return self.status()["node"]["session"]
+        except (NoAgent, RequestFailed):
+            return None
+
+    def put(self, name: str, text: str) -> None:
+        """Write a file atomically, so that the agent sees exactly one version."""
+        (aside := self.tree.with_name("aside")).write_text(text)
+        aside.rename(self.tree / name)
+
+    def records(self) -> list[dict[str, Any]]:
+        """The complete lines of the log."""
+        return [json.loads(line) for line in self.log.read_bytes().split(b"\n")[:-1]]
+
     def events(self) -> list[str]:
-        return [json.loads(line)["event"] for line in self.log.read_text().splitlines()]
+        return [record["event"] for record in self.records()]
 
     def in_sync_with(self, others: int) -> bool:
         try:
@@ -74,15 +90,12 @@ class Agent:
         return bool(found["in_sync"]) and sum(p["state"] == "online" for p in found["peers"]) == others
 
 
-def until(true: Callable[[], object], seconds: float = 20) -> None:
-    end = time.monotonic() + seconds
-    while not true():
-        assert time.monotonic() < end, "waited in vain"
-        time.sleep(0.02)
+def until(true: Callable[[], bool]) -> None:
+    assert wait(true), "waited in vain"
 
 
-@pytest.fixture
-def pair(tmp_path: Path) -> Iterator[tuple[Agent, Agent]]:
+@contextlib.contextmanager
+def two_in_sync(tmp_path: Path) -> Iterator[tuple[Agent, Agent]]:
     key = tmp_path / "key"
     write_key(key)
     with Lab(2) as lab:
@@ -93,41 +106,57 @@ def pair(tmp_path: Path) -> Iterator[tuple[Agent, Agent]]:
         yield one, other
 
 
-def test_a_change_travels_and_a_flush_says_when_it_has_arrived(pair: tuple[Agent, Agent]):
-    one, other = pair
+@pytest.fixture
+def pair(tmp_path: Path) -> Iterator[tuple[Agent, Agent]]:
+    with two_in_sync(tmp_path) as agents:
+        yield agents
+
+
+@pytest.fixture(scope="module")
+def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Agent, Agent]]:
+    """A pair for tests that change nothing but files of their own."""
+    with two_in_sync(tmp_path_factory.mktemp("shared")) as agents:
+        yield agents
+
+
+def test_a_change_travels_and_a_flush_says_when_it_has_arrived(shared: tuple[Agent, Agent]):
+    one, other = shared
     (one.tree / "file").write_text("hello")
     with Client(one.socket) as client:
-        assert "1 of 1 other node" in client.request(FlushQuery(None, 10)).text
+        assert "1 of 1 other node" in client.request(FlushQuery(None, PATIENCE_S)).text
     assert (other.tree / "file").read_text() == "hello"
 
 
-def test_a_flush_has_also_what_the_kernel_reports_to_nobody(pair: tuple[Agent, Agent]):
+def test_a_flush_has_also_what_the_kernel_reports_to_nobody(shared: tuple[Agent, Agent]):
     """Given a file that a program has mapped, when it writes there and goes on, then a flush brings it."""
-    one, other = pair
-    (one.tree / "file").write_text("before")
+    one, other = shared
+    (one.tree / "mapped").write_text("before")
     with Client(one.socket) as client:
-        client.request(FlushQuery(None, 10))  # while the file is new, it would wait for its close
-    with Client(one.socket) as client, open(one.tree / "file", "r+b") as file, mmap.mmap(file.fileno(), 0) as mapped:
+        client.request(FlushQuery(None, PATIENCE_S))  # while the file is new, it would wait for its close
+    with Client(one.socket) as client, open(one.tree / "mapped", "r+b") as file, mmap.mmap(file.fileno(), 0) as mapped:
         mapped[:] = b"mapped"
-        client.request(FlushQuery(None, 10))
-        assert (other.tree / "file").read_text() == "mapped"
+        client.request(FlushQuery(None, PATIENCE_S))
+        assert (other.tree / "mapped").read_text() == "mapped"
 
 
-def test_each_node_can_tell_who_changed_what(pair: tuple[Agent, Agent]):
-    one, _ = pair
-    (one.tree / "file").write_text("hello")
+def test_each_node_can_tell_who_changed_what(shared: tuple[Agent, Agent]):
+    one, _ = shared
+    one.put("logged", "hello")
     with Client(one.socket) as client:
-        client.request(FlushQuery(None, 10))
-    for agent in pair:
+        client.request(FlushQuery(None, PATIENCE_S))
+    for agent in shared:
         with Client(agent.socket) as client:
-            (told,) = [c for c in client.ask(LogQuery("t"), ChangesTold).changes if c.path == b"file"]
+            (told,) = [c for c in client.ask(LogQuery("t"), ChangesTold).changes if c.path == b"logged"]
         assert (told.what, told.author, told.here) == ("added", one.socket.parent.name, agent is one)
 
 
 def test_an_orderly_end_says_goodbye_and_exits_with_zero(pair: tuple[Agent, Agent]):
     one, other = pair
     assert one.end() == 0
-    until(lambda: other.in_sync_with(0), 2)
+    until(lambda: other.in_sync_with(0))
+    until(
+        lambda: any(said["event"] == "peer_offline" and said["reason"] == "shutting down" for said in other.records())
+    )
     assert "stopping" in one.events() and not one.socket.exists()
 
 
@@ -137,7 +166,8 @@ def test_what_changed_while_an_agent_was_killed_is_made_up_for(pair: tuple[Agent
     (one.tree / "offline").write_text("1")
     (other.tree / "online").write_text("2")
     one.start()
-    until(lambda: one.in_sync_with(1) and other.in_sync_with(1) and (other.tree / "offline").exists())
+    until(lambda: (other.tree / "offline").exists() and (one.tree / "online").exists())
+    until(lambda: one.in_sync_with(1) and other.in_sync_with(1))
     assert (one.tree / "online").read_text() == "2"
 
 
@@ -148,7 +178,7 @@ def test_a_reload_takes_up_another_tree_and_refuses_nonsense(pair: tuple[Agent, 
     one.config.write_text(good + "nonsense = 1\n")
     one.process.send_signal(signal.SIGHUP)
     until(lambda: "not_reloaded" in one.events())
-    assert one.in_sync_with(1)
+    until(lambda: one.in_sync_with(1))
     for agent in pair:
         assert agent.process is not None
         more = agent.tree.parent / "more"
@@ -176,18 +206,18 @@ def test_options_of_a_tree_change_without_another_session(pair: tuple[Agent, Age
 
     def flush() -> None:
         with Client(one.socket) as client:
-            client.request(FlushQuery(None, 20))
+            client.request(FlushQuery(None, PATIENCE_S))
 
     before = [agent.status()["node"]["session"] for agent in pair]
     reloaded(pair, ignore=["*.tmp"], settle_ms=0, rescan_s=600, tombstone_days=30)
     (one.tree / "a.tmp").write_text("not told")
-    (one.tree / "file").write_text("first")
+    one.put("file", "first")
     flush()
     assert (other.tree / "file").exists() and not (other.tree / "a.tmp").exists()
 
     reloaded(pair, keep_versions_days=1, max_delete_percent=100)
     until(lambda: (other.tree / "a.tmp").exists())
-    (one.tree / "file").write_text("second")
+    one.put("file", "second")
     for number in range(60):
         (one.tree / f"{number}").write_text("")
     flush()
@@ -200,12 +230,12 @@ def test_options_of_a_tree_change_without_another_session(pair: tuple[Agent, Age
     assert [agent.status()["node"]["session"] for agent in pair] == before
 
     reloaded([one], direction="receive")
+    assert wait(lambda: one.session() not in (None, before[0])), "this needs another start"
     until(lambda: one.in_sync_with(1))
-    assert one.status()["node"]["session"] != before[0], "this needs another start"
 
 
-def test_a_second_agent_is_refused(pair: tuple[Agent, Agent]):
-    one, _ = pair
+def test_a_second_agent_is_refused(shared: tuple[Agent, Agent]):
+    one, _ = shared
     command = [sys.executable, "-m", "l2sync.cli", "run", "--config", str(one.config)]
     done = one.host.run(command, capture_output=True, text=True)
     assert done.returncode == 78 and "another agent" in done.stderr and "Traceback" not in done.stderr
@@ -236,7 +266,7 @@ def test_a_card_gets_another_address_while_all_goes_on(pair: tuple[Agent, Agent]
     for number, (here, there) in enumerate((pair, pair[::-1])):
         (here.tree / f"file{number}").write_bytes(os.urandom(200_000))
         with Client(here.socket) as client:
-            assert "1 of 1 other node" in client.request(FlushQuery(None, 20)).text
+            assert "1 of 1 other node" in client.request(FlushQuery(None, PATIENCE_S)).text
         assert (there.tree / f"file{number}").read_bytes() == (here.tree / f"file{number}").read_bytes()
 
 
@@ -246,9 +276,10 @@ def test_systemd_hears_of_readiness_life_and_end(tmp_path: Path):
     told: list[str] = []
     with Lab(1) as lab, socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
         manager.bind(str(tmp_path / "notify"))
-        manager.settimeout(10)
+        manager.settimeout(PATIENCE_S)
         agent = Agent(lab.hosts[0], tmp_path / "web0", key)
-        agent.start(NOTIFY_SOCKET=str(tmp_path / "notify"), WATCHDOG_USEC="400000")
+        # The socket may queue only ten datagrams: faster heartbeats would crowd out others while this process stalls.
+        agent.start(NOTIFY_SOCKET=str(tmp_path / "notify"), WATCHDOG_USEC="4000000")
 
         def hear(word: str) -> None:
             while not any(word in one for one in told):
@@ -260,8 +291,9 @@ def test_systemd_hears_of_readiness_life_and_end(tmp_path: Path):
         assert agent.process is not None
         agent.process.send_signal(signal.SIGHUP)
         hear("RELOADING=1")
-        assert agent.end() == 0
+        agent.process.terminate()
         hear("STOPPING=1")
+        assert agent.process.wait(PATIENCE_S) == 0
 
 
 @pytest.mark.parametrize("abstract", [False, True])
@@ -271,7 +303,7 @@ def test_a_status_is_one_line_whatever_is_in_it(
     place = f"\0{tmp_path}/notify" if abstract else f"{tmp_path}/notify"
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
         manager.bind(place)
-        manager.settimeout(10)
+        manager.settimeout(PATIENCE_S)
         monkeypatch.setenv("NOTIFY_SOCKET", place.replace("\0", "@"))
         notifier = Notifier()
         notifier.status("held: a\nMAINPID=1\r\x1b[2J\udcff")
@@ -289,5 +321,5 @@ def test_a_socket_that_cannot_be_made_is_told_in_one_line(tmp_path: Path):
         agent.socket.write_text("not a socket")
         agent.start()
         assert agent.process is not None
-        assert agent.process.wait(10) == 78
+        assert agent.process.wait(PATIENCE_S) == 78
         assert "control_socket" in agent.log.read_text() and "Traceback" not in agent.log.read_text()

@@ -7,12 +7,12 @@ import shutil
 import signal
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 import pytest
 
 from l2sync.native import DATA_PATH
+from l2sync.testing.agents import PATIENCE_S, wait
 
 pytestmark = [
     pytest.mark.root,
@@ -48,7 +48,7 @@ def agents_up(pid: int) -> int:
 
 def test_it_proves_equality_and_leaves_nothing(source: Path) -> None:
     with start(source) as process:
-        output, _ = process.communicate(timeout=120)
+        output, _ = process.communicate(timeout=5 * PATIENCE_S)
     assert process.returncode == 0, output
     assert "EQUAL: 2 trees" in output
     assert f"the agents' data path: {DATA_PATH}\n" in output
@@ -59,12 +59,9 @@ def test_it_proves_equality_and_leaves_nothing(source: Path) -> None:
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 def test_breaking_it_off_leaves_nothing(source: Path, number: signal.Signals) -> None:
     with start(source) as process:
-        deadline = time.monotonic() + 20
-        while agents_up(process.pid) < 2 and time.monotonic() < deadline:
-            time.sleep(0.02)
-        assert agents_up(process.pid) == 2
+        assert wait(lambda: agents_up(process.pid) == 2)
         process.send_signal(number)
-        output, _ = process.communicate(timeout=30)
+        output, _ = process.communicate(timeout=PATIENCE_S)
     assert process.returncode == 128 + number, output
     assert "Traceback" not in output
     assert traces(process.pid) == []

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import shutil
 import socket
+import tempfile
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -20,6 +21,7 @@ from l2sync.link import GateLink, PacketLink, SegmentTap
 from l2sync.overlay import Reach
 from l2sync.overlay.sealed_frame import mark_crossed
 from l2sync.overlay.segment_port import PortFrame, Want
+from l2sync.testing.agents import PATIENCE_S
 from l2sync.testing.frames_client import FramesClient
 from l2sync.testing.lab import INTERFACE, Lab
 from tests.unit.agent.fakes import until
@@ -67,7 +69,7 @@ class Scene:
     async def client(self) -> FramesClient:
         """A client that gets all frames from now on."""
         client = FramesClient(self.path)
-        with trio.fail_after(20):
+        with trio.fail_after(PATIENCE_S):
             while not client.taken():  # the bridge hears the segment a moment after it was asked to
                 self.neighbour.send(self.marker.frame())
                 await trio.sleep(0.01)
@@ -78,7 +80,7 @@ class Scene:
         """All that has come, when all that was sent before must have come."""
         last, found = self.marker.frame(), list[PortFrame]()
         self.neighbour.send(last)
-        with trio.fail_after(20):
+        with trio.fail_after(PATIENCE_S):
             while not any(one.frame == last for one in found):
                 found += client.taken()
                 await trio.sleep(0.005)
@@ -88,7 +90,7 @@ class Scene:
         """What the neighbour and our node got, when all that the client has brought must have come."""
         last, there, here = self.marker.frame(), list[bytes](), list[bytes]()
         client.bring(last)
-        with trio.fail_after(20):
+        with trio.fail_after(PATIENCE_S):
             while mark_crossed(last) not in there or mark_crossed(last) not in here:
                 there += [frame for frame, _ in self.neighbour.receive()]
                 here += [frame for frame, _ in self.link.receive() + self.link.receive_unhurried()]
@@ -175,7 +177,7 @@ async def test_pings_cross_though_nobody_else_wakes_the_agent(lab: Lab, tmp_path
         gate = await scene.client()
         ping = Sealer(THEIRS).frame(kind=Kind.PING)
         scene.neighbour.send(ping)
-        found = await trio.to_thread.run_sync(lambda: gate.wait_for(lambda one: one.frame == ping))
+        found = await trio.to_thread.run_sync(lambda: gate.wait_for(lambda one: one.frame == ping, PATIENCE_S))
         assert found.reach is Reach.ALL
 
 
@@ -286,34 +288,42 @@ async def test_a_client_that_reads_nothing_holds_up_nothing(lab: Lab, tmp_path: 
         assert await scene.brought(gate) == ([mark_crossed(far)], [mark_crossed(far)])
 
 
-async def test_nobody_else_may_connect(lab: Lab, tmp_path: Path):
+@pytest.fixture
+def public() -> Iterator[Path]:
+    """A directory that every user can enter, unlike pytest's own."""
+    with tempfile.TemporaryDirectory(prefix="l2s-bridge-") as made:
+        os.chmod(made, 0o755)
+        yield Path(made)
+
+
+async def test_nobody_else_may_connect(lab: Lab, public: Path):
     # given a socket whose file anybody may use, as after a wrong chmod, and a user without rights
-    async with running(lab, tmp_path, group=4242) as scene:
-        for place in (tmp_path, *tmp_path.parents[:3]):
-            place.chmod(0o755)
+    async with running(lab, public, group=4242) as scene:
         scene.path.chmod(0o666)
 
-        def cut_off(user: int, group: int, groups: list[int]) -> bool:
-            """Whether a process with these rights is refused."""
+        def outcome(group: int, groups: list[int], seconds: float) -> str:
+            """What becomes of the connection of a process with these groups within this time."""
             child = os.fork()
             if not child:
-                os.setgroups(groups)
-                os.setresgid(group, group, group)
-                os.setresuid(user, user, user)
-                with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as client:
-                    client.connect(str(scene.path))
-                    client.settimeout(1)
-                    try:
-                        refused = client.recv(1) == b""
-                    except TimeoutError:
-                        refused = False
-                    os._exit(refused)
-            return bool(os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]))
+                code = 0
+                try:
+                    os.setgroups(groups)
+                    os.setresgid(group, group, group)
+                    os.setresuid(65534, 65534, 65534)
+                    with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as client:
+                        client.connect(str(scene.path))
+                        client.settimeout(seconds)
+                        code = int(client.recv(1) == b"")
+                except TimeoutError:
+                    code = 2
+                finally:
+                    os._exit(code)
+            return ("failed", "closed", "open")[os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])]
 
         # then it is refused, but for the group
-        assert await trio.to_thread.run_sync(cut_off, 65534, 65534, [65534])
-        assert not await trio.to_thread.run_sync(cut_off, 65534, 65534, [4242])
-        assert not await trio.to_thread.run_sync(cut_off, 65534, 4242, [])
+        assert await trio.to_thread.run_sync(outcome, 65534, [65534], PATIENCE_S) == "closed"
+        assert await trio.to_thread.run_sync(outcome, 65534, [4242], 1) == "open"
+        assert await trio.to_thread.run_sync(outcome, 4242, [], 1) == "open"
 
 
 async def test_forged_pings_do_not_make_a_real_one_wait_again_and_again(

@@ -39,8 +39,9 @@ CALLS = "%file,%desc"
 """strace's classes of calls that name a file or a descriptor: all that an application does to file systems."""
 NOT_OURS = ("mmap",)
 """The interpreter takes memory by it, now and then: whose the nth one is differs from run to run."""
-_READY, _GO = 0, 1
-_LIMIT_S = 30.0
+_PROBE = "getppid"
+"""The call that a child repeats until it shows in the trace. Being attached does not yet mean that calls are traced."""
+_LIMIT_S = 120.0
 
 
 class Thing(NamedTuple):
@@ -192,18 +193,19 @@ class Trial(NamedTuple):
 
 def trial(act: Callable[[], bool], trace: Path, injection: str | None = None) -> Trial:
     """Run ``act`` in a child under strace, which writes its calls to a file, with an injection."""
-    flags = mmap.mmap(-1, 2)
+    go = mmap.mmap(-1, 1)
+    trace.write_text("")
     child = os.fork()
     if child == 0:
-        _serve(flags, act)
-    words = ["strace", "-qq", "-o", str(trace), "-e", f"trace={CALLS}", "-p", str(child)]
+        _serve(go, act)
+    words = ["strace", "-qq", "-o", str(trace), "-e", f"trace={CALLS},{_PROBE}", "-p", str(child)]
     tracer = subprocess.Popen([*words, *(["-e", f"inject={injection}"] if injection else [])])
     try:
         end = time.monotonic() + _LIMIT_S
-        while "TracerPid:\t0\n" in Path(f"/proc/{child}/status").read_text() or not flags[_READY]:
+        while _PROBE not in trace.read_text():
             assert time.monotonic() < end and tracer.poll() is None, "strace did not attach"
             time.sleep(0.001)
-        flags[_GO] = 1
+        go[0] = 1
         code = os.waitstatus_to_exitcode(_wait(child, end))
     finally:
         tracer.wait(_LIMIT_S)
@@ -222,13 +224,13 @@ def _wait(child: int, end: float) -> int:
     return signal.SIGABRT
 
 
-def _serve(flags: mmap.mmap, act: Callable[[], bool]) -> None:
-    """The child: waits without a traced call, acts, ends."""
+def _serve(go: mmap.mmap, act: Callable[[], bool]) -> None:
+    """The child: waits without a counted call, acts, ends."""
     code = 70
     gc.disable()  # what it closes, and when, is not the act's
     try:
-        flags[_READY] = 1
-        while not flags[_GO]:
+        while not go[0]:
+            os.getppid()
             time.sleep(0.001)
         code = 0 if act() else 1
     except Paused:
@@ -354,7 +356,7 @@ def counted(trace: Path) -> list[Call]:
     for line in trace.read_text().splitlines():
         name = line.partition("(")[0]
         seen[name] += 1
-        if name not in NOT_OURS:
+        if name not in (*NOT_OURS, _PROBE):
             found.append(Call(name, seen[name]))
     return found
 

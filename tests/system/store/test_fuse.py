@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+import contextlib
 import ctypes
 import errno
 import os
 import struct
-import subprocess
 import threading
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -18,6 +18,7 @@ from l2sync.store import NotCrossed, Paused
 from l2sync.store.root import mounts
 from l2sync.store.watch.fanotify_watcher import FileSystemWatcher
 from l2sync.store.watch.inotify import InotifyWatcher
+from l2sync.testing.file_systems import mounted
 from l2sync.testing.replica import Replica
 
 pytestmark = [
@@ -27,6 +28,7 @@ pytestmark = [
 USER = 12345
 M = TreePath(b"m")
 _INIT = 26
+_MNT_FORCE, _MNT_DETACH = 1, 2
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
@@ -53,14 +55,18 @@ class Server:
             if kind == _INIT:
                 (ahead,) = struct.unpack_from("<I", request, 48)
                 answer = struct.pack("<IIIIHHIIHHI", 7, 31, ahead, 0, 12, 9, 4096, 1, 0, 0, 0) + bytes(28)
-                os.write(self._fd, struct.pack("<IiQ", 16 + len(answer), 0, number) + answer)
+                reply = struct.pack("<IiQ", 16 + len(answer), 0, number) + answer
             else:
                 self.asked.append(kind)
-                os.write(self._fd, struct.pack("<IiQ", 16, -errno.EIO, number))
+                reply = struct.pack("<IiQ", 16, -errno.EIO, number)
+            with contextlib.suppress(FileNotFoundError):  # `close` has aborted the request
+                os.write(self._fd, reply)
 
     def close(self) -> None:
         if self._fd >= 0:
-            subprocess.run(["umount", "-l", self.where], check=True)
+            # Force aborts the connection, which a mount namespace that was made meanwhile would keep alive.
+            if _libc.umount2(os.fsencode(self.where), _MNT_FORCE | _MNT_DETACH) != 0:
+                raise OSError(ctypes.get_errno(), "cannot unmount", self.where)
             self._thread.join()
             os.close(self._fd)
             self._fd = -1
@@ -171,13 +177,20 @@ def test_a_user_s_program_in_the_place_of_the_root_pauses_this_node_alone(shared
     assert b.store.health() is None
 
 
+@pytest.fixture
+def quiet(tmp_path: Path) -> Iterator[Path]:
+    """A file system of its own: fanotify reports what other tests do on a shared one, too."""
+    with mounted("tmpfs", tmp_path / "fs", tmp_path / "image", 16) as where:
+        yield where
+
+
 @pytest.mark.parametrize("kind", [InotifyWatcher, FileSystemWatcher])
-def test_watching_does_not_ask_it(tmp_path: Path, serve: Serve, kind: type[InotifyWatcher]) -> None:
-    (tmp_path / "m/d").mkdir(parents=True)
-    server = serve(tmp_path / "m")
-    watcher = kind(tmp_path)
+def test_watching_does_not_ask_it(quiet: Path, serve: Serve, kind: type[InotifyWatcher]) -> None:
+    (quiet / "m/d").mkdir(parents=True)
+    server = serve(quiet / "m")
+    watcher = kind(quiet)
     watcher.watch()
-    (tmp_path / "new").mkdir()
+    (quiet / "new").mkdir()
     assert b"new" in watcher.read().paths and server.asked == []
     watcher.close()
 

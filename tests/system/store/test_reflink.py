@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import random
+import subprocess
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
@@ -42,7 +43,7 @@ def overwrite(path: Path, offset: int, data: bytes) -> None:
 
 
 def free(b: Replica) -> int:
-    os.sync()
+    subprocess.run(["sync", "--file-system", b.root], check=True)
     found = os.statvfs(b.root)
     return found.f_bfree * found.f_bsize
 

@@ -6,6 +6,7 @@ import os
 import shutil
 import signal
 import socket
+import struct
 import subprocess
 import sys
 import threading
@@ -15,7 +16,7 @@ from pathlib import Path
 
 import pytest
 
-from l2sync.testing.agents import wait
+from l2sync.testing.agents import PATIENCE_S, wait
 from l2sync.testing.joined_lab import JoinedLab
 from l2sync.testing.lab import Host
 
@@ -39,7 +40,7 @@ def sockets(one: Host, other: Host) -> tuple[socket.socket, socket.socket]:
         with host.entered():
             made.append(socket.socket(socket.AF_INET, socket.SOCK_DGRAM))
         made[-1].bind((host.address, 7))
-        made[-1].settimeout(20)
+        made[-1].settimeout(PATIENCE_S)
     made[0].connect((other.address, 7))
     made[1].connect((one.address, 7))
     return made[0], made[1]
@@ -54,18 +55,23 @@ def test_a_packet_takes_the_delay_of_the_link_in_each_direction(lab: JoinedLab) 
     assert near.recv(9) == b"back" and time.monotonic() - begin >= 0.1
 
 
+def retransmissions(connection: socket.socket) -> int:
+    """tcpi_total_retrans. TCP repeats segments when the process that carries them stalls."""
+    return struct.unpack_from("I", connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 104), 100)[0]
+
+
 def test_the_link_has_its_rate_and_counts_its_bytes_in_each_direction(lab: JoinedLab) -> None:
     size = 1_000_000
     one, other = lab.hosts
     with other.entered():
         listening = socket.create_server((str(other.address), 9))
+    with one.entered():
+        sender = socket.create_connection((str(other.address), 9), timeout=PATIENCE_S)
     begin = time.monotonic()
 
     def send() -> None:
-        with one.entered():
-            sender = socket.create_connection((str(other.address), 9), timeout=60)
-        with sender:
-            sender.sendall(bytes(size))
+        sender.sendall(bytes(size))
+        sender.shutdown(socket.SHUT_WR)
 
     sending = threading.Thread(target=send)
     sending.start()
@@ -77,7 +83,7 @@ def test_the_link_has_its_rate_and_counts_its_bytes_in_each_direction(lab: Joine
     # A megabyte takes a second at 8 Mbit/s
     assert got == size and time.monotonic() - begin > 0.95
     (link,) = lab.links
-    assert size < link.sent_from(0) < 1.3 * size
+    assert size < link.sent_from(0) < 1.3 * size + 1500 * retransmissions(sender)
     assert 0 < link.sent_from(1) < 0.1 * size
 
 
@@ -96,7 +102,7 @@ def test_a_cut_link_drops_everything_until_it_is_mended(lab: JoinedLab) -> None:
         except TimeoutError:
             return False
 
-    assert wait(arrives, 20)
+    assert wait(arrives)
 
 
 def test_a_link_loses_packets_of_one_direction_alone(lab: JoinedLab) -> None:
@@ -118,7 +124,7 @@ def test_frames_stay_on_their_segment() -> None:
         raw.bind(("eth0", 0))
         before = [segment.traffic() for segment in lab.segments]
         raw.send(b"\xff" * 6 + raw.getsockname()[4] + b"\x88\xb5" + bytes(100))
-        assert wait(lambda: lab.segments[0].traffic()[1].received - before[0][1].received >= 114, 10)
+        assert wait(lambda: lab.segments[0].traffic()[1].received - before[0][1].received >= 114)
         assert lab.segments[1].traffic()[0].received == before[1][0].received
 
 
@@ -134,6 +140,6 @@ def test_nothing_is_left_when_the_program_is_killed() -> None:
         lines = subprocess.run(["ip", "netns", "pids", f"{name}-router"], capture_output=True, text=True, check=True)
         program.send_signal(signal.SIGKILL)
     # The lines end by themselves, and the next lab removes the namespaces
-    assert lines.stdout and wait(lambda: not Path("/proc", lines.stdout.strip()).exists(), 20)
+    assert lines.stdout and wait(lambda: not Path("/proc", lines.stdout.strip()).exists())
     with JoinedLab([1]):
         assert not list(Path("/run/netns").glob(f"{name}-*"))

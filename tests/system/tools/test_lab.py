@@ -14,7 +14,8 @@ from pathlib import Path
 
 import pytest
 
-from l2sync.testing.lab import INTERFACE, Host, Lab, LabError, sweep
+from l2sync.testing.agents import PATIENCE_S, wait
+from l2sync.testing.lab import INTERFACE, Host, Lab, LabError, command_output, sweep
 
 pytestmark = [
     pytest.mark.root,
@@ -27,16 +28,24 @@ needs_nft = pytest.mark.skipif(shutil.which("nft") is None, reason="needs nftabl
 ETHERTYPE = 0x88B5
 
 
-def namespaces(prefix: str) -> list[str]:
-    return sorted(path.name for path in Path("/run/netns").glob(f"{prefix}*"))
+def namespaces(lab: str) -> list[str]:
+    return sorted(path.name for path in Path("/run/netns").glob(f"{lab}-*"))
+
+
+def wait_for_link(host: Host) -> None:
+    """The kernel reacts to a carrier asynchronously, and drops frames until then."""
+    port = ["bridge", "-n", host.lab.bridge, "link", "show", "dev", host.port]
+    assert wait(lambda: "state forwarding" in command_output(port))
+    assert wait(lambda: "state UP" in command_output(["ip", "-n", host.namespace, "link", "show", INTERFACE]))
 
 
 def raw_socket(host: Host) -> socket.socket:
+    wait_for_link(host)
     with host.entered():
         raw = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(ETHERTYPE))
     raw.bind((INTERFACE, ETHERTYPE))
     raw.setsockopt(socket.SOL_SOCKET, 33, 4 << 20)  # SO_RCVBUFFORCE: all of a test's frames find room
-    raw.settimeout(0.5)
+    raw.settimeout(PATIENCE_S)
     return raw
 
 
@@ -72,10 +81,11 @@ def test_hosts_hear_each_other_and_nothing_is_left_afterwards() -> None:
 
 
 def test_only_our_own_frames_are_on_a_fresh_segment(lab: Lab) -> None:
-    raw = raw_socket(lab.hosts[0])
+    sender, *receivers = [raw_socket(host) for host in lab.hosts]
     before = lab.traffic()
-    broadcast(raw, bytes(100))
-    time.sleep(0.05)
+    broadcast(sender, bytes(100))
+    for raw in receivers:
+        raw.recv(2000)
     after = lab.traffic()
     assert after[0].sent - before[0].sent == 114
     assert [now.frames_received - then.frames_received for now, then in zip(after, before, strict=True)] == [0, 1, 1]
@@ -105,16 +115,13 @@ def test_what_runs_inside_ends_with_the_lab() -> None:
         daemon = int(answer.stdout)
         assert Path(f"/proc/{daemon}").exists()
     assert started.poll() is not None
-    deadline = time.monotonic() + 5
-    while is_running(daemon) and time.monotonic() < deadline:
-        time.sleep(0.01)
-    assert not is_running(daemon)
+    assert wait(lambda: not is_running(daemon))
 
 
 def is_running(pid: int) -> bool:
     try:
         state = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
-    except FileNotFoundError:
+    except (FileNotFoundError, ProcessLookupError):
         return False
     return state != "Z"
 
@@ -151,9 +158,11 @@ def test_what_a_killed_process_left_is_swept(child: subprocess.Popen[str]) -> No
     assert child.stdout is not None
     name = child.stdout.readline().strip()
     child.kill()
-    child.wait()
+    # Each new lab sweeps, also in other processes. They spare this one as long as its process is a zombie.
+    os.waitid(os.P_PID, child.pid, os.WEXITED | os.WNOWAIT)
     assert len(namespaces(name)) == 2
-    assert {found for found in sweep() if found.startswith(name)} == {f"{name}-bridge", f"{name}-h0"}
+    child.wait()
+    sweep()
     assert namespaces(name) == []
 
 
@@ -161,11 +170,13 @@ KEEPER = CHILD.replace("time.sleep(600)", "lab.keep()")
 
 
 def test_a_lab_that_is_kept_stays_until_asked_for() -> None:
-    done = subprocess.run([sys.executable, "-c", KEEPER], stdout=subprocess.PIPE, text=True, check=True, timeout=20)
+    done = subprocess.run(
+        [sys.executable, "-c", KEEPER], stdout=subprocess.PIPE, text=True, check=True, timeout=PATIENCE_S
+    )
     name = done.stdout.strip()
     sweep()
     assert len(namespaces(name)) == 2
-    assert f"{name}-h0" in sweep(kept=True)
+    assert {found for found in sweep(kept=True) if found.startswith(f"{name}-")} == {f"{name}-bridge", f"{name}-h0"}
     assert namespaces(name) == []
 
 
@@ -181,6 +192,7 @@ def test_a_host_without_cable_hears_nothing_until_it_is_plugged_in_again(lab: La
     broadcast(sender, b"lost")
     assert other.recv(2000).endswith(b"lost")
     lab.hosts[1].plug_cable()
+    wait_for_link(lab.hosts[1])
     broadcast(sender, b"heard")
     assert receiver.recv(2000).endswith(b"heard")
 
@@ -208,7 +220,6 @@ def test_losing_all_of_another_protocol_spares_ours(lab: Lab) -> None:
 
 def test_a_shaped_port_passes_what_its_rate_allows(lab: Lab) -> None:
     sender, receiver, _ = [raw_socket(host) for host in lab.hosts]
-    receiver.settimeout(2)
     lab.shape(10)
     begin = time.monotonic()
     for _ in range(200):  # 2.4 Mbit, of which the bucket lets some through at once

@@ -13,6 +13,8 @@ from typing import Any
 
 import pytest
 
+from l2sync.testing.agents import PATIENCE_S, wait
+
 ROOT = Path(__file__).resolve().parents[3]
 BENCH = [sys.executable, str(ROOT / "tools/bench")]
 SMALL = ["--receivers", "2", "--scale", "0.005", "--json"]
@@ -33,7 +35,7 @@ def bench(tmp_path: Path, *arguments: str) -> tuple[int, list[dict[str, Any]]]:
     """The exit status, and the results; the working directory is empty afterwards."""
     command = [*BENCH, *arguments, *SMALL, "--workdir", str(tmp_path)]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
-        out, error = process.communicate(timeout=120)
+        out, error = process.communicate(timeout=5 * PATIENCE_S)
     assert process.returncode in (0, 1), error
     assert not list(tmp_path.iterdir())
     assert not namespaces(process.pid)
@@ -51,7 +53,8 @@ def test_copies_by_rsync_cost_a_transmission_for_each_receiver(tmp_path: Path) -
 
 
 def test_sweeps_show_each_step_and_what_became_of_it(tmp_path: Path) -> None:
-    status, results = bench(tmp_path, "receivers", "slow", "--peers", "rsync", "--counts", "1,2")
+    # At this rate the slow receiver takes over 5 s longer than the other one, so a stall does not change their order.
+    status, results = bench(tmp_path, "receivers", "slow", "--peers", "rsync", "--counts", "1,2", "--rate", "15")
     assert status == 0
     assert [result["label"] for result in results] == ["1 receivers", "2 receivers", "all even", "one slow"]
     assert results[1]["sender_bytes"] > 1.8 * results[0]["sender_bytes"]
@@ -96,9 +99,12 @@ def test_a_tool_that_is_not_installed_or_fails_is_a_result_and_ends_nothing_else
 def test_ending_it_in_the_middle_leaves_nothing_behind(tmp_path: Path, number: signal.Signals) -> None:
     command = [*BENCH, "big", "--peers", "rsync", "--rate", "0.1", "--receivers", "1", "--workdir", str(tmp_path)]
     with subprocess.Popen(command, stderr=subprocess.DEVNULL, stdout=subprocess.DEVNULL) as process:
-        while not list(tmp_path.rglob("rsyncd.conf")):
-            assert process.poll() is None
+        # Unlike rglob, os.walk passes over directories that vanish.
+        assert wait(
+            lambda: process.poll() is not None or any("rsyncd.conf" in files for *_, files in os.walk(tmp_path))
+        )
+        assert process.poll() is None
         process.send_signal(number)
-        assert process.wait(timeout=60) != 0
+        assert process.wait(timeout=PATIENCE_S) != 0
     assert not list(tmp_path.iterdir())
     assert not namespaces(process.pid)
