@@ -19,8 +19,8 @@ from l2sync.testing.lab import Host
 # What the browser would ask the internet for by itself.
 _QUIET = ["--disable-quic", "--disable-background-networking", "--disable-component-update", "--disable-sync"]
 PAGE = "http://127.0.0.1:10000/"
-_PATIENCE_MS = 120_000
-expect.set_options(timeout=_PATIENCE_MS)
+PATIENCE_MS = 120_000
+expect.set_options(timeout=PATIENCE_MS)
 
 
 class Gate:
@@ -67,7 +67,7 @@ def watched_page(opened: Browser, dark: bool = False, width: int = 1280) -> Iter
     scheme = "dark" if dark else "light"
     context = opened.new_context(viewport={"width": width, "height": 900}, color_scheme=scheme, reduced_motion="reduce")
     tab, faults = context.new_page(), list[str]()
-    tab.set_default_timeout(_PATIENCE_MS)
+    tab.set_default_timeout(PATIENCE_MS)
     tab.on("pageerror", lambda error: faults.append(f"{error}\n{error.stack}"))
     tab.on("console", lambda said: faults.append(said.text) if "Content Security Policy" in said.text else None)
     tab.on("dialog", lambda dialog: faults.append(f"a script has run: {dialog.message}"))
@@ -80,7 +80,8 @@ def watched_page(opened: Browser, dark: bool = False, width: int = 1280) -> Iter
 
 def assert_usable_by_all(tab: Page) -> None:
     """Check the page with axe-core: names, roles, contrast, order."""
-    found = Axe().run(tab)
+    # To load axe-core takes longer than to run it, so a page gets it only once.
+    found = (Axe(axe_script="null") if tab.evaluate("'axe' in window") else Axe()).run(tab)
     assert found.violations_count == 0, found.generate_report()
 
 

@@ -39,7 +39,7 @@ def opened(host: Host) -> Iterator[Browser]:
 @pytest.fixture
 def tab(agent: ScriptedAgent, opened: Browser) -> Iterator[Page]:
     """Given a new tab."""
-    agent.asked.clear()
+    agent.reset()
     with watched_page(opened) as made:
         yield made
 

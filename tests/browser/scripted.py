@@ -34,6 +34,10 @@ class ScriptedAgent:
 
     def __init__(self, socket: Path) -> None:
         self.socket = socket
+        self.reset()
+
+    def reset(self) -> None:
+        """Forget all answers and requests of earlier tests."""
         self.answers: dict[type, object] = {
             StatusQuery: Status(),
             LogQuery: ChangesTold(()),

@@ -21,6 +21,7 @@ from l2sync.schema.requests import (
     success,
 )
 from l2sync.schema.status import FailureInfo, RefusalInfo
+from l2sync.testing.agents import wait
 from tests.unit.cli import screens
 
 from .browsing import PAGE
@@ -61,6 +62,7 @@ def test_an_answer_that_comes_late_does_not_replace_a_newer_one(agent: ScriptedA
     www = replace(screens.WWW, conflicts=0)
     agent.tell(now(screens.status((screens.WEB2, screens.WEB3), (www, screens.CONF))))
     expect(tab.get_by_role("link", name="Conflicts").locator(".count")).to_have_count(0)
+    assert wait(lambda: tab.evaluate("true") and bool(late))  # route handlers run only during calls of Playwright
     tab.wait_for_timeout(1000)
     late[0].fulfill(json=[{"tree": "www", "path": "old", "path_base64": "b2xk", "size": 1, "mtime_ns": 1}])
     tab.wait_for_timeout(1000)
@@ -161,7 +163,8 @@ def test_long_names_do_not_make_the_page_wider_than_a_phone(agent: ScriptedAgent
     wide = {}
     for view in ("overview", "conflicts", f"find/www:{LONG}"):
         tab.goto(f"{PAGE}#{view}")
-        tab.wait_for_timeout(1000)
+        expect(tab.locator("nav [aria-current=page]")).to_have_attribute("href", f"#{view.partition('/')[0]}")
+        expect(tab.get_by_text("Asking ")).to_have_count(0)
         wide[view[:9]] = tab.evaluate("document.documentElement.scrollWidth - innerWidth")
     tab.goto(f"{PAGE}#conflicts")
     tab.get_by_role("button", name="Keep the version of web2").click()
@@ -174,5 +177,5 @@ def test_a_path_in_the_address_may_have_any_character(agent: ScriptedAgent, tab:
     agent.answers[WhyQuery] = failure("outside", "there is no such file")
     tab.goto(f"{PAGE}#find/www:a+b&c#d/%ff")
     expect(tab.get_by_role("heading", level=2, name="Find a file")).to_be_visible()
-    tab.wait_for_timeout(1000)
+    expect(tab.get_by_text("there is no such file")).to_be_visible()
     assert [one.where.word for one in agent.asked if isinstance(one, WhyQuery)] == [b"www:a+b&c#d/\xff"]

@@ -16,7 +16,7 @@ from l2sync.schema.requests import DecideQuery, success
 from l2sync.schema.status import ExcludedInfo, FailureInfo, RefusalInfo, Status
 from tests.unit.cli import screens
 
-from .browsing import PAGE, assert_usable_by_all, watched_page
+from .browsing import PAGE, PATIENCE_MS, assert_usable_by_all, watched_page
 from .scripted import ScriptedAgent, as_of_now
 
 pytestmark = [pytest.mark.slow, pytest.mark.root]
@@ -105,6 +105,7 @@ def test_the_browser_refuses_to_make_markup_or_scripts_of_text(
     agent: ScriptedAgent, opened: Browser, attack: str
 ) -> None:
     tab = opened.new_page()
+    tab.set_default_timeout(PATIENCE_MS)
     tab.goto(PAGE)
     tab.get_by_role("heading", level=1).wait_for()
     code = f"() => {{ try {{ {attack}; return 'done'; }} catch (error) {{ return error.name; }} }}"
@@ -149,8 +150,10 @@ def test_a_held_deletion_is_approved_by_keyboard_alone(agent: ScriptedAgent, tab
     assert_usable_by_all(tab)
     tab.keyboard.press("Escape")
     expect(approve).to_be_focused()
+    tab.evaluate("new Promise(requestAnimationFrame)")  # the dialog's close event comes with the next frame
     assert agent.asked == []
     tab.keyboard.press("Enter")
+    expect(tab.get_by_role("dialog")).to_be_visible()
     tab.keyboard.press("Tab")
     tab.keyboard.press("Enter")
     expect(tab.get_by_text("conf: approved on web1")).to_be_visible()
@@ -160,6 +163,7 @@ def test_a_held_deletion_is_approved_by_keyboard_alone(agent: ScriptedAgent, tab
 
 def test_queues_tell_what_waits_and_what_has_failed(agent: ScriptedAgent, tab: Page) -> None:
     at = int(time.time())
+    tab.add_init_script(f"Date.now = () => {at * 1000}")
     queues = (
         QueueInfo(100, "mails"),
         QueueInfo(101, "builds", waiting=1, held=2, oldest=at - 90),
@@ -171,7 +175,7 @@ def test_queues_tell_what_waits_and_what_has_failed(agent: ScriptedAgent, tab: P
     expect(rows).to_have_text(
         [
             re.compile("120.*3 messages wait, 1 message failed.*oldest: 2 h.*l2sync queue recv --dead 120"),
-            re.compile(r"builds.*1 message waits, 2 messages being worked on.*oldest: 9\d s"),
+            re.compile("builds.*1 message waits, 2 messages being worked on.*oldest: 90 s"),
             re.compile("mails.*empty"),
         ]
     )
@@ -192,7 +196,6 @@ def test_a_segment_that_is_not_joined_stands_out_with_the_remedy(agent: Scripted
         ]
     )
     assert_usable_by_all(tab)
-    del agent.answers[SegmentsQuery]
 
 
 def test_events_tell_what_has_happened_without_a_click(agent: ScriptedAgent, tab: Page) -> None:
@@ -204,5 +207,9 @@ def test_events_tell_what_has_happened_without_a_click(agent: ScriptedAgent, tab
     expect(rows).to_have_text([re.compile("web3 is offline")])
     later = Event(8, at, "peer", "web3 is online", subject="web3", state="online")
     batch = Event(9, at, "batch", "www: index.html has changed", "www", paths=(b"index.html",))
-    agent.answers[SubscribeQuery] = lambda query: EventsTold((later, batch) if query.after == 7 else (), 9)
+    # The page shows nothing before the gate has asked for events, so the gate follows from 7 at the latest.
+    journal = (before, later, batch)
+    agent.answers[SubscribeQuery] = lambda query: EventsTold(
+        tuple(one for one in journal if query.after is not None and one.number > query.after), 9
+    )
     expect(rows).to_have_text([re.compile("web3 is online"), re.compile("web3 is offline")])
