@@ -74,5 +74,6 @@ def pair(hosts: Hosts) -> tuple[Machine, Machine]:
             scp(line, one, other)
         else:
             other.do(line)
-    one.until("l2sync status", "IN SYNC with 1")  # a flush before they have met says that nobody is here
+    for host in (one, other):
+        host.until("l2sync status", "IN SYNC with 1")  # a flush before they have met says that nobody is here
     return one, other

@@ -9,7 +9,7 @@ import shutil
 import signal
 import subprocess
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from l2sync.testing.agents import PATIENCE_S, wait
@@ -103,11 +103,19 @@ class Machine:
         """Run lines of the manual, with this host's network for those that install packages; returns their output."""
         return "".join(self.do(line, network=bool(_DOWNLOADS.search(line)), cwd=cwd) for line in lines)
 
+    def poll(
+        self, line: str, wanted: Callable[[subprocess.CompletedProcess[str]], bool], seconds: float = PATIENCE_S
+    ) -> None:
+        """Repeat a line until its result is as wanted. The pauses grow, because many lines start an interpreter."""
+        end, pause = time.monotonic() + seconds, 0.1
+        while not wanted(done := self.run(line)):
+            assert time.monotonic() < end, f"{self.name}: {line}\nexit {done.returncode}\n{done.stdout}{done.stderr}"
+            time.sleep(pause)
+            pause = min(2 * pause, 1.0)
+
     def until(self, line: str, text: str, seconds: float = PATIENCE_S) -> None:
         """Wait until what a line prints has this in it."""
-        if not wait(lambda: text in (done := self.run(line)).stdout + done.stderr, seconds):
-            done = self.run(line)
-            raise AssertionError(f"{self.name}: {line}: no {text!r} in:\n{done.stdout}{done.stderr}")
+        self.poll(line, lambda done: text in done.stdout + done.stderr, seconds)
 
     def halt(self) -> None:
         """Shut it down, in good order if it can."""

@@ -7,8 +7,6 @@ from collections.abc import Iterator
 
 import pytest
 
-from l2sync.testing.agents import wait
-
 from .conftest import Hosts, scp
 from .machine import INTERFACE, Machine
 from .pages import ROOT
@@ -38,7 +36,8 @@ def stable_lines(output: str) -> set[str]:
 
 def check(host: Machine, command: str, shown: str) -> None:
     if command.startswith(POLLED):
-        wait(lambda: stable_lines(shown) <= stable_lines(host.run(command).stdout))
+        host.poll(command, lambda done: done.returncode == 0 and stable_lines(shown) <= stable_lines(done.stdout))
+        return
     output = host.do(command)
     assert stable_lines(shown) <= stable_lines(output), f"{command}\n{output}"
 

@@ -25,7 +25,8 @@ def configuration_is_put_back(pair: tuple[Machine, Machine]) -> Iterator[None]:
 
 def test_three_lines_reload_a_service_when_a_tree_has_changed(pair: tuple[Machine, Machine]) -> None:
     web, other = pair
-    assert "ActiveState=inactive" in (told := web.do(STATE)) and "Result=success" in told, "there is nothing to do"
+    web.until(STATE, "ActiveState=inactive")
+    assert "Result=success" in web.do(STATE), "there is nothing to do"
     web.do(f'printf "{SITE}" >/etc/systemd/system/site.service && systemctl start site')
     web.do(f'printf \'[[hook]]\\ntree = "www"\\nrun = ["systemctl", "reload", "site"]\\n\' >>{CONFIG}')
     assert web.run("l2sync check").stderr == ""
@@ -45,4 +46,4 @@ def test_three_lines_reload_a_service_when_a_tree_has_changed(pair: tuple[Machin
     web.until("l2sync status", "has failed: it has ended with status")
     web.do(f"sed -i '/^\\[\\[hook/,$d' {CONFIG} && l2sync reload")
     web.until(STATE, "ActiveState=inactive")
-    assert "hook" not in web.do("l2sync status")
+    web.poll("l2sync status", lambda done: done.returncode == 0 and "hook" not in done.stdout)

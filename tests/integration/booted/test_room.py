@@ -9,6 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from l2sync.testing.agents import wait
+
 from .machine import Room
 from .pages import ROOT
 
@@ -42,7 +44,8 @@ def test_a_run_that_was_killed_is_cleaned_up_by_the_next() -> None:
     others.mkdir()
     try:
         with Room() as room:
-            assert left(name) == [] and others.exists()
+            assert wait(lambda: left(name) == []), left(name)  # killed processes take a moment to exit
+            assert others.exists()
         assert left(room.lab.name) == []
     finally:
         others.rmdir()

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import time
+
 import pytest
 
 from .machine import INTERFACE, Machine
@@ -36,7 +38,7 @@ def test_an_interface_that_is_down_at_the_boot_holds_nobody_up(pair: Pair) -> No
 def test_an_interface_may_be_absent_for_a_while(pair: Pair) -> None:
     late, _ = pair
     late.do(f"ip link set {INTERFACE} down && ip link set {INTERFACE} name lan0 && systemctl restart l2sync")
-    assert "waiting for the interface" in late.do(STATUS)
+    late.until(STATUS, "waiting for the interface")
     check = late.run("l2sync check")
     assert check.returncode == 1 and "Ethernet interfaces here: lan0" in check.stderr
     late.do(f"ip link set lan0 name {INTERFACE} && ip link set {INTERFACE} up")
@@ -47,7 +49,7 @@ def test_a_reload_fails_where_the_file_is_wrong_and_all_goes_on(pair: Pair) -> N
     web, _ = pair
     web.do(f"cp {CONFIG} /root/good && echo nonsense = 1 >>{CONFIG}")
     assert web.run("systemctl reload l2sync").returncode == 1
-    assert "tree[1].nonsense: this key is unknown" in web.do("journalctl -u l2sync -n 5")
+    web.until("journalctl -u l2sync -n 5", "tree[1].nonsense: this key is unknown")
     in_step(pair)
     assert web.run("systemctl restart l2sync").returncode == 1
     assert "ActiveState=failed" in (told := web.do(STATUS)) and "ExecMainStatus=78" in told, "it is not tried again"
@@ -71,7 +73,7 @@ def test_an_orderly_end_is_told_to_the_others_and_to_systemd(pair: Pair) -> None
     web.do("systemctl stop l2sync")
     assert "Result=success" in web.do(STATUS)
     other.until(STATUS, "StatusText=ALONE")
-    assert "web1 is offline: shutting down" in other.do("journalctl -u l2sync -n 20"), "it need not be missed first"
+    other.until("journalctl -u l2sync -n 20", "web1 is offline: shutting down")  # it need not be missed first
     web.do("systemctl start l2sync")
     other.until(STATUS, "StatusText=IN SYNC with 1 of 1 node")
     in_step(pair)
@@ -98,9 +100,11 @@ def test_a_disk_that_is_unmounted_under_a_tree_deletes_nothing(pair: Pair) -> No
 def test_an_agent_that_hangs_is_started_anew(pair: Pair) -> None:
     web, _ = pair
     web.do("mkdir -p /run/systemd/system/l2sync.service.d")
-    web.do("printf '[Service]\\nWatchdogSec=3\\n' >/run/systemd/system/l2sync.service.d/soon.conf")
+    web.do("printf '[Service]\\nWatchdogSec=12\\n' >/run/systemd/system/l2sync.service.d/soon.conf")
     web.do("systemctl daemon-reload && systemctl restart l2sync")
+    overdue = time.monotonic() + 13
     in_step(pair)
+    time.sleep(max(0.0, overdue - time.monotonic()))
     assert "NRestarts=0" in web.do(STATUS), "it says in time that it lives"
     web.do("systemctl kill --signal=STOP l2sync")
     web.until(STATUS, "NRestarts=1")
