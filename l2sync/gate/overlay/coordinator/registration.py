@@ -13,7 +13,7 @@ from l2sync.base.held_lock import HeldLock
 from l2sync.gate.workloads.runner import boot_time
 
 from .base import Place, View
-from .registry import Found, Registry, Unavailable, extended, segments_of, with_own
+from .registry import Candidate, Found, Registry, Unavailable, extended, segments_of, with_own
 
 SECOND = 1_000_000_000
 _CANDIDATES = 3
@@ -93,6 +93,10 @@ class _Host:
         """Report what is known, if it has changed."""
         held, segments = self._held, segments_of(self._found)
         if held is not None:
+            # If no look succeeds before the lock ends, the view must not name the former bridge again.
+            own = Candidate(self._here.segment, self._here.name, held.token, held=True)
+            if own not in self._found.candidates:
+                self._found = self._found._replace(candidates=(*self._found.candidates, own))
             segments = with_own(segments, self._found.numbers.index(self._here.segment), self._here, held.token)
         view, before = View(segments, held, self._problem), self._told
         if before is None or before.held is not held or before[::2] != view[::2]:
