@@ -11,7 +11,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
 
-from .agents import Agent, wait
+from .agents import PATIENCE_S, Agent, wait
 
 PORT = 10000
 
@@ -44,7 +44,7 @@ class Gate:
         assert self.process is not None
         process, self.process = self.process, None
         process.send_signal(how)
-        return process.wait(20)
+        return process.wait(PATIENCE_S)
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
@@ -61,5 +61,5 @@ class Gate:
 
     def get(self, place: str) -> Any:
         """The JSON at a path. Raises OSError if the answer is an error."""
-        with self.agent.host.entered(), urllib.request.urlopen(f"{self.url}{place}", timeout=20) as answer:
+        with self.agent.host.entered(), urllib.request.urlopen(f"{self.url}{place}", timeout=PATIENCE_S) as answer:
             return json.load(answer)

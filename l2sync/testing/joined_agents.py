@@ -2,19 +2,20 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import signal
 import subprocess
 from collections.abc import Collection, Sequence
 from pathlib import Path
 
-import msgspec
-
-from l2sync.schema.overlay import SegmentsInfo
+from l2sync.agent.control.client import Client, NoAgent, RequestFailed
+from l2sync.schema.overlay import SegmentsInfo, SegmentsQuery
 
 from .agents import PATIENCE_S, Agent, Group, wait
 from .gates import Gate
 from .joined_lab import JoinedLab
+from .quorum.faults import await_members
 
 PORT = 5557
 
@@ -37,8 +38,9 @@ class JoinedHost(Agent):
 
     def segments(self) -> SegmentsInfo | None:
         """The segments as this host sees them; None if it can't tell."""
-        told = self.ask("segments", "--json")
-        return msgspec.json.decode(told.stdout, type=SegmentsInfo) if told.stdout.startswith("{") else None
+        with contextlib.suppress(NoAgent, RequestFailed), Client(self.socket) as client:
+            return client.ask(SegmentsQuery(), SegmentsInfo)
+        return None
 
 
 class JoinedCluster(Group[JoinedHost]):
@@ -114,9 +116,7 @@ class JoinedCluster(Group[JoinedHost]):
         self.settle(seconds)
         for other in others:
             _succeed(first.ask("quorum", "add", other.name, timeout=120))
-        # A new member gets the state a moment after it was added.
-        whole = f"{len(members)} of {len(members)}"
-        assert wait(lambda: all(whole in other.ask("quorum", "status").stdout for other in others))
+        await_members([first, *others], len(members))
 
     def bridge(self, segment: int, seconds: float = PATIENCE_S) -> JoinedHost:
         """The bridge of a segment, as a running host of it sees it. Waits until there is one."""

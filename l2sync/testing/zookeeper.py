@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 import contextlib
+import re
 import socket
 import subprocess
 from collections.abc import Sequence
 from pathlib import Path
 
-from .agents import wait
+from .agents import PATIENCE_S, wait
 from .lab import Host
 
 PORT = 2181
+SHORT_RUN = ("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData")
+"""Options of Java for servers with little to do, where the optimizing compiler would take most of the CPU time."""
 _CLASSES = Path("/usr/share/java/zookeeper.jar")
 _CONFIGURATION = """\
 tickTime={tick_ms}
@@ -60,16 +63,16 @@ class ZookeeperServers:
             with open(home / "log", "ab") as log:
                 self.processes[host.number] = host.popen(command, stdout=log, stderr=log)
 
-    def ready(self, within_s: float = 60) -> bool:
+    def ready(self, within_s: float = PATIENCE_S) -> bool:
         """Wait until a majority works."""
         return wait(lambda: self.leader() is not None, within_s)
 
     def leader(self) -> int | None:
-        """The number of the host with the leader; None: there is none."""
+        """The number of the host with the leader, or with the only server; None: there is none."""
         for host in self._hosts:
             with contextlib.suppress(OSError), host.entered(), socket.create_connection((host.address, PORT), 5) as one:
                 one.sendall(b"srvr")
-                if b"Mode: leader" in one.makefile("rb").read():
+                if re.search(rb"Mode: (leader|standalone)", one.makefile("rb").read()):
                     return host.number
         return None
 

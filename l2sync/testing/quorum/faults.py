@@ -19,16 +19,24 @@ import tempfile
 import threading
 import time
 from collections import defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from itertools import pairwise
 from math import inf
 from pathlib import Path
 from random import Random
+from typing import TypeVar
 
 from l2sync.agent.control.client import Client, NoAgent, RequestFailed
-from l2sync.schema.quorum import GetSettingQuery, SetSettingQuery, SettingInfo
-from l2sync.testing.agents import Agent, Cluster, wait
+from l2sync.schema.quorum import (
+    GetSettingQuery,
+    QuorumInfo,
+    QuorumMemberQuery,
+    QuorumStatusQuery,
+    SetSettingQuery,
+    SettingInfo,
+)
+from l2sync.testing.agents import PATIENCE_S, Agent, Cluster, wait
 from l2sync.testing.file_systems import fill, mounted
 from l2sync.testing.quorum.linearizable import Operation, linearizable
 from l2sync.testing.quorum.models import Cell, setting
@@ -38,10 +46,11 @@ _KEYS = 3
 _DISK_MB = 48
 _EPOCH_S = 5.0
 """Users go on to other settings after this time: the search for an order takes longer for long histories."""
-_LEADER = 'while :; do echo "$L2SYNC_TOKEN $(cut -d" " -f1 /proc/uptime)" >>{log}; sleep 0.02; done'
+_LEADER = 'while :; do read now idle </proc/uptime; echo "$L2SYNC_TOKEN $now" >>{log}; sleep 0.02; done'
+_T = TypeVar("_T")
 
 
-def run(agent: Agent, *words: str, timeout: float = 60) -> subprocess.CompletedProcess[str]:
+def run(agent: Agent, *words: str, timeout: float = PATIENCE_S) -> subprocess.CompletedProcess[str]:
     """Run an `l2sync` command against an agent, and wait for it."""
     command = [sys.executable, "-m", "l2sync.cli", *words]
     return subprocess.run(command, env=environment(agent), capture_output=True, text=True, timeout=timeout, check=False)
@@ -72,14 +81,74 @@ def full_disk(agent: Agent) -> Iterator[None]:
 
 
 def found_quorum(cluster: Cluster, members: int) -> None:
-    """Given running agents, of which so many are members of a quorum."""
+    """Given running agents, of which so many are members of a quorum, and have its state."""
     cluster.start()
     cluster.settle()
     first, *others = cluster.agents[:members]
-    assert run(first, "quorum", "start").returncode == 0
+    started = run(first, "quorum", "start")
+    assert started.returncode == 0, started.stderr
     if others:
         added = run(first, "quorum", "add", *(f"web{other.number}" for other in others))
         assert added.returncode == 0, added.stderr
+    await_members([first, *others], members)
+
+
+def quorum_info(agent: Agent) -> QuorumInfo:
+    """The quorum as an agent sees it; that of no member if the agent doesn't answer."""
+    with contextlib.suppress(NoAgent, RequestFailed), Client(agent.socket) as client:
+        return client.ask(QuorumStatusQuery(), QuorumInfo)
+    return QuorumInfo("none")
+
+
+def await_members(agents: Sequence[Agent], count: int) -> None:
+    """Wait until these agents are members, and know of so many, which are all here and have all entries.
+
+    A new member gets the state only after it was added. A fault before that may leave the others without a majority.
+    """
+
+    def complete(info: QuorumInfo) -> bool:
+        current = all(one.here and not one.behind for one in info.members)
+        return info.locks is not None and len(info.members) == count and current
+
+    assert wait(lambda: all(complete(quorum_info(agent)) for agent in agents)), list(map(quorum_info, agents))
+
+
+def add_at_url(agent: Agent, url: str) -> None:
+    """Add the member at a URL. That is refused until it listens, and until the master's gate has reached its agent."""
+    refusals: list[str] = []
+
+    def added() -> bool:
+        try:
+            with Client(agent.socket) as client:
+                client.request(QuorumMemberQuery(url, True))
+        except RequestFailed as error:
+            refusals.append(str(error))
+            return False
+        return True
+
+    assert wait(added), refusals[-1]
+
+
+def within_one_term(agents: Sequence[Agent], observe: Callable[[Agent], _T]) -> _T:
+    """What ``observe`` returns for the master, from a call during which no agent's role or instance has changed.
+
+    A master that stalls for a second is replaced, and an observation across an election describes neither master.
+    """
+    found: list[_T] = []
+
+    def terms() -> list[tuple[str, int]]:
+        return [(info.role, info.instance) for info in map(quorum_info, agents)]
+
+    def observed() -> bool:
+        before = terms()
+        masters = [agent for agent, (role, _) in zip(agents, before, strict=True) if role == "master"]
+        if len(masters) != 1:
+            return False
+        found.append(observe(masters[0]))
+        return terms() == before
+
+    assert wait(observed), f"no master lasts: {terms()}"
+    return found[-1]
 
 
 class Users:
@@ -167,7 +236,7 @@ class Leaders:
             process.send_signal(signal.SIGCONT)
             process.terminate()
         for process in self.processes:
-            process.wait(30)
+            process.wait(PATIENCE_S)
 
     def judge(self) -> int:
         """Check that they led one after the other, with growing tokens. Returns how many there were."""
@@ -213,7 +282,7 @@ def trouble(cluster: Cluster, leaders: Leaders, rng: Random, seconds: float) -> 
 
 
 def _has_majority(agent: Agent) -> bool:
-    return run(agent, "quorum", "status").returncode == 0
+    return quorum_info(agent).locks is not None
 
 
 def hold(place: Path, hosts: int, seed: int, seconds: float, tell: bool = False) -> tuple[int, int]:
@@ -227,12 +296,14 @@ def live_through(cluster: Cluster, seed: int, seconds: float, tell: bool) -> tup
     """Let the quorum of running agents live through faults, as `hold` does."""
     users, leaders = Users(cluster.agents, seed, 6), Leaders(cluster.agents, cluster.place)
     try:
+        # `l2sync lead` gives up if its very first request finds no majority.
+        assert wait(leaders.log.exists), (cluster.place / "errors").read_text()
         for what in trouble(cluster, leaders, Random(seed), seconds):
             if tell:
                 print(f"{time.strftime('%H:%M:%S')} {what}", flush=True)
         cluster.lab.split()
         for agent in cluster.agents:
-            assert wait(partial(_has_majority, agent), 60), f"web{agent.number} finds no majority"
+            assert wait(partial(_has_majority, agent)), f"web{agent.number} finds no majority"
     finally:
         users.end()
         leaders.end()

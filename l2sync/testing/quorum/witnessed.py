@@ -8,10 +8,10 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
-from l2sync.testing.agents import Cluster, wait
+from l2sync.testing.agents import Cluster
 from l2sync.testing.lab import Host
 
-from .faults import found_quorum, live_through, run, small_disks
+from .faults import add_at_url, await_members, found_quorum, live_through, small_disks
 
 _PORT = 10000
 
@@ -33,7 +33,8 @@ def add_witness(cluster: Cluster, witness: Host) -> tuple[str, subprocess.Popen[
     for agent in cluster.agents:
         _run(agent.host, agent.place, "gate", f'[gate]\ntoken_file = "{token}"\n', "--socket", str(agent.socket))
     url = f"http://{witness.address}:{_PORT}"
-    assert wait(lambda: run(cluster.agents[0], "quorum", "add", url).returncode == 0, 60)
+    add_at_url(cluster.agents[0], url)
+    await_members(cluster.agents, len(cluster.agents) + 1)
     return url, process
 
 
