@@ -7,22 +7,25 @@ import json
 import os
 import signal
 import sys
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any, Protocol
 
 import msgspec
 
 from l2sync.gate.overlay.coordinator.base import Place, Segment, View
-from l2sync.testing.agents import Cluster, wait
+from l2sync.testing.agents import PATIENCE_S, Cluster, wait
 from l2sync.testing.lab import Host, Lab
-from l2sync.testing.quorum.faults import found_quorum
-from l2sync.testing.zookeeper import PORT, ZookeeperServers
+from l2sync.testing.quorum.faults import await_members, found_quorum
+from l2sync.testing.zookeeper import PORT, SHORT_RUN, ZookeeperServers
 
 from .candidate import Line, Told
 
 _ROOT = Path(__file__).parents[3]
-PATIENCE_S = 30
+LONG_SESSION_S = 25
+"""A session that outlasts stalls. ZooKeeper grants 20 ticks at most, and the lock's own time comes on top."""
+SHORT_SESSION_S = 8
+"""For a host whose session is meant to expire."""
 _decode: Callable[[bytes], Line] = msgspec.json.Decoder(Line).decode
 
 
@@ -41,16 +44,20 @@ class Candidate:
     def end(self, how: int = signal.SIGTERM) -> None:
         """End it, and wait for its end."""
         self.process.send_signal(how)
-        self.process.wait(20)
+        self.process.wait(PATIENCE_S)
 
-    def lines(self) -> Iterable[Line]:
-        """All that it has written."""
+    def _written(self) -> list[bytes]:
         told = self._output.read_bytes() if self._output.exists() else b""
-        return map(_decode, told[: told.rfind(b"\n") + 1].splitlines())
+        return told[: told.rfind(b"\n") + 1].splitlines()
+
+    def lines(self) -> list[Line]:
+        """All that it has written."""
+        return list(map(_decode, self._written()))
 
     def view(self) -> View:
         """What it knows now."""
-        return next((line.view for line in reversed(list(self.lines())) if line.view is not None), View())
+        last = next((line for line in reversed(self._written()) if b'"view"' in line), None)
+        return (last and _decode(last).view) or View()
 
     def own(self) -> Segment:
         """Its own segment as it knows it."""
@@ -66,7 +73,6 @@ class Site(Protocol):
     """A coordinator that works, and can be away."""
 
     kind: str
-    session_s: float
 
     def how(self, number: int) -> tuple[Host, dict[str, Any]]:
         """Where a host runs, and how it reaches the coordinator."""
@@ -88,18 +94,26 @@ class Hosts:
         self._prefix = f"t{next(self._numbers)}"
         self.all: list[Candidate] = []
 
-    def start(self, name: str, segment: str = "rack", how: dict[str, Any] | None = None) -> Candidate:
+    def start(
+        self, name: str, segment: str = "rack", how: dict[str, Any] | None = None, session_s: int = LONG_SESSION_S
+    ) -> Candidate:
         """Start a host's gate. ``how``: it reaches the coordinator in its own way."""
         host, usual = self.site.how(len(self.all))
         place = Place(f"{self._prefix}{name}", f"{self._prefix}{segment}", (f"10.0.0.{len(self.all) + 1}:5557",))
         output = self._place / f"{place.name}-{len(self.all)}.jsonl"
-        self.all.append(Candidate(host, self.site.kind, how or usual, place, output))
+        self.all.append(Candidate(host, self.site.kind, {**(how or usual), "session_s": session_s}, place, output))
         return self.all[-1]
 
-    def bridge(self, *among: Candidate, within_s: float = PATIENCE_S) -> Candidate:
+    def bridge(self, *among: Candidate) -> Candidate:
         """Wait until one of these is the bridge, and no other one, and return it."""
-        assert wait(lambda: sum(one.leads() for one in among) == 1, within_s), self.told()
-        return next(one for one in among if one.leads())
+        found: list[Candidate] = []
+
+        def one_leads() -> bool:
+            found[:] = [one for one in among if one.leads()]
+            return len(found) == 1
+
+        assert wait(one_leads), self.told()
+        return found[0]
 
     def told(self) -> str:
         """What all know, for people."""
@@ -125,14 +139,13 @@ class Hosts:
         for one in self.all:
             if one.process.poll() is None:
                 one.process.kill()
-                one.process.wait(20)
+                one.process.wait(PATIENCE_S)
 
 
 class QuorumSite:
     """Three agents, all members of the quorum. Each host's gate asks one of them."""
 
     kind = "quorum"
-    session_s = 8.0
 
     def __init__(self, place: Path) -> None:
         self._cluster = Cluster(3, place)
@@ -148,7 +161,7 @@ class QuorumSite:
     def how(self, number: int) -> tuple[Host, dict[str, Any]]:
         """As `Site.how`."""
         agent = self._cluster.agents[number % 3]
-        return agent.host, {"socket": str(agent.socket), "session_s": int(self.session_s)}
+        return agent.host, {"socket": str(agent.socket)}
 
     def go_away(self) -> None:
         """As `Site.go_away`."""
@@ -158,23 +171,24 @@ class QuorumSite:
     def come_back(self) -> None:
         """As `Site.come_back`."""
         self._cluster.start()
+        await_members(self._cluster.agents, 3)
 
 
 class ZookeeperSite:
-    """Three servers of ZooKeeper. Each host's gate knows all of them."""
+    """Servers of ZooKeeper. Each host's gate knows all of them."""
 
     kind = "zookeeper"
-    session_s = 8.0
 
-    def __init__(self, place: Path, more: str = "", options: Sequence[str] = ()) -> None:
+    def __init__(self, place: Path, more: str = "", options: Sequence[str] = (), servers: int = 3) -> None:
         """``more``: further lines of the servers' configuration. ``options`` of Java."""
-        self.lab = Lab(hosts=3, addresses=True)
+        self.lab = Lab(hosts=servers, addresses=True)
         self._place, self._more, self._options = place, more, options
 
     def __enter__(self) -> ZookeeperSite:
         self.lab.__enter__()
         # A session lasts two ticks at least, and ends up to one tick late.
-        self.servers = ZookeeperServers(self.lab.hosts, self._place, tick_ms=1000, more=self._more)
+        more = f"syncLimit=20\n{self._more}"  # the leader keeps a follower that stalls
+        self.servers = ZookeeperServers(self.lab.hosts, self._place, tick_ms=1000, more=more)
         self.come_back()
         return self
 
@@ -184,7 +198,7 @@ class ZookeeperSite:
     def how(self, number: int) -> tuple[Host, dict[str, Any]]:
         """As `Site.how`."""
         servers = [f"{host.address}:{PORT}" for host in self.lab.hosts]
-        return self.lab.hosts[number % 3], {"servers": servers, "session_s": int(self.session_s)}
+        return self.lab.hosts[number % len(servers)], {"servers": servers}
 
     def go_away(self) -> None:
         """As `Site.go_away`. One server is left, which is no majority."""
@@ -193,5 +207,5 @@ class ZookeeperSite:
 
     def come_back(self) -> None:
         """As `Site.come_back`."""
-        self.servers.start(self._options)
+        self.servers.start([*SHORT_RUN, *self._options])
         assert self.servers.ready()

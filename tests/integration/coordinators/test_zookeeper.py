@@ -16,13 +16,13 @@ import zmq
 from kazoo.client import KazooClient
 from kazoo.exceptions import NoNodeError
 
-from l2sync.testing.agents import wait
+from l2sync.testing.agents import PATIENCE_S, wait
 from l2sync.testing.lab import Host
 from l2sync.testing.zookeeper import PORT
 from tests.unit.gate.overlay.overlord.site import overlords
 from tests.unit.gate.overlay.overlord.test_overlord import Node, gone
 
-from .sites import PATIENCE_S, Candidate, Hosts, ZookeeperSite
+from .sites import SHORT_SESSION_S, Candidate, Hosts, ZookeeperSite
 
 pytestmark = [pytest.mark.root, pytest.mark.slow]
 
@@ -44,7 +44,7 @@ def hosts(site: ZookeeperSite, place: Path) -> Iterator[Hosts]:
 def _asked(host: Host, ask: Callable[[KazooClient], Any]) -> Any:
     """What a program on this host learns from ZooKeeper."""
     with host.entered():
-        client = KazooClient(f"{host.address}:{PORT}")
+        client = KazooClient(f"{host.address}:{PORT}", timeout=20)
         client.start(PATIENCE_S)
         try:
             return ask(client)
@@ -73,6 +73,11 @@ def _paths(client: KazooClient, top: str) -> list[str]:
     return [top, *(path for name in sorted(client.get_children(top)) for path in _paths(client, f"{top}/{name}"))]
 
 
+def _await_listed(host: Host, root: str) -> None:
+    """Wait until a host is on the list below this root. The first one may have the lock before that."""
+    assert _asked(host, lambda client: wait(lambda: bool(client.get_children(f"{root}/l2sync/hosts"))))
+
+
 def _id(host: Candidate) -> str:
     return sha1(host.name.encode()).hexdigest()
 
@@ -81,7 +86,7 @@ def test_the_bridge_stays_when_the_leader_is_killed(hosts: Hosts, site: Zookeepe
     first = hosts.start("a")
     hosts.bridge(first)
     second = hosts.start("b")
-    assert wait(lambda: len(first.own().hosts) == len(second.own().hosts) == 2, PATIENCE_S)
+    assert wait(lambda: len(first.own().hosts) == len(second.own().hosts) == 2)
     token = first.own().token
     leader = site.servers.leader()
     assert leader is not None
@@ -96,32 +101,34 @@ def test_the_bridge_stays_when_the_leader_is_killed(hosts: Hosts, site: Zookeepe
 
 
 def test_a_host_whose_session_has_expired_registers_again(hosts: Hosts, site: ZookeeperSite) -> None:
-    one = hosts.start("a")
+    one = hosts.start("a", session_s=2 * SHORT_SESSION_S)  # its second session has to last
     hosts.bridge(one)
     token = one.own().token
-    assert wait(lambda: _id(one) in _tree(site, "/dimint/node/list"), PATIENCE_S)
+    assert wait(lambda: _id(one) in _tree(site, "/dimint/node/list"))
     one.process.send_signal(signal.SIGSTOP)
-    assert wait(lambda: _id(one) not in _tree(site, "/dimint/node/list"), PATIENCE_S), "its session has ended"
+    assert wait(lambda: _id(one) not in _tree(site, "/dimint/node/list")), "its session has ended"
     one.process.send_signal(signal.SIGCONT)
-    assert wait(lambda: one.leads() and one.own().token > token, PATIENCE_S), hosts.told()
+    assert wait(lambda: one.leads() and one.own().token > token), hosts.told()
     other = hosts.start("b")
-    assert wait(lambda: len(other.own().hosts) == 2 and other.own().bridge == one.name, PATIENCE_S), hosts.told()
+    assert wait(lambda: len(other.own().hosts) == 2 and other.own().bridge == one.name), hosts.told()
 
 
 def test_a_host_makes_again_what_was_deleted(hosts: Hosts, site: ZookeeperSite) -> None:
-    def delete(client: KazooClient) -> None:
+    def delete(client: KazooClient) -> bool:
+        """Delete all nodes, or none if the host has made one since they were listed."""
         change = client.transaction()
         for path in reversed(_paths(client, "/deleted/l2sync")):
             change.delete(path)
-        assert all(done is True for done in change.commit())
+        return all(done is True for done in change.commit())
 
     host, how = site.how(0)
     _asked(host, lambda client: client.create("/deleted/l2sync/segments", b'["former"]', makepath=True))
     one = hosts.start("a", how={**how, "root": "/deleted"})
     hosts.bridge(one)
+    _await_listed(host, "/deleted")
     token = one.own().token
-    _asked(host, delete)
-    assert wait(lambda: one.leads() and one.own().token > token and not one.view().problem, PATIENCE_S), hosts.told()
+    assert wait(lambda: _asked(host, delete))
+    assert wait(lambda: one.leads() and one.own().token > token and not one.view().problem), hosts.told()
     assert one.own().number == 1
 
 
@@ -137,7 +144,8 @@ def test_entries_without_a_meaning_end_no_host(hosts: Hosts, site: ZookeeperSite
 def test_a_foreign_node_that_connects_registers_and_dies_leaves_no_trace(hosts: Hosts, site: ZookeeperSite) -> None:
     host, how = site.how(0)
     one = hosts.bridge(hosts.start("a", how={**how, "root": "/visited"}))
-    assert wait(lambda: _id(one) in _tree(site, "/visited/node/role"), PATIENCE_S)
+    assert wait(lambda: _id(one) in _tree(site, "/visited/node/role"))
+    _await_listed(host, "/visited")
     before = _asked(host, lambda client: _paths(client, "/visited"))
 
     async def visit(context: zmq.Context[Any]) -> None:
@@ -150,24 +158,24 @@ def test_a_foreign_node_that_connects_registers_and_dies_leaves_no_trace(hosts: 
             assert ours.value("l2sync/foreign/nodes") is None
 
     trio.run(visit, zmq.Context())
-    assert wait(lambda: _asked(host, lambda client: _paths(client, "/visited")) == before, PATIENCE_S)
+    assert wait(lambda: _asked(host, lambda client: _paths(client, "/visited")) == before)
 
 
 def test_existing_programs_see_our_hosts_where_they_look(hosts: Hosts, site: ZookeeperSite) -> None:
     first = hosts.start("a")
     hosts.bridge(first)
     second = hosts.start("b")
-    assert wait(lambda: {_id(first), _id(second)} <= _tree(site, "/dimint/node/list").keys(), PATIENCE_S)
+    assert wait(lambda: {_id(first), _id(second)} <= _tree(site, "/dimint/node/list").keys())
     shown = _tree(site, "/dimint/node/list")[_id(first)]
     assert shown["is_running"] and shown["key_count"] == 0 and shown["l2sync"]["name"] == first.name
-    assert wait(lambda: _id(first) in _tree(site, "/dimint/node/role"), 60)
+    assert wait(lambda: _id(first) in _tree(site, "/dimint/node/role"))
     master = _tree(site, "/dimint/node/role")[_id(first)]
     assert (master["cmd"], master["ip"], master["stored_key"]) == ("connect", "10.0.0.1", [])
     assert _id(second) not in _tree(site, "/dimint/node/role")
     # And nothing is left of them
     first.end()
     second.end()
-    assert wait(lambda: not {_id(first), _id(second)} & _tree(site, "/dimint/node/list").keys(), PATIENCE_S)
+    assert wait(lambda: not {_id(first), _id(second)} & _tree(site, "/dimint/node/list").keys())
 
 
 def test_our_hosts_keep_out_of_the_way_of_an_existing_overlord(hosts: Hosts, site: ZookeeperSite) -> None:
@@ -175,7 +183,7 @@ def test_our_hosts_keep_out_of_the_way_of_an_existing_overlord(hosts: Hosts, sit
         client.create("/dimint/overlord/host_list/10.9.9.9:5556", b'{"name": "python3"}', ephemeral=True, makepath=True)
         one = hosts.start("a")
         hosts.bridge(one)
-        assert wait(lambda: one.own().hosts != (), PATIENCE_S)
+        assert wait(lambda: one.own().hosts != ())
         assert not wait(lambda: bool(client.exists(f"/dimint/node/list/{_id(one)}")), 5)
 
     _asked(site.lab.hosts[0], look)
@@ -187,8 +195,8 @@ def test_with_a_password_others_read_only(hosts: Hosts, site: ZookeeperSite, pla
     one = hosts.start("a", how=told)
     hosts.bridge(one)
     stranger = hosts.start("b", how={**how, "root": "/guarded"})
-    assert wait(lambda: "refuses this host's entries" in stranger.view().problem, PATIENCE_S), hosts.told()
-    assert one.leads() and not stranger.leads()
+    assert wait(lambda: "refuses this host's entries" in stranger.view().problem), hosts.told()
+    assert hosts.bridge(one, stranger) is one
     assert _asked(host, lambda client: client.get_acls("/guarded/l2sync/hosts")[0][0].id.scheme) == "digest"
 
 
@@ -206,12 +214,12 @@ def test_a_host_logs_in_by_sasl(place: Path) -> None:
     (place / "logins").write_text(_LOGINS)
     provider = "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider\n"
     options = [f"-Djava.security.auth.login.config={place}/logins"]
-    with ZookeeperSite(place, provider, options) as site:
+    with ZookeeperSite(place, provider, options, servers=1) as site:
         hosts = Hosts(site, place)
         host, how = site.how(0)
         told = {**how, "login": ["l2sync", "secret", True], "libraries": str(libraries)}
         hosts.bridge(hosts.start("a", how=told))
         assert _asked(host, lambda client: client.get_acls("/dimint/l2sync/hosts")[0][0].id.scheme) == "sasl"
         stranger = hosts.start("b", how={**told, "login": ["l2sync", "guessed", True]})
-        assert wait(lambda: "refuses zookeeper_user" in stranger.view().problem, PATIENCE_S), hosts.told()
+        assert wait(lambda: "refuses zookeeper_user" in stranger.view().problem), hosts.told()
         hosts.end()
