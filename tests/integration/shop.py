@@ -23,14 +23,18 @@ class Register:
 
     def __init__(self, path: Path) -> None:
         self._path = path
+        self._read = self._largest = 0
+        """How far the file was read, and the largest token up to there."""
 
     def show(self, token: int) -> bool:
         """Show a token. Returns whether it is accepted."""
-        with open(self._path, "a+") as file:
+        with open(self._path, "ab+") as file:
             fcntl.flock(file, fcntl.LOCK_EX)
-            file.seek(0)
-            accepted = token >= max((int(line.split()[0]) for line in file), default=0)
-            file.write(f"{token} {time.monotonic_ns()} {accepted}\n")
+            file.seek(self._read)
+            self._largest = max([self._largest, *(int(line.split()[0]) for line in file)])
+            self._read = file.tell()
+            accepted = token >= self._largest
+            file.write(f"{token} {time.monotonic_ns()} {accepted}\n".encode())
         return accepted
 
     def judge(self) -> list[int]:
@@ -64,6 +68,7 @@ class Visit(BaseHTTPRequestHandler):
 
 def main() -> None:
     register, token = Register(Path(sys.argv[1])), int(os.environ["L2SYNC_TOKEN"])
+    register.show(token)  # so that it knows every shop that has had a visitor
     server = HTTPServer(("", PORT), Visit)
     threading.Thread(target=server.serve_forever, daemon=True).start()
     print("open", flush=True)

@@ -36,7 +36,7 @@ def test_every_file_is_told_once_on_each_host_whenever_agents_are_killed(cluster
     made = cluster(2)
     made.start()
     made.settle()
-    rng, ended, names = random.Random(time.time_ns()), threading.Event(), list[str]()
+    rng, ended, names = random.Random(1), threading.Event(), list[str]()
     aside = made.place / "aside"
 
     def work() -> None:
@@ -81,12 +81,13 @@ def test_who_waits_hears_of_a_change_at_once_and_of_all_after_a_restart(cluster:
     made.start()
     made.settle()
     here, there = made.agents
-    last = 0
+    assert wait(lambda: b"old" in _paths(events(there)))
     for how in (signal.SIGTERM, signal.SIGKILL):
         with Client(there.socket) as client:
             last = client.ask(SubscribeQuery(), EventsTold).last
             client.send(SubscribeQuery(last, kinds=("batch",), tree="www", wait_s=60))
-            (here.tree / "nginx.conf").write_text(str(how))
+            (made.place / "new").write_text(str(how))
+            (made.place / "new").rename(here.tree / "nginx.conf")  # a write in place may be two batches
             (event,) = msgspec.json.decode(client.receive().data, type=EventsTold).events
         assert event.paths == (b"nginx.conf",) and event.text == "www: nginx.conf has changed"
         there.end(how)

@@ -17,9 +17,10 @@ import pytest
 
 from l2sync.testing.agents import Agent, Cluster, wait
 from l2sync.testing.lab import Host
-from l2sync.testing.quorum.faults import found_quorum, run
+from l2sync.testing.quorum.faults import add_at_url, found_quorum, quorum_info, run
 
 from . import written_protocol
+from .in_process import poll
 
 pytestmark = [pytest.mark.root, pytest.mark.slow]
 PORT = 10000
@@ -86,8 +87,11 @@ def quorum_of(agents: int, foreign: int, place: Path, *options: str) -> Iterator
             site.start_gate(agent)
         for address in site.foreign:
             site.start_foreign(address, *options)
-            added = run(site.agents[0], "quorum", "add", address)
-            assert added.returncode == 0, added.stderr
+            add_at_url(site.agents[0], address)
+        # A new member gets the state after it was added
+        members = agents + foreign
+        assert wait(lambda: all(len(site.state(one).get("members", ())) == members for one in site.foreign))
+        assert wait(lambda: all(len(quorum_info(agent).members) == members for agent in site.agents))
         yield site
 
 
@@ -95,9 +99,10 @@ def test_a_foreign_member_votes_when_the_master_fails(place: Path) -> None:
     with quorum_of(2, 1, place) as site:
         first, second = site.agents
         assert run(first, "setting", "set", "a", "1").returncode == 0
-        time.sleep(1)
+        decided = quorum_info(first).decided
+        assert wait(lambda: quorum_info(second).decided >= decided)
         first.end(signal.SIGKILL)
-        assert wait(lambda: run(second, "setting", "get", "a").stdout == "1\n")
+        assert wait(lambda: poll(second, "setting", "get", "a").stdout == "1\n")
         assert run(second, "setting", "set", "a", "2").returncode == 0
         (address,) = site.foreign
         assert f"{address}: a program that is not l2sync" in run(second, "quorum", "status").stdout
@@ -110,7 +115,7 @@ def test_programs_behind_foreign_members_do_not_disturb_the_quorum(place: Path) 
         (agent,) = site.agents
         before = instance(agent)
         for number in range(10):
-            assert run(agent, "setting", "set", f"n{number}", "x").returncode == 0
+            assert poll(agent, "setting", "set", f"n{number}", "x").returncode == 0
             time.sleep(0.5)
         assert instance(agent) == before
 
@@ -123,13 +128,14 @@ def test_our_state_outlives_a_foreign_master(place: Path) -> None:
         assert run(agent, "setting", "set", "a", "1").returncode == 0
         agent.end(signal.SIGKILL)
         site.gates[0].kill()
-        assert wait(lambda: "master" in {site.state(one)["state"] for one in site.foreign})
+        assert wait(lambda: "master" in {site.state(one).get("state") for one in site.foreign})
         agent.start()
         assert wait(agent.answers)
         site.start_gate(agent)
-        assert wait(lambda: run(agent, "setting", "get", "a").stdout == "1\n")
+        assert wait(lambda: poll(agent, "setting", "get", "a").stdout == "1\n")
         assert run(agent, "setting", "set", "a", "2").returncode == 0
-        assert "master" not in {site.state(one)["state"] for one in site.foreign}
+        # One of them is enough for a majority, so the other one may hear of it later
+        assert wait(lambda: not {"master", None} & {site.state(one).get("state") for one in site.foreign})
 
 
 def instance(agent: Agent) -> int:

@@ -11,6 +11,7 @@ import sys
 import time
 import urllib.request
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -85,8 +86,10 @@ class WebHost:
         return (self.place / "error.log").read_text().count("(SIGHUP) received")
 
     def serves(self) -> str:
-        with self.agent.host.entered(), urllib.request.urlopen("http://127.0.0.1:8080/", timeout=10) as answer:
-            return str(answer.read().decode())
+        """The page; empty if there is no answer, as when a reload ends the worker that has the connection."""
+        with self.agent.host.entered(), suppress(OSError):
+            return str(urllib.request.urlopen("http://127.0.0.1:8080/", timeout=10).read().decode())
+        return ""
 
 
 @pytest.fixture

@@ -16,23 +16,32 @@ from l2sync.testing import zookeeper
 from l2sync.testing.agents import wait
 from l2sync.testing.joined_agents import JoinedCluster, JoinedHost
 
+from .in_process import poll
+
 pytestmark = [pytest.mark.root, pytest.mark.slow]
 
 
 def arrives(name: str, sender: JoinedHost, receivers: Sequence[JoinedHost]) -> bool:
     """Whether a new file of this name reaches the receivers."""
     (sender.tree / name).write_text(name)
-    return wait(lambda: all((host.tree / name).exists() for host in receivers))
+    files = [host.tree / name for host in receivers]
+    return wait(lambda: all(file.exists() and file.read_text() == name for file in files))
 
 
 def says(host: JoinedHost, *words: str) -> bool:
     """Whether `l2sync segments` comes to print all these words."""
 
     def printed() -> bool:
-        text = " ".join(host.ask("segments").stdout.split())
+        text = " ".join(poll(host, "segments").stdout.split())
         return all(word in text for word in words)
 
     return wait(printed)
+
+
+def bridges(cluster: JoinedCluster) -> list[object]:
+    """Each host's role, and the bridges that it knows."""
+    infos = [host.segments() for host in cluster.agents]
+    return [info and (info.role, [one.bridge for one in info.segments]) for info in infos]
 
 
 @pytest.mark.quick
@@ -136,8 +145,8 @@ def test_changes_cross_while_zookeeper_is_away(place: Path) -> None:
         servers = zookeeper.ZookeeperServers([home], place)
         address = json.dumps([f"{home.address}:{zookeeper.PORT}"])
         for host in cluster.agents:
-            host.gate.settings += f'coordinator = "zookeeper"\nzookeeper = {address}\n'
-        servers.start()
+            host.gate.settings += f'coordinator = "zookeeper"\nzookeeper = {address}\nsession_s = 15\n'
+        servers.start(zookeeper.SHORT_RUN)
         try:
             cluster.start()
             cluster.start_gates()
@@ -146,11 +155,13 @@ def test_changes_cross_while_zookeeper_is_away(place: Path) -> None:
             # when it has gone for longer than any lock lasts
             servers.kill(0)
             assert all(says(host, "ZooKeeper") for host in cluster.agents)
-            assert not wait(lambda: "NOT JOINED" in cluster.agents[0].ask("segments").stdout, 10)
-            # then
+            # then the bridges stay. Only a stall of 3 s, which takes a peer offline, may part the segments for a moment
+            before = bridges(cluster)
+            assert not wait(lambda: bridges(cluster) != before, 10)
+            assert all(says(host, "JOINED: 2 segments, 3 hosts") for host in cluster.agents)
             assert arrives("away", cluster.agents[0], cluster.of(1))
             # when it is back, then it replaces a bridge again
-            servers.start()
+            servers.start(zookeeper.SHORT_RUN)
             cluster.bridge(1).gate.end(signal.SIGKILL)
             assert arrives("back", cluster.agents[0], cluster.of(1))
         finally:

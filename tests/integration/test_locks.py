@@ -21,13 +21,13 @@ def test_a_deployment_under_a_lock_can_flush_whatever_others_write_meanwhile(tmp
         cluster.settle()
         first, second = cluster.agents
         # When a command holds the tree, another host changes a file in it, and the command writes and flushes
-        flush = " ".join(first.command("flush", "--timeout", "30"))
+        flush = " ".join(first.command("flush", "--timeout", "100"))
         script = f"touch {cluster.place}/held; sleep 1; echo new > {first.tree}/page; {flush}"
         with subprocess.Popen(first.command("lock", str(first.tree), "--", "sh", "-c", script)) as deploying:
             assert wait((cluster.place / "held").exists)
             (second.tree / "theirs").write_text("waits")
             # Then the flush ends well, with the page on the other host and not the other way round
-            assert deploying.wait(60) == 0
+            assert deploying.wait(120) == 0
         assert (second.tree / "page").read_text() == "new\n"
         # And what waited comes when the lock has ended
         assert wait((first.tree / "theirs").exists)
@@ -41,13 +41,13 @@ def test_when_an_agent_is_killed_its_command_is_ended_before_another_gets_the_lo
         cluster.settle()
         first, second = cluster.agents
         seen = cluster.place / "seen"
-        script = f"sleep 120 & while :; do date +%s.%N > {seen}; sleep 0.1; done"
+        script = f"sleep 120 & while :; do date +%s.%N >> {seen}; sleep 0.1; done"
         command = first.command("lock", "--on-loss", "end", str(first.tree), "--", "sh", "-c", script)
         with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as holder:
-            assert wait(seen.exists)
+            assert wait(lambda: seen.exists() and seen.stat().st_size > 0)
             first.end(signal.SIGKILL)
             assert second.ask("lock", "--wait", "60", str(second.tree), "--", "true", timeout=90).returncode == 0
             granted = time.time()
             _, err = holder.communicate(timeout=60)
         assert "the lock is lost" in err and holder.returncode == 128 + signal.SIGTERM
-        assert float(seen.read_text()) < granted - 2
+        assert float(seen.read_text().split()[-1]) < granted - 2

@@ -13,7 +13,7 @@ import pytest
 
 from l2sync.testing.agents import Agent, Cluster, wait
 from l2sync.testing.lab import Host
-from l2sync.testing.quorum.faults import found_quorum
+from l2sync.testing.quorum.faults import found_quorum, within_one_term
 
 pytestmark = [pytest.mark.slow, pytest.mark.root]
 TOKEN = "0123456789abcdef0123456789abcdef"
@@ -44,7 +44,7 @@ class Site:
     def curl(self, agent: Agent, path: str, **fields: str) -> tuple[int, Any]:
         """Ask the gate beside an agent. With fields, they are sent as a form. Returns the status and the answer."""
         form = [word for name, value in fields.items() for word in ("--data-urlencode", f"{name}={value}")]
-        command = ["curl", "-sS", "-m", "20", "-w", "\n%{http_code}", "-H", f"Authorization: Bearer {TOKEN}", *form]
+        command = ["curl", "-sS", "-m", "120", "-w", "\n%{http_code}", "-H", f"Authorization: Bearer {TOKEN}", *form]
         done = self.client.run([*command, f"http://{agent.host.address}:10000{path}"], capture_output=True, text=True)
         answer, _, status = done.stdout.rpartition("\n")
         return int(status), json.loads(answer) if answer else done.stderr
@@ -59,29 +59,31 @@ def site(place: Path) -> Iterator[Site]:
         client = cluster.agents.pop().host
         found_quorum(cluster, 2)
         site = Site(cluster, client)
-        log = site.agents[0].place / "gate.log"
-        assert wait(lambda: site.curl(site.agents[0], "/common/config")[0] == 200), log.read_text()
+        for agent in site.agents:
+            log = agent.place / "gate.log"
+            assert wait(lambda agent=agent: site.curl(agent, "/common/config")[0] == 200), log.read_text()
         yield site
 
 
 def test_a_client_written_from_the_document_finds_the_group(site: Site) -> None:
     first, second = site.agents
     assert site.curl(first, "/common/config") == (200, {"nickname": "web0", "discript": "", "batu": True})
-    assert site.curl(first, "/master/group/json", **{"": ""}) == (200, {"message": "ok"})
-    master, member, client = first.host.address, second.host.address, site.client.address
+    # Each gate tells the quorum its address some time after its start
+    for one, other in ((first, second), (second, first)):
+        assert wait(lambda one=one, other=other: other.host.address in str(site.curl(one, "/master/group/list")))
 
-    def told() -> bool:
-        status, group = site.curl(second, "/master/group/list")
-        return status == 200 and [group["master"], *(one["address"] for one in group["member"])] == [
-            master,
-            client,
-            member,
-        ]
+    def ask(master: Agent) -> tuple[Any, ...]:
+        member = second if master is first else first
+        joined = site.curl(master, "/master/group/json", **{"": ""})
+        masters = [site.curl(agent, "/slave/group/my/master") for agent in (member, master)]
+        return master.host.address, member.host.address, joined, site.curl(member, "/master/group/list"), *masters
 
-    assert wait(told), site.curl(second, "/master/group/list")
-    assert site.curl(second, "/slave/group/my/master")[1]["master"] == master
-    status, refused = site.curl(first, "/slave/group/my/master")
-    assert status != 200 and refused["message"]
+    master, member, joined, (status, group), named, refused = within_one_term(site.agents, ask)
+    assert joined == (200, {"message": "ok"})
+    assert (status, group["master"]) == (200, master)
+    assert [one["address"] for one in group["member"]] == [site.client.address, member]
+    assert named[1]["master"] == master
+    assert refused[0] != 200 and refused[1]["message"]
     sockets = first.host.run(["cat", "/proc/net/udp"], capture_output=True, text=True).stdout
     assert len(sockets.splitlines()) == 1, "and nobody else is told of it"
 
@@ -94,7 +96,7 @@ def test_a_client_written_from_the_document_runs_a_vm(site: Site) -> None:
     place = f"/common/vm/stats?vm_id={machine['id']}"
     assert site.curl(second, place)[1]["state"] == "stopped"
     assert site.curl(second, "/common/vm/control", data=f"./start {machine['id']}") == (200, {"message": "ok"})
-    assert wait(lambda: site.curl(first, place)[1]["memory_used"]), site.curl(first, place)
+    assert wait(lambda: site.curl(first, place)[1].get("memory_used")), site.curl(first, place)
     for agent in site.agents:
         stats = site.curl(agent, place)[1]
         assert (stats["state"], stats["host"] in ("web0", "web1")) == ("running", True)

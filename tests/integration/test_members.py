@@ -13,6 +13,8 @@ from l2sync.testing.agents import Agent, Cluster, wait
 from l2sync.testing.quorum.faults import found_quorum
 from l2sync.testing.quorum.faults import run as command
 
+from .in_process import poll
+
 pytestmark = [pytest.mark.root, pytest.mark.slow]
 Make = Callable[[int], Cluster]
 
@@ -34,7 +36,7 @@ def spread(made: Cluster, files: list[Path], *step: str) -> None:
         if file != files[0]:
             shutil.copy(files[0], file)
         # A peer's ping tells of its keys: until then a reload that relies on them is refused.
-        assert wait(lambda agent=agent: agent.ask("reload").returncode == 0), agent.ask("reload").stderr
+        assert wait(lambda agent=agent: poll(agent, "reload").returncode == 0), agent.ask("reload").stderr
         (agent.tree / f"{step[0]}-{agent.number}").write_text("written during the step")
 
 
@@ -57,7 +59,7 @@ def test_the_key_is_replaced_in_three_steps_and_nobody_is_lost_for_a_moment(clus
     assert sorted(p.name for p in made.agents[2].tree.iterdir() if p.name != ".l2sync") == sorted(
         f"{step}-{number}" for step in ("--add", "--use", "--drop") for number in range(3)
     )
-    assert sessions(made) == before, "no agent began anew"
+    assert wait(lambda: sessions(made) == before), "no agent began anew"
     for agent in made.agents:
         told = agent.status()
         assert told is not None and [key["id"] for key in told["node"]["keys"]] == [2]
@@ -80,7 +82,7 @@ def test_a_key_is_replaced_by_one_copy_and_two_settings_also_for_a_host_that_res
     for setting, value, left in (("use", "2", [2, 1]), ("drop", "1", [2])):
         # A peer's ping tells of its keys: until then the step is refused.
         order = ("setting", "set", f"l2sync/key/{setting}", value)
-        assert wait(lambda order=order: command(third, *order).returncode == 0), command(third, *order).stderr
+        assert wait(lambda order=order: poll(third, *order).returncode == 0), command(third, *order).stderr
         assert wait(lambda left=left: all(keys(agent) == left for agent in made.agents))
         made.flush()
     # Its file still has the old key in the first place
@@ -110,7 +112,7 @@ def test_a_step_taken_too_early_is_refused_and_harms_nobody(cluster: Make) -> No
     made.start()
     made.settle()
     assert run(["keygen", "--add", str(files[0])]) == run(["keygen", "--use", "2", str(files[0])]) == 0
-    assert wait(lambda: "web1 knows no key 2" in made.agents[0].ask("reload").stderr)
+    assert wait(lambda: "web1 knows no key 2" in poll(made.agents[0], "reload").stderr)
     made.flush()
 
 
@@ -132,9 +134,9 @@ def test_a_banned_node_is_out_also_after_a_restart_and_back_when_it_is_let_in(cl
     assert wait((second.tree / "good").exists)
     assert not (first.tree / "evil").exists() and not (bad.tree / "good").exists()
     assert second.ask("unban", "web2").returncode == 0
+    assert wait((first.tree / "evil").exists) and wait((bad.tree / "good").exists)
     made.settle()
     made.judge()
-    assert (first.tree / "evil").exists()
 
 
 def banned(agent: Agent) -> list[str]:

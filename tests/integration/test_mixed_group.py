@@ -16,6 +16,7 @@ from l2sync.testing.agents import Agent, Cluster, wait
 from l2sync.testing.lab import Host
 
 from . import written_protocol
+from .in_process import call
 
 pytestmark = [pytest.mark.root, pytest.mark.slow]
 PORT = 10000
@@ -65,8 +66,7 @@ class Site:
 
     def _command(self, *words: str) -> str:
         with self.agent.host.entered():
-            command = [sys.executable, "-m", "l2sync.cli", *words]
-            done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+            done = call(*words)
             return done.stdout + done.stderr
 
 
@@ -100,11 +100,11 @@ def test_a_group_goes_on_when_its_masters_end(place: Path) -> None:
         assert wait(lambda: site.values(2).get("by") == "ours")
         site.start_program(1, "--submit")
         assert wait(lambda: site.values(1).get("by") == "ours")
-        assert site.urls[1] in site.values(1), "its own changes come back"
+        assert wait(lambda: site.urls[1] in site.values(1)), "its own changes come back"
 
         # Theirs is master again, and ours comes back without any state.
         gate.send_signal(signal.SIGKILL)
-        assert wait(lambda: "by = ours" in site.setting("list") or gate.poll() is not None)
+        gate.wait()
         site.start_gate()
         assert wait(lambda: site.setting("get", "by") == "ours\n")
         assert f"master {site.urls[0]}" not in site.status()

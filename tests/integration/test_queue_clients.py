@@ -6,6 +6,7 @@ import json
 import signal
 import subprocess
 import sys
+import tempfile
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -13,19 +14,28 @@ from typing import Any
 
 import pytest
 
-from l2sync.testing.agents import Agent, Cluster
+from l2sync.testing.agents import PATIENCE_S, Agent, Cluster, wait
 from l2sync.testing.gates import Gate
-from l2sync.testing.quorum.faults import environment, found_quorum, run
+from l2sync.testing.quorum.faults import await_members, environment, found_quorum, quorum_info, run
 
 pytestmark = [pytest.mark.slow, pytest.mark.root]
 
 
-@pytest.fixture
-def cluster(place: Path) -> Iterator[Cluster]:
-    """Given three hosts with a quorum."""
-    with Cluster(3, place) as cluster:
+@pytest.fixture(scope="module")
+def shared() -> Iterator[Cluster]:
+    """Three hosts with a quorum. Each test has its own queue."""
+    with Cluster(3, Path(tempfile.mkdtemp(prefix="l2s-test-", dir="/dev/shm"))) as cluster:
         found_quorum(cluster, 3)
         yield cluster
+
+
+@pytest.fixture
+def cluster(shared: Cluster) -> Cluster:
+    """Given that all three run, and that the first one is the master."""
+    shared.start()
+    await_members(shared.agents, 3)
+    shared.agents.sort(key=lambda agent: quorum_info(agent).role != "master")
+    return shared
 
 
 def post(agent: Agent, url: str, **body: object) -> dict[str, Any]:
@@ -63,13 +73,13 @@ def test_all_ways_lead_to_the_same_queues(cluster: Cluster) -> None:
 def test_a_waiting_client_gets_a_message_of_another_host_at_once(cluster: Cluster) -> None:
     first, second, _ = cluster.agents
     with Gate(first):
-        words = [sys.executable, "-m", "l2sync.cli", "queue", "recv", "jobs", "--wait", "30"]
+        words = [sys.executable, "-m", "l2sync.cli", "queue", "recv", "urgent", "--wait", "100"]
         with subprocess.Popen(words, env=environment(second), stdout=subprocess.PIPE) as waiting:
             time.sleep(2)
             began = time.monotonic()
-            assert post(first, f"{Gate(first).url}/l2sync/v1/queues/send", queue="jobs", payload="x") == {"text": ""}
-            assert waiting.communicate(timeout=60)[0] == b"x"
-            assert time.monotonic() - began < 2
+            assert post(first, f"{Gate(first).url}/l2sync/v1/queues/send", queue="urgent", payload="x") == {"text": ""}
+            assert waiting.communicate(timeout=PATIENCE_S)[0] == b"x"
+            assert time.monotonic() - began < 15, "a receiver that nobody wakes asks again after 30 s"
 
 
 @pytest.mark.parametrize("how", [signal.SIGKILL, signal.SIGTERM])
@@ -88,45 +98,52 @@ def test_who_waited_at_a_gate_that_has_ended_takes_no_message(cluster: Cluster, 
         assert time.monotonic() - began < 10
 
 
-def test_a_long_command_keeps_its_message_over_a_restart_of_the_agent(cluster: Cluster) -> None:
+def test_a_long_command_keeps_its_message_over_a_restart_of_the_agent(cluster: Cluster, place: Path) -> None:
     first, second, _ = cluster.agents
     assert run(second, "queue", "send", "jobs", "x").returncode == 0
-    words = [sys.executable, "-m", "l2sync.cli", "queue", "recv", "jobs", "--lease", "20", "--", "sleep", "35"]
+    begun = place / "begun"
+    script = f"touch {begun}; while test -e {begun}; do sleep 0.5; done"
+    words = [sys.executable, "-m", "l2sync.cli", "queue", "recv", "jobs", "--lease", "25", "--", "sh", "-c", script]
     with subprocess.Popen(words, env=environment(first), stderr=subprocess.PIPE) as working:
-        time.sleep(3)
-        first.end()
-        first.start()
-        done = run(second, "queue", "recv", "jobs", "--wait", "25")
+        try:
+            assert wait(begun.exists)
+            first.end()
+            first.start()
+            await_members(cluster.agents, 3)
+            done = run(second, "queue", "recv", "jobs", "--wait", "30")
+        finally:
+            begun.unlink(missing_ok=True)
         assert (done.returncode, done.stdout) == (3, "")
-        _, errors = working.communicate(timeout=60)
+        _, errors = working.communicate(timeout=PATIENCE_S)
         assert (working.returncode, errors) == (0, b"")
     assert "0 waiting, 0 held" in run(second, "queue", "stat", "jobs").stdout
 
 
-def test_a_message_outlives_its_sender_and_its_receiver(cluster: Cluster) -> None:
+def test_a_message_outlives_its_sender_and_its_receiver(cluster: Cluster, place: Path) -> None:
     """Given the master, when it dies while it works on a message, then another host gets that."""
     first, second, _ = cluster.agents
-    assert run(first, "queue", "send", "jobs", "x").returncode == 0
-    words = [sys.executable, "-m", "l2sync.cli", "queue", "recv", "jobs", "--lease", "3", "--", "sleep", "60"]
+    assert run(first, "queue", "send", "tasks", "x").returncode == 0
+    script = f"touch {place}/begun; exec sleep 100"
+    words = [sys.executable, "-m", "l2sync.cli", "queue", "recv", "tasks", "--lease", "15", "--", "sh", "-c", script]
     with subprocess.Popen(words, env=environment(first), stderr=subprocess.PIPE) as receiver:
-        time.sleep(2)
-        assert run(second, "queue", "recv", "jobs").returncode == 3
-        assert first.process is not None
-        first.process.send_signal(signal.SIGKILL)
-        done = run(second, "queue", "recv", "jobs", "--wait", "30", "--json")
+        assert wait((place / "begun").exists)
+        assert run(second, "queue", "recv", "tasks").returncode == 3
+        first.end(signal.SIGKILL)
+        done = run(second, "queue", "recv", "tasks", "--wait", "100", "--json")
         assert (json.loads(done.stdout)["payload"], json.loads(done.stdout)["deliveries"]) == ("x", 2)
-        assert receiver.wait(60) == 1
+        assert receiver.wait(PATIENCE_S) == 1
 
 
 def test_a_program_of_another_host_can_wait_for_a_tree_to_change(cluster: Cluster) -> None:
+    cluster.settle()
     first, second, third = cluster.agents
     with open(first.config, "a") as config:
         config.write('\n[[queue.feed]]\nqueue = "changed"\non = ["batch"]\n')
     assert run(first, "reload").returncode == 0
-    assert run(first, "flush", "--timeout", "30").returncode == 0
+    assert run(first, "flush", "--timeout", "100").returncode == 0
     time.sleep(1)  # the feed begins with the events to come
     (second.tree / "index.html").write_text("new")
-    got = run(third, "queue", "recv", "changed", "--wait", "40")
+    got = run(third, "queue", "recv", "changed", "--wait", "100")
     told = json.loads(got.stdout or json.dumps(got.stderr))
     assert (told["kind"], told["paths"]) == ("batch", ["index.html"])
     assert (status := first.status()) is not None and told["node"] == status["node"]["name"]

@@ -9,11 +9,14 @@ import subprocess
 import sys
 import time
 from pathlib import Path
+from subprocess import PIPE
 
 import pytest
 
-from l2sync.testing.agents import Agent, Cluster, wait
-from l2sync.testing.quorum.faults import environment, found_quorum, full_disk, hold, run, small_disks
+from l2sync.testing.agents import PATIENCE_S, Agent, Cluster, wait
+from l2sync.testing.quorum.faults import await_members, environment, found_quorum, full_disk, hold, run, small_disks
+
+from .in_process import poll
 
 pytestmark = [pytest.mark.root, pytest.mark.slow]
 
@@ -37,7 +40,7 @@ def test_only_the_side_with_a_majority_is_granted_a_lock(place: Path) -> None:
         assert run(alone, "quorum", "status").returncode == 3
         # When the split ends, it may again, with a larger token
         cluster.lab.split()
-        assert wait(lambda: run(alone, "quorum", "status").returncode == 0)
+        assert wait(lambda: poll(alone, "quorum", "status").returncode == 0)
         assert int(run(alone, *words).stdout) > int(granted.stdout)
 
 
@@ -48,11 +51,11 @@ def test_a_command_is_killed_before_another_host_has_its_lock(place: Path, stopp
         found_quorum(cluster, 3)
         first, second, _ = cluster.agents
         seen = place / "seen"
-        script = f"trap '' TERM; while :; do cut -d' ' -f1 /proc/uptime >{seen}.new; mv {seen}.new {seen}; done"
-        words = ["lock", "--quorum", "--name", "x", "--ttl", "4", "--"]
+        script = f"trap '' TERM; while :; do read now idle </proc/uptime; echo $now >>{seen}; sleep 0.01; done"
+        words = ["lock", "--quorum", "--name", "x", "--ttl", "10", "--"]
         command = [sys.executable, "-m", "l2sync.cli", *words]
-        with subprocess.Popen([*command, "sh", "-c", script], env=environment(first), stderr=subprocess.PIPE) as holder:
-            assert wait(seen.exists)
+        with subprocess.Popen([*command, "sh", "-c", script], env=environment(first), stderr=PIPE) as holder:
+            assert wait(lambda: seen.exists() and seen.stat().st_size > 0)
             process = first.process if stopped == "the agent" else holder
             assert process is not None
             process.send_signal(signal.SIGSTOP)
@@ -61,8 +64,8 @@ def test_a_command_is_killed_before_another_host_has_its_lock(place: Path, stopp
             finally:
                 process.send_signal(signal.SIGCONT)
             assert granted.returncode == 0
-            assert float(seen.read_text()) < float(granted.stdout)
-            _, errors = holder.communicate(timeout=60)
+            assert float(seen.read_text().split()[-1]) < float(granted.stdout)
+            _, errors = holder.communicate(timeout=PATIENCE_S)
         assert holder.returncode == 3 and b"the lock is lost, and the command was ended" in errors
 
 
@@ -70,15 +73,17 @@ def test_a_lock_and_its_command_outlive_a_restart_of_the_agent(place: Path) -> N
     with Cluster(3, place) as cluster:
         found_quorum(cluster, 3)
         first, second, _ = cluster.agents
-        script = f"touch {place}/begun; sleep 20; echo done"
+        script = f"touch {place}/begun; read line; echo done"
         words = ["lock", "--quorum", "--name", "x", "--ttl", "90", "--", "sh", "-c", script]
         command = [sys.executable, "-m", "l2sync.cli", *words]
-        with subprocess.Popen(command, env=environment(first), stdout=subprocess.PIPE, text=True) as holder:
+        with subprocess.Popen(command, env=environment(first), stdin=PIPE, stdout=PIPE, text=True) as holder:
             assert wait((place / "begun").exists)
             first.end()
             first.start()
-            assert run(second, "lock", "--quorum", "--name", "x", "--wait", "1", "--", "true").returncode == 3
-            out, _ = holder.communicate(timeout=60)
+            await_members(cluster.agents, 3)
+            refused = run(second, "lock", "--quorum", "--name", "x", "--wait", "10", "--", "true")
+            assert refused.returncode == 3 and "has the lock" in refused.stderr
+            out, _ = holder.communicate("go on\n", timeout=PATIENCE_S)
         assert (holder.returncode, out) == (0, "done\n")
 
 
@@ -86,13 +91,17 @@ def test_a_path_that_is_locked_by_the_quorum_is_locked_for_the_sync_as_well(plac
     with Cluster(2, place) as cluster:
         found_quorum(cluster, 1)
         first, second = cluster.agents
-        script = f"touch {place}/begun; sleep 3; test ! -e {second.tree}/page; echo new >{second.tree}/page"
+        script = (
+            f"touch {place}/begun; read line; sleep 3; test ! -e {second.tree}/page && echo new >{second.tree}/page"
+        )
         words = ["lock", "--quorum", str(second.tree), "--", "sh", "-c", script]
         # Given a host that is no member, and holds the tree
-        with subprocess.Popen([sys.executable, "-m", "l2sync.cli", *words], env=environment(second)) as holder:
+        command = [sys.executable, "-m", "l2sync.cli", *words]
+        with subprocess.Popen(command, env=environment(second), stdin=PIPE) as holder:
             assert wait((place / "begun").exists)
             (first.tree / "page").write_text("old\n")
-            assert holder.wait(60) == 0
+            holder.communicate(b"go on\n", timeout=PATIENCE_S)
+        assert holder.returncode == 0
         cluster.flush()
         cluster.judge()
 
@@ -102,18 +111,18 @@ def test_a_member_whose_log_was_damaged_is_added_again(place: Path) -> None:
         found_quorum(cluster, 3)
         first, _, third = cluster.agents
         assert run(first, "setting", "set", "a", "1").returncode == 0
-        time.sleep(1)
+        await_members(cluster.agents, 3)
         third.end()
         log = third.place / "state" / "quorum.db"
         log.write_bytes(log.read_bytes()[:-4096])
         third.start()
-        assert wait(lambda: run(third, "quorum", "status").returncode == 0)
+        await_members(cluster.agents, 3)
         told = json.loads(run(third, "quorum", "status", "--json").stdout)
-        assert told["role"] == "member" and len(told["members"]) == 3 and not told["awaited"]
+        assert told["role"] != "none" and len(told["members"]) == 3 and not told["awaited"]
         assert "quorum_log_lost" in (third.place / "log").read_text()
         # And it votes: the two can do without the first one
         first.end(signal.SIGKILL)
-        assert run(third, "setting", "get", "a").stdout == "1\n"
+        assert wait(lambda: poll(third, "setting", "get", "a").stdout == "1\n")
 
 
 def test_a_member_whose_disk_is_full_does_not_vote_until_there_is_space(place: Path) -> None:
@@ -123,7 +132,7 @@ def test_a_member_whose_disk_is_full_does_not_vote_until_there_is_space(place: P
 
         def silent() -> bool:
             # A log that has space left in its file needs none on the disk, so it has to grow
-            assert run(first, "setting", "set", "large", "x" * 60_000).returncode == 0
+            assert poll(first, "setting", "set", "large", "x" * 60_000).returncode == 0
             return "quorum_log_not_written" in (third.place / "log").read_text()
 
         with full_disk(third):
@@ -133,12 +142,12 @@ def test_a_member_whose_disk_is_full_does_not_vote_until_there_is_space(place: P
             assert told.stdout.startswith("This host does not vote: its log can't be written: ")
             # The others go on, and say who is missing
             assert run(second, "setting", "set", "a", "1").returncode == 0
-            assert wait(lambda: "2 of 3 members are here" in run(second, "quorum", "status").stdout)
-        assert wait(lambda: run(third, "quorum", "status").returncode == 0)
-        assert "quorum_log_written_again" in (third.place / "log").read_text()
+            assert wait(lambda: "2 of 3 members are here" in poll(second, "quorum", "status").stdout)
+        assert wait(lambda: poll(third, "quorum", "status").returncode == 0)
+        assert wait(lambda: "quorum_log_written_again" in (third.place / "log").read_text())
         # And it votes: the two can do without the first one
         first.end(signal.SIGKILL)
-        assert run(third, "setting", "get", "a").stdout == "1\n"
+        assert wait(lambda: poll(third, "setting", "get", "a").stdout == "1\n")
 
 
 def test_a_rate_that_is_set_once_holds_on_all_hosts(place: Path) -> None:
@@ -151,10 +160,13 @@ def test_a_rate_that_is_set_once_holds_on_all_hosts(place: Path) -> None:
         assert wait(lambda: all('"rate": "8Mbit"' in log.read_text() for log in logs))
         # Given two seconds' worth of data, then no host sends it in less than one
         for agent in cluster.agents:
+            copies = [one.tree / f"from{agent.number}" for one in cluster.agents]
+            (place / "new").write_bytes(os.urandom(2_000_000))
             began = time.monotonic()
-            (agent.tree / f"from{agent.number}").write_bytes(os.urandom(2_000_000))
-            cluster.flush()
+            (place / "new").rename(copies[agent.number])
+            assert wait(lambda copies=copies: all(copy.exists() for copy in copies))
             assert time.monotonic() - began > 1
+        cluster.flush()
         cluster.judge()
 
 

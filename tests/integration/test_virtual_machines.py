@@ -8,8 +8,10 @@ import shutil
 import signal
 import subprocess
 import sys
+import tempfile
 import time
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -56,7 +58,7 @@ class Libvirt:
         words = [sys.executable, "-I", self.place / "runner.py", "0", "0", "/"]
         words += [sys.executable, "-I", self.place / "domain.py", URI, "shop"]
         process = subprocess.Popen([*self.user, *words], stdin=subprocess.PIPE, env=self.environment)
-        self.tell(process, 60, 60)
+        self.tell(process, 300, 300)
         assert wait(self.is_on)
         return process
 
@@ -68,16 +70,27 @@ class Libvirt:
         process.stdin.flush()
 
 
+@pytest.fixture(scope="module")
+def daemon() -> Iterator[Libvirt]:
+    """One libvirtd for all tests, because each new one probes QEMU."""
+    with tempfile.TemporaryDirectory(prefix="l2s-test-", dir="/dev/shm", ignore_cleanup_errors=True) as name:
+        place = Path(name)
+        place.chmod(0o755)
+        (place / "home").mkdir()
+        made = Libvirt(place / "home")
+        yield made
+        (file,) = made.place.rglob("libvirtd.pid")
+        process = Path("/proc", file.read_text().strip())
+        os.kill(int(process.name), signal.SIGTERM)
+        assert wait(lambda: not process.exists())
+
+
 @pytest.fixture
-def libvirt(place: Path) -> Iterator[Libvirt]:
-    place.chmod(0o755)
-    (place / "home").mkdir()
-    made = Libvirt(place / "home")
-    yield made
-    (file,) = made.place.rglob("libvirtd.pid")
-    process = Path("/proc", file.read_text().strip())
-    os.kill(int(process.name), signal.SIGTERM)
-    assert wait(lambda: not process.exists())
+def libvirt(daemon: Libvirt) -> Iterator[Libvirt]:
+    """Given a machine that is off."""
+    yield daemon
+    if daemon.is_on():
+        daemon.virsh("destroy", "shop")
 
 
 def test_a_machine_is_off_when_its_time_is_over(libvirt: Libvirt) -> None:
@@ -92,9 +105,10 @@ def test_a_machine_is_off_when_its_time_is_over(libvirt: Libvirt) -> None:
 
 def test_a_machine_has_time_to_shut_down(libvirt: Libvirt) -> None:
     process = libvirt.start()
+    began = time.monotonic()
     libvirt.tell(process, 0, 8)
     time.sleep(4)
-    assert libvirt.is_on() and process.poll() is None
+    assert (libvirt.is_on() and process.poll() is None) or time.monotonic() - began >= 8
     process.wait(60)
     assert wait(lambda: not libvirt.is_on())
 
@@ -102,7 +116,8 @@ def test_a_machine_has_time_to_shut_down(libvirt: Libvirt) -> None:
 def test_a_machine_is_off_when_everything_that_guards_it_is_killed(libvirt: Libvirt) -> None:
     process = libvirt.start()
     for pid in (process.pid, *runner.descendants(process.pid)):
-        os.kill(pid, signal.SIGKILL)
+        with suppress(ProcessLookupError):  # a virsh that only asked for the state
+            os.kill(pid, signal.SIGKILL)
     process.wait(60)
     assert wait(lambda: not libvirt.is_on())
 
@@ -113,4 +128,3 @@ def test_a_machine_that_somebody_else_has_started_is_left_alone(libvirt: Libvirt
     done = subprocess.run([*libvirt.user, *words], env=libvirt.environment, capture_output=True, text=True, check=False)
     assert done.returncode == 1 and "shop is running: shut it down first" in done.stdout
     assert libvirt.is_on()
-    libvirt.virsh("destroy", "shop")

@@ -15,11 +15,14 @@ import pytest
 
 from l2sync.testing.agents import Agent, Cluster, wait
 from l2sync.testing.lab import Host
-from l2sync.testing.quorum.faults import environment, found_quorum, run
+from l2sync.testing.quorum.faults import environment, found_quorum, run, within_one_term
 from l2sync.testing.quorum.witnessed import add_witness, hold_with_witness, start_witness, witnessed_cluster
+
+from .in_process import poll
 
 pytestmark = [pytest.mark.root, pytest.mark.slow]
 _LEADER = 'trap "exit 0" TERM; while :; do echo "$L2SYNC_TOKEN {name}" >>{log}; sleep 0.1; done'
+GRANTED, REFUSED = (0, "ran\n", 0), (3, "", 3)
 
 
 class Site:
@@ -40,29 +43,28 @@ def site(place: Path) -> Iterator[Site]:
         yield Site(cluster, witness)
 
 
-def says(agent: Agent, *lines: str) -> None:
-    """Wait until `l2sync quorum status` has all these lines, or lines that begin so."""
+def says(agent: Agent, *lines: str) -> str:
+    """Wait until `l2sync quorum status` has all these lines, or lines that begin so. Returns that output."""
+    there: list[str] = []
 
     def told() -> bool:
-        there = run(agent, "quorum", "status").stdout.splitlines()
+        there[:] = poll(agent, "quorum", "status").stdout.splitlines()
         return all(any(one.startswith(line) for one in there) for line in lines)
 
-    assert wait(told), run(agent, "quorum", "status").stdout
+    assert wait(told), there
+    return "\n".join(there)
 
 
 def status(agent: Agent) -> dict[str, Any]:
     """What `l2sync quorum status --json` says."""
-    told: dict[str, Any] = json.loads(run(agent, "quorum", "status", "--json").stdout)
+    told: dict[str, Any] = json.loads(poll(agent, "quorum", "status", "--json").stdout)
     return told
 
 
-def works(agent: Agent) -> bool:
-    """Whether a lock is granted, and a setting can be read. Both or neither."""
+def attempt(agent: Agent) -> tuple[int, str, int]:
+    """The exit status and the output of a command under a lock, and the exit status of reading the settings."""
     lock = run(agent, "lock", "--quorum", "--name", "x", "--wait", "0", "--", "echo", "ran")
-    setting = run(agent, "setting", "list")
-    assert (lock.returncode, setting.returncode) in ((0, 0), (3, 3)), (lock.stderr, setting.stderr)
-    assert lock.stdout == ("ran\n" if lock.returncode == 0 else "")
-    return lock.returncode == 0
+    return lock.returncode, lock.stdout, run(agent, "setting", "list").returncode
 
 
 def test_one_cable_after_the_other_is_pulled(site: Site) -> None:
@@ -71,25 +73,24 @@ def test_one_cable_after_the_other_is_pulled(site: Site) -> None:
         cut_off.host.pull_cable()
         says(other, "MAJORITY: 2 of 3 members are here", f"{site.url}  here")
         says(cut_off, "NO MAJORITY: 1 of 3 members is here, and 2 are needed")
-        assert works(other) and not works(cut_off)
+        assert attempt(other) == GRANTED and attempt(cut_off) == REFUSED
         cut_off.host.plug_cable()
-        for agent in site.agents:
-            says(agent, "MAJORITY: 3 of 3 members are here")
-        assert f"{site.url}: " not in run(cut_off, "quorum", "status").stdout, "what is over is no news"
+        says(other, "MAJORITY: 3 of 3 members are here")
+        assert f"{site.url}: " not in says(cut_off, "MAJORITY: 3 of 3 members are here"), "what is over is no news"
     site.witness.pull_cable()
     for agent in site.agents:
         says(agent, "MAJORITY: 2 of 3 members are here", f"{site.url}  away")
-        assert works(agent)
+        assert attempt(agent) == GRANTED
 
 
 def test_of_two_hosts_that_do_not_hear_each_other_one_goes_on(site: Site) -> None:
     site.cluster.lab.isolate(*(agent.host for agent in site.agents))
 
     def told() -> list[str]:
-        return sorted(run(agent, "quorum", "status").stdout.partition(":")[0] for agent in site.agents)
+        return sorted(poll(agent, "quorum", "status").stdout.partition(":")[0] for agent in site.agents)
 
     assert wait(lambda: told() == ["MAJORITY", "NO MASTER"])
-    assert sorted(map(works, site.agents)) == [False, True]
+    assert within_one_term(site.agents, lambda _: set(map(attempt, site.agents))) == {GRANTED, REFUSED}
 
 
 def test_a_leader_that_is_cut_off_is_followed_by_the_other_host(site: Site) -> None:
@@ -136,7 +137,7 @@ def test_a_witness_that_has_lost_its_state_is_added_again(site: Site) -> None:
     assert wait(added), status(first)
     # And it votes: one host can do without the other
     first.end(signal.SIGKILL)
-    assert wait(lambda: run(second, "setting", "get", "a").stdout == "1\n")
+    assert wait(lambda: poll(second, "setting", "get", "a").stdout == "1\n")
 
 
 def test_settings_are_linearizable_and_one_host_leads_at_a_time_with_a_witness(place: Path) -> None:

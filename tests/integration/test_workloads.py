@@ -16,10 +16,11 @@ from typing import Any
 
 import pytest
 
-from l2sync.testing.agents import Agent, Cluster, wait
+from l2sync.testing.agents import PATIENCE_S, Agent, Cluster, wait
 from l2sync.testing.quorum.faults import found_quorum, run
 
 from . import shop
+from .in_process import poll
 
 pytestmark = [pytest.mark.root, pytest.mark.slow]
 
@@ -49,12 +50,23 @@ class Site:
         """Declare the shop. Returns the host on which it is open."""
         command = (sys.executable, shop.__file__, str(self.cluster.place / "register"))
         self.command("add", "shop", "--tree", "www", *options, "--", *command)
-        return self.wait_until_open()
+        host = self.wait_until_open()
+        self.await_replicas(*self.cluster.agents)
+        return host
+
+    def listed(self, *options: str) -> str:
+        """What `l2sync workload list` prints; nothing without a majority."""
+        return poll(self.cluster.running()[-1], "workload", "list", *options).stdout
+
+    def await_replicas(self, *agents: Agent) -> None:
+        """Wait until exactly these hosts may take over."""
+        wanted = [list(map(_name, agents))]
+        assert wait(lambda: [one["replicas"] for one in json.loads(self.listed("--json") or "[]")] == wanted)
 
     def visit(self, agent: Agent) -> tuple[int, int] | None:
         """Visit the shop on a host. Returns the visitor's number and the shop's token; None: it isn't there."""
         with agent.host.entered(), suppress(OSError):
-            answer = urllib.request.urlopen(f"http://{agent.host.address}:{shop.PORT}", timeout=1).read()
+            answer = urllib.request.urlopen(f"http://{agent.host.address}:{shop.PORT}", timeout=PATIENCE_S).read()
             number, token = map(int, answer.split())
             self.numbers.append(number)
             return number, token
@@ -98,6 +110,9 @@ def site(place: Path, hosts: int = 3) -> Iterator[Site]:
         made = Site(cluster)
         for agent in cluster.agents:
             made.start_gate(agent)
+        # A host that is named for a workload is passed over if its gate is late
+        logs = [agent.place / "gate.log" for agent in cluster.agents]
+        assert wait(lambda: all("gate_started" in log.read_text() for log in logs)), made.logs()
         yield made
 
 
@@ -153,7 +168,7 @@ def test_a_shop_loses_no_visitor_when_it_is_moved(place: Path) -> None:
         assert here.wait_until_open(first) is here.cluster.agents[1]
         # A gate that is shut down does the same by itself
         here.gates["web1"].terminate()
-        assert here.gates["web1"].wait(60) == 0
+        assert here.gates["web1"].wait(PATIENCE_S) == 0
         here.wait_until_open()
         assert here.numbers == list(range(1, len(here.numbers) + 1))
         assert here.command("stop", "shop") == "shop is stopped\n"
@@ -167,7 +182,7 @@ def test_a_host_with_an_old_tree_does_not_open_the_shop(place: Path) -> None:
         assert here.add("--host", "web0") is first
         # Given a host that was away while visitors came
         here.cut_power(third)
-        assert wait(lambda: json.loads(here.command("list", "--json"))[0]["replicas"] == ["web0", "web1"])
+        here.await_replicas(first, second)
         here.visit(first)
         # When it is the only one with a tree
         here.cut_power(first)
@@ -178,8 +193,8 @@ def test_a_host_with_an_old_tree_does_not_open_the_shop(place: Path) -> None:
         assert wait(third.answers)
         here.start_gate(third)
         time.sleep(15)
+        reason = "the tree www of web2 may lack what it wrote last, which is on web0, web1"
+        assert wait(lambda: reason in " ".join(here.listed().split())), here.listed()
         assert here.open_at() is None
-        told = " ".join(here.command("list").split())
-        assert "the tree www of web2 may lack what it wrote last, which is on web0, web1" in told
         # Until an administrator says that this will do
         assert here.command("start", "shop", "--host", "web2", "--force") == "shop runs on web2\n"
