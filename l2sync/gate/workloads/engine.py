@@ -8,6 +8,7 @@ import os
 import signal
 import subprocess
 import sys
+import uuid
 from collections import deque
 from typing import Protocol
 
@@ -92,7 +93,8 @@ class ProcessEngine:
         """Start the command in this directory. If it can't run, it ends at once, and its output says why."""
         limits = [str(workload.memory), str(math.ceil(workload.cpu))]
         command = [sys.executable, "-I", runner.__file__, *limits, directory, *workload.command]
-        environment = {**os.environ, "L2SYNC_TOKEN": str(token), "L2SYNC_WORKLOAD": workload.name}
+        run_id = uuid.uuid4().hex  # unlike the token, no process of another cluster on this host has it
+        environment = os.environ | {"L2SYNC_TOKEN": str(token), "L2SYNC_WORKLOAD": workload.name, "L2SYNC_RUN": run_id}
         theirs, ours = os.pipe2(os.O_CLOEXEC)
         try:
             process = await trio.lowlevel.open_process(
@@ -112,7 +114,7 @@ class ProcessEngine:
         finally:
             os.close(theirs)
         os.set_blocking(ours, False)  # a runner that was stopped by a signal does not read
-        return _RunningProcess(process, ours, output, f"L2SYNC_TOKEN={token}".encode())
+        return _RunningProcess(process, ours, output, f"L2SYNC_RUN={run_id}".encode())
 
 
 class _RunningProcess:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import signal
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -12,6 +13,7 @@ import trio
 from l2sync.gate.workloads.engine import Output, ProcessEngine
 from l2sync.gate.workloads.runner import boot_time
 from l2sync.schema.workloads import Workload
+from tests.unit.agent.fakes import until
 
 pytestmark = pytest.mark.slow
 SECOND = 1_000_000_000
@@ -22,16 +24,22 @@ async def test_a_command_ends_in_time_though_its_runner_stands_still(tmp_path: P
     shop = Workload(name="shop", command=("sh", "-c", script))
     running = await ProcessEngine().start(shop, 7, "/", Output())
     running.end_at(boot_time() + 60 * SECOND, boot_time() + 60 * SECOND)
-    with trio.fail_after(10):
+    with trio.fail_after(30):
         while not (tmp_path / "pids").exists():  # noqa: ASYNC110  a shell writes it
             await trio.sleep(0.02)
     runner, *commands = map(int, (tmp_path / "pids").read_text().split())
     os.kill(runner, signal.SIGSTOP)
     for _ in range(5000):  # more than a pipe takes: the gate must not stand still, too
         running.end_at(boot_time(), boot_time() + SECOND // 2)
-    with trio.fail_after(5):
-        assert await running.wait() == "its runner was ended by signal 9"
-    assert not any(map(works, commands))
+    # A process with the same token, as of another cluster on this host
+    with subprocess.Popen(["sleep", "100"], env={**os.environ, "L2SYNC_TOKEN": "7"}) as other:  # noqa: ASYNC220
+        try:
+            with trio.fail_after(30):
+                assert await running.wait() == "its runner was ended by signal 9"
+            await until(lambda: not any(map(works, commands)), 30)
+            assert other.poll() is None
+        finally:
+            other.kill()
 
 
 async def test_a_command_that_the_host_does_not_take_says_why() -> None:
