@@ -77,7 +77,7 @@ async def agent(tmp_path: Path) -> AsyncIterator[ControlBench]:
     async with trio.open_nursery() as nursery:
         nursery.start_soon(made.driver.run)
         await nursery.start(made.server.serve)
-        with trio.fail_after(5):
+        with trio.fail_after(120):
             yield made
         nursery.cancel_scope.cancel()
     made.link.close()

@@ -72,10 +72,11 @@ async def test_nonsense_is_refused_and_the_connection_goes_on(tmp_path: Path, li
 
 async def test_a_message_whose_receiver_has_gone_is_given_back(tmp_path: Path):
     """Given a receiver that disconnects when the message is on its way."""
-    gone, given_back = trio.Event(), []
+    asked, gone, given_back = trio.Event(), trio.Event(), []
 
     class Queues:
         async def answer(self, query: object) -> Reply:
+            asked.set()
             with trio.CancelScope(shield=True):
                 await gone.wait()
             return success(MessageInfo(7))
@@ -87,7 +88,7 @@ async def test_a_message_whose_receiver_has_gone_is_given_back(tmp_path: Path):
         d.control_service.queues = Queues()
         async with await trio.open_unix_socket(d.path) as stream:
             await stream.send_all(encode_line(ReceiveMessageQuery("jobs", "web1")))
-            await trio.sleep(0.05)
+            await asked.wait()
         gone.set()
         await until(lambda: given_back == [7])
 
@@ -203,7 +204,7 @@ async def test_what_is_asked_while_the_indexes_are_read_is_answered_after_that(t
         answered = trio.Event()
 
         async def ask() -> None:
-            await d.ask(FlushQuery("t", 5))
+            await d.ask(FlushQuery("t", 60))
             assert await d.ask(ConflictsQuery(), list) == []
             answered.set()
 

@@ -284,10 +284,12 @@ async def test_what_nobody_waits_for_is_read_while_it_floods_before_the_buffer_i
 
 async def test_frames_of_strangers_are_looked_at_now_and_then_and_few_of_them():
     async with bench() as b:
+        now = b.clock()
+        b.clock = lambda: now
         for _ in range(20):
             b.link.strangers = [PING] * 1000
             b.driver.catch_up()
-        assert 0 < b.node.seen.count(PING[0]) <= 2 * 64
+        assert 0 < b.node.seen.count(PING[0]) <= 64
 
 
 async def test_the_link_hears_whom_the_node_wants_to_hear_before_anything_is_sent_to_them():
@@ -423,7 +425,15 @@ async def test_what_can_never_be_written_to_an_index_holds_up_no_other_tree():
         assert [tree for _, tree in b.node.broken_off] == ["t"] and b.driver.effect_runner.stuck is None
 
 
-async def test_what_is_known_of_others_is_written_as_soon_as_it_can_be(autojump_clock: object):
+async def test_what_is_known_of_others_is_written_as_soon_as_it_can_be(
+    autojump_clock: object, monkeypatch: pytest.MonkeyPatch
+):
+    async def inline(work: Callable[..., None], *arguments: object) -> None:
+        """The test's clock would jump while a thread works."""
+        await trio.lowlevel.checkpoint()
+        work(*arguments)
+
+    monkeypatch.setattr(trio.to_thread, "run_sync", inline)
     async with bench() as b:
         full = [OSError(28, "no space left")]
 

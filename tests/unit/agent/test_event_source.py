@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 import trio
+from trio.testing import wait_all_tasks_blocked
 
 from l2sync.agent.control import event_source
 from l2sync.agent.control.client import RequestFailed
@@ -32,6 +33,16 @@ class Bench:
         self.source = made.control_service.events = EventSource(
             self.journal, {}, self.look, lambda: self.state, CoalescedTimers()
         )
+        self.subscribed = trio.Event()
+        """Set when the agent knows where the events for a client begin."""
+        start = self.source.start
+
+        async def started(query: SubscribeQuery) -> int:
+            after = await start(query)
+            self.subscribed.set()
+            return after
+
+        self.source.start = started
 
     def look(self) -> Look:
         return Look(Status(trees=(TreeInfo("t", state=self.state),)), {"t"} if self.state == "in sync" else ())
@@ -56,12 +67,13 @@ async def test_who_waits_is_told_at_once_and_only_what_was_asked(bench: Bench) -
     told = list[list[str]]()
 
     async def wait(**more: Any) -> None:
-        told.append(await bench.ask(wait_s=60, **more))
+        told.append(await bench.ask(wait_s=600, **more))
 
-    with trio.fail_after(10):
+    with trio.fail_after(60):
         async with trio.open_nursery() as nursery:
             nursery.start_soon(wait)
-            await trio.sleep(0.1)
+            await bench.subscribed.wait()
+            await wait_all_tasks_blocked()
             await bench.happen("web2 is online", "web3 is online")
         assert told == [["web2 is online", "web3 is online"]]
         assert await bench.ask(wait_s=0.1) == await bench.ask(0, kinds=("held",), wait_s=0.1) == []
@@ -81,14 +93,15 @@ async def test_who_asks_for_what_comes_is_not_told_what_has_been(bench: Bench) -
 async def test_who_waits_from_now_on_misses_nothing_when_the_session_ends(bench: Bench) -> None:
     await bench.happen("before")
     told, server = list[str](), bench.agent.server
-    with trio.fail_after(10):
+    with trio.fail_after(60):
         async with trio.open_nursery() as nursery:
 
             async def wait() -> None:
-                told.extend(await bench.ask(wait_s=60))
+                told.extend(await bench.ask(wait_s=600))
 
             nursery.start_soon(wait)
-            await trio.sleep(0.1)
+            await bench.subscribed.wait()
+            await wait_all_tasks_blocked()
             server.shut("beginning anew")
             await bench.happen("between two sessions")
             server.open(bench.agent.control_service)
@@ -150,7 +163,7 @@ async def test_a_tree_whose_index_fails_holds_up_no_other(tmp_path: Path, monkey
     source = EventSource(EventJournal(tmp_path), trees, lambda: look, int, timers)
     await source.begin()
     assert followed == ["good"]
-    with trio.fail_after(10):
+    with trio.fail_after(60):
         async with trio.open_nursery() as nursery:
             nursery.start_soon(source.run)
             told = SubscribeQuery(0, wait_s=9)

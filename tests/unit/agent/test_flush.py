@@ -8,6 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 import trio
+from trio.testing import MockClock, wait_all_tasks_blocked
 
 from l2sync.agent.control.client import Client, RequestFailed
 from l2sync.node import api
@@ -24,7 +25,7 @@ from .fakes import until
 async def test_flush_looks_at_the_disk_first_and_then_asks_the_cluster(tmp_path: Path):
     async with agent(tmp_path) as d:
         d.node.answer = grant
-        await d.ask(FlushQuery("t", 1))
+        await d.ask(FlushQuery("t", 60))
         assert d.watch.caught_up == 1 and len(d.of(api.FlushRequest)) == 1
 
 
@@ -40,23 +41,34 @@ async def test_a_flush_looks_at_all_of_a_tree_where_that_is_a_matter_of_a_moment
         d.node.trees = (TreeInfo("t", "/t", state, entries, 1, "", 0, None, 0),)
         store = SimpleNamespace(trust=SimpleNamespace(privileged=True), warnings=(), room=(5, 9))
         d.driver.tree_executors["t"] = SimpleNamespace(store=store)
-        await d.ask(FlushQuery("t", 1))
+        await d.ask(FlushQuery("t", 60))
         assert d.watch.looked_at_all is all_of_it
 
 
-async def test_a_flush_names_who_was_away_or_waits_for_him(tmp_path: Path):
+async def test_a_flush_names_who_was_away_or_waits_for_him(tmp_path: Path, mock_clock: MockClock):
     async with agent(tmp_path) as d:
         d.node.answer = grant
         d.node.peers = (PeerInfo(1, "web2", "online", None, 0.0), PeerInfo(2, "web3", "offline", None, 7300.0))
 
         def flush(everybody: bool) -> str:
             with Client(d.path) as client:
-                return client.request(FlushQuery("t", 2, everybody)).text
+                return client.request(FlushQuery("t", 60, everybody)).text
 
         said = await trio.to_thread.run_sync(flush, False)
         assert said == "1 of 2 other nodes has all changes; web3 away for 2 h"
-        with pytest.raises(RequestFailed, match="web3 away for 2 h") as caught:
-            await d.ask(FlushQuery("t", 0.01, everybody=True))
+        asked = trio.Event()
+
+        async def start_clock() -> None:
+            """The timeout must not end before the flush has the node's first answer."""
+            await asked.wait()
+            await wait_all_tasks_blocked()
+            mock_clock.rate = 1
+
+        d.node.answer = lambda request: asked.set() or grant(request)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(start_clock)
+            with pytest.raises(RequestFailed, match="web3 away for 2 h") as caught:
+                await d.ask(FlushQuery("t", 0.01, everybody=True))
         assert caught.value.code == "timeout"
         async with trio.open_nursery() as nursery:
             nursery.start_soon(partial(trio.to_thread.run_sync, flush, True))

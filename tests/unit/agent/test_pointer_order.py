@@ -61,15 +61,29 @@ def never_settle(t: WatchedTree) -> None:
     t.watch.pending.settler.change(HOUR, HOUR)
 
 
+def settle_after_first_part(t: WatchedTree, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A scan in parts leaves a link unsettled, and a later scan takes it."""
+    look_on = t.store.look_on
+
+    def settling(anew: bool) -> tuple[list[Observation], bool]:
+        t.watch.pending.settler.change(1, 1)
+        return look_on(anew)
+
+    never_settle(t)
+    monkeypatch.setattr(t.store, "look_on", settling)
+
+
 @pytest.fixture(autouse=True)
 def small_portions(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(incremental_scan, "PORTION", 2)
 
 
 @pytest.mark.parametrize("way", WAYS)
-async def test_a_link_follows_files_that_have_not_settled_and_are_scanned_in_parts(tmp_path: Path, way: str):
+async def test_a_link_follows_files_that_have_not_settled_and_are_scanned_in_parts(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, way: str
+):
     async with watched(tmp_path, way) as t:
-        never_settle(t)
+        settle_after_first_part(t, monkeypatch)
         files = release(t.root / "releases/2")
         swap(t.root / "current", "releases/2")
         await t.watch.scan([TreePath(b"current")])
@@ -81,7 +95,7 @@ async def test_a_link_follows_files_that_have_not_settled_and_are_scanned_in_par
 @pytest.mark.parametrize("way", WAYS)
 async def test_a_link_follows_files_whose_events_are_unread(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, way: str):
     async with watched(tmp_path, way) as t:
-        never_settle(t)
+        settle_after_first_part(t, monkeypatch)
         files = list[str]()
 
         def deploy() -> None:

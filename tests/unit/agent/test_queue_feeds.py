@@ -25,6 +25,8 @@ from l2sync.replicated.queue_commands import SendMessage
 from l2sync.schema.events import Event
 from l2sync.schema.status import Status
 
+from .fakes import until
+
 READY = FeedSection("ready", tree="www")
 
 
@@ -34,10 +36,12 @@ class Queues:
     def __init__(self) -> None:
         self.sent: list[SendMessage] = []
         self.refuses = ""
+        self.refusals = 0
 
     async def change(self, change: SendMessage, timeout_s: float) -> None:
         await trio.lowlevel.checkpoint()
         if self.refuses:
+            self.refusals += 1
             raise QuorumError(self.refuses)
         self.sent.append(change)
 
@@ -61,12 +65,12 @@ class Host:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(QueueFeeds(feeds, "web1", self.source, self.queues).run)
             await trio.sleep(0.05)
-            while any(self.position(feed) is None for feed in feeds):  # noqa: ASYNC110
-                await trio.sleep(0.01)
+            await until(lambda: all(self.position(feed) is not None for feed in feeds))
             yield
-            with trio.move_on_after(0.1 if self.queues.refuses else 5):
-                while any(self.position(feed) != self.source.journal.last for feed in feeds):  # noqa: ASYNC110
-                    await trio.sleep(0.01)
+            if self.queues.refuses:
+                await until(lambda: self.queues.refusals > 2)
+            else:
+                await until(lambda: all(self.position(feed) == self.source.journal.last for feed in feeds))
             nursery.cancel_scope.cancel()
         self.source.journal.end()
         self.source = self._begin()
@@ -122,8 +126,10 @@ async def test_events_wait_for_the_quorum_and_the_agent(tmp_path: Path, monkeypa
 
 
 async def test_an_error_in_a_feed_does_not_end_the_agent(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    failures = list[object]()
 
     def fail(*args: object, **more: object) -> bytes:
+        failures.append(args)
         raise KeyError("a fault of ours")
 
     monkeypatch.setattr(queue_feeds, "AGAIN_S", 0.01)
@@ -132,7 +138,7 @@ async def test_an_error_in_a_feed_does_not_end_the_agent(tmp_path: Path, monkeyp
         async with host.running(READY):
             monkeypatch.setattr(queue_feeds, "encode_message", fail)
             await host.happen("one")
-            await trio.sleep(0.05)
+            await until(lambda: len(failures) > 2)
             monkeypatch.setattr(queue_feeds, "encode_message", encode)
     assert host.queues.texts() == ["one"]
     assert [type(one["exc_info"]) for one in logs if one["event"] == "feed_waits"] == [KeyError]

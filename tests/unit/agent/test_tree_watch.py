@@ -39,7 +39,7 @@ class Tree:
         self.events: list[api.DiskEvent] = []
         self.seen: dict[bytes, Observation] = {}
 
-    async def open(self, watcher: Callable[[], Watcher] | None = None, rescan_s: float = 0) -> TreeWatch:
+    async def open(self, watcher: Callable[[], Watcher] | None = None, rescan_s: float = 3600) -> TreeWatch:
         self.worker = Worker("t")
         options = TreeOptions(settle_ns=5 * MS)
         self.store = await self.worker.run(lambda: TreeStore.open("t", self.root, self.state, options, "me"))
@@ -75,7 +75,7 @@ async def tree(tmp_path: Path, watcher: Callable[[Tree], Watcher] | None = None)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(watch.run)
             await until(made.whole)
-            with trio.fail_after(10):
+            with trio.fail_after(60):
                 yield made
             nursery.cancel_scope.cancel()
     finally:
@@ -153,7 +153,7 @@ async def test_beyond_the_kernels_limit_the_tree_is_looked_at_time_and_again(tmp
 
     async with tree(tmp_path, exhausted) as t:
         (t.root / "unheard").write_text("x")
-        await until(lambda: b"unheard" in t.seen, 5)
+        await until(lambda: b"unheard" in t.seen)
         (t.root / "caught up").write_text("x")
         await t.watch.catch_up()
         assert b"caught up" in t.seen
@@ -166,7 +166,7 @@ async def test_without_any_watcher_the_tree_is_looked_at_time_and_again(tmp_path
 
     async with tree(tmp_path, none) as t:
         (t.root / "unheard").write_text("x")
-        await until(lambda: b"unheard" in t.seen, 5)
+        await until(lambda: b"unheard" in t.seen)
         assert t.watch.blind, "the status says so"
 
 

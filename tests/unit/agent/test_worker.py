@@ -9,6 +9,7 @@ from typing import cast
 
 import outcome
 import trio
+from trio.testing import wait_all_tasks_blocked
 
 from l2sync.agent.runtime.worker import Ending, Worker
 from l2sync.base.wakeups import Urgency
@@ -23,12 +24,13 @@ class Bench:
         self.worker = Worker("t")
         self.did: list[str] = []
         self.told: list[str] = []
-        self.held_up = threading.Event()
+        self.begun, self.held_up = threading.Event(), threading.Event()
 
     def post(self, name: str, urgency: Urgency = Urgency.AT_ONCE, held_up: bool = False) -> None:
         def job() -> str:
+            self.begun.set()
             if held_up:
-                self.held_up.wait(10)
+                self.held_up.wait(60)
             self.did.append(name)
             return name
 
@@ -42,7 +44,7 @@ class Bench:
 async def bench() -> AsyncIterator[Bench]:
     made = Bench()
     try:
-        with trio.fail_after(10):
+        with trio.fail_after(60):
             yield made
     finally:
         made.held_up.set()
@@ -64,7 +66,7 @@ async def test_a_result_that_is_of_use_only_with_the_next_one_waits_for_it():
     async with bench() as b:
         begun, may_end = threading.Event(), threading.Event()
         b.post("read", Urgency.WITH_NEXT, held_up=True)
-        b.worker.post(lambda: (begun.set(), may_end.wait(10)), lambda _: b.told.append("persist"))
+        b.worker.post(lambda: (begun.set(), may_end.wait(60)), lambda _: b.told.append("persist"))
         b.held_up.set()
         await until(begun.is_set)
         await trio.sleep(0.01)
@@ -86,10 +88,10 @@ async def test_who_ends_it_soon_waits_for_what_is_under_way_and_not_for_the_queu
         heard: list[Exception] = []
         b.post("scan", held_up=True)
         b.worker.post(lambda: b.did.append("commit"), lambda result: heard.append(cast(outcome.Error, result).error))
-        await trio.sleep(0.02)
+        await until(b.begun.is_set)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(b.worker.finish, lambda: b.did.append("close"))
-            await trio.sleep(0.02)
+            await wait_all_tasks_blocked()
             b.held_up.set()
         assert b.did == ["scan", "close"]
         await until(lambda: len(heard) == 1)

@@ -33,7 +33,7 @@ class WatchedTree:
         self.root, self.store, self.worker = root, store, worker
         self.events: list[api.DiskEvent] = []
         self.executor = TreeExecutor("t", store, worker, self._report, pending=PendingScans(Debouncer(5 * MS)))
-        self.watch = TreeWatch(self.executor, lambda: open_watcher(root, store.ignored, way, pytest.skip), 0)
+        self.watch = TreeWatch(self.executor, lambda: open_watcher(root, store.ignored, way, pytest.skip), 3600)
 
     def _report(self, event: api.DiskEvent) -> None:
         self.events.append(event)

@@ -118,6 +118,7 @@ def test_a_large_file_that_is_being_written_is_told_of_less_often_but_at_once_to
 ) -> None:
     a.scan()
     monkeypatch.setattr(rewrite_limit, "LARGE", 1 << 10)
+    monkeypatch.setattr(rewrite_limit, "MIN_PAUSE", 3600 * 10**9)
     monkeypatch.setattr(rewrite_limit, "REST", 3600 * 10**9)
     append(a.root / "log")
     assert a.scan(LOG) == []
