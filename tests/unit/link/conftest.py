@@ -8,7 +8,7 @@ import pytest
 
 from l2sync.testing.lab import Lab
 
-from .harness import Bench, PacketBench, SimulatedBench
+from .harness import Bench, PacketBench, SimulatedBench, wait_for_carrier
 
 HOSTS = 3
 
@@ -18,6 +18,8 @@ def lab() -> Iterator[Lab]:
     if os.geteuid() != 0 or shutil.which("ip") is None:
         pytest.skip("namespaces need root and iproute2")
     with Lab(HOSTS) as made:
+        for host in made.hosts:
+            wait_for_carrier(host)
         yield made
 
 

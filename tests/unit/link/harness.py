@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import select
+import subprocess
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from random import Random
 
 from l2sync.link import Link, LinkDown, PacketLink, Received
-from l2sync.testing.lab import INTERFACE, Lab
+from l2sync.testing.agents import wait
+from l2sync.testing.lab import INTERFACE, Host, Lab
 from l2sync.testing.simulated_segment import Rules, SimulatedLink, SimulatedSegment
 
 ETHERTYPE = 0x88B5
@@ -21,6 +23,16 @@ UNHURRIED = b"\x08\x17"
 def payload(number: int, size: int = 100, tag: bytes = TAG, kind: int = 0x0C) -> bytes:
     """A payload that the filter lets through, and that can be told from others by its number."""
     return (b"L2\x01" + bytes([kind]) + tag + number.to_bytes(4)).ljust(size, b".")
+
+
+def wait_for_carrier(host: Host) -> None:
+    """The kernel brings both ends of a cable up in the background. Frames are lost until then."""
+
+    def shown(namespace: str, interface: str) -> str:
+        return subprocess.check_output(["ip", "-n", namespace, "-details", "link", "show", interface], text=True)
+
+    assert wait(lambda: "state UP" in shown(host.namespace, host.interface))
+    assert wait(lambda: "state forwarding" in shown(host.lab.bridge, host.port))
 
 
 class Bench(ABC):
@@ -103,7 +115,7 @@ class PacketBench(Bench):
 
     def collect(self, index: int, count: int) -> list[Received]:
         link, received = self.links[index], list[Received]()
-        while len(received) < count and select.select([link], [], [], 2.0)[0]:
+        while len(received) < count and select.select([link], [], [], 10.0)[0]:
             received += link.receive(10_000)
         if not count:
             select.select([link], [], [], 0.02)
@@ -119,6 +131,7 @@ class PacketBench(Bench):
 
     def interface_up(self, index: int) -> None:
         self.lab.hosts[index].interface_up()
+        wait_for_carrier(self.lab.hosts[index])
 
     def set_mtu(self, mtu: int) -> None:
         self.lab.set_mtu(mtu)

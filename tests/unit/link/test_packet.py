@@ -12,7 +12,7 @@ from l2sync.link.ethernet.bpf import Port, Sieve, accepts, assemble, instruction
 from l2sync.testing.agents import wait
 from l2sync.testing.lab import INTERFACE
 
-from .harness import ETHERTYPE, TAG, PacketBench, is_down, payload, reopen
+from .harness import ETHERTYPE, TAG, PacketBench, is_down, payload, reopen, wait_for_carrier
 from .machine import run
 
 on_real_sockets = [pytest.mark.root, pytest.mark.slow]
@@ -85,6 +85,7 @@ class TestOnRealSockets:
         with pytest.raises(LinkDown, match="no such interface"):
             reopen(packet_bench, 1)
         host.restore_interface()
+        wait_for_carrier(host)
         reopen(packet_bench, 1)
         assert link.mac != before
         packet_bench.links[0].send(payload(2))
