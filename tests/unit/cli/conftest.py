@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 
 from l2sync.cli.main import run
+from l2sync.replicated import HeldLock
 from l2sync.schema.requests import Query, Reply, decode_query, encode_line, failure, success
 
 STATUS: dict[str, Any] = {
@@ -54,13 +55,18 @@ class FakeAgent:
         self._listener = socket.socket(socket.AF_UNIX)
         self._listener.bind(str(path))
         self._listener.listen()
-        threading.Thread(target=self._serve, daemon=True).start()
+        self._accepting = threading.Thread(target=self._serve, daemon=True)
+        self._accepting.start()
 
     def refuse(self, code: str, text: str) -> None:
         """Say no to everything."""
         self.answer = lambda query: failure(code, text)
 
     def close(self) -> None:
+        # The thread ends first, or it could accept on the next socket that gets this descriptor.
+        with contextlib.suppress(OSError):
+            self._listener.shutdown(socket.SHUT_RDWR)
+        self._accepting.join()
         self._listener.close()
 
     def drop(self) -> None:
@@ -105,3 +111,15 @@ def l2sync(capfd: pytest.CaptureFixture[str]) -> Callable[..., tuple[int, str, s
         return status, output.out, output.err
 
     return call
+
+
+@pytest.fixture
+def renew_now(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> str:
+    """A shell command that makes the renewal of its lease due, so that the lease may be longer than any stall."""
+    renew_at = HeldLock.renew_at.fget
+
+    def when(lock: HeldLock) -> int:
+        return 0 if (tmp_path / f"renew.{lock.token}").exists() else renew_at(lock)
+
+    monkeypatch.setattr(HeldLock, "renew_at", property(when))
+    return f"touch {tmp_path}/renew.$L2SYNC_TOKEN; kill -CHLD $PPID"

@@ -10,6 +10,7 @@ import signal
 import subprocess
 import sys
 import termios
+import threading
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -59,11 +60,14 @@ def test_a_lock_not_to_be_had_in_time_runs_nothing(agent: FakeAgent, l2sync: Run
 @pytest.mark.slow
 def test_who_waits_for_long_is_told_for_whom(agent: FakeAgent, l2sync: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("l2sync.agent.control.client._LONG_S", 0.05)
+    status_asked = threading.Semaphore(0)
 
     def late(query: Query) -> Reply:
         if isinstance(query, StatusQuery):
+            status_asked.release()
             return success({**STATUS, "reasons": ["www: web2 has locked a; changes there wait"]})
-        time.sleep(0.5)
+        if not isinstance(query, UnlockQuery):
+            status_asked.acquire(timeout=30)
         return success()
 
     agent.answer = late
@@ -80,10 +84,11 @@ def test_a_path_outside_every_tree_is_wrong_usage(agent: FakeAgent, l2sync: Run)
 
 @pytest.mark.parametrize(("command", "status"), [("no-such-command", 127), ("/etc/passwd", 126)])
 def test_a_command_that_cannot_run_gives_the_lock_back(
-    agent: FakeAgent, l2sync: Run, command: str, status: int
+    agent: FakeAgent, l2sync: Run, monkeypatch: pytest.MonkeyPatch, command: str, status: int
 ) -> None:
+    monkeypatch.setenv("PATH", os.defpath)  # a directory in PATH that the user may not search gives EACCES
     assert l2sync("lock", "x", "--", command)[0] == status
-    assert agent.gone.wait(5)
+    assert agent.gone.wait(30)
 
 
 def test_a_command_that_is_killed_ends_as_in_a_shell(agent: FakeAgent, l2sync: Run) -> None:
@@ -130,7 +135,7 @@ def test_a_signal_reaches_the_command_before_the_lock_ends(agent: FakeAgent) -> 
         process.terminate()
         assert process.stdout is not None
         assert process.stdout.readline() == "stopped\n"
-        assert process.wait(10) == 9
+        assert process.wait(30) == 9
     assert agent.asked[-1] == UnlockQuery()
 
 
@@ -144,7 +149,7 @@ def test_what_the_command_started_ends_with_it(agent: FakeAgent, how: signal.Sig
         assert process.stdout is not None
         # Both hold the other end of the pipe: nothing is left when it ends.
         assert process.stdout.read() == ""
-        assert process.wait(10) == 128 + how and time.monotonic() - begin < 20
+        assert process.wait(30) == 128 + how and time.monotonic() - begin < 40
     assert agent.asked[-1] == UnlockQuery()
 
 
@@ -153,7 +158,7 @@ def test_the_lock_lasts_as_long_as_what_the_command_left_running(agent: FakeAgen
     with started("(sleep 1.5; echo late) & echo ready; exit 5") as process:
         assert process.stdout is not None
         assert process.stdout.readline() == "late\n"
-        assert process.wait(10) == 5
+        assert process.wait(30) == 5
     assert agent.asked[-1] == UnlockQuery()
 
 
@@ -161,13 +166,16 @@ def test_the_lock_lasts_as_long_as_what_the_command_left_running(agent: FakeAgen
 @pytest.mark.parametrize(
     ("action", "status"), [("tell", 0), ("end", 128 + signal.SIGTERM), ("USR1", 7), ("sigusr1", 7)]
 )
-def test_a_command_whose_agent_dies_is_told_or_ended(agent: FakeAgent, action: str, status: int) -> None:
-    script = "trap 'exit 7' USR1; echo ready; for i in 1 2 3 4 5 6 7 8 9 10; do sleep 0.2; done"
+def test_a_command_whose_agent_dies_is_told_or_ended(
+    agent: FakeAgent, tmp_path: Path, action: str, status: int
+) -> None:
+    script = f"trap 'exit 7' USR1; echo ready; until [ -e {tmp_path}/end ]; do sleep 0.05; done; sleep 0.5"
     with started(script, "--on-loss", action) as process:
         agent.drop()
-        _, err = process.communicate(timeout=20)
-        assert "the lock is lost" in err
-        assert process.returncode == status
+        assert process.stderr is not None and "the lock is lost" in process.stderr.readline()
+        if action == "tell":
+            (tmp_path / "end").touch()
+        assert process.wait(30) == status
 
 
 def test_an_unknown_action_is_wrong_usage(l2sync: Run) -> None:
@@ -198,7 +206,7 @@ def test_on_a_terminal_the_command_reads_from_it_and_ctrl_c_ends_it(agent: FakeA
             os.write(ours, b"this\n")
             assert heard(b"got this")
             os.write(ours, b"\x03")
-            assert process.wait(10) == 128 + signal.SIGINT
+            assert process.wait(30) == 128 + signal.SIGINT
         finally:
             process.kill()
             os.close(ours)
@@ -211,7 +219,7 @@ def test_ctrl_c_ends_the_command_and_then_the_lock(agent: FakeAgent) -> None:
     # With a trap: a shell without one may lose a signal that comes just before it starts a program.
     with started("trap 'exit 130' INT; echo ready; while :; do sleep 0.05; done") as process:
         os.killpg(process.pid, signal.SIGINT)
-        assert process.wait(10) == 128 + signal.SIGINT
+        assert process.wait(30) == 128 + signal.SIGINT
     assert agent.asked[-1] == UnlockQuery()
 
 
@@ -219,7 +227,7 @@ def test_ctrl_c_ends_the_command_and_then_the_lock(agent: FakeAgent) -> None:
 def test_being_killed_ends_the_lock_and_the_command(agent: FakeAgent) -> None:
     with started("sleep 60 & echo ready; sleep 60") as process:
         process.kill()
-        assert agent.gone.wait(10)
+        assert agent.gone.wait(30)
         # The command holds the other end of our pipe: it ends when the command does.
         assert process.stdout is not None
         assert process.stdout.read() == ""

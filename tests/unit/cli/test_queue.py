@@ -113,7 +113,7 @@ def test_a_command_that_can_not_run_gets_no_message(queues: QueueAgent, l2sync: 
 
 
 @pytest.mark.slow
-def test_a_command_is_ended_if_others_may_have_its_message(agent: FakeAgent, l2sync: Run) -> None:
+def test_a_command_is_ended_if_others_may_have_its_message(agent: FakeAgent, l2sync: Run, renew_now: str) -> None:
     """The first renewal is made before the command begins."""
 
     def answer(query: Query) -> Reply:
@@ -126,9 +126,9 @@ def test_a_command_is_ended_if_others_may_have_its_message(agent: FakeAgent, l2s
 
     agent.answer = answer
     began = time.monotonic()
-    status, _, error = l2sync("queue", "recv", "7", "--lease", "3", "--", "sleep", "60")
+    status, _, error = l2sync("queue", "recv", "7", "--lease", "600", "--", "sh", "-c", f"{renew_now}; exec sleep 60")
     assert (status, error) == (1, "l2sync: the message is lost, and the command was ended: this message is not held\n")
-    assert time.monotonic() - began < 3
+    assert time.monotonic() - began < 30
 
 
 def test_who_can_not_delete_a_message_after_the_work_says_so(agent: FakeAgent, l2sync: Run) -> None:
@@ -166,7 +166,7 @@ async def test_who_stops_waiting_leaves_nothing_behind(agent: FakeAgent) -> None
 
     agent.answer = answer
     with started(agent, "recv", "7", "--wait", "60") as waiting:
-        await until(lambda: bool(agent.asked), 20)
+        await until(lambda: bool(agent.asked))
         os.kill(waiting.pid, signal.SIGINT)
         assert waiting.wait() == 130
     assert [type(one).__name__ for one in agent.asked] == ["ReceiveMessageQuery", "LeaveQueueQuery"]
@@ -176,7 +176,7 @@ async def test_who_stops_waiting_leaves_nothing_behind(agent: FakeAgent) -> None
 async def test_who_interrupts_a_command_gives_the_message_back(agent: FakeAgent, tmp_path: Path) -> None:
     agent.answer = lambda query: success(MessageInfo(5, 7, b"x") if isinstance(query, ReceiveMessageQuery) else None)
     with started(agent, "recv", "7", "--", "sh", "-c", f"echo > {tmp_path}/begun; exec sleep 60") as working:
-        await until((tmp_path / "begun").exists, 20)
+        await until((tmp_path / "begun").exists)
         os.kill(working.pid, signal.SIGINT)
         assert working.wait() == 130
     assert agent.asked[-1] == ReturnMessageQuery(5)

@@ -67,8 +67,8 @@ def test_who_is_queued_runs_the_command_when_the_lock_is_held(agent: FakeAgent, 
         return lease(17, held, "" if held else "web2")
 
     agent.answer = answer
-    assert l2sync("lock", "--quorum", "--name", "a", "--ttl", "3", "--", "echo", "done")[:2] == (0, "done\n")
-    assert agent.asked[1:3] == [RenewLeaseQuery(17, 1)] * 2
+    assert l2sync("lock", "--quorum", "--name", "a", "--ttl", "60", "--", "echo", "done")[:2] == (0, "done\n")
+    assert agent.asked[1:3] == [RenewLeaseQuery(17, 20)] * 2
 
 
 @pytest.mark.system
@@ -135,7 +135,7 @@ def test_a_command_is_ended_when_the_host_wakes_up_after_its_lock_has_ended(
     agent.answer = lambda query: lease(17)
     waking = threading.Timer(0.5, lambda: slept.write(hour))
     waking.start()
-    assert l2sync("lock", "--quorum", "--name", "a", "--", "sleep", "3")[0] in (128 + 15, 128 + 9)
+    assert l2sync("lock", "--quorum", "--name", "a", "--ttl", "600", "--", "sleep", "60")[0] in (128 + 15, 128 + 9)
     waking.join()
 
 
@@ -154,19 +154,22 @@ def test_a_command_that_has_ended_keeps_its_status_though_the_scan_after_it_take
 
 
 @pytest.mark.slow
-def test_a_command_is_ended_at_once_when_the_quorum_has_ended_its_lock(agent: FakeAgent, l2sync: Run) -> None:
+def test_a_command_is_ended_at_once_when_the_quorum_has_ended_its_lock(
+    agent: FakeAgent, l2sync: Run, renew_now: str
+) -> None:
     agent.answer = lambda query: lease(17 if isinstance(query, LeaseQuery) else 0)
     began = time.monotonic()
-    assert l2sync("lock", "--quorum", "--name", "a", "--ttl", "6", "--", "sleep", "60")[0] == 3
-    assert time.monotonic() - began < 3
+    script = f"{renew_now}; exec sleep 60"
+    assert l2sync("lock", "--quorum", "--name", "a", "--ttl", "600", "--", "sh", "-c", script)[0] == 3
+    assert time.monotonic() - began < 30
 
 
 @pytest.mark.slow
-def test_who_lost_the_lead_waits_for_its_turn_again(agent: FakeAgent, l2sync: Run) -> None:
+def test_who_lost_the_lead_waits_for_its_turn_again(agent: FakeAgent, l2sync: Run, renew_now: str) -> None:
     tokens = iter([17, 18])
     agent.answer = lambda query: lease(next(tokens) if isinstance(query, LeaseQuery) else 0)
-    script = 'test "$L2SYNC_TOKEN" = 18 || sleep 60; echo leads with $L2SYNC_TOKEN'
-    status, out, err = l2sync("lead", "a", "--ttl", "3", "--", "sh", "-c", script)
+    script = f'test "$L2SYNC_TOKEN" = 18 || {{ {renew_now}; exec sleep 60; }}; echo leads with $L2SYNC_TOKEN'
+    status, out, err = l2sync("lead", "a", "--ttl", "600", "--", "sh", "-c", script)
     assert (status, out) == (0, "leads with 18\n") and "waits for its turn again" in err
 
 

@@ -16,6 +16,7 @@ import trio
 
 from l2sync.agent.config.hooks import HookSection
 from l2sync.gate.workloads.runner import adopt_orphans, descendants, with_environment
+from l2sync.hooks import launch
 from l2sync.hooks.launch import Busy, Launcher, Outcome
 from l2sync.hooks.schedule import Schedule, Work
 from l2sync.schema.events import Event, EventsTold
@@ -24,7 +25,15 @@ from tests.own_user import own_name
 
 pytestmark = pytest.mark.slow
 ME = own_name()
+NAME = f"test{os.getpid()}"
+"""Processes are found by their hook's name, so each pytest worker has its own."""
 needs_root = pytest.mark.root
+
+
+@pytest.fixture(autouse=True)
+def whole_output(monkeypatch: pytest.MonkeyPatch) -> None:
+    """No stall cuts off the last output of a hook."""
+    monkeypatch.setattr(launch, "_REST_S", 20.0)
 
 
 @pytest.fixture
@@ -37,12 +46,12 @@ def place() -> Iterator[Path]:
 
 async def run(place: Path, script: str, work: Work | None = None, **options: object) -> tuple[Outcome, str]:
     written = list[bytes]()
-    hook = HookSection(("sh", "-c", script), **{"name": "test", "user": ME} | options)
+    hook = HookSection(("sh", "-c", script), **{"name": NAME, "user": ME} | options)
     launcher = Launcher(place, {"www": "/srv/www"})
     before = set(descendants(os.getpid()))  # of other tests
-    with trio.fail_after(30):
+    with trio.fail_after(60):
         outcome = await launcher.run(hook, work or Work("www"), written.append)
-    assert with_environment(b"L2SYNC_HOOK=test") == []
+    assert with_environment(f"L2SYNC_HOOK={NAME}".encode()) == []
     assert set(descendants(os.getpid())) <= before
     return outcome, b"".join(written).decode(errors="surrogateescape")
 
@@ -178,22 +187,31 @@ async def test_a_hook_whose_guard_is_killed_ends_too(place: Path) -> None:
 
 async def test_a_hook_runs_once_at_a_time_whoever_starts_it(place: Path) -> None:
     hook = HookSection(("sh", "-c", f"touch {place}/up; sleep 1000"), name="test", user=ME)
+    before = set(descendants(os.getpid()))  # of other tests
     async with trio.open_nursery() as nursery:
         nursery.start_soon(Launcher(place, {}).run, hook, Work(), lambda part: None)
-        assert await trio.to_thread.run_sync(wait, (place / "up").exists, 10)
+        assert await trio.to_thread.run_sync(wait, (place / "up").exists, 60)
         with pytest.raises(Busy, match="the hook test is running already"):
             await Launcher(place, {}).run(hook, Work(), lambda part: None)
         nursery.cancel_scope.cancel()
-    assert descendants(os.getpid()) == [], "a cancelled run has ended"
+    assert set(descendants(os.getpid())) <= before, "a cancelled run has ended"
 
 
-async def test_endless_output_is_slowed_down(place: Path) -> None:
-    written = 0
+async def test_endless_output_is_slowed_down(place: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The first MiB comes without a pause. The next 256 KiB take more than half a second."""
+    written, slow_at = 0, list[float]()
 
     def count(part: bytes) -> None:
         nonlocal written
         written += len(part)
+        if written > 1 << 20:
+            pause.undo()
+            slow_at.append(time.monotonic())
+        if written > 1280 << 10:
+            enough.cancel()
 
-    hook = HookSection(("cat", "/dev/zero"), name="test", user=ME, timeout=1.5)
-    await Launcher(place, {}).run(hook, Work(), count)
-    assert 1 << 20 < written < 4 << 20
+    hook = HookSection(("cat", "/dev/zero"), name="test", user=ME)
+    with monkeypatch.context() as pause, trio.fail_after(60), trio.CancelScope() as enough:
+        pause.setattr(launch, "_PAUSE_S", 3600)
+        await Launcher(place, {}).run(hook, Work(), count)
+    assert enough.cancelled_caught and slow_at[-1] - slow_at[0] > 0.5

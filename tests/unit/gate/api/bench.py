@@ -38,6 +38,6 @@ async def gate(place: Path, **more: Any) -> AsyncIterator[ApiBench]:
         settings = HttpSettings(listen=("127.0.0.1:0",), **more)
         app = build_app(api.routes(), settings)
         (url,) = await nursery.start(serve, app, settings, open_sockets(settings))
-        async with httpx2.AsyncClient(base_url=url, trust_env=False) as client:
+        async with httpx2.AsyncClient(base_url=url, trust_env=False, verify=False, timeout=60) as client:
             yield ApiBench(made, api, client)
         nursery.cancel_scope.cancel()

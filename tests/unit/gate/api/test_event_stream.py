@@ -25,7 +25,7 @@ from l2sync.gate.http.server import build_app, open_sockets, serve
 from l2sync.gate.http.settings import HttpSettings
 from l2sync.gate.shared_turns import caller_name
 from tests.unit.agent.fakes import until
-from tests.unit.gate.http.test_server import make_certificates
+from tests.unit.gate.http.test_server import make_certificates, new_client
 
 ME = user_name(os.geteuid()).encode()
 
@@ -67,9 +67,9 @@ def http_streams() -> set[HTTPStream]:
 @pytest.mark.parametrize("tls", [False, True], ids=["plain", "TLS"])
 async def test_an_answer_goes_on_without_its_request(tmp_path: Path, tls: bool) -> None:
     teller, settings = Teller(), make_certificates(tmp_path) if tls else HttpSettings(listen=("127.0.0.1:0",))
-    verify = settings.client_tls() if tls else True
+    verify = settings.client_tls() if tls else False
     of_other_tests = http_streams()
-    async with served(teller, settings) as url, httpx2.AsyncClient(verify=verify, trust_env=False) as client:
+    async with served(teller, settings) as url, new_client(verify) as client:
         async with client.stream("GET", url) as answer:
             parts = answer.aiter_raw()
             assert await anext(parts) == (b"certificate host" if tls else ME)
@@ -78,8 +78,8 @@ async def test_an_answer_goes_on_without_its_request(tmp_path: Path, tls: bool) 
             assert [part async for part in parts] == [b"end"]
         teller.may_end = trio.Event()
         async with client.stream("GET", url):
-            await until(lambda: teller.running, 5)
-        await until(lambda: not teller.running, 5)
+            await until(lambda: teller.running)
+        await until(lambda: not teller.running)
 
 
 async def test_each_version_of_http_gets_the_answer_in_its_form() -> None:
@@ -100,7 +100,7 @@ async def test_an_error_in_the_work_is_logged_and_ends_the_answer() -> None:
     teller = Teller()
     del teller.may_end
     with capture_logs() as logs:
-        async with served(teller, HttpSettings(listen=("127.0.0.1:0",))) as url, httpx2.AsyncClient() as client:
+        async with served(teller, HttpSettings(listen=("127.0.0.1:0",))) as url, new_client() as client:
             with pytest.raises(httpx2.RemoteProtocolError):  # it has no proper end
                 await client.get(url)
     assert [one["event"] for one in logs if one["log_level"] == "error"] == ["stream_failed"]
@@ -109,9 +109,9 @@ async def test_an_error_in_the_work_is_logged_and_ends_the_answer() -> None:
 async def test_the_body_of_a_request_counts_until_the_answer_ends(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(body_limit, "MOST_HELD", 150)
     teller = Teller()
-    async with served(teller, HttpSettings(listen=("127.0.0.1:0",))) as url, httpx2.AsyncClient() as client:
+    async with served(teller, HttpSettings(listen=("127.0.0.1:0",))) as url, new_client() as client:
         async with client.stream("POST", url, content=bytes(100)):
             assert (await client.post(url, content=bytes(100))).status_code == 413
-        await until(lambda: not teller.running, 5)
+        await until(lambda: not teller.running)
         teller.may_end.set()
         assert (await client.post(url, content=bytes(100))).status_code == 200

@@ -53,6 +53,11 @@ async def listening(bench: ApiBench, **headers: str) -> AsyncIterator[Listener]:
         yield Listener(answer.aiter_lines())
 
 
+async def forgotten(bench: ApiBench) -> None:
+    """Wait until the feed has no listener, and has stopped asking the agent."""
+    await until(lambda: not bench.api.feed.listeners and not bench.api.feed._version)  # noqa: SLF001
+
+
 async def test_a_listener_gets_the_status_now_and_whenever_it_changes(tmp_path: Path) -> None:
     async with gate(tmp_path) as bench, listening(bench) as listener:
         kind, status = await listener.next()
@@ -65,7 +70,7 @@ async def test_a_listener_that_goes_away_is_forgotten(tmp_path: Path) -> None:
     async with gate(tmp_path) as bench:
         async with listening(bench) as listener:
             await listener.next()
-        await until(lambda: not bench.api.feed.listeners, 5)
+        await until(lambda: not bench.api.feed.listeners)
 
 
 async def test_a_listener_is_told_that_the_agent_has_gone_and_that_it_is_back(tmp_path: Path) -> None:
@@ -87,7 +92,7 @@ async def test_who_has_connected_while_no_agent_answered_misses_no_change(tmp_pa
             assert (await listener.next())[0] == "unreachable"
             bench.agent.server.open(bench.agent.control_service)
             assert (await listener.next())[0] == "status"
-        await trio.sleep(0.1)  # until the feed has forgotten the listener
+        await forgotten(bench)
         log.note("t", [(Entry(path=TreePath(b"x"), kind=Kind.FILE, author="web2"), None)], here=False)
         async with listening(bench, **{"Last-Event-ID": listener.id}) as again:
             assert {(await again.next())[0], (await again.next())[0]} == {"status", "change"}
@@ -98,16 +103,20 @@ async def hang(*_: object) -> None:
 
 
 async def test_a_listener_is_told_when_the_agent_hangs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(status_source, "PATIENCE_S", 0.2)
     async with gate(tmp_path) as bench, listening(bench) as listener:
         await listener.next()
-        with monkeypatch.context() as hanging, trio.fail_after(4):
+        with monkeypatch.context() as hanging, trio.fail_after(60):
+            hanging.setattr(status_source, "PATIENCE_S", 0.2)
+            hanging.setattr(event_feed, "PATIENCE_S", 0.2)
             hanging.setattr("l2sync.agent.control.server._Conversation._answer", hang)
             kind, error = await listener.next()
             assert (kind, error["code"]) == ("unreachable", "no_agent")
             assert "has not answered within" in error["text"]
-            assert (await bench.client.get("/healthz")).status_code == 503
-        assert (await listener.next())[0] == "status"
+            while (await bench.client.get("/healthz")).status_code != 503:  # noqa: ASYNC110  it caches the status
+                await trio.sleep(0.1)
+        while (kind := (await listener.next())[0]) == "unreachable":  # of requests that were sent before
+            pass
+        assert kind == "status"
 
 
 async def test_a_listener_without_news_gets_the_status_again_with_what_is_no_news(
@@ -119,7 +128,7 @@ async def test_a_listener_without_news_gets_the_status_again_with_what_is_no_new
         async with listening(bench) as listener:
             assert (await listener.next())[1]["peers"][0]["rtt_ms"] == 1
             bench.node.peers = (PeerInfo(1, "web2", "online", rtt_ms=2.0),)
-            with trio.fail_after(4):
+            with trio.fail_after(60):
                 while (await listener.next())[1]["peers"][0]["rtt_ms"] != 2:
                     pass
 
@@ -167,6 +176,7 @@ async def test_a_listener_gets_each_event_once_also_if_it_connects_again(tmp_pat
         assert [one["text"] for one in journaled["events"]] == ["before", "web2 is online"]
         assert (await bench.get("journal", after=journaled["last"]))["events"] == []
         # A change and an event while nobody listens
+        await forgotten(bench)
         await happen("web2 is offline")
         log.note("t", [(Entry(path=TreePath(b"y"), kind=Kind.FILE, author="web2"), None)], here=False)
         async with listening(bench, **{"Last-Event-ID": listener.id}) as again:

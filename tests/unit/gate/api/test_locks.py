@@ -24,7 +24,7 @@ async def test_a_lock_lasts_as_long_as_its_response(tmp_path: Path) -> None:
         async with bench.client.stream("POST", "/l2sync/v1/locks", json=PATHS) as answer:
             assert await Listener(answer.aiter_lines()).next() == ("held", {})
             assert not bench.agent.of(api.CancelRequest)
-        await until(lambda: bench.agent.of(api.CancelRequest), 5)
+        await until(lambda: bench.agent.of(api.CancelRequest))
 
 
 async def test_the_client_is_told_that_its_lock_is_lost(tmp_path: Path) -> None:

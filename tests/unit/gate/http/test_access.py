@@ -106,7 +106,7 @@ async def test_this_process_s_own_user_is_known_over_ipv4_and_ipv6() -> None:
         listening = HttpSettings(listen=(address,))
         async with trio.open_nursery() as nursery:
             (url,) = await nursery.start(serve, app(), listening, open_sockets(listening))
-            async with httpx2.AsyncClient(trust_env=False) as client:
+            async with httpx2.AsyncClient(trust_env=False, timeout=60) as client:
                 assert (await client.get(f"{url.replace('[::]', '127.0.0.1')}/admin")).status_code == 200
             nursery.cancel_scope.cancel()
 

@@ -106,9 +106,10 @@ async def test_a_connection_that_ends_during_an_answer_is_no_error(tmp_path: Pat
 
 
 async def test_who_hangs_up_while_he_sends_leaves_nothing_in_the_log(tmp_path: Path) -> None:
-    ended = trio.Event()
+    begun, ended = trio.Event(), trio.Event()
 
     async def read(request: Request) -> Response:
+        begun.set()
         try:
             return Response(await request.body())
         finally:
@@ -121,7 +122,8 @@ async def test_who_hangs_up_while_he_sends_leaves_nothing_in_the_log(tmp_path: P
             (url,) = await nursery.start(serve, app, settings, open_sockets(settings))
             async with await trio.open_tcp_stream("127.0.0.1", int(url.rpartition(":")[2])) as stream:
                 await stream.send_all(b"POST / HTTP/1.1\r\nHost: localhost\r\nContent-Length: 9\r\n\r\nhalf")
-                await trio.sleep(0.1)
+                await begun.wait()
+                await trio.testing.wait_all_tasks_blocked()
             await ended.wait()
             await trio.sleep(0.05)
             nursery.cancel_scope.cancel()
@@ -158,7 +160,7 @@ async def test_who_is_known_can_not_take_all_connections(tmp_path: Path) -> None
             await stream.send_all(REQUEST)
             await answered(stream)
             await stream.send_all(REQUEST[:9])
-        with trio.fail_after(5):
+        with trio.fail_after(20):
             other = await opened.enter_async_context(await trio.open_tcp_stream("127.0.0.1", port))
             await trio.sleep(0.1)
             await other.send_all(REQUEST)
@@ -170,7 +172,7 @@ async def test_all_who_connect_at_once_are_accepted_together(tmp_path: Path) -> 
     count = 3 * MOST
     rounds = Rounds()
     async with served(tmp_path) as port:
-        clients = [socket.create_connection(("127.0.0.1", port), timeout=0.5) for _ in range(count)]
+        clients = [socket.create_connection(("127.0.0.1", port), timeout=20) for _ in range(count)]
         trio.lowlevel.add_instrument(rounds)
         last = trio.SocketStream(trio.socket.from_stdlib_socket(clients[-1]))
         await last.send_all(REQUEST)
@@ -197,21 +199,27 @@ async def test_an_answer_is_sent_in_one_piece(tmp_path: Path) -> None:
             assert (await stream.receive_some()).endswith(b"\r\n\r\nNot Found")
 
 
-async def test_who_sends_no_whole_head_is_not_waited_for(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("was_answered", [False, True])
+async def test_who_sends_no_whole_head_is_not_waited_for(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, was_answered: bool
+) -> None:
     """Given a client that sends a little all the time, also after it was answered once."""
-    monkeypatch.setattr(client_stream, "IDLE_S", 0.3)
-    async with served(tmp_path) as port:
-        for before in (b"", REQUEST):
-            with trio.fail_after(5):
-                async with await trio.open_tcp_stream("127.0.0.1", port) as stream:
-                    if before:
-                        await stream.send_all(before)
-                        await answered(stream)
-                    await stream.send_all(b"GET / HTTP/1.1\r\n")
-                    with pytest.raises(trio.BrokenResourceError):
-                        while True:
-                            await stream.send_all(b"X: x\r\n")
-                            await trio.sleep(0.05)
+    if not was_answered:
+        monkeypatch.setattr(client_stream, "IDLE_S", 0.3)
+    async with served(tmp_path) as port, await trio.open_tcp_stream("127.0.0.1", port) as stream:
+        if was_answered:
+            # The short time must not end before the server has read a request.
+            await stream.send_all(REQUEST)
+            await answered(stream)
+            await trio.testing.wait_all_tasks_blocked()
+            monkeypatch.setattr(client_stream, "IDLE_S", 0.3)
+            await stream.send_all(REQUEST)
+            await answered(stream)
+        with trio.fail_after(20), pytest.raises(trio.BrokenResourceError):
+            await stream.send_all(b"GET / HTTP/1.1\r\n")
+            while True:
+                await stream.send_all(b"X: x\r\n")
+                await trio.sleep(0.05)
 
 
 @pytest.mark.parametrize("sent", [REQUEST, b"\0\r\n\r\n"], ids=["request", "nonsense"])

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import datetime
+import ssl
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from ipaddress import ip_address
@@ -61,6 +62,11 @@ async def accept(cluster: str, envelope: Envelope) -> Envelope:
     return Envelope(7, US, Accepted(2, 3, True))
 
 
+def new_client(verify: ssl.SSLContext | bool = False) -> httpx2.AsyncClient:
+    """A client without a proxy. httpx's default timeout of 5 s is too short for a busy machine."""
+    return httpx2.AsyncClient(verify=verify, trust_env=False, timeout=60)
+
+
 @asynccontextmanager
 async def served(settings: HttpSettings) -> AsyncIterator[str]:
     """The URL of a member that accepts everything."""
@@ -76,10 +82,10 @@ async def test_only_a_host_with_a_certificate_of_the_ca_is_heard(tmp_path: Path)
     async with served(settings) as url:
         assert url.startswith("https://")
         place = f"{url}/_clusterc/web/accept"
-        async with httpx2.AsyncClient(verify=settings.client_tls(), trust_env=False) as ours:
+        async with new_client(settings.client_tls()) as ours:
             assert (await ours.post(place, content=BODY)).json()["Accepted"] is True
         without = HttpSettings(ca=settings.ca).client_tls()
-        async with httpx2.AsyncClient(verify=without, trust_env=False) as stranger:
+        async with new_client(without) as stranger:
             with pytest.raises(httpx2.HTTPError):
                 await stranger.post(place, content=BODY)
 
@@ -95,13 +101,13 @@ async def test_a_certificate_that_the_settings_name_has_its_role_only(tmp_path: 
         async with trio.open_nursery() as nursery:
             app = build_app([Route("/", needs(Role.READ, tell))], settings)
             (url,) = await nursery.start(serve, app, settings, open_sockets(settings))
-            async with httpx2.AsyncClient(verify=settings.client_tls(), trust_env=False) as client:
+            async with new_client(settings.client_tls()) as client:
                 assert (await client.get(url)).text == role
             nursery.cancel_scope.cancel()
 
 
 async def test_this_host_needs_no_certificate() -> None:
-    async with served(HttpSettings(listen=("127.0.0.1:0",))) as url, httpx2.AsyncClient(trust_env=False) as client:
+    async with served(HttpSettings(listen=("127.0.0.1:0",))) as url, new_client() as client:
         answer = await client.post(f"{url}/_clusterc/web/accept", content=BODY)
     assert answer.status_code == 200 and "server" not in answer.headers
 

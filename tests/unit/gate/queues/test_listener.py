@@ -6,7 +6,6 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 
-import httpx2
 import pytest
 import trio
 
@@ -15,7 +14,7 @@ from l2sync.gate.gate import Gate
 from l2sync.gate.http.listeners import Listeners
 from l2sync.gate.http.settings import GateSettings, HttpSettings
 from l2sync.gate.workloads.supervisor import Supervisor
-from tests.unit.gate.http.test_server import make_certificates
+from tests.unit.gate.http.test_server import make_certificates, new_client
 
 from .agent import running
 
@@ -34,7 +33,7 @@ async def gate(place: Path, settings: GateSettings) -> AsyncIterator[list[str]]:
 
 
 async def status(method: str, url: str) -> int:
-    async with httpx2.AsyncClient(trust_env=False, verify=False) as client:
+    async with new_client() as client:
         return (await client.request(method, url, json=HELLO)).status_code
 
 

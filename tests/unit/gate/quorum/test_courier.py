@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import socket
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -61,6 +62,13 @@ class FakeAgent:
         self._told = trio.Event()
 
 
+@pytest.fixture(autouse=True)
+def long_timeouts(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Nobody here sends a message again that a stall has made stale."""
+    for name in ("_TIMEOUT_S", "_STALE_S"):
+        monkeypatch.setattr(f"l2sync.gate.quorum.courier.{name}", 20.0)
+
+
 @pytest.fixture
 async def agent() -> FakeAgent:
     return FakeAgent()
@@ -109,9 +117,6 @@ async def test_one_message_that_fails_does_not_hold_up_the_others(agent: FakeAge
 async def test_the_agent_learns_why_a_member_is_not_reached(agent: FakeAgent, tmp_path: Path) -> None:
     token = tmp_path / "token"
     token.write_text("0123456789abcdef0123456789abcdef")
-    (unused,) = open_sockets(HttpSettings(listen=LOCAL))
-    nobody = f"http://127.0.0.1:{unused.getsockname()[1]}"
-    unused.close()
     other_token = tmp_path / "other"
     other_token.write_text("fedcba9876543210fedcba9876543210")
     guarded = HttpSettings(listen=LOCAL, token_file=str(token))
@@ -125,7 +130,9 @@ async def test_the_agent_learns_why_a_member_is_not_reached(agent: FakeAgent, tm
         async with courier(agent, GateSettings(token_file=str(other_token))):
             await expect(with_token, "both need the same token")
         async with courier(agent):
-            await expect(nobody, "it can't be reached")
+            with socket.socket() as unused:  # it doesn't listen, and keeps other tests from the port
+                unused.bind(("127.0.0.1", 0))
+                await expect(f"http://127.0.0.1:{unused.getsockname()[1]}", "it can't be reached")
             await expect(other, "it is not l2sync; if it is to be a member, name it in foreign")
             await expect("http://10.99.99.99:1", "neither could know the other: set token_file")
     assert not agent.answers

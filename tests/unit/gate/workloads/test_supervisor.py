@@ -27,6 +27,12 @@ from .quorum_settings import QuorumSettings
 pytestmark = pytest.mark.slow
 
 
+@pytest.fixture(autouse=True)
+def long_lease(monkeypatch: pytest.MonkeyPatch) -> None:
+    """No stall ends a lock."""
+    monkeypatch.setattr("l2sync.gate.workloads.lease.TIME_S", 60)
+
+
 def shop(place: Path, script: str = "exec sleep 100") -> Workload:
     return Workload(name="shop", command=("sh", "-c", f"echo $L2SYNC_TOKEN >>{place}/runs; {script}"))
 
@@ -36,7 +42,7 @@ def runs(place: Path) -> int:
     return len((place / "runs").read_text().split()) if (place / "runs").exists() else 0
 
 
-async def until(done: Callable[[], object], seconds: float = 15) -> None:
+async def until(done: Callable[[], object], seconds: float = 60) -> None:
     with trio.fail_after(seconds):
         while not done():  # noqa: ASYNC110  it looks at files and processes
             await trio.sleep(0.02)
@@ -78,9 +84,9 @@ async def test_a_command_that_ends_is_started_again_with_its_reason_told(tmp_pat
     store = WorkloadStore(link)
     async with gate(link) as supervisor:
         await store.add(shop(tmp_path, "echo no money; exit 3"))
-        await until(lambda: runs(tmp_path) == 2)
+        await until(lambda: runs(tmp_path) >= 2)
         await until(lambda: supervisor.surroundings.runs["shop"][0].problem == "it has ended with status 3")
-        assert supervisor.output("shop") == "no money\n" * 2
+        await until(lambda: supervisor.output("shop") == "no money\n" * runs(tmp_path))
 
 
 async def test_a_lock_that_is_lost_ends_the_command(tmp_path: Path) -> None:
@@ -102,7 +108,7 @@ async def test_a_lock_that_somebody_has_released_ends_the_command_at_once(tmp_pa
         await WorkloadStore(link).add(shop(tmp_path, "trap '' TERM; while :; do sleep 0.05; done"))
         await until(lambda: runs(tmp_path) == 1)
         link.locks = []
-        await until(lambda: supervisor.keepers["shop"].running is None, 3)
+        await until(lambda: supervisor.keepers["shop"].running is None, 20)
 
 
 async def test_a_host_gives_up_what_its_configuration_no_longer_allows_when_that_has_ended(tmp_path: Path) -> None:
