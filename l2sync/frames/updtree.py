@@ -17,8 +17,6 @@ from .schema import Choice, Digest, Flag, Listed, LongOctets, Message, Octets, P
 MAX_PAYLOAD = 8 * 1024 * 1024
 """The most bytes in an unpacked payload."""
 _WORTH_COMPRESSING = 64
-_compressor = zstandard.ZstdCompressor(level=3)
-_decompressor = zstandard.ZstdDecompressor(max_window_size=MAX_PAYLOAD)
 
 
 class Form(IntEnum):
@@ -257,7 +255,7 @@ def pack_updtree(tree: int, batch: int, payload: Payload) -> bytes:
     if len(raw) > MAX_PAYLOAD:
         raise LocalError(f"a payload of {len(raw)} bytes; no reader would unpack it")
     if len(raw) >= _WORTH_COMPRESSING:
-        small = _compressor.compress(raw)
+        small = zstandard.compress(raw, level=3)
         if len(small) < len(raw):
             return Updtree(tree, batch, payload.FORM, Codec.ZSTD, small).pack()
     return Updtree(tree, batch, payload.FORM, Codec.RAW, raw).pack()
@@ -281,6 +279,7 @@ def _decompress(packed: bytes) -> bytes:
             raise RemoteError("malformed", "compressed data that does not tell its size")
         if size > MAX_PAYLOAD:
             raise RemoteError("bomb", f"a payload of {size} bytes")
-        return _decompressor.decompress(packed, max_output_size=MAX_PAYLOAD, allow_extra_data=False)
+        decompressor = zstandard.ZstdDecompressor(max_window_size=MAX_PAYLOAD)
+        return decompressor.decompress(packed, max_output_size=MAX_PAYLOAD, allow_extra_data=False)
     except zstandard.ZstdError as error:
         raise RemoteError("malformed", f"compressed data: {error}") from error

@@ -22,7 +22,7 @@ _HEAD = struct.Struct(">BII")
 _RECORD = struct.Struct(">III")
 RECORD_SIZE = _RECORD.size
 HEAD_SIZE = _HEAD.size
-_COMPRESSOR = zstandard.ZstdCompressor(level=1)
+_LEVEL = 1
 _WORTH = 0.95
 _SAMPLES, _SAMPLE_SIZE = 16, 256
 _PROBED = 64 << 10
@@ -45,7 +45,7 @@ def pack_records(
     length = sum(map(len, parts))
     content = b"".join((_HEAD.pack(0, length, length), *parts, _padding(HEAD_SIZE + length, room)))
     if compress and (not doubtful or length <= _PROBED or _sample_shrinks(content)):
-        small = _COMPRESSOR.compress(memoryview(content)[HEAD_SIZE : HEAD_SIZE + length])
+        small = zstandard.compress(memoryview(content)[HEAD_SIZE : HEAD_SIZE + length], _LEVEL)
         if len(small) < length * _WORTH:
             return b"".join((_HEAD.pack(1, length, len(small)), small, _padding(HEAD_SIZE + len(small), room)))
     return content
@@ -59,7 +59,7 @@ def is_compressed(content: bytes) -> bool:
 def _sample_shrinks(content: bytes) -> bool:
     step = len(content) // _SAMPLES
     sample = b"".join([content[at : at + _SAMPLE_SIZE] for at in range(step // 2, len(content), step)])
-    return len(_COMPRESSOR.compress(sample)) < len(sample)
+    return len(zstandard.compress(sample, _LEVEL)) < len(sample)
 
 
 def source_count(length: int, room: int) -> int:
