@@ -111,7 +111,7 @@ class Agent:
     def start(self) -> None:
         """Start the agent."""
         with open(self.place / "log", "ab") as log:
-            run = [sys.executable, "-m", "l2sync.cli", "run", "--config", str(self.config)]
+            run = [sys.executable, "-X", "faulthandler", "-m", "l2sync.cli", "run", "--config", str(self.config)]
             # With -m, Python looks for packages in the working directory first.
             self.process = self.host.popen(run, stdout=log, stderr=subprocess.STDOUT, cwd=self.code)
 
