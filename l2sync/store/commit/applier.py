@@ -8,6 +8,7 @@ from __future__ import annotations
 import contextlib
 import os
 from collections.abc import Callable, Iterable, Mapping
+from functools import partial
 
 from l2sync.modtree import (
     ROOT,
@@ -96,7 +97,7 @@ class Applier:
             self._batch,
             self._directories,
             self._jobs,
-            self._standing,
+            partial(_standing, self._ended, self._new_files),  # a bound method would make a reference cycle
             self._ignore,
             self._special,
         )
@@ -443,10 +444,6 @@ class Applier:
         self._written.note(job.path)
         self._ended.append(job)
 
-    def _standing(self) -> set[TreePath]:
-        """The paths that this commit has put in place so far."""
-        return {job.path for job in self._ended if not job.entry.deleted}.union(self._new_files.paths())
-
     def _keep(self, job: Job) -> Keep | None:
         if self._keeping is None or (job.before is not None and job.entry.same_content(job.before)):
             return None  # only attributes change, so no content is lost
@@ -480,3 +477,8 @@ class Applier:
 def _unseen_version(known: Entry, entry: Entry) -> bool:
     """Whether the index holds a version that the entry has not seen. The entry must not replace it."""
     return known.version.compare(entry.version) in (Order.AFTER, Order.CONCURRENT) and not known.same_state(entry)
+
+
+def _standing(ended: list[Job], new_files: NewFiles) -> set[TreePath]:
+    """The paths that a commit has put in place so far."""
+    return {job.path for job in ended if not job.entry.deleted}.union(new_files.paths())
