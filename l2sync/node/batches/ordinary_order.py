@@ -52,7 +52,7 @@ def choose(shared: SharedTree, most_entries: int, most_bytes: int) -> tuple[list
 
 def _is_early(shared: SharedTree, path: TreePath, last: TreePath) -> bool:
     """Whether something below a path is still to be sent after everything up to ``last``."""
-    if last >= path + b"0":  # the byte after the slash
+    if last >= path + b"0" or not shared.tree.has_children(path):  # "0" is the byte after the slash
         return False
     return any(covers(path, other) for other in shared.unsent.named)
 
