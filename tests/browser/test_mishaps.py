@@ -7,10 +7,13 @@ from msgspec.structs import replace
 from playwright.sync_api import Page, Route, expect
 
 from l2sync.schema.requests import (
+    ChangeRecord,
+    ChangesTold,
     ConflictCopy,
     ConflictsQuery,
     DecideQuery,
     KeptVersion,
+    LogQuery,
     Resolved,
     ResolveQuery,
     Restored,
@@ -67,6 +70,20 @@ def test_an_answer_that_comes_late_does_not_replace_a_newer_one(agent: ScriptedA
     late[0].fulfill(json=[{"tree": "www", "path": "old", "path_base64": "b2xk", "size": 1, "mtime_ns": 1}])
     tab.wait_for_timeout(1000)
     expect(tab.get_by_text("No conflicts.")).to_be_visible()
+
+
+def test_a_change_before_the_stream_begins_is_shown(agent: ScriptedAgent, tab: Page) -> None:
+    late: list[Route] = []
+    agent.answers[LogQuery] = ChangesTold((), 0)
+    agent.tell(now(SITUATIONS[WELL]))
+    tab.route("**/l2sync/v1/events", lambda route: route.continue_() if late else late.append(route))
+    tab.goto(f"{PAGE}#changes")
+    assert wait(lambda: tab.evaluate("true") and bool(late))
+    tab.wait_for_timeout(500)  # for a request that does not wait for the stream
+    change = ChangeRecord(1, 1_800_000_000_000, "www", b"between.html", "added", "web2")
+    agent.answers[LogQuery] = lambda query: ChangesTold((change,) if query.after is None else (), 1)
+    late[0].continue_()
+    expect(tab.get_by_role("link", name="between.html")).to_have_count(1)
 
 
 def test_the_second_click_of_a_double_one_does_not_answer_the_question(agent: ScriptedAgent, tab: Page) -> None:

@@ -40,7 +40,10 @@ export function chooseTree(event) {
   if (event.target.id === "tree") update({ changesIn: event.target.value });
 }
 
+/** Add a change, unless `loadChanges` has brought it already. */
 export function addChange(change) {
+  const text = JSON.stringify(change);
+  if (state.changes.some((one) => one.at_ms === change.at_ms && one.path === change.path && JSON.stringify(one) === text)) return;
   state.changes.push(change);
   if (state.changes.length > 2 * MOST) state.changes.splice(0, MOST);
   update();

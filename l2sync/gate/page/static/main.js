@@ -95,6 +95,11 @@ function heard(kind, data) {
   else if (kind === "unreachable") update({ lost: new Refused(503, data.code, data.text) });
   else if (kind === "status") {
     for (const tree of data.trees) tree.refused ??= []; // an older agent doesn't tell
+    if (!state.status) {
+      // Only now: what happens between an earlier request and the start of the stream would be in neither.
+      loadChanges();
+      loadEvents();
+    }
     const before = state.status?.trees.map((tree) => tree.conflicts).join();
     update({ status: data, lost: null, heardAt: Date.now() });
     if (state.view === "conflicts" && before !== data.trees.map((tree) => tree.conflicts).join()) loadConflicts();
@@ -117,8 +122,6 @@ function start() {
   setInterval(refresh, AGAIN_MS);
   document.addEventListener("visibilitychange", refresh);
   setInterval(() => update(), 1000);
-  loadChanges();
-  loadEvents();
 }
 
 start();
