@@ -130,8 +130,12 @@ class FrameDispatcher:
         return True
 
     def unplaced(self, peer: Peer | None, header: Header, now: int, address: bytes | None) -> None:
-        """Challenge the sender of a frame whose session belongs to no online peer."""
-        if peer is None or peer.state is PeerState.OFFLINE:
+        """Challenge the sender of a frame whose session belongs to no online peer, unless we are registering with it.
+
+        So no pair stays half registered, whatever has ended its handshake.
+        """
+        abandoned = peer is not None and peer.state is PeerState.REGISTERING and not self.membership.doubts(peer)
+        if peer is None or peer.state is PeerState.OFFLINE or abandoned:
             self.cluster_state.counters["unplaced"] += 1
             self.registrar.challenge(header, now, address)
 

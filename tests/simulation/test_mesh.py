@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from random import Random
 
 import pytest
@@ -50,6 +51,26 @@ def test_what_is_written_anywhere_comes_everywhere(shape: str) -> None:
     # Then all have all of it
     settled(world)
     assert all(contents(host) == expected for host in world.hosts)
+
+
+@pytest.mark.parametrize(
+    ("heard", "seeds"),
+    [
+        pytest.param(
+            {(0, 1), (1, 2), (1, 3), (2, 3)}, (0, 20, 23), id="a half-registered peer takes a hidden node's id"
+        ),
+        pytest.param({(0, 1), (1, 2), (2, 3)}, (9,), id="two pairs have the same ids"),
+    ],
+)
+def test_hidden_nodes_that_start_together_get_different_ids(heard: set[tuple[int, int]], seeds: tuple[int]) -> None:
+    for seed in seeds:
+        world, rng = mesh(4, heard, seed=seed), Random(seed)
+        world.segment.set_rules(jitter=rng.choice((1, 10, 60)) * MS, loss=rng.choice((0, 0.2)))
+        for host in world.hosts:
+            world.at(world.now + rng.randrange(100 * MS), partial(world.start, host))
+        world.run(SECOND)
+        world.segment.set_rules(jitter=0, loss=0)
+        assert world.run(30 * SECOND, world.joined), seed
 
 
 def lock(host: Host, path: bytes, world: World, number: int = 1) -> None:

@@ -140,7 +140,9 @@ class Membership(Component):
             # A node with our own name doesn't become a peer. But we register with it, so that it can refuse us.
             if self.cluster_state.nonces.proves(newcomer.echo, now) and message.name != self.cluster_state.name:
                 peer = self.peer_table.enter(header, message.name, message.nonce, now, address)
-                if peer is None:
+                # We register even with a node whose id another peer has here. It may be in the same position with our
+                # id, and then neither would ever learn that its id is taken.
+                if peer is None and not self.peer_table.needs_another_id(header.src, message.name):
                     return
             if self.state is SelfState.HELLO:
                 self._note_ids(newcomer.id, message.taken)

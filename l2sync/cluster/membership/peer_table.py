@@ -56,6 +56,11 @@ class PeerTable:
             self.lose_id(holder, now)
         return self._add(header, name, nonce, now, address) if self._has_room(now) else None
 
+    def needs_another_id(self, node: int, name: str) -> bool:
+        """Whether an online peer has this id, and none has this name."""
+        online = self.cluster_state.online()
+        return any(peer.id == node for peer in online) and all(peer.name != name for peer in online)
+
     def _add(self, header: Header, name: str, nonce: bytes, now: int, address: bytes | None) -> Peer:
         peer = Peer(
             header.src,
