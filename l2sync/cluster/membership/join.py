@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from enum import Enum, auto
 
+from l2sync.base.bounded_dict import BoundedDict
 from l2sync.base.deadlines import earliest
 from l2sync.base.transitions import Transitions
 from l2sync.cluster.base.component import Component
@@ -87,6 +88,7 @@ class Membership(Component):
         self._taken: set[int] = set()
         self._echoes: dict[int, bytes] = {}
         self._names: dict[int, str] = {}
+        self._welcome_serials = BoundedDict[int, int](cluster_state.settings.most_sessions)
         self._tries = 0
         self._hello_at: int | None = None
         self._register_at: int | None = None
@@ -135,7 +137,7 @@ class Membership(Component):
         if self.cluster_state.over(header, now) or header.src == NOID or self.cluster_state.bans.banned(message.name):
             return
         for newcomer in message.newcomers:
-            if newcomer.session != self.cluster_state.session:
+            if newcomer.session != self.cluster_state.session or self._is_replayed(header):
                 continue
             # A node with our own name doesn't become a peer. But we register with it, so that it can refuse us.
             if self.cluster_state.nonces.proves(newcomer.echo, now) and message.name != self.cluster_state.name:
@@ -151,6 +153,18 @@ class Membership(Component):
             self._echoes[header.session], self._names[header.session] = message.nonce, message.name
             if self.active:
                 self._register_soon(header.session, now)
+
+    def _is_replayed(self, header: Header) -> bool:
+        """Whether a welcome is no newer than the last one of its session, which is no peer and has no replay window.
+
+        Each welcome makes our broadcasts wait for its sender's ack, until ``register_timeout``.
+        """
+        if header.session in self.cluster_state.sessions:
+            return False
+        if header.serial <= self._welcome_serials.get(header.session, -1):
+            return True
+        self._welcome_serials[header.session] = header.serial
+        return False
 
     def _note_ids(self, offered: int, taken: Iterable[tuple[int, int]]) -> None:
         """Note the id that our name had before, and ranges of ids that are in use."""

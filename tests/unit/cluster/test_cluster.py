@@ -99,6 +99,22 @@ def joined(count: int, **more: float) -> Segment:
     return segment
 
 
+def test_a_replayed_welcome_of_a_dead_node_is_answered_only_once() -> None:
+    segment = Segment(1)
+    segment.run(2 * SECOND)
+    late = segment.add("late")
+    segment.run(SECOND)
+    header, body = next((header, body) for _, header, body in segment.frames if header.kind == Kind.WELCOME)
+    of_stranger = header._replace(session=header.session ^ 1)
+    segment.run(70 * SECOND)  # the nonce that it echoes expires
+    late.receive(of_stranger, body, segment.now, None)
+    segment.run(6 * SECOND)
+    seen = len(segment.frames)
+    late.receive(of_stranger, body, segment.now, None)
+    segment.run(SECOND)
+    assert Kind.REGISTER not in {header.kind for _, header, _ in segment.frames[seen:]}
+
+
 def test_hello_is_serial_zero_and_register_serial_one_of_one_who_is_welcomed() -> None:
     segment = Segment(1)
     segment.run(2 * SECOND)
