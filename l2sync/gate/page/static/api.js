@@ -69,6 +69,8 @@ export async function listen(heard, lost) {
       else {
         await follow(last, ({ id, kind, data }) => {
           failures = 0;
+          // The past is loaded only now: what happens between an earlier request and the stream would be in neither.
+          if (id && !last) for (const missed of ["missed", "missed_events"]) heard(missed);
           last = id ?? last;
           if (data) heard(kind, JSON.parse(data));
         });

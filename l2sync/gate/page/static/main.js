@@ -95,11 +95,6 @@ function heard(kind, data) {
   else if (kind === "unreachable") update({ lost: new Refused(503, data.code, data.text) });
   else if (kind === "status") {
     for (const tree of data.trees) tree.refused ??= []; // an older agent doesn't tell
-    if (!state.status) {
-      // Only now: what happens between an earlier request and the start of the stream would be in neither.
-      loadChanges();
-      loadEvents();
-    }
     const before = state.status?.trees.map((tree) => tree.conflicts).join();
     update({ status: data, lost: null, heardAt: Date.now() });
     if (state.view === "conflicts" && before !== data.trees.map((tree) => tree.conflicts).join()) loadConflicts();
