@@ -39,6 +39,7 @@ def run(tmp_path):
         ("-x", "quick"),
         ("-k tests_of", "quick"),
         ("tests/unit -x", ""),
+        ("--ignore tests/models", "quick"),
         ("--system", "system"),
         ("--deep tests/models", "deep"),
         ("--all", "quick system deep"),
