@@ -11,7 +11,7 @@ import pytest
 import trio
 
 from l2sync.gate.workloads.engine import Output, ProcessEngine
-from l2sync.gate.workloads.runner import boot_time
+from l2sync.gate.workloads.runner import boot_time, with_environment
 from l2sync.schema.workloads import Workload
 from tests.unit.agent.fakes import until
 
@@ -36,6 +36,7 @@ async def test_a_command_ends_in_time_though_its_runner_stands_still(tmp_path: P
         try:
             with trio.fail_after(30):
                 assert await running.wait() == "its runner was ended by signal 9"
+            assert not set(commands) & set(with_environment(b"L2SYNC_TOKEN=7")), "their memory is gone already"
             await until(lambda: not any(map(works, commands)), 30)
             assert other.poll() is None
         finally:
