@@ -26,9 +26,9 @@ from .settings import PATH
 _READ = 16 << 10
 _FAST_BYTES = 1 << 20
 """What a command may write at full speed. Then it is slowed down, so that it can't hold up other hooks."""
-_PAUSE_S = 0.05
+PAUSE_S = 0.05
 _KILL_AGAIN_S = 0.02
-_REST_S = 1.0
+REST_S = 1.0
 """How long to wait for the last output when the command has ended (s)."""
 _SEALS = fcntl.F_SEAL_WRITE | fcntl.F_SEAL_GROW | fcntl.F_SEAL_SHRINK | fcntl.F_SEAL_SEAL
 
@@ -109,7 +109,7 @@ class Launcher:
                     status = await process.wait()
                     if status < 0:
                         await self._end_orphans()
-            nursery.cancel_scope.deadline = trio.current_time() + _REST_S
+            nursery.cancel_scope.deadline = trio.current_time() + REST_S
         return status
 
     async def _end_orphans(self) -> None:
@@ -187,7 +187,7 @@ async def _read(process: trio.Process, output: Callable[[bytes], None]) -> None:
             output(bytes(part))
             total += len(part)
             if total > _FAST_BYTES:
-                await trio.sleep(_PAUSE_S)
+                await trio.sleep(PAUSE_S)
 
 
 def last_line(text: str) -> str:

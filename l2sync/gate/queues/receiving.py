@@ -23,7 +23,7 @@ LONG_S, SHORT_S = 20.0, 1.0
 """How long a request waits at the agent, before others get its turn: if there are few queues, and if there are many."""
 _PATIENCE_S = 60.0
 """An agent that takes so much longer than it was asked to wait hangs."""
-_GRACE_S = 1.0
+GRACE_S = 1.0
 _GIVE_BACK_S = 5.0
 
 
@@ -55,7 +55,7 @@ class Receiving:
         found = await self._ask(self._quick, query, 0)
         if found.token or not query.wait_s:
             return found
-        with trio.move_on_at(ends_at + _GRACE_S):  # if the agent is late, or no turn is free
+        with trio.move_on_at(ends_at + GRACE_S):  # if the agent is late, or no turn is free
             async with self._in_line(query.queue, query.dead):
                 while not found.token and trio.current_time() < ends_at:
                     found = await self._ask(self._patient, query, ends_at)

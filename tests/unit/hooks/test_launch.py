@@ -33,7 +33,7 @@ needs_root = pytest.mark.root
 @pytest.fixture(autouse=True)
 def whole_output(monkeypatch: pytest.MonkeyPatch) -> None:
     """No stall cuts off the last output of a hook."""
-    monkeypatch.setattr(launch, "_REST_S", 20.0)
+    monkeypatch.setattr(launch, "REST_S", 20.0)
 
 
 @pytest.fixture
@@ -212,6 +212,6 @@ async def test_endless_output_is_slowed_down(place: Path, monkeypatch: pytest.Mo
 
     hook = HookSection(("cat", "/dev/zero"), name="test", user=ME)
     with monkeypatch.context() as pause, trio.fail_after(60), trio.CancelScope() as enough:
-        pause.setattr(launch, "_PAUSE_S", 3600)
+        pause.setattr(launch, "PAUSE_S", 3600)
         await Launcher(place, {}).run(hook, Work(), count)
     assert enough.cancelled_caught and slow_at[-1] - slow_at[0] > 0.5

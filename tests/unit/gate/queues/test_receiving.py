@@ -45,7 +45,7 @@ async def test_who_waits_first_gets_the_first_message(tmp_path: Path) -> None:
 
 async def test_who_waits_in_vain_is_told_in_time(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(receiving, "LONG_S", 60)
-    monkeypatch.setattr(receiving, "_GRACE_S", 60)
+    monkeypatch.setattr(receiving, "GRACE_S", 60)
     async with broker(tmp_path) as bench:
         began = time.monotonic()
         assert (await bench.ask("RECV", wait_ms=200))["code"] == 404
