@@ -11,7 +11,7 @@ from hypothesis import settings
 
 from l2sync.base.transitions import insist, observed
 
-pytest_plugins = ["tests.tiers"]
+pytest_plugins = ["tests.tiers", "tests.network"]
 TESTS = Path(__file__).parent
 
 settings.register_profile("l2sync", derandomize=True, deadline=None)

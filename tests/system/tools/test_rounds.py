@@ -77,6 +77,7 @@ def test_the_bare_loop_sends_a_right_copy_once_through_a_shaper(tmp_path: Path) 
 
 
 @pytest.mark.skipif(not (ROOT / ".git").exists(), reason="needs the repository")
+@pytest.mark.downloads
 def test_a_commit_runs_in_turn_with_the_checkout(
     tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch
 ) -> None:

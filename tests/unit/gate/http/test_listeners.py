@@ -22,10 +22,17 @@ def _open(listeners: Listeners, *addresses: str) -> list[socket.socket]:
     return listeners.open(HttpSettings(listen=addresses))
 
 
+def _free_port() -> int:
+    """A port that is free on all addresses. One that is free on 127.0.0.1 may be in TIME-WAIT on 127.0.0.2."""
+    with socket.socket() as free:
+        free.bind(("0.0.0.0", 0))
+        return free.getsockname()[1]
+
+
 def test_all_addresses_can_replace_the_loopback_address_at_the_same_port(listeners: Listeners) -> None:
-    (loopback,) = _open(listeners, "127.0.0.1:0")
+    port = _free_port()
+    (loopback,) = _open(listeners, f"127.0.0.1:{port}")
     with loopback:
-        port = loopback.getsockname()[1]
         (everywhere,) = _open(listeners, f"0.0.0.0:{port}")  # the former one still has clients
     with everywhere, socket.create_connection(("127.0.0.1", port), timeout=5):
         everywhere.settimeout(5)
@@ -35,8 +42,6 @@ def test_all_addresses_can_replace_the_loopback_address_at_the_same_port(listene
 
 
 def test_ipv4_and_ipv6_can_have_the_same_port(listeners: Listeners) -> None:
-    with socket.socket() as free:
-        free.bind(("0.0.0.0", 0))
-        port = free.getsockname()[1]
+    port = _free_port()
     for one in _open(listeners, f"0.0.0.0:{port}", f"[::]:{port}"):
         one.close()
