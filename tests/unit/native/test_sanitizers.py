@@ -28,8 +28,10 @@ def sanitized(tmp_path_factory):
     place = tmp_path_factory.mktemp("sanitized")
     for name in ("l2sync", "tests/unit/native"):
         shutil.copytree(ROOT / name, place / name, ignore=shutil.ignore_patterns("*.so"))
-    for name in ("setup.py", "setup.cfg", "pyproject.toml", "README.md", "tests/conftest.py", "tests/tiers.py"):
+    for name in ("setup.py", "setup.cfg", "pyproject.toml", "README.md"):
         shutil.copy(ROOT / name, place / name)
+    for plugin in ROOT.glob("tests/*.py"):
+        shutil.copy(plugin, place / "tests")
     for name in ("tests", "tests/unit"):
         (place / name / "__init__.py").touch()
     build = [sys.executable, "setup.py", "--quiet", "build_ext", "--inplace"]
