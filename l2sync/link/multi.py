@@ -96,9 +96,14 @@ class MultiLink:
     # State
 
     @property
+    def interfaces(self) -> list[str]:
+        """The names of all interfaces."""
+        return [member.name for member in self._members]
+
+    @property
     def interface(self) -> str:
         """The names of all interfaces, for people."""
-        return " and ".join(member.name for member in self._members) or "the gate"
+        return " and ".join(self.interfaces) or "the gate"
 
     @property
     def mtu(self) -> int:

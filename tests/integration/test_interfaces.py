@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import subprocess
+import sys
 from pathlib import Path
 from random import Random
 
@@ -84,3 +85,26 @@ def test_a_host_on_two_segments_makes_one_cluster_of_them(tmp_path: Path) -> Non
         cluster.settle(120)
         cluster.flush()
         cluster.judge()
+
+
+def test_a_port_of_a_bridge_is_named_by_status_and_check_and_their_remedy_works(tmp_path: Path) -> None:
+    with Cluster(2, tmp_path) as cluster:
+        # Given a hypervisor, whose configuration names the port of its bridge
+        hypervisor, other = cluster.agents
+        ip(f"-n {hypervisor.host.namespace} link add vmbr0 up type bridge")
+        ip(f"-n {hypervisor.host.namespace} link set eth0 master vmbr0")
+        check = [sys.executable, "-m", "l2sync.cli", "check", "--config", hypervisor.config]
+        fault = 'eth0 is a port of the bridge vmbr0, which takes its frames; set interface = "vmbr0"'
+        # Then `check` fails, and the running agent reports it
+        checked = hypervisor.host.run(check, capture_output=True, text=True)
+        assert checked.returncode == 1 and fault in checked.stderr
+        hypervisor.start()
+        other.start()
+        assert wait(lambda: fault in [one["text"] for one in (hypervisor.status() or {}).get("problems", ())])
+        # When the remedy is followed, then the hosts sync
+        hypervisor.end()
+        hypervisor.config.write_text(hypervisor.config.read_text().replace('"eth0"', '"vmbr0"', 1))
+        hypervisor.start()
+        (other.tree / "file").write_text("content")
+        assert wait((hypervisor.tree / "file").exists)
+        assert "port of" not in problems(hypervisor)

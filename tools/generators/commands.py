@@ -75,7 +75,7 @@ and node concerned:
 | `joining` | this node has not joined the cluster yet |
 | `refused` | the cluster refuses this node |
 | `link` | the interface is down, or all of them |
-| `interface` | one of several interfaces does not work |
+| `interface` | one of several interfaces does not work, or an interface is a port of a bridge or bond |
 | `index` | the state directory cannot be written |
 | `quorum` | the quorum has no majority, or this node has lost its quorum log |
 | `segments` | this segment is not joined to the others of the cluster |

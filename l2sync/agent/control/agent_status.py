@@ -10,7 +10,8 @@ from msgspec.structs import replace
 from l2sync.agent.host.attendance import Attendance
 from l2sync.agent.runtime.driver import Driver
 from l2sync.agent.runtime.tree_watch import TreeWatch
-from l2sync.link import MultiLink
+from l2sync.link import MultiLink, PacketLink
+from l2sync.link.ethernet.interfaces import port_fault
 from l2sync.native import DATA_PATH
 from l2sync.schema.status import ProblemInfo, Status, TreeInfo
 
@@ -18,6 +19,7 @@ from .health import judge
 
 _STARTED = int(time.time())
 """When this process started, roughly (s since 1970)."""
+_PORT_CHECK_INTERVAL_NS = 2_000_000_000
 
 
 class AgentStatus:
@@ -42,6 +44,8 @@ class AgentStatus:
         self._quorum_problem = quorum_problem
         self._quorum_counters = quorum_counters
         self._clock = clock
+        self._port_faults: list[str] = []
+        self._ports_checked_at: int | None = None
 
     def take(self) -> Status:
         """The status now. This also records which nodes are online."""
@@ -71,10 +75,23 @@ class AgentStatus:
         unseen = (ProblemInfo("scanning", text, name) for name, text in owed.items() if text is not None)
         judged = judge(told, (*self._hindrances(status), *unseen))
         # The sync depends neither on the quorum nor on one interface of several, so they don't change the verdict.
-        others = [ProblemInfo("interface", text) for text in self._failing_interfaces()]
+        others = [
+            ProblemInfo("interface", text) for text in (*self._enslaved_interfaces(), *self._failing_interfaces())
+        ]
         if (problem := self._quorum_problem()) is not None:
             others.append(ProblemInfo("quorum", problem))
         return replace(judged, problems=(*judged.problems, *others)) if others else judged
+
+    def _enslaved_interfaces(self) -> list[str]:
+        """Reason and remedy for each interface that is a port of a bridge or bond. Its socket reports no error."""
+        link, now = self._driver.link, self._clock()
+        if not isinstance(link, MultiLink | PacketLink):
+            return []
+        if self._ports_checked_at is None or now - self._ports_checked_at >= _PORT_CHECK_INTERVAL_NS:
+            names = link.interfaces if isinstance(link, MultiLink) else [link.interface]
+            self._port_faults = ["; ".join(fault) for fault in map(port_fault, names) if fault is not None]
+            self._ports_checked_at = now
+        return self._port_faults
 
     def _failing_interfaces(self) -> Iterable[str]:
         """What is wrong with interfaces, while others work."""

@@ -16,12 +16,18 @@ from l2sync.agent.config.writers import who_renames_in
 from l2sync.agent.host.capabilities import CAP_CHOWN, CAP_LEASE, WITHOUT_LEASES, effective_capabilities
 from l2sync.agent.host.key_file import read_keys
 from l2sync.agent.host.machine_identity import machine_fault
+from l2sync.link.ethernet.interfaces import (
+    OVS_DATAPATH,
+    Interface,
+    interface_names,
+    port_fault,
+    read_interface,
+    receiving_interface,
+)
 
 from .harden import unit_faults
 from .installed_unit import lease_faults
 
-_NETWORK = Path("/sys/class/net")
-_ETHERNET = "1"
 _LOCAL = ("veth", "docker", "br-", "virbr", "vnet", "tap", "ifb", "dummy")
 _CAPABILITIES = {
     "CAP_CHOWN": (CAP_CHOWN, True, "files cannot get their owners"),
@@ -59,37 +65,45 @@ def host_faults(config: Config) -> list[Fault]:
 
 def ethernet_interfaces() -> list[str]:
     """The names of this host's Ethernet interfaces."""
-    if not _NETWORK.is_dir():
-        return []
-    return sorted(path.name for path in _NETWORK.iterdir() if _read(path / "type") == _ETHERNET)
+    return [interface.name for interface in _read_ethernet_interfaces()]
 
 
 def has_interface(name: str) -> bool:
     """Whether this host has a network interface with this name; True if that is unknown."""
-    return not _NETWORK.is_dir() or name in os.listdir(_NETWORK)
+    return read_interface(name) is not None or not interface_names()
 
 
 def likely_interfaces() -> list[str]:
-    """The interfaces that probably lead to other hosts: physical ones; without any, as in a container, the others."""
-    names = [name for name in ethernet_interfaces() if not name.startswith(_LOCAL)]
-    return [name for name in names if (_NETWORK / name / "device").exists()] or names
+    """The interfaces that probably lead to other hosts: physical ones; without any, as in a container, the others.
+
+    A port of a bridge or bond is replaced by its master.
+    """
+    found = _read_ethernet_interfaces()
+    candidates = [one for one in found if not one.name.startswith(_LOCAL)]
+    physical = [one for one in candidates if one.kind in ("", "dsa")]
+    names = {receiving_interface(one).name for one in physical or candidates}
+    if OVS_DATAPATH in names:  # the kernel doesn't know which of its bridges a port belongs to
+        names |= {one.name for one in found if one.kind == "openvswitch"}
+    return sorted(names - {OVS_DATAPATH})
+
+
+def _read_ethernet_interfaces() -> list[Interface]:
+    return [one for one in map(read_interface, interface_names()) if one is not None and one.ethernet]
 
 
 def _interface_faults(config: Config, name: str) -> Iterator[Fault]:
-    key, here = "cluster.interface", _NETWORK / name
-    if not here.exists():
-        others = ", ".join(ethernet_interfaces()) or "none"
-        yield Fault(config.file, key, f"there is no interface {name}", f"Ethernet interfaces here: {others}")
+    key, interface = "cluster.interface", read_interface(name)
+    if interface is None or not interface.ethernet:
+        reason = f"there is no interface {name}" if interface is None else f"{name} is not an Ethernet interface"
+        yield Fault(config.file, key, reason, f"Ethernet interfaces here: {', '.join(ethernet_interfaces()) or 'none'}")
         return
-    if _read(here / "type") != _ETHERNET:
-        others = ", ".join(ethernet_interfaces()) or "none"
-        yield Fault(config.file, key, f"{name} is not an Ethernet interface", f"Ethernet interfaces here: {others}")
-        return
-    if not int(_read(here / "flags") or "0", 16) & 1:
+    if (fault := port_fault(name)) is not None:
+        yield Fault(config.file, key, *fault)
+    if not interface.up:
         yield Fault(config.file, key, f"{name} is down", f"ip link set {quote(name)} up", fatal=False)
-    elif _read(here / "carrier") == "0":
+    elif not interface.carrier:
         yield Fault(config.file, key, f"{name} has no carrier", "connect its cable", fatal=False)
-    if int(_read(here / "mtu") or "1500") < _MTU_LEAST:
+    if interface.mtu < _MTU_LEAST:
         yield Fault(config.file, key, f"the MTU of {name} is below {_MTU_LEAST}", f"ip link set {quote(name)} mtu 1500")
 
 

@@ -22,6 +22,7 @@ from l2sync.cli.base.gate_settings import gate_faults
 from l2sync.cli.base.output import printable, say, say_json
 from l2sync.cli.base.parameters import FILE
 from l2sync.hooks.settings import hook_faults
+from l2sync.link.ethernet.interfaces import port_fault
 
 from .harden import DROP_IN, drop_in, write_drop_in
 from .host_checks import ethernet_interfaces, has_interface, host_faults, likely_interfaces
@@ -84,6 +85,8 @@ def init(
     options = ["--cluster", cluster, *(word for name in interfaces for word in ("--interface", name))]
     options += [word for name, path in named for word in ("--tree", f"{name}={path}")]
     options += ["--allow-identity"] * allow_identity + ["--harden"] * harden
+    for reason, remedy in filter(None, map(port_fault, interfaces)):
+        say(f"warning: {reason}; {remedy} in {config}", err=True)
     say(what_next(parsed, options, first=made))
 
 
