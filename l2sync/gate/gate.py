@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import os
 import resource
 import signal
 import socket
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import TypeAlias
@@ -72,6 +74,7 @@ class _Server:
         self.overlay = Overlay(overlay, control_socket)
         # It has a link of its own, because the locks of workloads must be renewed in time, whatever clients do.
         self.supervisor = Supervisor(AgentLink(control_socket), offered(self.settings.workloads))
+        self._versions = _file_versions(self.settings)
         self._gate = Gate(self.settings, control_socket, self.supervisor)
         self._sockets = self._listeners.open(self.settings)
         self._broker_sockets = self._open_broker()
@@ -93,18 +96,19 @@ class _Server:
                 self.supervisor.offer(offered(self.settings.workloads))
 
     def _reload(self) -> bool:
-        """Load the settings again; returns whether they have changed. If they are wrong, the old ones stay in force."""
+        """Load the settings again; returns whether they or their files have changed. Wrong ones change nothing."""
         try:
             settings, overlay = self._load()
             self.overlay.change(overlay)
-            if settings == self.settings:
+            versions = _file_versions(settings)
+            if (settings, versions) == (self.settings, self._versions):
                 return False
             gate = Gate(settings, self._control_socket, self.supervisor)
             self._sockets = self._listeners.open(settings)
         except SettingsError as error:
             self._log.error("not_reloaded", fault=str(error))
             return False
-        self.settings, self._gate = settings, gate
+        self.settings, self._versions, self._gate = settings, versions, gate
         self._broker_sockets = self._open_broker()
         return True
 
@@ -118,6 +122,16 @@ class _Server:
                 "no_broker", reason=str(error), remedy="set broker under [gate] to another port, or to []"
             )
             return []
+
+
+def _file_versions(settings: GateSettings) -> dict[str, tuple[int, int]]:
+    """Inode and change time of the token and the TLS files, so that a reload applies renewed ones."""
+    versions = {}
+    for file in settings.files().values():
+        with suppress(OSError, ValueError):  # reading it gives the error
+            status = os.stat(file)
+            versions[file] = status.st_ino, status.st_ctime_ns
+    return versions
 
 
 class Gate:

@@ -6,7 +6,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from l2sync.agent.config.errors import ConfigError
-from l2sync.agent.config.table_reader import TableReader, parse_toml, read_text
+from l2sync.agent.config.table_reader import TableReader, read_text
+from l2sync.agent.config.toml_text import parse_toml
 from l2sync.gate.http.addresses import is_loopback
 from l2sync.gate.http.settings import HttpSettings
 

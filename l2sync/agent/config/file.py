@@ -20,7 +20,8 @@ from l2sync.schema.queues import QueueId
 
 from .default_paths import DEFAULT_KEY_FILE, DEFAULT_SOCKET, DEFAULT_STATE_DIR
 from .errors import ConfigError
-from .table_reader import TableReader, parse_toml, read_text
+from .table_reader import TableReader, read_text
+from .toml_text import parse_toml
 
 DEFAULT_ETHERTYPE = 0x88B5
 

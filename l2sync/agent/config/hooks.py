@@ -17,7 +17,8 @@ from l2sync.schema.events import EventKind
 
 from .errors import ConfigError
 from .file import MOST_HOOK_NAME, hook_name, pattern_faults
-from .table_reader import TableReader, parse_toml
+from .table_reader import TableReader
+from .toml_text import parse_toml
 
 MOST_HOOKS = 500
 """Each has a connection to the agent, which takes a thousand."""

@@ -4,37 +4,30 @@ from __future__ import annotations
 
 import difflib
 import re
-import tomllib
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import Any, TypeVar
 
 import msgspec
 
+from l2sync.agent.text_file import MissingFileError, TextFileError, read_text_file
+
 from .errors import ConfigError, Fault
 
 _Section = TypeVar("_Section", bound=msgspec.Struct)
+MAX_FAULTS = 100
+"""Reading stops after so many faults, as in a file that is no configuration at all."""
 
 
 def read_text(path: Path, missing: str) -> str:
     """Read a file. ``missing``: the remedy if there is none. Raises ConfigError."""
     try:
-        return path.read_bytes().decode()
-    except FileNotFoundError:
+        return read_text_file(path).text
+    except MissingFileError:
         fault = Fault(str(path), "", "this file does not exist", missing)
-    except UnicodeDecodeError:
-        fault = Fault(str(path), "", "it is not UTF-8 text", "convert it to UTF-8")
-    except OSError as error:
-        fault = Fault(str(path), "", error.strerror or str(error), "make it readable for the user who runs this")
+    except TextFileError as error:
+        fault = Fault(str(path), "", error.reason, error.remedy)
     raise ConfigError([fault])
-
-
-def parse_toml(text: str, file: str) -> dict[str, Any]:
-    """Parse TOML. ``file``: its name for messages. Raises ConfigError."""
-    try:
-        return tomllib.loads(text)
-    except tomllib.TOMLDecodeError as error:
-        raise ConfigError([Fault(file, "", f"it is not TOML: {error}", "correct that line")]) from None
 
 
 class TableReader:
@@ -90,10 +83,12 @@ class TableReader:
             self.fault(_key(where, key), reason)
 
     def fault(self, key: str, reason: str, remedy: str | None = None) -> None:
-        """Note a fault. By default, the remedy is that of the key."""
+        """Note a fault. By default, the remedy is that of the key. Raises ConfigError at `MAX_FAULTS`."""
         if remedy is None:
             remedy = self._remedies[re.sub(r"\[\d+\]", "", key)]
         self.faults.append(Fault(self._file, key, reason, remedy))
+        if len(self.faults) >= MAX_FAULTS:
+            raise ConfigError(self.faults)
 
 
 def _key(where: str, key: str) -> str:

@@ -9,6 +9,8 @@ from pathlib import Path
 from shlex import quote
 
 from l2sync.agent.config.errors import ConfigError, Fault
+from l2sync.agent.text_file import MissingFileError, TextFileError, read_text_file
+from l2sync.base.text import plain_spaces
 from l2sync.frames import KEY_SIZE, LocalError, format_key, load_keys
 
 from .replace_file import replace_file
@@ -19,7 +21,6 @@ _HEADER = """\
 # and keep it readable by root only. Each line has a key: its id (0 to 255), and 64 hexadecimal digits.
 # The first key encrypts. The others only decrypt, while one key is being replaced by another.
 """
-_MOST_BYTES = 1 << 20
 
 
 def read_keys(path: Path) -> dict[int, bytes]:
@@ -29,24 +30,18 @@ def read_keys(path: Path) -> dict[int, bytes]:
     neither root nor this process's user.
     """
     try:
-        # The mode is checked on the open file, so that nobody can replace the file between the check and the read.
-        with open(path, "rb") as file:
-            faults = _mode_faults(path, os.fstat(file.fileno()))
-            text = file.read(_MOST_BYTES)
-    except FileNotFoundError:
+        text, status = read_text_file(path)
+    except MissingFileError:
         remedy = f"copy it from another host, or create it with l2sync keygen {quote(str(path))}"
         raise ConfigError([_fault(path, "this file does not exist", remedy)]) from None
-    except OSError as error:
-        raise ConfigError(
-            [_fault(path, error.strerror or str(error), "make it readable for the agent's user")]
-        ) from None
-    if faults:
+    except TextFileError as error:
+        raise ConfigError([_fault(path, error.reason, error.remedy)]) from None
+    if faults := _mode_faults(path, status):
         raise ConfigError(faults)
     try:
-        return load_keys(text.decode("ascii"))
-    except (LocalError, UnicodeDecodeError) as error:
-        reason = str(error) if isinstance(error, LocalError) else "it is not text"
-        raise ConfigError([_fault(path, reason, "copy the key file from another host")]) from None
+        return load_keys(plain_spaces(text))
+    except LocalError as error:
+        raise ConfigError([_fault(path, str(error), "copy the key file from another host")]) from None
 
 
 def write_key(path: Path) -> None:
@@ -105,9 +100,9 @@ def _replace(path: Path, keys: dict[int, bytes]) -> None:
 
 
 def _mode_faults(path: Path, status: os.stat_result) -> list[Fault]:
-    faults = []
-    if not stat.S_ISREG(status.st_mode):
+    if not stat.S_ISREG(status.st_mode):  # /dev/null, whose mode must not be changed
         return [_fault(path, "it is not a regular file", "set the path of the key file itself")]
+    faults = []
     mode = stat.S_IMODE(status.st_mode)
     if mode & 0o077:
         faults.append(

@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING, TypeVar
 
 from l2sync.agent.config.default_paths import DEFAULT_CONFIG
 from l2sync.agent.config.errors import ConfigError, Fault
-from l2sync.agent.config.table_reader import TableReader, parse_toml, read_text
+from l2sync.agent.config.table_reader import TableReader, read_text
+from l2sync.agent.config.toml_text import parse_toml
 
 from .exit_codes import Code, Failure
 

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import ssl
 from collections.abc import Iterator
-from pathlib import Path
-from typing import Literal
+from shlex import quote
+from typing import Literal, NoReturn
 from urllib.parse import urlsplit
 
 import msgspec
 
+from l2sync.agent.text_file import TextFileError, read_text_file
+from l2sync.base.text import plain_spaces
 from l2sync.consensus.foreign import is_url
 from l2sync.schema.workloads import Engine
 
@@ -25,6 +27,22 @@ _HOW = (
 
 class SettingsError(Exception):
     """The service can't run with these settings. The text says what to set."""
+
+
+class SettingsFileError(SettingsError):
+    """The file that the setting ``key`` names can't be used. ``reason`` begins with its path."""
+
+    def __init__(self, key: str, file: str, reason: str, remedy: str) -> None:
+        self.key, self.reason, self.remedy = key, f"{file}: {reason}", remedy
+        super().__init__(f"{self.reason}; {remedy}")
+
+
+def read_named_file(key: str, file: str) -> str:
+    """The text of the file that the setting ``key`` names. Raises SettingsFileError."""
+    try:
+        return read_text_file(file).text
+    except TextFileError as error:
+        raise SettingsFileError(key, file, error.reason, error.remedy) from None
 
 
 class HttpSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -82,28 +100,47 @@ class HttpSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
                     f"{origin} is no site as browsers name it: without a path, and without a slash at the end",
                 )
 
+    def files(self) -> dict[str, str]:
+        """The files that are read at the start, by key."""
+        return {key: file for key in ("token_file", "certificate", "key", "ca") if (file := getattr(self, key))}
+
     def token(self) -> str | None:
-        """The token. Raises SettingsError if it can't be read, or is too short."""
+        """The token. Raises SettingsFileError if it can't be read, or is no token."""
         if not self.token_file:
             return None
-        try:
-            token = Path(self.token_file).read_text().strip()
-        except (OSError, UnicodeDecodeError) as error:
-            raise SettingsError(f"{self.token_file}: {getattr(error, 'strerror', None) or error}") from None
-        if len(token) < _LEAST_TOKEN or not token.isascii() or not token.isprintable():
-            make = "make one with: openssl rand -hex 32"
-            raise SettingsError(f"{self.token_file}: a token has {_LEAST_TOKEN} letters and digits at least; {make}")
-        return token
+        token = plain_spaces(read_named_file("token_file", self.token_file)).strip()
+        if "\n" in token:
+            reason = "it has more than one line"
+        elif not token.isascii() or not token.isprintable():
+            reason = "it has a character that is not printable ASCII"
+        elif len(token) < _LEAST_TOKEN:
+            reason = f"a token has {_LEAST_TOKEN} letters and digits at least"
+        else:
+            return token
+        remedy = f"copy it from another host, or make one for all with: openssl rand -hex 32 >{quote(self.token_file)}"
+        raise SettingsFileError("token_file", self.token_file, reason, remedy)
 
     def client_tls(self) -> ssl.SSLContext:
-        """For requests to other hosts. Raises SettingsError if a file can't be used."""
-        try:
-            context = ssl.create_default_context(cafile=self.ca or None)
-            if self.certificate:
-                context.load_cert_chain(self.certificate, self.key)
-        except OSError as error:
-            raise SettingsError(f"certificate, key or ca can't be used: {error.strerror or error}") from None
+        """For requests to other hosts. The server uses the same files. Raises SettingsFileError."""
+        for key in ("certificate", "key", "ca"):
+            # OpenSSL would wait at a FIFO, and does not say which file it could not read.
+            if file := getattr(self, key):
+                read_named_file(key, file)
+        context = _trusting("ca", self.ca)
+        if self.certificate:
+            _trusting("certificate", self.certificate)  # so that the next error can only be the key's
+            try:
+                context.load_cert_chain(self.certificate, self.key, self._refuse_passphrase)
+            except OSError as error:
+                reason = f"it is no usable private key for {self.certificate} ({_tls_reason(error)})"
+                raise SettingsFileError("key", self.key, reason, "give the certificate's own key, as PEM") from None
         return context
+
+    def _refuse_passphrase(self) -> NoReturn:
+        remedy = (
+            f"remove that, and set key to the new file: openssl pkey -in {quote(self.key)} -out {quote(self.key)}.plain"
+        )
+        raise SettingsFileError("key", self.key, "it has a passphrase, which a service cannot ask for", remedy)
 
     def own_url(self) -> str:
         """A URL at which commands on this host reach the service."""
@@ -168,6 +205,19 @@ class GateSettings(HttpSettings, frozen=True, kw_only=True, forbid_unknown_field
         for url in self.members.values():
             if not is_url(url):
                 yield "members", f"{url} is no URL of a host"
+
+
+def _trusting(key: str, file: str) -> ssl.SSLContext:
+    """A client's context that trusts the certificates in a file, or else the system's. Raises SettingsFileError."""
+    try:
+        return ssl.create_default_context(cafile=file or None)
+    except OSError as error:
+        reason = f"it has no certificate ({_tls_reason(error)})"
+        raise SettingsFileError(key, file, reason, "give a PEM file, saved as ASCII or UTF-8") from None
+
+
+def _tls_reason(error: OSError) -> str:
+    return (getattr(error, "reason", None) or "not PEM").lower().replace("_", " ")
 
 
 def split_address(address: str) -> tuple[str, int]:

@@ -12,6 +12,8 @@ from typing import Annotated, Literal, TypeAlias
 import msgspec
 import structlog
 
+from l2sync.agent.text_file import MissingFileError, TextFileError, read_text_file
+
 RoleName: TypeAlias = Literal["read", "operate", "admin"]
 _PREFIX = "l2sync_"
 """Programs that look for leaked secrets know them by their beginning."""
@@ -37,9 +39,11 @@ def new_token(role: RoleName, since: str) -> tuple[str, Token]:
 def read_tokens(file: Path) -> dict[str, Token]:
     """All tokens, by name; none if there is no file. Raises OSError, and ValueError if it is damaged."""
     try:
-        return msgspec.json.decode(file.read_bytes(), type=dict[str, Token])
-    except FileNotFoundError:
+        return msgspec.json.decode(read_text_file(file).text, type=dict[str, Token])
+    except MissingFileError:
         return {}
+    except TextFileError as error:
+        raise OSError(None, str(error)) from None
 
 
 def write_tokens(tokens: dict[str, Token]) -> bytes:
@@ -76,7 +80,11 @@ class TokenFile:
         try:
             self._tokens = read_tokens(self._file)
         except (OSError, ValueError) as error:
-            structlog.get_logger().error("tokens_unreadable", file=str(self._file), reason=str(error))
+            structlog.get_logger().error("tokens_unreadable", file=str(self._file), reason=_reason(error))
+
+
+def _reason(error: Exception) -> str:
+    return getattr(error, "strerror", None) or str(error)
 
 
 def _hash(text: str) -> str:

@@ -8,7 +8,8 @@ from typing import Annotated, Literal
 import msgspec
 
 from l2sync.base.rates import LEAST_RATE, parse_rate
-from l2sync.gate.http.settings import SettingsError, split_address
+from l2sync.base.text import is_unicode
+from l2sync.gate.http.settings import SettingsError, SettingsFileError, read_named_file, split_address
 
 _CLIENTS = ("127.0.0.1:5556",)
 
@@ -67,6 +68,22 @@ class OverlaySettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
             yield missing, "it is missing, and the other one of the two is set"
         if self.max_rate and (parse_rate(self.max_rate) or 0) < LEAST_RATE:
             yield "max_rate", f"{self.max_rate!r} is not a rate"
+
+    def files(self) -> dict[str, str]:
+        """The files that are read at the start, by key."""
+        used = self.coordinator == "zookeeper" and self.zookeeper_user
+        return {"zookeeper_password_file": self.zookeeper_password_file} if used else {}
+
+    def password(self) -> str:
+        """The password for ZooKeeper; empty if none is used. Raises SettingsFileError."""
+        for key, file in self.files().items():
+            password = read_named_file(key, file).strip()
+            if not password:
+                raise SettingsFileError(key, file, "it is empty", f"write the password of {self.zookeeper_user} in it")
+            if not is_unicode(password):
+                raise SettingsFileError(key, file, "it is not UTF-8 text", "save it as UTF-8")
+            return password
+        return ""
 
     def client_addresses(self) -> tuple[str, ...]:
         """``clients``. The default gives way if another setting needs its port."""

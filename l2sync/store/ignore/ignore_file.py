@@ -12,6 +12,7 @@ import os
 import stat
 from typing import Literal, Protocol
 
+from l2sync.base.text import to_utf8
 from l2sync.store.fs.chunker import READ
 from l2sync.store.fs.openat import open_beneath
 
@@ -92,7 +93,12 @@ class IgnoreFile:
             os.close(fd)
         if len(text) > LONGEST:
             raise NotObeyed(f"it is longer than {LONGEST >> 10} KiB")
-        return text
+        try:
+            text = to_utf8(text)
+        except ValueError as error:
+            raise NotObeyed(f"{error} (save it as UTF-8)") from None
+        # Where lines end with LF, a CR may be part of a name, as in the "Icon\r" of macOS.
+        return text if b"\n" in text else text.replace(b"\r", b"\n")
 
     def _absent(self, directory: int) -> bytes:
         """Handle a missing file. It means that there are no patterns, if only root can have removed it."""

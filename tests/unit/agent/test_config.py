@@ -169,7 +169,7 @@ def test_a_missing_file_is_told_with_a_remedy(tmp_path: Path):
 
 
 def test_what_is_no_text_is_told(tmp_path: Path):
-    (tmp_path / "f").write_bytes(b"\xff\xfe")
+    (tmp_path / "f").write_bytes(b"\xff\xfe[")
     with pytest.raises(ConfigError, match="UTF-8"):
         load_config(tmp_path / "f")
 

@@ -57,8 +57,8 @@ def test_a_fault_says_what_to_write(lines: str, told: str) -> None:
 
 
 @pytest.mark.parametrize("line", ["name = {}", "run = [{}]", "tree = {}"])
-def test_a_number_that_python_does_not_print_does_not_stop_the_agent(line: str) -> None:
-    assert parse_config(f"{REST}[[hook]]\n{line.format('0x' + 'f' * 4000)}\n", "f").hooks == ("",)
+def test_a_number_for_a_text_does_not_stop_the_agent(line: str) -> None:
+    assert parse_config(f"{REST}[[hook]]\n{line.format('0x' + 'f' * 90)}\n", "f").hooks == ("",)
 
 
 def test_a_missing_command_is_one_fault() -> None:

@@ -30,7 +30,7 @@ CLUSTER, LOCAL = 'cluster = "web"', 'listen = ["127.0.0.1:0"]'
         ((CLUSTER, 'listen = "0.0.0.0:1"'), "listen: expected array, got str; give a list"),
         ((CLUSTER,), "token_file: it is missing, and so is ca, so the witness would hear no other host"),
         ((CLUSTER, 'token_file = "/none"'), "/none: No such file or directory"),
-        ((CLUSTER, LOCAL, 'certificate = "/none"', 'key = "/none"'), "certificate, key or ca can't be used"),
+        ((CLUSTER, LOCAL, 'certificate = "/none"', 'key = "/none"'), "/none: No such file or directory"),
     ],
 )
 def test_a_wrong_configuration_is_told_with_its_remedy(

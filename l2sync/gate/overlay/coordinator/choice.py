@@ -47,11 +47,4 @@ def _login(settings: OverlaySettings) -> Login | None:
         return None
     if settings.zookeeper_sasl and find_spec("puresasl") is None:
         raise SettingsError("zookeeper_sasl needs the Python package pure-sasl: pip install pure-sasl")
-    file = settings.zookeeper_password_file
-    try:
-        password = Path(file).read_text().strip()
-    except (OSError, UnicodeDecodeError) as error:
-        raise SettingsError(f"{file}: {getattr(error, 'strerror', None) or error}") from None
-    if not password:
-        raise SettingsError(f"{file}: it is empty, and has to hold the password of {settings.zookeeper_user}")
-    return Login(settings.zookeeper_user, password, settings.zookeeper_sasl)
+    return Login(settings.zookeeper_user, settings.password(), settings.zookeeper_sasl)

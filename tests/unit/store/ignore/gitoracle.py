@@ -164,7 +164,8 @@ def generated(tree: Mapping[bytes, bool], rng: Random) -> Files:
 def _text(rng: Random) -> bytes:
     lines = [_line(rng) for _ in range(rng.randint(0, 8))]
     text = b"\n".join(line for line in lines if len(line) <= _LONGEST)
-    return rng.choice([b"", b"", b"", b"\xef\xbb\xbf"]) + text + rng.choice([b"", b"\n"])
+    text = rng.choice([b"", b"", b"", b"\xef\xbb\xbf"]) + text + rng.choice([b"", b"\n"])
+    return text + b"\n" if b"\r" in text and b"\n" not in text else text  # unlike git, we take a lone CR for a line end
 
 
 def _line(rng: Random) -> bytes:
