@@ -1,7 +1,7 @@
 """Decoders for what others have sent. They raise one kind of error, whatever they get.
 
-msgspec raises another one for data that is nested too deeply. A message in the log of a quorum that raises it would
-end each member again and again.
+msgspec raises others for data that is nested too deeply, or is not UTF-8. A message in the log of a quorum that raises
+one would end each member again and again.
 """
 
 from __future__ import annotations
@@ -38,5 +38,7 @@ def _careful(decode: Callable[[bytes], _T]) -> Callable[[bytes], _T]:
             return decode(data)
         except RecursionError:
             raise msgspec.DecodeError("it is nested too deeply") from None
+        except UnicodeDecodeError:
+            raise msgspec.DecodeError("a text in it is not UTF-8") from None
 
     return decode_carefully

@@ -4,19 +4,19 @@ from __future__ import annotations
 
 import math
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from typing import TypeVar
 
 import msgspec
 import trio
 
-from l2sync.agent.control.client import NoAgent, RequestFailed
-from l2sync.schema.requests import Query, Reply, decode_reply, encode_line
+from l2sync.agent.control.client import NoAgent, check_reply, encode_request
+from l2sync.schema.requests import Query, Reply, decode_reply
 
-from .shared_turns import SharedTurns
+from .shared_turns import MAX_WAIT_S, SharedTurns
 
-_MOST_CONNECTIONS = 16
+MAX_CONNECTIONS = 16
 _T = TypeVar("_T")
 
 
@@ -27,17 +27,15 @@ class AgentConnection:
         self._stream = stream
 
     async def request(self, query: Query) -> Reply:
-        """Send a request; returns the answer. Raises RequestFailed, and OSError if the connection has ended."""
-        await self._stream.send_all(encode_line(query))
+        """Send a request; returns the answer. Raises RequestFailed, NoAgent; OSError if the connection has ended."""
+        with suppress(trio.BrokenResourceError):  # the agent may have said why it has closed
+            await self._stream.send_all(encode_request(query))
         received = bytearray()
         while not received.endswith(b"\n"):
             if not (part := await self._stream.receive_some(1 << 16)):
                 raise OSError("it has ended before it answered")
             received += part
-        reply = decode_reply(bytes(received))
-        if not reply.ok:
-            raise RequestFailed(reply.code, reply.text)
-        return reply
+        return check_reply(decode_reply(bytes(received)))
 
     async def ended(self) -> None:
         """Wait until the agent ends the connection. No request may run."""
@@ -47,9 +45,10 @@ class AgentConnection:
 class AgentLink:
     """Sends requests to the agent, each over a connection of its own, and a few at a time."""
 
-    def __init__(self, path: Path, most: int = _MOST_CONNECTIONS) -> None:
+    def __init__(self, path: Path, most: int = MAX_CONNECTIONS, max_wait_s: float = MAX_WAIT_S) -> None:
+        """``most``, ``max_wait_s``: see `SharedTurns`."""
         self._path = path
-        self._turns = SharedTurns(most)
+        self._turns = SharedTurns(most, max_wait_s)
 
     @asynccontextmanager
     async def connected(self) -> AsyncIterator[AgentConnection]:

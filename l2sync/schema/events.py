@@ -10,6 +10,8 @@ from typing import Annotated, Literal, TypeAlias
 
 import msgspec
 
+from .named import Int64
+
 EventKind: TypeAlias = Literal[
     "batch", "in_sync", "out_of_sync", "conflict", "held", "trouble", "peer", "master", "workload", "agent", "pause"
 ]
@@ -58,7 +60,7 @@ class SubscribeQuery(msgspec.Struct, frozen=True, tag="subscribe", tag_field="re
     ``after``, gets every event once. ``kinds``, ``tree``: only these (empty: all).
     """
 
-    after: int | None = None
+    after: Int64 | None = None
     since: float = 0
     """Only events from this time on (s since 1970)."""
     kinds: tuple[EventKind, ...] = ()

@@ -1,8 +1,13 @@
-"""A user's word for a path or a tree, as requests carry it."""
+"""A user's word for a path or a tree, as requests carry it; and their integers."""
 
 from __future__ import annotations
 
+from typing import Annotated
+
 import msgspec
+
+Int64 = Annotated[int, msgspec.Meta(ge=-(2**63), le=2**63 - 1)]
+"""JSON has integers of any size, but SQLite and MessagePack do not."""
 
 
 class Named(msgspec.Struct, frozen=True):

@@ -11,6 +11,8 @@ from typing import Annotated, TypeAlias
 
 import msgspec
 
+from .named import Int64
+
 MAX_PAYLOAD = 64 << 10
 """The most bytes in a message."""
 Number = Annotated[int, msgspec.Meta(ge=-(2**31), lt=2**31)]
@@ -48,19 +50,19 @@ class ReceiveMessageQuery(msgspec.Struct, frozen=True, tag="queue_receive", tag_
     wait_s: _Seconds = 0
     dead: bool = False
     max_deliveries: Annotated[int, msgspec.Meta(ge=0, le=2**31)] = 0
-    free: int = 0
+    free: Int64 = 0
 
 
 class RenewMessageQuery(msgspec.Struct, frozen=True, tag="queue_renew", tag_field="request"):
     """Lets the holder keep a message for the lease's whole time again. Code ``failed``: it is not held any more."""
 
-    token: int
+    token: Int64
 
 
 class FreeMessageQuery(msgspec.Struct, frozen=True, tag="queue_free", tag_field="request"):
     """Deletes a message that was received, because the work is done. Code ``failed``: it is not held any more."""
 
-    token: int
+    token: Int64
 
 
 class FreeMessageByIdQuery(msgspec.Struct, frozen=True, tag="queue_free_id", tag_field="request"):
@@ -74,7 +76,7 @@ class FreeMessageByIdQuery(msgspec.Struct, frozen=True, tag="queue_free_id", tag
 class ReturnMessageQuery(msgspec.Struct, frozen=True, tag="queue_return", tag_field="request"):
     """Gives a message back, because the work has failed. Code ``failed``: it is not held any more."""
 
-    token: int
+    token: Int64
 
 
 class LeaveQueueQuery(msgspec.Struct, frozen=True, tag="queue_leave", tag_field="request"):

@@ -10,7 +10,7 @@ from typing import Annotated, TypeAlias
 
 import msgspec
 
-from .named import Named
+from .named import Int64, Named
 
 Seconds = Annotated[float, msgspec.Meta(ge=0, le=1e9)]
 
@@ -42,7 +42,7 @@ class LocksQuery(msgspec.Struct, frozen=True, tag="locks", tag_field="request"):
     """
 
     prefix: str
-    known: int = 0
+    known: Int64 = 0
 
 
 class LeaseQuery(msgspec.Struct, frozen=True, tag="lease", tag_field="request"):
@@ -63,14 +63,14 @@ class LeaseQuery(msgspec.Struct, frozen=True, tag="lease", tag_field="request"):
 class RenewLeaseQuery(msgspec.Struct, frozen=True, tag="renew_lease", tag_field="request"):
     """Renews a lock. Answered with :class:`LeaseInfo`: at once if it is held, else when it is, or after ``wait_s``."""
 
-    token: int
+    token: Int64
     wait_s: Seconds = 0
 
 
 class ReleaseLeaseQuery(msgspec.Struct, frozen=True, tag="release_lease", tag_field="request"):
     """Releases a lock, or withdraws its request."""
 
-    token: int
+    token: Int64
 
 
 class GetSettingQuery(msgspec.Struct, frozen=True, tag="get_setting", tag_field="request"):
@@ -98,7 +98,7 @@ class SettingsQuery(msgspec.Struct, frozen=True, tag="settings", tag_field="requ
     """
 
     prefix: str = ""
-    after: int | None = None
+    after: Int64 | None = None
     wait_s: Seconds = 0
 
 

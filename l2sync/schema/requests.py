@@ -17,6 +17,7 @@ from l2sync.base.display_path import display_path
 
 from .events import SubscribeQuery
 from .gate import GateQuery
+from .named import Int64
 from .named import Named as Named
 from .overlay import OverlayQuery
 from .queues import QueueQuery
@@ -27,6 +28,10 @@ MAX_LINE = 1 << 20
 """The most bytes in a request."""
 MAX_GATE_LINE = 24 << 20
 """The same for a request of the gate. It may carry the whole state of a quorum."""
+_GATE_LINES = b'{"request":"gate_answer"', b'{"request":"gate_request"', b'{"request":"tunnel_bring"'
+"""How those lines begin."""
+OVERLOADED = "overloaded"
+"""The code of the last reply on a connection that the agent closes for lack of room. Nothing was carried out."""
 Seconds = Annotated[float, msgspec.Meta(ge=0, le=1e9)]
 MAX_PAUSE_DAYS = 30
 PauseSeconds = Annotated[int, msgspec.Meta(ge=0, le=MAX_PAUSE_DAYS * 86400)]
@@ -105,7 +110,7 @@ class DecideQuery(msgspec.Struct, frozen=True, tag="decide", tag_field="request"
     """
 
     where: Named
-    for_s: int = 0
+    for_s: Int64 = 0
 
 
 class PauseQuery(msgspec.Struct, frozen=True, tag="pause", tag_field="request"):
@@ -170,7 +175,7 @@ class LogQuery(msgspec.Struct, frozen=True, tag="log", tag_field="request"):
 
     tree: str | None = None
     since: float = 0
-    after: int | None = None
+    after: Int64 | None = None
 
 
 class HooksQuery(msgspec.Struct, frozen=True, tag="hooks", tag_field="request"):
@@ -356,6 +361,14 @@ def success(data: object = None, text: str = "") -> Reply:
 
 def failure(code: str, text: str) -> Reply:
     return Reply(False, code, _readable(text))
+
+
+def size_refusal(line: bytes | bytearray) -> Reply | None:
+    """The reply to a request that is too large; None if it isn't. ``line`` has no newline, and may be incomplete."""
+    limit = MAX_GATE_LINE if line.startswith(_GATE_LINES) else MAX_LINE
+    if len(line) <= limit:
+        return None
+    return failure("too_large", f"the request is larger than {limit >> 20} MiB: give fewer or shorter paths or names")
 
 
 def _readable(text: str) -> str:

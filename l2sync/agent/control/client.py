@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import contextlib
 import select
 import socket
+import struct
 from collections.abc import Callable
 from pathlib import Path
 from types import TracebackType
@@ -11,7 +13,7 @@ from typing import Self, TypeVar
 
 import msgspec
 
-from l2sync.schema.requests import Query, Reply, decode_reply, encode_line
+from l2sync.schema.requests import OVERLOADED, Query, Reply, StatusQuery, decode_reply, encode_line, size_refusal
 
 _T = TypeVar("_T")
 _LONG_S = 3.0
@@ -19,6 +21,10 @@ _LONG_S = 3.0
 
 class NoAgent(Exception):
     """No agent answers at the socket. The text states the reason, and what to do."""
+
+
+class Unresponsive(NoAgent):
+    """The agent's socket is there, but the agent is stopped or hangs."""
 
 
 class RequestFailed(Exception):
@@ -29,16 +35,45 @@ class RequestFailed(Exception):
         self.code = code
 
 
-class Client:
-    """One connection to the agent, to be used as a context manager."""
+def encode_request(query: Query) -> bytes:
+    """Encode a request as a line. Raises RequestFailed if the agent would refuse it for its size."""
+    line = encode_line(query)
+    if (refusal := size_refusal(line[:-1])) is not None:
+        raise RequestFailed(refusal.code, refusal.text)
+    return line
 
-    def __init__(self, path: Path) -> None:
+
+def check_reply(reply: Reply) -> Reply:
+    """Return a successful reply. Raises RequestFailed, and NoAgent if the agent has no room for the connection."""
+    if reply.code == OVERLOADED:
+        raise NoAgent(reply.text)
+    if not reply.ok:
+        raise RequestFailed(reply.code, reply.text)
+    return reply
+
+
+class Client:
+    """One connection to the agent, to be used as a context manager.
+
+    With ``probe_s``, a request may still take any time, but only while the agent is responsive: after each silence of
+    this length, it has as long again to answer a status request. Otherwise the methods raise Unresponsive.
+    """
+
+    def __init__(self, path: Path, probe_s: float = 0) -> None:
         """Connect. Raises NoAgent."""
         self._path = path
-        self._buffer = b""
+        self._probe_s = probe_s
+        self._buffer = bytearray()
         self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
         try:
+            # Not settimeout(): with it, connect() fails at once if the backlog is full.
+            timeval = struct.pack("ll", *divmod(round(probe_s * 1e6), 1_000_000))
+            for option in (socket.SO_SNDTIMEO, socket.SO_RCVTIMEO):
+                self._socket.setsockopt(socket.SOL_SOCKET, option, timeval)
             self._socket.connect(str(path))
+        except BlockingIOError:
+            self._socket.close()
+            raise self._unresponsive() from None
         except OSError as error:
             self._socket.close()
             raise NoAgent(_explain(path, error)) from None
@@ -53,7 +88,7 @@ class Client:
 
     def another(self) -> Client:
         """Open another connection to the same agent. Raises NoAgent."""
-        return Client(self._path)
+        return Client(self._path, self._probe_s)
 
     def fileno(self) -> int:
         """The socket's descriptor. If it is readable while no request runs, the agent has closed the connection."""
@@ -74,10 +109,17 @@ class Client:
         return self.receive()
 
     def send(self, query: Query) -> None:
-        """Send a request without waiting. The descriptor is readable when the answer comes. Raises NoAgent."""
+        """Send a request without waiting. The descriptor is readable when the answer comes.
+
+        Raises NoAgent, and RequestFailed if the request is too large.
+        """
         try:
-            self._socket.sendall(encode_line(query))
+            self._socket.sendall(encode_request(query))
+        except BlockingIOError:
+            raise self._unresponsive() from None
         except OSError as error:
+            with contextlib.suppress(OSError, msgspec.DecodeError):  # the agent may have said why it has closed
+                check_reply(decode_reply(self._socket.recv(1 << 16, socket.MSG_DONTWAIT)))
             raise NoAgent(f"the agent at {self._path} went away: {error.strerror or error}") from None
 
     def receive(self) -> Reply:
@@ -88,9 +130,7 @@ class Client:
             raise NoAgent(f"the agent at {self._path} went away: {error.strerror or error}") from None
         except msgspec.DecodeError:
             raise NoAgent(f"the program that answers at {self._path} is not an l2sync agent of this version") from None
-        if not reply.ok:
-            raise RequestFailed(reply.code, reply.text)
-        return reply
+        return check_reply(reply)
 
     def ask(self, query: Query, kind: type[_T]) -> _T:
         """Send a request; returns the answer's data as an object of type ``kind``. Raises RequestFailed, NoAgent."""
@@ -104,13 +144,41 @@ class Client:
             raise NoAgent(f"the agent at {self._path} answers in an unknown form ({error})") from None
 
     def _line(self) -> bytes:
-        while b"\n" not in self._buffer:
-            received = self._socket.recv(1 << 16)
+        searched = 0  # a reply may have a hundred megabytes
+        while (end := self._buffer.find(b"\n", searched)) < 0:
+            searched = len(self._buffer)
+            try:
+                received = self._socket.recv(1 << 16)
+            except BlockingIOError:
+                self._probe()
+                continue
             if not received:
                 raise NoAgent(f"the agent at {self._path} ended before it answered")
             self._buffer += received
-        line, _, self._buffer = self._buffer.partition(b"\n")
+        line = bytes(self._buffer[:end])
+        del self._buffer[: end + 1]
         return line
+
+    def _probe(self) -> None:
+        """Raise Unresponsive unless the agent reacts on another connection, or on this one meanwhile."""
+        try:
+            with self.another() as other:
+                other.send(StatusQuery())
+                ready = select.poll()
+                ready.register(other, select.POLLIN)
+                ready.register(self, select.POLLIN)
+                if not ready.poll(self._probe_s * 1000):
+                    raise self._unresponsive()
+        except Unresponsive:
+            raise
+        except NoAgent:
+            pass  # it is overloaded, or has ended; the latter shows on this connection, too
+
+    def _unresponsive(self) -> Unresponsive:
+        return Unresponsive(
+            f"the agent at {self._path} has not responded for {self._probe_s:g} s: it is stopped, or hangs; "
+            "see systemctl status l2sync"
+        )
 
 
 def _explain(path: Path, error: OSError) -> str:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import math
 import os
+import resource
 import socket
 import struct
 from collections.abc import Callable
@@ -21,8 +22,8 @@ from l2sync.schema.events import SubscribeQuery
 from l2sync.schema.queues import QueueQuery, ReceiveMessageQuery
 from l2sync.schema.quorum import LeaseQuery, QuorumStartQuery, SetSettingQuery
 from l2sync.schema.requests import (
-    MAX_GATE_LINE,
     MAX_LINE,
+    OVERLOADED,
     BanQuery,
     DecideQuery,
     FlushQuery,
@@ -40,6 +41,7 @@ from l2sync.schema.requests import (
     decode_query,
     encode_line,
     failure,
+    size_refusal,
     success,
 )
 
@@ -47,9 +49,8 @@ from .path_names import Refusal
 from .service import ControlService
 
 _LONG_LINES = 2
-_GATE_LINES = b'{"request":"gate_answer"', b'{"request":"gate_request"', b'{"request":"tunnel_bring"'
-"""How lines begin that may be longer than `MAX_LINE`."""
 MOST_CLIENTS = 1024
+"""The most connections at a time. They never take more than three quarters of the agent's file descriptors."""
 KEPT_FOR_ROOT = 32
 """How many more clients there may be if they are root's. So nobody else can keep root out."""
 _SHORT = 65536
@@ -166,7 +167,11 @@ class ControlServer:
         """Answer one client until it disconnects, or loses its locks."""
         async with stream:
             roots = is_root(stream)
-            if len(self._conversations) >= MOST_CLIENTS + KEPT_FOR_ROOT * roots:
+            limit = min(MOST_CLIENTS, resource.getrlimit(resource.RLIMIT_NOFILE)[0] * 3 // 4)
+            if len(self._conversations) >= limit + KEPT_FOR_ROOT * roots:
+                text = f"the agent has {limit} clients already: end some commands that wait, and try again"
+                with contextlib.suppress(trio.BrokenResourceError):
+                    await stream.send_all(encode_line(failure(OVERLOADED, text)))
                 return
             conversation = _Conversation(stream, self, roots)
             self._conversations.add(conversation)
@@ -192,6 +197,8 @@ class _Conversation:
         self._busy: trio.CancelScope | None = None
         self._scope = trio.CancelScope()
         self._unanswered = 0
+        self._last_reply: Reply | None = None
+        """Tells the client why no more is read."""
 
     def lose(self) -> None:
         """End the connection if the client holds locks: the agent's session has ended, and the locks with it."""
@@ -221,6 +228,8 @@ class _Conversation:
                             raise
                     finally:
                         self._done(line)
+                if self._last_reply is not None:
+                    await self._send(encode_line(self._last_reply))
                 nursery.cancel_scope.cancel()
         except* (trio.BrokenResourceError, trio.ClosedResourceError):
             pass
@@ -240,15 +249,15 @@ class _Conversation:
         rest, has_turn = bytearray(), False
         try:
             async with lines:
-                while len(rest) <= MAX_LINE or (rest.startswith(_GATE_LINES) and len(rest) <= MAX_GATE_LINE):
-                    if not (received := await self._stream.receive_some(65536)):
-                        break
+                while received := await self._stream.receive_some(65536):
                     rest += received
                     self._count(len(received))
-                    if self._unanswered > _SHORT and self._server.unanswered > MOST_UNANSWERED:
-                        break
                     *whole, rest = rest.split(b"\n") if b"\n" in received else [rest]
-                    if not has_turn and len(whole[0] if whole else rest) > MAX_LINE:
+                    first = whole[0] if whole else rest  # only this one can be long
+                    self._last_reply = size_refusal(first) or self._memory_refusal()
+                    if self._last_reply is not None:
+                        break
+                    if not has_turn and len(first) > MAX_LINE:
                         await self._server.long_lines.acquire()
                         has_turn = True
                     for line in whole:
@@ -259,6 +268,11 @@ class _Conversation:
                 self._server.long_lines.release()
             if self._busy is not None:
                 self._busy.cancel()
+
+    def _memory_refusal(self) -> Reply | None:
+        if self._unanswered > _SHORT and self._server.unanswered > MOST_UNANSWERED:
+            return failure(OVERLOADED, "too many large requests wait for the agent: try again")
+        return None
 
     async def _send(self, answer: bytes) -> None:
         """Send an answer, or say that too many wait for clients that don't take them."""
@@ -305,6 +319,9 @@ class _Conversation:
                 return await (self._reload() if isinstance(query, ReloadQuery) else self._work(query))
             except Refusal as refusal:
                 return failure(refusal.code, str(refusal))
+            except Exception as error:
+                structlog.get_logger().error("control_request_failed", exc_info=error)
+                return failure("internal_error", f"an error in the agent stopped the request; see its log: {error!r}")
             finally:
                 self._busy = None
         return failure("gone", "the client has disconnected")

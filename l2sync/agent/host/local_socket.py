@@ -10,7 +10,8 @@ from pathlib import Path
 from l2sync.agent.config.errors import ConfigError, Fault
 
 MODE = 0o660
-_BACKLOG = 32
+_BACKLOG = 2048
+"""Room for all clients at once: at a full backlog, a non-blocking connect(2) of a Unix socket fails."""
 _SO_PEERGROUPS = 59  # not in the socket module: asm-generic/socket.h
 _MOST_GROUPS = 256
 """getsockopt of Python returns 1024 bytes at most."""

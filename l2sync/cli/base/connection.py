@@ -12,13 +12,15 @@ from typing import TypeVar
 import click
 
 from l2sync.agent.config.default_paths import DEFAULT_CONFIG, DEFAULT_SOCKET
-from l2sync.agent.control.client import Client, NoAgent, RequestFailed
+from l2sync.agent.control.client import Client, NoAgent, RequestFailed, Unresponsive
 from l2sync.schema.requests import Named, Query, Reply, StatusQuery
 from l2sync.schema.status import Status
 
 from .exit_codes import Code, Failure
 from .output import say
 
+PROBE_S = 20.0
+"""After this time without a reply, a command checks that the agent is responsive, and gives it as long for that."""
 _Command = TypeVar("_Command", bound=Callable[..., object])
 _CODES = {"timeout": Code.TIMEOUT, "no_majority": Code.TIMEOUT, "unknown_tree": Code.USAGE, "outside": Code.USAGE}
 
@@ -38,7 +40,7 @@ def socket_option(command: _Command) -> _Command:
 def agent(socket: Path | None) -> Iterator[Client]:
     """A connection to the agent. Its errors are raised as Failure with the right exit code."""
     try:
-        with Client(control_socket(socket)) as client:
+        with Client(control_socket(socket), PROBE_S) as client:
             yield client
     except NoAgent as error:
         if socket is None and not DEFAULT_CONFIG.exists():
@@ -58,11 +60,14 @@ def ask_patiently(client: Client, query: Query, hindrances: Callable[[Status], I
     """
 
     def tell() -> None:
-        with contextlib.suppress(NoAgent, RequestFailed), client.another() as other:
-            lines = list(hindrances(other.ask(StatusQuery(), Status)))
-            say(
-                "\n".join(f"l2sync: waiting: {line}" for line in lines or ["not all nodes have answered yet"]), err=True
-            )
+        try:
+            with client.another() as other:
+                lines = list(hindrances(other.ask(StatusQuery(), Status)))
+        except Unresponsive:
+            raise
+        except (NoAgent, RequestFailed):
+            return
+        say("\n".join(f"l2sync: waiting: {line}" for line in lines or ["not all nodes have answered yet"]), err=True)
 
     return client.request(query, tell)
 

@@ -24,7 +24,7 @@ from .operation import Operation
 
 MAX_BODY = 128 << 10
 """The most bytes in the body of a request. The longest ones set a setting, whose value has up to 64 KiB."""
-_LARGE = 2
+MAX_LARGE_REPLIES = 2
 _T = TypeVar("_T")
 _json: Callable[[bytes], Any] = json_decoder(Any)
 
@@ -33,7 +33,7 @@ class Endpoints:
     """Makes the endpoints of operations. They share the limits."""
 
     def __init__(self) -> None:
-        self._large = SharedTurns(_LARGE)
+        self._large = SharedTurns(MAX_LARGE_REPLIES)
 
     def endpoint(self, operation: Operation) -> Callable[[Request], Awaitable[Response]]:
         """An endpoint that carries out this operation. If the client disconnects meanwhile, it is cancelled."""
@@ -47,6 +47,8 @@ class Endpoints:
                 return await _answer(operation, given, request)
             except Refused as error:
                 return error.response()
+            except RequestFailed as error:  # no turn for a large reply
+                return refusal(error).response()
             except ClientDisconnect:
                 return Response(status_code=400)
 

@@ -30,7 +30,10 @@ from .status_source import StatusSource
 
 PLACE = "/l2sync/v1"
 _METHODS = ("GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS", "TRACE")
-_MOST_LOCKS = 64
+MAX_LOCKS = 64
+"""The most locks on paths that clients hold or wait for."""
+MAX_WAITERS = 64
+"""The most requests of each kind that wait at the agent: flushes, long polls of settings, and locks of the quorum."""
 
 
 class Api:
@@ -38,15 +41,17 @@ class Api:
 
     def __init__(self, control_socket: Path, more: Iterable[object] = (), poll_s: float = 0.5) -> None:
         """``more``: objects with further operations. ``poll_s``: how often the agent is asked while anybody listens."""
-        self._agent, quick = AgentLink(control_socket), AgentLink(control_socket)  # a flush may take an hour
+        self._agent, quick = AgentLink(control_socket), AgentLink(control_socket)
+        # Requests that may wait for long have connections of their own, so that they hold up no others.
+        flushes, polls, leases = (AgentLink(control_socket, MAX_WAITERS) for _ in range(3))
         self._source = StatusSource(quick)
         agent, source = self._agent, self._source
         self.feed = EventFeed(source, quick, poll_s)
         self._parts = [
             Cluster(agent, source),
-            Trees(agent),
-            Quorum(agent),
-            Locks(AgentLink(control_socket, _MOST_LOCKS), source),
+            Trees(agent, flushes),
+            Quorum(agent, polls),
+            Locks(leases, source, AgentLink(control_socket, MAX_LOCKS, max_wait_s=1)),
             Events(self.feed, agent),
             *more,
         ]

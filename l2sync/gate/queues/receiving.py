@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import math
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -35,7 +36,8 @@ class Receiving:
     """
 
     def __init__(self, control_socket: Path) -> None:
-        self._quick, self._patient = AgentLink(control_socket), AgentLink(control_socket, MOST_WAITING)
+        self._quick = AgentLink(control_socket)
+        self._patient = AgentLink(control_socket, MOST_WAITING, math.inf)  # `receive` ends the wait for a turn
         self._lines: dict[tuple[QueueId, bool], trio.Lock] = {}
         """The clients that wait for messages of a queue, or of its dead-letter queue."""
         self._sent: set[trio.CancelScope] = set()

@@ -56,6 +56,7 @@ async def test_the_socket_is_for_owner_and_group_only(tmp_path: Path):
         *(b"", b"{}", b"nonsense", b'{"request":"status"', b'{"request":"x"}', b"\xff\xfe", b"[]"),
         *(b'{"request":"flush","timeout_s":-5}', b'{"request":"lock","paths":[],"wait_s":1e300}'),
         b'{"request":"why","where":{"path":"YQ=="},"timeout_s":1e300}',
+        *(b'{"request":"flush","tree":"\xff"}', b'{"request":"queue_free","token":18446744073709551616}'),
         pytest.param(b'{"new":' + b"[" * 100_000 + b"]" * 100_000 + b',"request":"status"}', id="deep"),
     ],
 )
@@ -98,6 +99,7 @@ async def test_an_endless_line_ends_the_connection(tmp_path: Path):
         with pytest.raises(trio.BrokenResourceError):
             while True:
                 await stream.send_all(b"x" * 65536)
+        assert b"larger than 1 MiB" in await stream.receive_some()
 
 
 async def test_long_lines_are_for_the_gate_and_wait_for_each_other(tmp_path: Path):
@@ -185,6 +187,7 @@ async def test_clients_are_limited_in_number_and_root_has_places_of_his_own(
     monkeypatch.setattr(server, "KEPT_FOR_ROOT", 1)
     async with agent(tmp_path) as d, AsyncExitStack() as opened:
         streams = [await opened.enter_async_context(await trio.open_unix_socket(d.path)) for _ in range(3)]
+        assert b'"overloaded"' in await streams[2].receive_some()
         assert await streams[2].receive_some() == b""
         await streams[1].send_all(b"{}\n")
         assert b"bad_request" in await streams[1].receive_some()

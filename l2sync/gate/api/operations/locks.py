@@ -81,10 +81,10 @@ class Lease(msgspec.Struct, frozen=True):
 
 
 class Locks:
-    """The operations. ``agent`` is asked, and ``source`` for the status."""
+    """The operations. ``agent`` is asked, and ``source`` for the status. Each lock on paths keeps a ``held`` link."""
 
-    def __init__(self, agent: AgentLink, source: StatusSource) -> None:
-        self._agent, self._source = agent, source
+    def __init__(self, agent: AgentLink, source: StatusSource, held: AgentLink) -> None:
+        self._agent, self._source, self._held = agent, source, held
 
     @operation("GET", "/locks", Role.READ)
     async def locks(self, given: Nothing) -> tuple[LockInfo, ...]:
@@ -103,7 +103,7 @@ class Locks:
             event = encode_event("lost", b"{}")
             held = False
             try:
-                async with self._agent.connected() as connection:
+                async with self._held.connected() as connection:
                     await connection.request(query)
                     held = True
                     await tell(encode_event("held", b"{}"))

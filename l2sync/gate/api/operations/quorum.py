@@ -89,10 +89,10 @@ class ShownSettings(msgspec.Struct, frozen=True):
 
 
 class Quorum:
-    """The operations. ``agent`` is asked."""
+    """The operations. ``agent`` is asked, and ``polls`` to wait for a change."""
 
-    def __init__(self, agent: AgentLink) -> None:
-        self._agent = agent
+    def __init__(self, agent: AgentLink, polls: AgentLink) -> None:
+        self._agent, self._polls = agent, polls
 
     @operation("GET", "/quorum", Role.READ)
     async def quorum(self, given: Nothing) -> QuorumInfo:
@@ -123,7 +123,7 @@ class Quorum:
     @operation("GET", "/settings/changed", Role.READ)
     async def changed(self, given: Awaited) -> Revision:
         """Wait until any setting has changed, but not longer than wait_s."""
-        found = await self._agent.ask(SettingsQuery(_NO_NAME, given.after, given.wait_s), SettingsInfo)
+        found = await self._polls.ask(SettingsQuery(_NO_NAME, given.after, given.wait_s), SettingsInfo)
         return Revision(found.revision)
 
     @operation("GET", "/setting", Role.READ)

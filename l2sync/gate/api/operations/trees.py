@@ -149,10 +149,10 @@ class ShownRestored(msgspec.Struct, frozen=True):
 
 
 class Trees:
-    """The operations. ``agent`` is asked."""
+    """The operations. ``agent`` is asked, and ``flushes`` for a flush."""
 
-    def __init__(self, agent: AgentLink) -> None:
-        self._agent = agent
+    def __init__(self, agent: AgentLink, flushes: AgentLink) -> None:
+        self._agent, self._flushes = agent, flushes
 
     @operation("GET", "/conflicts", Role.READ, large=True)
     async def conflicts(self, given: OfTree) -> list[ShownConflict]:
@@ -223,4 +223,4 @@ class Trees:
     @operation("POST", "/flush", Role.OPERATE)
     async def flush(self, given: ToFlush) -> Done:
         """Wait until all online nodes have everything that is on disk here now."""
-        return Done((await self._agent.request(FlushQuery(given.tree, given.timeout_s, given.everybody))).text)
+        return Done((await self._flushes.request(FlushQuery(given.tree, given.timeout_s, given.everybody))).text)

@@ -55,6 +55,6 @@ async def test_who_knows_only_the_token_of_a_lock_can_not_end_it(tmp_path: Path)
 async def test_a_lock_can_be_renewed_after_the_gate_has_got_new_settings() -> None:
     """Each state of the settings has its own API."""
     agent: Any = QuorumSettings()
-    before, after = Locks(agent, StatusSource(agent)), Locks(agent, StatusSource(agent))
+    before, after = Locks(agent, StatusSource(agent), agent), Locks(agent, StatusSource(agent), agent)
     lock = await before.lease(ToLease(ttl_s=10, names=("backup",)))
     assert (await after.renew(ToRenew(lock.key))).held
