@@ -229,17 +229,21 @@ class PacketLink:
     def hear(self, sessions: Collection[int]) -> None:
         """Accept only frames of these sessions from now on, and the kinds in ``anybody``. Waiting frames stay.
 
-        Raises OSError if the kernel doesn't take the filter. Then the old one stays.
+        Raises OSError if the kernel doesn't take the filter, as with ENOMEM beyond net.core.optmem_max. Then all
+        sessions are accepted, because the old filter would drop the frames of new ones.
         """
-        before, self._sieve = self._sieve, self._sieve._replace(sessions=frozenset(sessions))
         try:
-            if self._socket is not None:
-                attach_filter(self._socket, self._program(Port.MAIN))
-            for port, raw in self._apart.items():
-                attach_filter(raw, self._program(port))
+            self._set_filters(frozenset(sessions))
         except OSError:
-            self._sieve = before
+            self._set_filters(None)
             raise
+
+    def _set_filters(self, sessions: frozenset[int] | None) -> None:
+        self._sieve = self._sieve._replace(sessions=sessions)
+        if self._socket is not None:
+            attach_filter(self._socket, self._program(Port.MAIN))
+        for port, raw in self._apart.items():
+            attach_filter(raw, self._program(port))
 
     def _program(self, port: Port) -> bytes:
         return assemble(instructions(self.ethertype, self._tag, self._sieve, port))

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import errno
 import socket
 import subprocess
+from pathlib import Path
 
 import pytest
 
@@ -131,3 +133,26 @@ class TestOnRealSockets:
             assert taken < 1000, "the link never refused"
         assert link.queue_full
         assert len(packet_bench.collect(1, taken)) == taken
+
+
+@pytest.mark.root
+@pytest.mark.slow
+def test_a_new_session_is_heard_when_the_kernel_has_no_room_for_the_filter(packet_bench: PacketBench) -> None:
+    sender, receiver, _ = packet_bench.links
+    limit = Path("/proc/sys/net/core/optmem_max")
+    with packet_bench.lab.hosts[1].entered():
+        if not limit.exists():
+            pytest.skip("before Linux 6.8, a namespace has no optmem_max of its own")
+        limit.write_text("20480")  # the default of those kernels
+    with pytest.raises(OSError) as raised:
+        for count in range(64, 2048, 64):
+            receiver.hear(range(count))
+    assert raised.value.errno == errno.ENOMEM
+    of_the_newest = payload(1)[:13] + (count - 1).to_bytes(8) + bytes(40)
+    sender.send(of_the_newest)
+    assert [data for data, _ in packet_bench.collect(1, 1)] == [of_the_newest]
+    # With fewer sessions, the filter is back.
+    receiver.hear({7})
+    known = payload(2)[:13] + (7).to_bytes(8) + bytes(40)
+    sender.send_run([of_the_newest, known])
+    assert [data for data, _ in packet_bench.collect(1, 1)] == [known]
