@@ -10,7 +10,7 @@ from enum import Enum, auto
 
 from l2sync.modtree import ROOT, Kind, name
 from l2sync.store.fs.open_directories import Directories
-from l2sync.store.fs.stat import kind_of, same_attributes, signature, without_ctime
+from l2sync.store.fs.stat import as_racy, kind_of, same_attributes, signature, without_ctime
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.ignore.matcher import IgnoreMatcher
 from l2sync.store.staging.swap import Raced
@@ -60,6 +60,8 @@ class PreconditionCheck:
         if row is not None and job.before is not None:
             sig = signature(status)
             if sig == row.signature:
+                return Precondition.FREE
+            if as_racy(sig) == row.signature and is_already(job.before, status, self._directories):
                 return Precondition.FREE
             ours = job.path in self._sources.linked or inode(status) in self._links.moved
             if ours and without_ctime(sig) == without_ctime(row.signature):

@@ -16,6 +16,9 @@ from .xattrs import Attributes, Xattrs, access_list
 _SIGNATURE = struct.Struct(">QQqIqIIII")
 _WITHOUT_CTIME = struct.Struct(">QQqI12xIII")
 _CTIME = slice(28, 40)
+_RACY_BYTE = 36
+_RACY_BIT = 0x80
+"""The flag of a racy signature: the top bit of the ctime's nanoseconds, which no status has."""
 _CHANGING = attrgetter("st_size", "st_mtime_ns", "st_ctime_ns", "st_mode", "st_uid", "st_gid")
 _SECOND = 1_000_000_000
 _KINDS = {
@@ -77,6 +80,11 @@ def signature(status: os.stat_result) -> bytes:
     )
 
 
+def as_racy(signed: bytes) -> bytes:
+    """A signature with the flag for racy: see `timestamp_granularity`. It equals that of no status."""
+    return signed[:_RACY_BYTE] + bytes([signed[_RACY_BYTE] | _RACY_BIT]) + signed[_RACY_BYTE + 1 :]
+
+
 def is_signature_of(signed: bytes, entry: Entry, inode: int) -> bool:
     """Whether a signature is that of this inode, as a regular file with exactly the entry's size and attributes."""
     seconds, ns = divmod(entry.mtime_ns, _SECOND)
@@ -107,7 +115,7 @@ def signed_ctime(signed: bytes) -> int | None:
     if not signed:
         return None
     seconds, ns = _SIGNATURE.unpack(signed)[4:6]
-    return int(seconds) * _SECOND + int(ns)
+    return int(seconds) * _SECOND + (int(ns) & ~(_RACY_BIT << 24))
 
 
 def signed_inode(signed: bytes) -> int:

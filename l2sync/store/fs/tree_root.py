@@ -14,7 +14,7 @@ from l2sync.store.private_area import COPIES, check_private, refusal
 from .descriptor import Descriptor, opened
 from .mount_table import serving_user
 from .openat import DIRECTORY, open_beneath, sync_file_system
-from .timestamp_granularity import tells_every_change
+from .timestamp_granularity import LONGEST_TICK_NS, may_be_coarse, measure_long_tick, tells_every_change
 from .timestamp_range import TimestampRange
 from .xattrs import Xattrs
 
@@ -31,7 +31,9 @@ class System:
         """``fd``: descriptor of the directory at its top. It is closed with this object."""
         self.top = top
         self.fd: int = Descriptor(fd)
-        self.device = os.fstat(fd).st_dev
+        status = os.fstat(fd)
+        self.device = status.st_dev
+        self._long_tick = None if may_be_coarse(status) else 0
         self._private = -1
         self.private_inode: int | None = None
         """Inode of the private directory that was open last. It identifies the directory if a user renames it."""
@@ -51,6 +53,17 @@ class System:
         """Whether each change gives a file new times, tested once. Raises OSError."""
         with opened(self.open(PRIVATE, DIRECTORY)) as directory:
             return tells_every_change(directory)
+
+    @property
+    def long_tick(self) -> int:
+        """The granularity of time stamps (ns), measured once; 0 if it is short enough to be waited out."""
+        if self._long_tick is None:
+            try:
+                with opened(self.open(PRIVATE, DIRECTORY)) as directory:
+                    self._long_tick = measure_long_tick(directory)
+            except OSError:
+                return LONGEST_TICK_NS
+        return self._long_tick
 
     @cached_property
     def has_copy_area(self) -> bool:
@@ -163,6 +176,11 @@ class Beneath:
     def systems(self) -> list[System]:
         """The file systems that belong to the tree, the root's first."""
         return [self.home, *self._tops.values()]
+
+    @property
+    def long_tick(self) -> int:
+        """The longest `System.long_tick` of the tree's file systems."""
+        return max(system.long_tick for system in self.systems) if self._tops else self.home.long_tick
 
     def attach(self, tops: dict[TreePath, System], closed: dict[TreePath, str]) -> None:
         """Set what is mounted within the tree.

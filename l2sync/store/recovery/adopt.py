@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import time
 from collections.abc import Collection
 
 from l2sync.modtree import ROOT, Entry, TreePath, may_follow, name, parent
@@ -12,6 +13,7 @@ from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import DIRECTORY
 from l2sync.store.fs.stat import owner_of, signature, signed_owner, without_ctime
+from l2sync.store.fs.timestamp_granularity import flag_if_racy
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.history.versions import Versions, lying_aside
 from l2sync.store.index.index import Index, Row
@@ -79,6 +81,7 @@ def adopt(index: Index, beneath: Beneath, batches: Collection[str] | None = None
     make new versions of these files, and a half-done batch would become a conflict.
     """
     adopted: dict[TreePath, tuple[Entry, bytes]] = {}
+    started = time.time_ns()
     with Directories(beneath, fixed=True) as directories:
         journaled = index.journal.entries(batches)
         finishing = Finishing(journaled, index, beneath, directories)
@@ -94,6 +97,8 @@ def adopt(index: Index, beneath: Beneath, batches: Collection[str] | None = None
     _leave_unlinked(index, adopted)
     if adopted:
         beneath.sync()  # before the index records them: the interrupted commit may not have synced them
+        if tick := beneath.long_tick:
+            adopted = {path: (entry, flag_if_racy(sig, started, tick)) for path, (entry, sig) in adopted.items()}
         index.put(list(adopted.values()))
     for batch in (None,) if batches is None else batches:
         index.journal.close(batch)

@@ -23,6 +23,7 @@ PATHS = {"chmod", "lchmod", "symlink_to", "hardlink_to", "rmdir", "unlink", "mkd
 ATTRIBUTES_IN = {
     "file_handle": ATTRIBUTES,  # on descriptors, and on /proc/self/fd/N
     "xattrs": {"setxattr", "removexattr"},  # the same; and to try out what is kept, on the private directory, open
+    "timestamp_granularity": {"utime"},  # to measure it, on the private directory, open
     "timestamp_range": {"utime"},  # to try out what is kept, on the private directory, open
     "marker": {"utime", "removexattr"},  # the root, open: the private directory is made in it; that, open
 }
