@@ -123,6 +123,7 @@ class Batches:
         # Before the journal is written, because recovery would adopt what the journal names (decision 61).
         refused = self._trust.refused((target.entry for target in targets), beneath)
         targets = [target for target in targets if target.entry.path not in refused]
+        self._guard.before_commit(beneath)
         batch = self._of(key, beneath)
         if batch is None:
             batch = self._staged[key] = StagedBatch(beneath, _label(key))

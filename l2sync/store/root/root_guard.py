@@ -17,6 +17,7 @@ from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.index.index import Index
 from l2sync.store.private_area import NotOurs, check_empty
 
+from .former_markers import FormerMarker, read_former, write_former
 from .marker import read_mark, settle, write_mark
 from .root_identity import RootId, identity_at
 
@@ -120,6 +121,8 @@ class RootGuard:
         self._marked: Beneath | None = None
         """The open root that was last found to be the tree."""
         self._noted = 0
+        self._may_have_former = True
+        """False if the root is known to have no former markers."""
 
     def check(self) -> Beneath:
         """Check the tree, and return its root. Raises Paused."""
@@ -142,6 +145,16 @@ class RootGuard:
             self._check_unmarked(beneath)
         self._mark(beneath)
         self.wrote()
+
+    def before_commit(self, beneath: Beneath) -> None:
+        """Entries of other hosts are about to be put in place, so no earlier tree can have the root back.
+
+        Raises OSError.
+        """
+        if self._may_have_former:
+            if read_former(beneath.home.private):
+                write_former(beneath.home.private, ())
+            self._may_have_former = False
 
     def pause(self, until: int | None) -> None:
         """Set `paused_until`, durably. A paused tree's root is closed, so that it can be unmounted."""
@@ -206,6 +219,8 @@ class RootGuard:
         """Check the marker. It tells the tree from the empty directory that an unmounted disk leaves."""
         wanted = (self._index.meta("marker") or "").encode()
         found, generation = _read_marker(beneath)
+        if found not in (None, wanted) and self._reclaim(beneath, wanted):
+            found, generation = _read_marker(beneath)
         if found == wanted:
             self._check_generation(beneath, generation)
             self._note_home(beneath)
@@ -216,6 +231,7 @@ class RootGuard:
             what = "has no marker" if found is None else "has the marker of another tree"
             raise Paused(f"the root {self.root} {what}: is its disk mounted?", held=True)
         if found is not None:
+            self._keep_former(beneath, FormerMarker(found, generation, self._read_written()))
             self._index.set_meta("lost", "1")
             self.lost = True
         else:
@@ -225,6 +241,30 @@ class RootGuard:
         self._mark(beneath)
         self.wrote()
         self._note_home(beneath)
+
+    def _keep_former(self, beneath: Beneath, marker: FormerMarker) -> None:
+        """Keep the marker that this index is about to replace."""
+        self._may_have_former = True
+        with suppress(OSError):  # without it, the earlier tree is held when it returns
+            write_former(beneath.home.private, [*read_former(beneath.home.private), marker])
+
+    def _reclaim(self, beneath: Beneath, wanted: bytes) -> bool:
+        """Put this index's marker back, if it is a former one of the root. Returns whether it was. Raises Paused.
+
+        Generation and counter return as they were, so an older index or an older tree is still recognised.
+        """
+        markers = read_former(beneath.home.private)
+        own = next((one for one in reversed(markers) if one.mark == wanted), None)
+        if own is None:
+            return False
+        try:
+            self._write_written(own.written + b"\n", whole=True)
+            write_mark(beneath.home, b"%s %d" % (own.mark, own.generation))
+            write_former(beneath.home.private, [one for one in markers if one.mark != wanted])
+        except OSError as error:
+            raise Paused(self.reason(error) or f"the root's marker cannot be written: {error.strerror}") from error
+        self._tell("it was used under another tree name for a while, and has its marker back")
+        return True
 
     def _tell(self, what: str) -> None:
         if len(self.news) < _MOST_NEWS:
@@ -276,31 +316,42 @@ class RootGuard:
 
         This isn't synced: if power and state are lost together, the generation tells.
         """
-        if self._beneath is not None:
-            with suppress(OSError):
-                directory = self._beneath.home.private
-                try:
-                    fd = os.open(_WRITTEN, _NOTE, dir_fd=directory)
-                except FileNotFoundError:
-                    fd = os.open(_WRITTEN, _NEW, 0o600, dir_fd=directory)
-                try:
-                    os.pwrite(fd, b"%016x %020d\n" % (self._index.replica, self._index.counter), 0)
-                finally:
-                    os.close(fd)
+        with suppress(OSError):
+            self._write_written(b"%016x %020d\n" % (self._index.replica, self._index.counter))
+
+    def _write_written(self, line: bytes, whole: bool = False) -> None:
+        """``whole``: the line may be shorter than the one that it replaces. Raises OSError."""
+        if self._beneath is None:
+            return
+        directory = self._beneath.home.private
+        try:
+            fd = os.open(_WRITTEN, _NOTE | os.O_TRUNC * whole, dir_fd=directory)
+        except FileNotFoundError:
+            fd = os.open(_WRITTEN, _NEW, 0o600, dir_fd=directory)
+        try:
+            os.pwrite(fd, line, 0)
+        finally:
+            os.close(fd)
+
+    def _read_written(self) -> bytes:
+        """The line that `wrote` has written; empty if there is none."""
+        if self._beneath is None:
+            return b""
+        try:
+            flags = os.O_RDONLY | os.O_NONBLOCK | os.O_NOFOLLOW | os.O_CLOEXEC
+            fd = os.open(_WRITTEN, flags, dir_fd=self._beneath.home.private)
+        except OSError:
+            return b""
+        try:
+            return b" ".join(os.read(fd, 64).split())
+        finally:
+            os.close(fd)
 
     def fallen_back(self) -> bool:
         """Whether the index is older than the tree. Asked once, after the tree was opened and checked."""
         if self._beneath is None or self.outdated:
             return self.outdated
-        try:
-            flags = os.O_RDONLY | os.O_NONBLOCK | os.O_NOFOLLOW | os.O_CLOEXEC
-            fd = os.open(_WRITTEN, flags, dir_fd=self._beneath.home.private)
-        except OSError:
-            return False
-        try:
-            noted = os.read(fd, 64).split()
-        finally:
-            os.close(fd)
+        noted = self._read_written().split()
         if len(noted) != 2 or not noted[1].isdigit():
             return False
         replica = b"%016x" % self._index.replica
