@@ -11,6 +11,11 @@ def display_path(path: bytes) -> str:
     return path.decode("utf-8", "backslashreplace")
 
 
+def named_path(path: bytes | str) -> str:
+    """A path within a tree, for use in a sentence. The root, whose path is empty, is "the root"."""
+    return (display_path(path) if isinstance(path, bytes) else path) or "the root"
+
+
 def printable(text: str) -> str:
     """Escape all characters that are not printable: control characters, changes of direction, invalid bytes."""
     return text if text.isprintable() else "".join(map(_shown, text))

@@ -65,6 +65,8 @@ class PeerInfo(msgspec.Struct, frozen=True):
     """The trees that are equal on both nodes now. Empty if it is not online."""
     segment: str = ""
     """The segment that it is on, if that is another one, and the gate knows it."""
+    trees: tuple[str, ...] = ()
+    """The trees of this node that it has, too. Empty if it is not online."""
 
 
 class FailureInfo(msgspec.Struct, frozen=True):
@@ -131,6 +133,13 @@ class ExcludedInfo(msgspec.Struct, frozen=True):
     """When that pause ends, in seconds since 1970; 0: when a user resumes the tree."""
 
 
+class SimilarTreeInfo(msgspec.Struct, frozen=True):
+    """A tree that ``node`` has, and this node has not."""
+
+    name: str = ""
+    node: str = ""
+
+
 class TreeInfo(msgspec.Struct, frozen=True):
     """A tree. ``pending``: the number of entries still to be sent to other nodes, or to be put in place here.
 
@@ -173,6 +182,14 @@ class TreeInfo(msgspec.Struct, frozen=True):
     """Set if a user has paused the tree here: when the pause ends, in seconds since 1970; 0: when he resumes it."""
     excluded: tuple[ExcludedInfo, ...] = ()
     """The online nodes with which the tree is not synced. If it is in sync with all others, its state is "partial"."""
+    hosts: int = 0
+    """The number of online nodes that have the tree, with this one. 0: an older agent, which does not report it."""
+    missing_on: tuple[str, ...] = ()
+    """The online nodes that don't have the tree."""
+    unshared: bool = False
+    """Whether other nodes are online, but none has the tree, and no node that is away is known to have it."""
+    similar: SimilarTreeInfo | None = None
+    """If no other online node has the tree: a tree of one of them whose name is a typo away."""
 
 
 class LockInfo(msgspec.Struct, frozen=True):
@@ -196,6 +213,10 @@ class SegmentInfo(msgspec.Struct, frozen=True):
     way: str = "broadcast"
     frame: int = 0
     suspects: tuple[str, ...] = ()
+    other_key: bool = False
+    """Whether no other node is online, and frames have arrived since that this node's key cannot open."""
+    other_version: bool = False
+    """Whether frames of another protocol version have arrived lately."""
 
 
 class AwayInfo(msgspec.Struct, frozen=True):
@@ -203,6 +224,8 @@ class AwayInfo(msgspec.Struct, frozen=True):
 
     name: str = ""
     since: int = 0
+    trees: tuple[str, ...] = ()
+    """The trees of this node that it had then. Empty if this agent has not seen it since it was started."""
 
 
 class AttendanceInfo(msgspec.Struct, frozen=True):
@@ -219,6 +242,8 @@ class AttendanceInfo(msgspec.Struct, frozen=True):
     """If no other node is online: when one was last heard; 0: never."""
     min_nodes: int = 0
     """The setting ``min_nodes``: the number of nodes that should be online, with this one; 0: not set."""
+    alone_cause: str = ""
+    """If no other node is online: the likely cause, in words. Empty if none is known."""
 
 
 class ProblemInfo(msgspec.Struct, frozen=True):
@@ -266,7 +291,7 @@ SCHEMA = 1
 class Status(msgspec.Struct, frozen=True):
     """The whole status. ``reasons`` says in words why the node is not in sync.
 
-    ``in_sync``: all online nodes have the same trees. ``attendance`` tells which nodes are online.
+    ``in_sync``: each tree is equal on all online nodes that have it. ``attendance`` tells which nodes are online.
     """
 
     node: NodeInfo = NodeInfo()

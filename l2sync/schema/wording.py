@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Sequence
 
 _HALF_A_DAY = 43_200
 _UNITS = ("B", "KiB", "MiB", "GiB", "TiB")
@@ -11,6 +12,18 @@ _UNITS = ("B", "KiB", "MiB", "GiB", "TiB")
 def count(number: int, one: str, many: str = "") -> str:
     """A number and its noun: `1 entry`, `1,234 entries`."""
     return f"{number:,} {one if number == 1 else many or one + 's'}"
+
+
+def some_names(names: Sequence[str], most: int = 3) -> str:
+    """Names in a sentence: `a`, `a and b`, `a, b and 3 more`."""
+    if len(names) > most:
+        return f"{', '.join(names[: most - 1])} and {len(names) - most + 1} more"
+    return f"{', '.join(names[:-1])} and {names[-1]}" if len(names) > 1 else "".join(names)
+
+
+def missing_text(hosts: Sequence[str], what: str) -> str:
+    """That hosts lack a tree: `web2 does not have www`."""
+    return f"{some_names(hosts)} {'does' if len(hosts) == 1 else 'do'} not have {what}"
 
 
 def span(seconds: float) -> str:

@@ -13,7 +13,7 @@ from l2sync.schema.events import Event, EventsTold, SubscribeQuery
 from l2sync.schema.overlay import SegmentsQuery
 from l2sync.schema.queues import QueueInfo
 from l2sync.schema.requests import DecideQuery, success
-from l2sync.schema.status import ExcludedInfo, FailureInfo, RefusalInfo, Status
+from l2sync.schema.status import ExcludedInfo, FailureInfo, RefusalInfo, SegmentInfo, Status
 from tests.unit.cli import screens
 
 from .browsing import PAGE, PATIENCE_MS, assert_usable_by_all, watched_page
@@ -45,6 +45,13 @@ SITUATIONS = {
         (screens.WEB2, screens.WEB3),
         (replace(screens.WWW, state="partial", excluded=(ExcludedInfo("web2", "not synced with web2"),)),),
         "www: not synced with web2",
+    ),
+    "In sync on 2 of 4 hosts": screens.status(
+        (screens.WEB2, screens.GONE, replace(screens.WEB3, name="web4")), (replace(screens.WWW, missing_on=("web4",)),)
+    ),
+    "Not shared: no other host has ww, but web2 has www": screens.SCREENS["A tree's name is mistyped"][1],
+    "Alone: another host uses a different cluster key": screens.status(
+        (screens.GONE,), (screens.WWW,), segment=SegmentInfo(other_key=True)
     ),
     "Alone: no other host is online": screens.SCREENS["No other node is online"][1],
 }

@@ -46,11 +46,11 @@ MONITORING = """\
 
 `l2sync status --check` is a plugin for Nagios, Icinga and compatible systems. It prints one line:
 
-    L2SYNC OK - IN SYNC with 2 of 2 nodes | entries=851 pending=0 conflicts=1 failing=0 online=2 away=0
+    L2SYNC OK - IN SYNC on 3 of 3 hosts | entries=851 pending=0 conflicts=1 failing=0 online=2 away=0
 
 - Exit status 0 (OK): all nodes are in sync.
 - 1 (WARNING): something is not in sync or fails, a node is away for longer than `--max-away`, no other node is
-  online, or fewer than `min_nodes` are. A mass deletion in its grace period is no warning.
+  online, fewer than `min_nodes` are, or no other node has a tree. A mass deletion in its grace period is no warning.
 - 2 (CRITICAL): this node is alone for longer than `--max-away`, a tree is paused, something is held until a user
   decides, the interface is down, the cluster refuses this node, or no agent answers.
 
@@ -63,6 +63,7 @@ and node concerned:
 | --- | --- |
 | `alone` | no other node is online |
 | `away` | an expected node is not online |
+| `unshared` | other nodes are online, but none has a tree of this name |
 | `few` | fewer than `min_nodes` nodes are online |
 | `behind` | changes are being synced, or the trees of a node differ |
 | `scanning` | a tree is being scanned |

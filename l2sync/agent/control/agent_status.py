@@ -73,14 +73,13 @@ class AgentStatus:
             attendance=attendance,
         )
         unseen = (ProblemInfo("scanning", text, name) for name, text in owed.items() if text is not None)
-        judged = judge(told, (*self._hindrances(status), *unseen))
-        # The sync depends neither on the quorum nor on one interface of several, so they don't change the verdict.
+        # The sync depends neither on the quorum nor on one interface of several, so they leave `in_sync` as it is.
         others = [
             ProblemInfo("interface", text) for text in (*self._enslaved_interfaces(), *self._failing_interfaces())
         ]
         if (problem := self._quorum_problem()) is not None:
             others.append(ProblemInfo("quorum", problem))
-        return replace(judged, problems=(*judged.problems, *others)) if others else judged
+        return judge(told, (*self._hindrances(status), *unseen), warnings=others)
 
     def _enslaved_interfaces(self) -> list[str]:
         """Reason and remedy for each interface that is a port of a bridge or bond. Its socket reports no error."""

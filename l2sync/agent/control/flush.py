@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 
 import structlog
 import trio
@@ -12,10 +12,10 @@ from l2sync.agent.runtime.driver import Driver
 from l2sync.agent.runtime.tree_watch import TreeWatch
 from l2sync.node import api
 from l2sync.schema.requests import FlushQuery
-from l2sync.schema.wording import count
+from l2sync.schema.status import AttendanceInfo, TreeInfo
 
 from .agent_status import AgentStatus
-from .health import away
+from .health import absences, away, hosts_having, of_all, unshared_text
 from .path_names import Refusal
 
 _AGAIN_S = 0.25
@@ -34,7 +34,7 @@ async def flush(
 ) -> str:
     """Wait until all online nodes have what was written to the trees of these names; returns the result in words.
 
-    Raises Refusal if the time is over before, or a user has paused one of the trees.
+    Raises Refusal if the time is over before, a user has paused one of the trees, or no other host has one.
     """
     missing = ""
     with trio.move_on_after(float("inf") if query.timeout_s is None else query.timeout_s):
@@ -51,11 +51,13 @@ async def flush(
             _, answer = await driver.ask(lambda number: api.FlushRequest(number, query.tree))
             if not answer.ok:
                 raise Refusal("failed", answer.detail)
-            who = agent_status.take().attendance
+            status = agent_status.take()
+            who = status.attendance
             missing = away(who, time.time())
             if not query.everybody or (who.here and not who.away):
-                return "; ".join([_flushed(who.here, who.others, missing), *driver.node.waiting_paths(query.tree)])
-            missing = missing or "no other node was ever online"
+                flushed = _flushed([one for one in status.trees if one.name in names], who)
+                return "; ".join([flushed, *driver.node.waiting_paths(query.tree)])
+            missing = missing or who.alone_cause or "no other host is known"
             await trio.sleep(_AGAIN_S)
     trees = agent_status.trees()
     owed = [text for one in trees if one.name in names and (text := agent_status.owed(one)) is not None]
@@ -75,11 +77,15 @@ async def _see_all(watch: TreeWatch, name: str, small: bool) -> None:
             await trio.sleep(_AGAIN_S)
 
 
-def _flushed(here: int, others: int, missing: str) -> str:
-    """The result of a flush in words: how many nodes have all changes, and which are away."""
-    where = (
-        f"{here} of {count(others, 'other node')} {'has' if here == 1 else 'have'} all changes"
-        if here
-        else "no other node is online"
-    )
-    return f"{where}; {missing}" if missing else where
+def _flushed(trees: Sequence[TreeInfo], who: AttendanceInfo) -> str:
+    """The result of a flush in words: how many hosts have all changes, and why the others don't.
+
+    Raises Refusal if no other host has one of the trees.
+    """
+    if unshared := [unshared_text(tree, who) for tree in trees if tree.unshared]:
+        remedy = "a tree is synced only with hosts that have a [[tree]] of the same name"
+        raise Refusal("failed", "\n".join([*unshared, remedy]))
+    hosts = hosts_having(trees, who)
+    where = f"{of_all(hosts, who)} {'has' if hosts == 1 else 'have'} all changes"
+    alone = ": ".join(filter(None, ["no other node is online", who.alone_cause]))
+    return "; ".join([where if who.here else alone, *absences(trees, who, time.time())])

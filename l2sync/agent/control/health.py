@@ -8,18 +8,27 @@ from collections.abc import Iterable
 from msgspec.structs import replace
 
 from l2sync.schema.status import AttendanceInfo, AwayInfo, ProblemInfo, Status, TreeInfo
-from l2sync.schema.wording import count, moment, span
+from l2sync.schema.wording import count, missing_text, moment, some_names, span
 
 _MOST_NAMED = 3
 
 
-def judge(status: Status, hindrances: Iterable[ProblemInfo] = (), now: float | None = None) -> Status:
+def judge(
+    status: Status,
+    hindrances: Iterable[ProblemInfo] = (),
+    now: float | None = None,
+    warnings: Iterable[ProblemInfo] = (),
+) -> Status:
     """Return the status with its verdict and its problems.
 
-    ``hindrances``: problems outside of the node that stop syncing. ``now``: seconds since 1970.
+    ``hindrances``: problems outside of the node that stop syncing. ``warnings``: those that need not.
+    ``now``: seconds since 1970.
     """
     now = time.time() if now is None else now
-    hindrances = tuple(hindrances)
+    hindrances, warnings, who = tuple(hindrances), tuple(warnings), status.attendance
+    cause = "" if who.here else _alone_cause(status, (*hindrances, *warnings))
+    trees = tuple(_counted(tree, who) for tree in status.trees)
+    status = replace(status, trees=trees, attendance=replace(who, alone_cause=cause))
     reasons = tuple(dict.fromkeys((*(one.text for one in hindrances), *status.reasons)))
     told = replace(status, reasons=reasons, in_sync=status.in_sync and not hindrances)
     problems = (*hindrances, *_of_others(status, now))
@@ -28,7 +37,8 @@ def judge(status: Status, hindrances: Iterable[ProblemInfo] = (), now: float | N
     problems += tuple(one for one in found if replace(one, text="") not in explained)
     if not told.in_sync and not problems:
         problems = tuple(ProblemInfo("behind", reason) for reason in reasons)
-    return replace(told, verdict=_verdict(told, now), problems=problems)
+    unshared = (ProblemInfo("unshared", unshared_text(tree, who), tree.name) for tree in trees if tree.unshared)
+    return replace(told, verdict=_verdict(told, now), problems=(*problems, *unshared, *warnings))
 
 
 def away(attendance: AttendanceInfo, now: float) -> str:
@@ -42,22 +52,79 @@ def _away(one: AwayInfo, now: float) -> str:
     return f"{one.name} away for {span(now - one.since)}" if one.since else f"{one.name} never seen"
 
 
+def hosts_having(trees: Iterable[TreeInfo], attendance: AttendanceInfo) -> int:
+    """The number of online hosts, with this one, that have the least widespread of these trees."""
+    return attendance.here + 1 - max((len(tree.missing_on) for tree in trees), default=0)
+
+
+def of_all(hosts: int, attendance: AttendanceInfo) -> str:
+    """A number of hosts, out of all that are expected: `2 of 3 hosts`. Both numbers include this host."""
+    return f"{hosts} of {count(attendance.others + 1, 'host')}"
+
+
+def absences(trees: Iterable[TreeInfo], attendance: AttendanceInfo, now: float) -> list[str]:
+    """Why these trees are not on all hosts: who is away, and who doesn't have which tree."""
+    by_hosts: dict[tuple[str, ...], list[str]] = {}
+    lines = []
+    for tree in trees:
+        if tree.unshared:
+            lines.append(unshared_text(tree, attendance))
+        elif tree.missing_on:
+            by_hosts.setdefault(tree.missing_on, []).append(tree.name)
+    lines += [missing_text(hosts, some_names(names)) for hosts, names in by_hosts.items()]
+    if len(lines) > _MOST_NAMED:
+        lines[_MOST_NAMED:] = ["and more"]
+    return [away(attendance, now), *lines] if attendance.away else lines
+
+
+def unshared_text(tree: TreeInfo, attendance: AttendanceInfo) -> str:
+    """That no other host has a tree, and the name that may have been meant."""
+    hint = "" if tree.similar is None else f", but {tree.similar.node} has {tree.similar.name}"
+    return f"no other {'online ' if attendance.away else ''}host has {tree.name}{hint}"
+
+
+def _counted(tree: TreeInfo, attendance: AttendanceInfo) -> TreeInfo:
+    hosts = hosts_having([tree], attendance)
+    # If the hosts that have it are only away, the tree is as on a host that is alone.
+    elsewhere = hosts > 1 or any(tree.name in one.trees for one in attendance.away)
+    return replace(tree, hosts=hosts, unshared=bool(attendance.here) and not elsewhere)
+
+
+def _alone_cause(status: Status, problems: Iterable[ProblemInfo]) -> str:
+    """Why no other node is online, if that is known. It names no path, since all users may read the verdict."""
+    for problem in problems:
+        if problem.code in ("link", "interface", "refused"):
+            return problem.text.partition("; ")[0]  # the remedy follows
+    if status.segment.other_key:
+        return "another host uses a different cluster key"
+    return "another host runs an incompatible release of l2sync" if status.segment.other_version else ""
+
+
 def _verdict(status: Status, now: float) -> str:
     who = status.attendance
     if not who.here:
-        alone = (
-            f"no other node seen since {moment(who.alone_since, now)}" if who.alone_since else "no other node ever seen"
-        )
-        return f"ALONE ({alone})" if status.in_sync else f"NOT IN SYNC, alone ({alone})"
-    others = f"{who.here} of {count(who.others, 'node')}"
-    missed = f" ({away(who, now)})" if who.away else ""
-    return f"IN SYNC with {others}{missed}" if status.in_sync else f"NOT IN SYNC, {others} online{missed}"
+        head = "ALONE" if status.in_sync else "NOT IN SYNC, alone"
+        if who.alone_cause:
+            return f"{head}: {who.alone_cause}"
+        if who.alone_since:
+            return f"{head} (no other host seen since {moment(who.alone_since, now)})"
+        return f"{head} ({away(who, now) or 'no other host is known'})"
+    absent = "; ".join(absences(status.trees, who, now))
+    if status.in_sync and any(tree.unshared for tree in status.trees):
+        unshared = [tree for tree in status.trees if tree.unshared]
+        missed = f" ({away(who, now)})" if who.away else ""
+        more = f"; and {len(unshared) - 1} more" if len(unshared) > 1 else ""
+        return f"NOT SHARED: {unshared_text(unshared[0], who)}{more}{missed}"
+    missed = f" ({absent})" if absent else ""
+    if status.in_sync:
+        return f"IN SYNC on {of_all(hosts_having(status.trees, who), who)}{missed}"
+    return f"NOT IN SYNC, {of_all(who.here + 1, who)} online{missed}"
 
 
 def _of_others(status: Status, now: float) -> Iterable[ProblemInfo]:
     who = status.attendance
     if not who.here:
-        yield ProblemInfo("alone", "no other node is online")
+        yield ProblemInfo("alone", ": ".join(filter(None, ["no other node is online", who.alone_cause])))
     for one in who.away:
         yield ProblemInfo("away", _away(one, now), node=one.name)
     if who.here + 1 < who.min_nodes:

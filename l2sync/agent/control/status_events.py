@@ -5,9 +5,12 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping
 from typing import NamedTuple, TypeAlias
 
+from l2sync.base.display_path import named_path
 from l2sync.schema.events import Event
 from l2sync.schema.status import Status, TreeInfo, WorkloadState
-from l2sync.schema.wording import count
+from l2sync.schema.wording import count, missing_text
+
+from .health import hosts_having, of_all
 
 IN_SYNC, OUT_OF_SYNC = "in sync", "out of sync"
 CALM_S = 5.0
@@ -139,7 +142,9 @@ def _facts(look: Look, told: Told) -> Iterator[tuple[Key, _Fact]]:
 
 def _sync(tree: TreeInfo, in_sync: bool, status: Status) -> _Fact:
     if in_sync:
-        return _Fact(IN_SYNC, f"{tree.name} is in sync on {count(status.attendance.here + 1, 'node')}")
+        hosts = hosts_having([tree], status.attendance)
+        text = f"{tree.name} is {'in sync' if hosts > 1 else 'only'} on {of_all(hosts, status.attendance)}"
+        return _Fact(IN_SYNC, text + (f"; {missing_text(tree.missing_on, 'it')}" if tree.missing_on else ""))
     about = f"{tree.name}: "
     why = next((reason.removeprefix(about) for reason in status.reasons if reason.startswith(about)), "")
     text = f"{tree.name} is not in sync" + (f": {why}" if why else "")
@@ -171,12 +176,12 @@ def _pauses(tree: TreeInfo, status: Status, told: Told) -> Iterator[tuple[Key, _
 def _failing(tree: TreeInfo, told: Told) -> Iterator[tuple[Key, _Fact]]:
     together = Key("trouble", tree.name, code="failing")
     if tree.failing_count > MOST_NAMED:
-        text = f"{tree.name}: {count(tree.failing_count, 'path')} fail, such as {tree.failing[0].path}"
+        text = f"{tree.name}: {count(tree.failing_count, 'path')} fail, such as {named_path(tree.failing[0].path)}"
         yield together, _Fact("failing", text)
         return
     for one in tree.failing:
         state, what = ("unreadable", "read") if one.doing == "read" else ("failing", "updated")
-        text = "" if together in told else f"{tree.name}: {one.path} cannot be {what}: {one.reason}"
+        text = "" if together in told else f"{tree.name}: {named_path(one.path)} cannot be {what}: {one.reason}"
         yield Key("trouble", tree.name, one.path, "path"), _Fact(state, text)
     if tree.failing and together in told:
         yield together, _Fact("", lasts_s=0)

@@ -42,6 +42,8 @@ class Attendance:
         self._heard = {} if self._place is None else _load(self._place)
         self._here: dict[str, int] = {}
         """The online nodes, and since when each has been online (s since 1970)."""
+        self._trees: dict[str, tuple[str, ...]] = {}
+        """The trees that each node shared with this one when it was last online. Not saved."""
         self._saved: tuple[frozenset[str], float] = (frozenset(), clock())
 
     def take(self, own: str, peers: Iterable[PeerInfo], banned: Collection[str]) -> AttendanceInfo:
@@ -52,6 +54,7 @@ class Attendance:
             if peer.state == "online":
                 here[peer.name] = self._here.get(peer.name, now)
                 self._heard[peer.name] = now
+                self._trees[peer.name] = peer.trees
             elif peer.state == "offline" and peer.last_seen_s is not None:
                 self._heard[peer.name] = max(self._heard.get(peer.name, 0), now - round(peer.last_seen_s))
         for name in (own, *banned):
@@ -61,8 +64,11 @@ class Attendance:
         for name in [one for one in self._heard if one not in here][_MOST:]:
             del self._heard[name]
         self._here = here
+        self._trees = {name: trees for name, trees in self._trees.items() if name in self._heard}
         missed = (self.expect or self._heard.keys()) - here.keys() - {own, *banned}
-        away = tuple(AwayInfo(name, min(now, self._heard.get(name, 0))) for name in sorted(missed))
+        away = tuple(
+            AwayInfo(name, min(now, self._heard.get(name, 0)), self._trees.get(name, ())) for name in sorted(missed)
+        )
         last = max((heard for name, heard in self._heard.items() if name not in here), default=0)
         return AttendanceInfo(len(here) + len(away), len(here), away, 0 if here else min(now, last), self.min_nodes)
 

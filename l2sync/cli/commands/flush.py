@@ -23,8 +23,12 @@ def flush(tree: str | None, timeout: float, everybody: bool, socket: Path | None
 
     Exit status 3: the time is over. The command then names the nodes that lack something.
     \f
-    The answer names the nodes that are away. After three seconds, the command says what it waits for, such as a lock
-    and its holder. Files that cannot be read here stop a flush; later changes do not.
+    The answer counts the hosts that have the tree, with this one. It names those that are away, or do not have it.
+    If other hosts are online and none has the tree, flush fails with exit status 1, unless a host that is away was
+    seen with it since the agent was started.
+
+    After three seconds, the command says what it waits for, such as a lock and its holder. Files that cannot be read
+    here stop a flush; later changes do not.
 
     The kernel does not report writes through mmap(2), or through a hard link outside the tree. In a tree of up to
     10,000 entries, flush finds them. In a larger one, the next full scan does (`rescan_s`, or `l2sync rescan`).

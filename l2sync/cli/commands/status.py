@@ -45,9 +45,10 @@ def status(
 
     Below that are the trees, running transfers, problems with their remedies, and the other nodes.
     \f
-    The first line is the result, such as "IN SYNC with 1 of 2 nodes (web3 away for 3 h)". It counts the expected nodes:
-    those that `expect` names, or else those that were online within 30 days and are not banned. "ALONE" means that no
-    other node is online, so new changes exist only on this host.
+    The first line is the result, such as "IN SYNC on 2 of 3 hosts (web3 away for 3 h)". It counts this host and the
+    expected ones: those that `expect` names, or else those that were online within 30 days and are not banned. A host
+    that does not have a tree is named, and is not counted as in sync. "NOT SHARED" means that no other host has one of
+    the trees. "ALONE" means that no other host is online; the cause follows if it is known.
 
     A path that cannot be read or updated here is listed with the reason and its next retry, and delays no other path.
     It is retried after 5 seconds, then less often, but at least every 5 minutes. Network problems are shown too: a

@@ -55,9 +55,10 @@ def judged(seen: Status, most_away: int) -> Level:
 
 
 def _line(seen: Status) -> str:
-    told = ("few", "interface", "quorum", "hook", "hooks", "segments")
+    told = ("unshared", "few", "interface", "quorum", "hook", "hooks", "segments")
     few = [problem.text for problem in seen.problems if problem.code in told]
-    return "; ".join([seen.verdict or "no verdict, since the agent is an older version", *seen.reasons, *few])
+    verdict = seen.verdict or "no verdict, since the agent is an older version"
+    return "; ".join([verdict, *(text for text in (*seen.reasons, *few) if text not in verdict)])
 
 
 def _numbers(seen: Status) -> str:

@@ -10,7 +10,7 @@ from l2sync.base.ban_order import ordered
 from l2sync.schema.events import Event
 from l2sync.schema.queues import QueueInfo
 from l2sync.schema.status import FailureInfo, LockInfo, NodeInfo, PeerInfo, Status, TreeInfo, WorkloadState
-from l2sync.schema.wording import amount, count, headway, moment, span
+from l2sync.schema.wording import amount, count, headway, missing_text, moment, span
 
 from .details import details, room
 from .held import choices, held_text
@@ -44,7 +44,7 @@ def render_status(status: Status, verbose: bool = False) -> list[Block]:
     """The whole status, the verdict first. ``verbose`` adds details for finding a fault."""
     parts: list[Block] = [_verdict(status), _node(status.node), Text()]
     if status.trees:
-        parts.append(_trees(status.trees, verbose))
+        parts.append(_trees(status, verbose))
     if moving := [tree for tree in status.trees if tree.progress is not None]:
         parts += [Text(), _transfers(moving)]
     if notes := _notes(status):
@@ -64,7 +64,8 @@ def render_status(status: Status, verbose: bool = False) -> list[Block]:
 
 def _verdict(status: Status) -> Text:
     alone = not status.attendance.here
-    colour = "red" if alone else "green" if status.in_sync and not status.attendance.away else "yellow"
+    well = status.in_sync and not status.attendance.away and not any(tree.unshared for tree in status.trees)
+    colour = "red" if alone else "green" if well else "yellow"
     return Text(status.verdict or ("IN SYNC" if status.in_sync else "NOT IN SYNC"), f"bold {colour}")
 
 
@@ -73,14 +74,19 @@ def _node(node: NodeInfo) -> Text:
     return Text("node ", "dim").append(node.name, "bold").append(f", l2sync {node.version}{running}")
 
 
-def _trees(trees: Iterable[TreeInfo], verbose: bool) -> Table:
+def _trees(status: Status, verbose: bool) -> Table:
+    uneven = any(tree.missing_on for tree in status.trees)
     digest = ["digest"] if verbose else []
-    table = _table("trees", "name", "state", "entries", "size", "pending", "conflicts", *digest, "path")
-    for tree in trees:
+    table = _table(
+        "trees", "name", "state", *["hosts"] * uneven, "entries", "size", "pending", "conflicts", *digest, "path"
+    )
+    for tree in status.trees:
+        state = "only here" if tree.state == "in sync" and tree.missing_on and tree.hosts == 1 else tree.state
+        hosts = [f"{tree.hosts} of {status.attendance.others + 1}"] * uneven
         conflicts = Text(f"{tree.conflicts:,}", "yellow" if tree.conflicts else "")
         numbers = (f"{tree.entries:,}", amount(tree.bytes), f"{tree.pending:,}", conflicts)
         shown = [tree.root_digest[:12]] if verbose else []
-        table.add_row(Text(tree.name), _state(tree.state), *numbers, *shown, Text(tree.path))
+        table.add_row(Text(tree.name), _state(state), *hosts, *numbers, *shown, Text(tree.path))
     return table
 
 
@@ -112,6 +118,7 @@ def _notes(status: Status) -> list[tuple[str, Text]]:
     notes += [("hooks", Text(one.text, "yellow")) for one in status.problems if one.code in ("hook", "hooks")]
     notes += [("segment", Text(suspicion, "yellow")) for suspicion in status.segment.suspects]
     for tree in status.trees:
+        notes += [(tree.name, note) for note in _missing(tree)]
         if tree.direction != "both":
             notes.append((tree.name, Text(f"direction = {tree.direction}: {_DIRECTIONS[tree.direction]}", "dim")))
         notes += [(tree.name, Text(warning, "yellow")) for warning in tree.warnings]
@@ -119,6 +126,19 @@ def _notes(status: Status) -> list[tuple[str, Text]]:
             notes.append((tree.name, Text(f"only {room(tree)} are free on its file system", "yellow")))
     notes += [("nodes", note) for note in _members(status)]
     return sorted(notes, key=lambda note: note[0] != "")
+
+
+def _missing(tree: TreeInfo) -> Iterable[Text]:
+    """Which hosts don't have a tree, and what to do if none has."""
+    if tree.missing_on:
+        yield Text(missing_text(tree.missing_on, "it"), "yellow" if tree.unshared else "dim")
+    if tree.unshared and tree.similar is not None:
+        meant = f"{tree.similar.node} has {tree.similar.name}"
+        yield Text(
+            f"{meant}: if that is the same tree, give it one name on all hosts, then run l2sync reload", "yellow"
+        )
+    elif tree.unshared:
+        yield Text("to sync it, add a [[tree]] of this name on another host, and run l2sync reload there", "yellow")
 
 
 def _neglected(queue: QueueInfo) -> str:
@@ -173,7 +193,7 @@ def _peers(status: Status, verbose: bool) -> Block:
     absent = [PeerInfo(name=a.name, state="away", since=a.since) for a in status.attendance.away if a.name not in known]
     peers = sorted((*status.peers, *absent), key=lambda peer: peer.state == "online" and peer.in_sync is not False)
     if not peers:
-        return Text("No other node has been seen on the segment.", "yellow")
+        return Text("No other node is known.", "yellow")
     shown = peers if verbose or len(peers) <= _MANY_PEERS else peers[: _MANY_PEERS - 1]
     more = f" (and {len(peers) - len(shown)} more: --verbose)" if len(shown) < len(peers) else ""
     lacking = any(peer.owed_bytes or peer.in_sync is False for peer in shown)

@@ -84,7 +84,7 @@ def _of_node(status: Status) -> Iterator[Metric]:
     node, who = status.node, status.attendance
     yield InfoMetricFamily("l2sync_node", "The node.", {"name": node.name, "version": node.version})
     yield _gauge("start_time_seconds", "When the agent was started, since 1970.", node.since)
-    yield _gauge("in_sync", "Whether all online nodes have the same trees.", status.in_sync)
+    yield _gauge("in_sync", "Whether each tree is equal on the online nodes that have it.", status.in_sync)
     yield _gauge("nodes_expected", "How many other nodes are expected.", who.others)
     yield _gauge("nodes_online", "How many of the expected nodes are online.", who.here)
     problems = Counter(problem.code for problem in status.problems)
@@ -112,6 +112,9 @@ def _of_trees(trees: Iterable[TreeInfo]) -> Iterator[Metric]:
         return _table(f"tree_{name}", text, "tree", ((tree.name, value(tree)) for tree in trees))
 
     yield each("in_sync", "Whether the tree is in sync.", lambda tree: tree.state == "in sync")
+    yield each("nodes", "Online nodes, also this one, that have the tree.", lambda tree: tree.hosts or None)
+    yield each("missing_nodes", "Online nodes that don't have the tree.", lambda tree: len(tree.missing_on))
+    yield each("unshared", "Whether other nodes are online, but none has the tree.", lambda tree: tree.unshared)
     yield each(
         "paused", "Whether a problem or a user has stopped its sync here.", lambda tree: bool(tree.paused_reason)
     )

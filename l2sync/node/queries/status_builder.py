@@ -28,11 +28,13 @@ from l2sync.schema.status import (
     PeerInfo,
     RefusalInfo,
     SegmentInfo,
+    SimilarTreeInfo,
     Status,
     TreeInfo,
 )
 
 from .requests import Requests
+from .similar_names import similar_names
 from .transfer_progress import TransferProgress
 
 _FAILING_TOLD = 100
@@ -57,6 +59,8 @@ class StatusBuilder:
         self.requests = requests
         self.version_mismatches = version_mismatches
         self.transfer_progress = transfer_progress
+        self._unopened_in_company = 0
+        """The number of frames that no key opened, as of the last status in which another node was online."""
 
     def status(self, now: int, refused: str | None) -> Status:
         """The whole status. ``refused``: why the cluster has refused this node; None if it has not."""
@@ -90,10 +94,14 @@ class StatusBuilder:
         cluster_state = self.ctx.cluster.cluster_state
         suspects = (*self.ctx.cluster.reachability.diagnoses.values(), *self.ctx.cluster.path_mtu.limits())
         suspects += self.version_mismatches.told(now)
-        if not self.ctx.cluster.peers and any(self.ctx.counters[reason] for reason in _NOT_OPENED):
+        unopened = sum(self.ctx.counters[reason] for reason in _NOT_OPENED)
+        if any(self.ctx.online()):
+            self._unopened_in_company = unopened
+        if other_key := unopened > self._unopened_in_company:
             suspects += (_ANOTHER_KEY,)
         suspects += tuple(filter(None, [self.ctx.cluster.relay_routes.told()]))
-        return SegmentInfo(cluster_state.way.value, cluster_state.room + OVERHEAD, suspects)
+        other_version = self.version_mismatches.heard_lately(now)
+        return SegmentInfo(cluster_state.way.value, cluster_state.room + OVERHEAD, suspects, other_key, other_version)
 
     def _reasons(self, refused: str | None) -> list[str]:
         if refused is not None:
@@ -123,12 +131,13 @@ class StatusBuilder:
             round(rtt / 1e6, 3) if rtt is not None and online else None,
             round((now - peer.last_seen) / 1e9, 3),
             peer.mtu or None,
-            len(equal) == len(shared) if online else None,
+            len(equal) == len(shared) if online and (shared or not self.ctx.trees) else None,
             dict(self.ctx.cluster.cluster_state.violations.get(peer.name, {})),
             _key_infos(peer.keys),
             sum(self.outgoing_batches.left(shared, peer.id) for shared in self.ctx.trees.values()) if online else 0,
             version=peer.version.decode(errors="backslashreplace"),
             trees_in_sync=equal,
+            trees=tuple(s.name for s in shared) if online else (),
         )
 
     def _tree_info(self, shared: SharedTree, now: int, in_sync: bool) -> TreeInfo:
@@ -151,6 +160,8 @@ class StatusBuilder:
             FailureInfo(display_path(path), failure.reason, doing, failure.retry_s(now))
             for path, doing, failure in islice(shared.path_failures.all(), _FAILING_TOLD)
         )
+        online = list(self.ctx.online())
+        missing = [peer for peer in online if peer.pinged and all(one.tree != shared.name_tag for one in peer.trees)]
         return TreeInfo(
             shared.name,
             shared.setup.path,
@@ -171,7 +182,15 @@ class StatusBuilder:
             refused=tuple(self._refused(shared)),
             paused_until=shared.holds.paused_until,
             excluded=left_out,
+            missing_on=tuple(sorted(peer.name for peer in missing)),
+            similar=self._similar(shared, missing) if missing and len(missing) == len(online) else None,
         )
+
+    def _similar(self, shared: SharedTree, peers: Iterable[Peer]) -> SimilarTreeInfo | None:
+        """A tree of one of these peers that this node lacks, and whose name is a typo away from this tree's."""
+        names = similar_names(shared.name)
+        found = [(names[one.tree], peer.name) for peer in peers for one in peer.trees if one.tree in names]
+        return next((SimilarTreeInfo(name, node) for name, node in sorted(found) if name not in self.ctx.trees), None)
 
     def _refused(self, shared: SharedTree) -> Iterable[RefusalInfo]:
         """What peers refuse. A peer with the same tree has got it since."""

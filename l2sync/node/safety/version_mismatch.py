@@ -37,6 +37,10 @@ class VersionMismatches:
                 "another_version", "warning", version=version, ours=VERSION, address=address, remedy=_REMEDY
             )
 
+    def heard_lately(self, now: int) -> bool:
+        """Whether a host with an incompatible release was heard lately."""
+        return bool(self.told(now)) and self._heard is not None and self._heard[1] != VERSION | CROSSED
+
     def told(self, now: int) -> tuple[str, ...]:
         """Sentences on this for the status; empty if nothing was heard lately."""
         if self._heard is None or now - self._heard[0] > _TOLD:

@@ -75,5 +75,5 @@ def pair(hosts: Hosts) -> tuple[Machine, Machine]:
         else:
             other.do(line)
     for host in (one, other):
-        host.until("l2sync status", "IN SYNC with 1")  # a flush before they have met says that nobody is here
+        host.until("l2sync status", "IN SYNC on 2")  # a flush before they have met says that nobody is here
     return one, other

@@ -17,7 +17,7 @@ STATUS = "systemctl show l2sync --property=ActiveState,StatusText,NRestarts,Resu
 def in_step(pair: Pair) -> None:
     """What is written on either is on the other after a flush."""
     for host, other in (pair, pair[::-1]):
-        host.until("l2sync flush --timeout 20", "1 of 1 other node has all changes")
+        host.until("l2sync flush --timeout 20", "2 of 2 hosts have all changes")
         written = host.do("date +%N | tee /srv/www/now && l2sync flush").split()[0]
         assert other.do("cat /srv/www/now").split() == [written]
 
@@ -75,7 +75,7 @@ def test_an_orderly_end_is_told_to_the_others_and_to_systemd(pair: Pair) -> None
     other.until(STATUS, "StatusText=ALONE")
     other.until("journalctl -u l2sync -n 20", "web1 is offline: shutting down")  # it need not be missed first
     web.do("systemctl start l2sync")
-    other.until(STATUS, "StatusText=IN SYNC with 1 of 1 node")
+    other.until(STATUS, "StatusText=IN SYNC on 2 of 2 hosts")
     in_step(pair)
 
 
@@ -90,7 +90,7 @@ def test_a_disk_that_is_unmounted_under_a_tree_deletes_nothing(pair: Pair) -> No
     in_step(pair)
     assert other.do("cat /srv/data/file") == "kept\n"
     web.do("umount --lazy /srv/data")
-    web.until(STATUS, "StatusText=NOT IN SYNC, 1 of 1 node online: data is held")
+    web.until(STATUS, "StatusText=NOT IN SYNC, 2 of 2 hosts online: data is held")
     assert other.do("cat /srv/data/file") == "kept\n"
     web.do("mount --bind /srv/disk /srv/data")
     in_step(pair)

@@ -123,7 +123,7 @@ def test_a_change_travels_and_a_flush_says_when_it_has_arrived(shared: tuple[Age
     one, other = shared
     (one.tree / "file").write_text("hello")
     with Client(one.socket) as client:
-        assert "1 of 1 other node" in client.request(FlushQuery(None, PATIENCE_S)).text
+        assert "2 of 2 hosts" in client.request(FlushQuery(None, PATIENCE_S)).text
     assert (other.tree / "file").read_text() == "hello"
 
 
@@ -266,7 +266,7 @@ def test_a_card_gets_another_address_while_all_goes_on(pair: tuple[Agent, Agent]
     for number, (here, there) in enumerate((pair, pair[::-1])):
         (here.tree / f"file{number}").write_bytes(os.urandom(200_000))
         with Client(here.socket) as client:
-            assert "1 of 1 other node" in client.request(FlushQuery(None, PATIENCE_S)).text
+            assert "2 of 2 hosts" in client.request(FlushQuery(None, PATIENCE_S)).text
         assert (there.tree / f"file{number}").read_bytes() == (here.tree / f"file{number}").read_bytes()
 
 

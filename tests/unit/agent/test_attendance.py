@@ -8,7 +8,7 @@ import pytest
 
 from l2sync.agent.control.health import judge
 from l2sync.agent.host.attendance import Attendance
-from l2sync.schema.status import AwayInfo, NodeInfo, PeerInfo, ProblemInfo, Status, TreeInfo
+from l2sync.schema.status import AwayInfo, NodeInfo, PeerInfo, ProblemInfo, SegmentInfo, Status, TreeInfo
 from l2sync.schema.wording import moment, span
 
 START = 1_800_000_000
@@ -50,7 +50,7 @@ def codes(status: Status) -> set[str]:
 def test_all_are_here(tmp_path: Path) -> None:
     clock = Clock()
     status = told(Attendance(tmp_path, clock=clock), clock, peer("web2"), peer("web3"))
-    assert status.verdict == "IN SYNC with 2 of 2 nodes" and not status.problems
+    assert status.verdict == "IN SYNC on 3 of 3 hosts" and not status.problems
 
 
 def test_who_went_is_missed_and_named_with_the_time(tmp_path: Path) -> None:
@@ -59,7 +59,7 @@ def test_who_went_is_missed_and_named_with_the_time(tmp_path: Path) -> None:
     told(attendance, clock, peer("web2"), peer("web3"))
     clock.now += 3 * HOUR
     status = told(attendance, clock, peer("web2"), peer("web3", "offline", 3 * HOUR))
-    assert status.verdict == "IN SYNC with 1 of 2 nodes (web3 away for 3 h)"
+    assert status.verdict == "IN SYNC on 2 of 3 hosts (web3 away for 3 h)"
     assert codes(status) == {"away"} and status.in_sync
 
 
@@ -69,9 +69,37 @@ def test_alone_is_not_in_sync_with_anybody(tmp_path: Path) -> None:
     told(attendance, clock, peer("web2"))
     clock.now += HOUR
     status = told(attendance, clock, peer("web2", "offline", HOUR))
-    assert status.verdict == f"ALONE (no other node seen since {moment(START, clock())})"
+    assert status.verdict == f"ALONE (no other host seen since {moment(START, clock())})"
     assert "alone" in codes(status)
-    assert told(Attendance(), clock).verdict == "ALONE (no other node ever seen)"
+    assert told(Attendance(), clock).verdict == "ALONE (no other host is known)"
+
+
+@pytest.mark.parametrize(
+    ("segment", "warning", "cause"),
+    [
+        (SegmentInfo(other_key=True), None, "another host uses a different cluster key"),
+        (SegmentInfo(other_version=True), None, "another host runs an incompatible release of l2sync"),
+        (SegmentInfo(), ProblemInfo("interface", "eth0 is a port of br0; set interface"), "eth0 is a port of br0"),
+        (SegmentInfo(), ProblemInfo("quorum", "no majority"), ""),
+    ],
+)
+def test_the_verdict_names_why_a_host_is_alone(segment: SegmentInfo, warning: ProblemInfo | None, cause: str) -> None:
+    status = judge(Status(in_sync=True, segment=segment), warnings=[warning] if warning else [])
+    assert status.verdict == (f"ALONE: {cause}" if cause else "ALONE (no other host is known)")
+    assert status.attendance.alone_cause == cause
+
+
+def test_a_tree_whose_other_hosts_are_only_away_is_not_unshared() -> None:
+    attendance, tree = Attendance(), TreeInfo("conf", state="in sync", missing_on=("web3",))
+
+    def with_peers(*peers: PeerInfo) -> Status:
+        return judge(Status(trees=(tree,), in_sync=True, attendance=attendance.take("web1", peers, ())))
+
+    assert with_peers(peer("web3")).verdict == "NOT SHARED: no other host has conf"
+    both = with_peers(PeerInfo(2, "web2", "online", trees=("conf",)), peer("web3"))
+    assert both.verdict == "IN SYNC on 2 of 3 hosts (web3 does not have conf)" and not both.problems
+    left = with_peers(peer("web3"))
+    assert left.verdict.startswith("IN SYNC on 1 of 3 hosts (web2 away") and codes(left) == {"away"}
 
 
 def test_how_long_one_is_away_survives_a_restart(tmp_path: Path) -> None:
@@ -98,7 +126,7 @@ def test_what_is_remembered_of_those_who_are_here_is_never_old(tmp_path: Path) -
 def test_a_damaged_memory_is_no_hindrance(tmp_path: Path) -> None:
     (tmp_path / "heard.json").write_text("{")
     clock = Clock()
-    assert told(Attendance(tmp_path, clock=clock), clock, peer("web2")).verdict == "IN SYNC with 1 of 1 node"
+    assert told(Attendance(tmp_path, clock=clock), clock, peer("web2")).verdict == "IN SYNC on 2 of 2 hosts"
 
 
 def test_who_is_banned_is_not_missed(tmp_path: Path) -> None:
@@ -114,7 +142,7 @@ def test_who_is_expected_is_missed_though_never_met_and_nobody_else(tmp_path: Pa
     attendance = Attendance(tmp_path, ["web1", "web2", "web9"], clock=clock)
     told(attendance, clock, peer("web2"), peer("web3"))
     status = told(attendance, clock, peer("web2"), peer("web3", "offline", 60))
-    assert status.verdict == "IN SYNC with 1 of 2 nodes (web9 never seen)"
+    assert status.verdict == "IN SYNC on 2 of 3 hosts (web9 never seen)"
 
 
 def test_fewer_than_wanted_is_a_problem(tmp_path: Path) -> None:
@@ -127,7 +155,7 @@ def test_what_hinders_all_comes_first_and_has_a_code() -> None:
     status = told(Attendance(), Clock(), peer("web2"))
     status = judge(status, [ProblemInfo("link", "eth0: the interface is down")])
     assert not status.in_sync and status.reasons == ("eth0: the interface is down",)
-    assert status.problems[0].code == "link" and status.verdict == "NOT IN SYNC, 1 of 1 node online"
+    assert status.problems[0].code == "link" and status.verdict == "NOT IN SYNC, 2 of 2 hosts online"
 
 
 @pytest.mark.parametrize(

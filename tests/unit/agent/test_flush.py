@@ -55,7 +55,7 @@ async def test_a_flush_names_who_was_away_or_waits_for_him(tmp_path: Path, mock_
                 return client.request(FlushQuery("t", 60, everybody)).text
 
         said = await trio.to_thread.run_sync(flush, False)
-        assert said == "1 of 2 other nodes has all changes; web3 away for 2 h"
+        assert said == "2 of 3 hosts have all changes; web3 away for 2 h"
         asked = trio.Event()
 
         async def start_clock() -> None:

@@ -35,4 +35,4 @@ def test_no_path_is_in_what_systemd_shows_to_every_user(progress: ProgressInfo |
         cast(Any, None),
     ).describe()
     # Then it says how things stand, and names none
-    assert told.startswith("NOT IN SYNC, 1 of 1 node online: www ") and SECRET not in told
+    assert told.startswith("NOT IN SYNC, 2 of 2 hosts online: www ") and SECRET not in told

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from l2sync.agent.control.status_events import CALM_S, ENDED_S, MOST_NAMED, Look, StatusEvents
 from l2sync.schema.events import Event
 from l2sync.schema.status import (
+    AttendanceInfo,
     ExcludedInfo,
     FailureInfo,
     HeldInfo,
@@ -148,3 +150,23 @@ def test_conflicts_and_failures_are_named_while_they_are_few() -> None:
         [],
         ["www: c2 is a new conflict copy"],
     ]
+
+
+def test_an_event_counts_the_hosts_that_have_the_tree() -> None:
+    trees = (TreeInfo("www", missing_on=("web3",)), TreeInfo("ww", missing_on=("web2", "web3")))
+    look = Look(Status(trees=trees, attendance=AttendanceInfo(2, 2)), ("www", "ww"))
+    events = StatusEvents({})
+    events.look(look, 0, 0)
+    assert [event.text for event in events.look(look, 60, 0)] == [
+        "www is in sync on 2 of 3 hosts; web3 does not have it",
+        "ww is only on 1 of 3 hosts; web2 and web3 do not have it",
+    ]
+
+
+@pytest.mark.parametrize("count", [1, 171])
+def test_a_failing_root_is_named(count: int) -> None:
+    tree = TreeInfo("www", failing=(FailureInfo("", "refused", "apply"),), failing_count=count)
+    events = StatusEvents({})
+    events.look(Look(Status(trees=(tree,))), 0, 0)
+    [event] = events.look(Look(Status(trees=(tree,))), 60, 0)
+    assert "the root" in event.text

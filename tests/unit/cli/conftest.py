@@ -34,7 +34,7 @@ STATUS: dict[str, Any] = {
     ],
     "in_sync": True,
     "reasons": [],
-    "verdict": "IN SYNC with 1 of 1 node",
+    "verdict": "IN SYNC on 2 of 2 hosts",
     "attendance": {"others": 1, "here": 1, "away": []},
     "problems": [],
     "locks": [{"holder": "web2", "number": 1, "tree": "www", "paths": ["a"], "purpose": "user", "granted": True}],

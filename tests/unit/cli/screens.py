@@ -32,6 +32,7 @@ from l2sync.schema.status import (
     NodeInfo,
     PeerInfo,
     ProgressInfo,
+    SimilarTreeInfo,
     Status,
     TreeInfo,
     WorkloadState,
@@ -68,6 +69,7 @@ HELD = replace(
     paused_reason=f"a mass deletion is held here: {LOSS}",
     held=(HeldInfo("web1", LOSS, 781, 784, since=NOW - 600),),
 )
+MISTYPED = TreeInfo("ww", "/srv/www", "in sync", 1, missing_on=("web2", "web3"), similar=SimilarTreeInfo("www", "web2"))
 LOCK = LockInfo("web2", 7, "www", ("app",), "user", True)
 SHOP = WorkloadState("shop", "running", "web2")
 SCREENS = {
@@ -109,6 +111,8 @@ SCREENS = {
         80,
         status((WEB2, replace(WEB3, name="web4", rtt_ms=40.2, segment="rack2")), (WWW, CONF)),
     ),
+    "A node does not have a tree": (80, status((WEB2, WEB3), (WWW, replace(CONF, missing_on=("web3",))))),
+    "A tree's name is mistyped": (80, status((WEB2, WEB3), (MISTYPED,))),
     "No other node is online": (80, status((replace(WEB2, state="offline", rtt_ms=None, in_sync=None), GONE), (WWW,))),
 }
 

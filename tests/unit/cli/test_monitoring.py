@@ -24,7 +24,7 @@ def away(seconds: float) -> dict[str, Any]:
 
 
 def test_all_is_well_in_one_line_with_numbers(agent: FakeAgent, l2sync: Run) -> None:
-    assert l2sync("status", "--check") == (0, f"L2SYNC OK - IN SYNC with 1 of 1 node | {NUMBERS}\n", "")
+    assert l2sync("status", "--check") == (0, f"L2SYNC OK - IN SYNC on 2 of 2 hosts | {NUMBERS}\n", "")
 
 
 @pytest.mark.parametrize("code", ["alone", "held", "paused", "refused", "link", "index"])

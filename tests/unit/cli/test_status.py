@@ -16,7 +16,7 @@ Run = Callable[..., tuple[int, str, str]]
 LATE = {
     **STATUS,
     "in_sync": False,
-    "verdict": "NOT IN SYNC, 1 of 1 node online",
+    "verdict": "NOT IN SYNC, 2 of 2 hosts online",
     "reasons": ["www: web2 lacks 3 entries", "www: paused here: disk full"],
 }
 
@@ -28,7 +28,7 @@ def answering(status: object) -> Callable[[Query], Reply]:
 def test_the_verdict_comes_first(agent: FakeAgent, l2sync: Run) -> None:
     status, out, _ = l2sync("status")
     assert status == 0
-    assert out.startswith("IN SYNC with 1 of 1 node\n")
+    assert out.startswith("IN SYNC on 2 of 2 hosts\n")
     for shown in ("web1", "web2", "0.31 ms", "12,345", "3.0 MiB", "held"):
         assert shown in out
     finer = ("id 3", "abababababab", "retransmissions 4", "file changes are reported by fanotify (www)\n", "frames in")

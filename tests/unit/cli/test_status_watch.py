@@ -51,7 +51,7 @@ def test_programs_get_a_line_each_time_also_of_no_agent(
 
 
 def test_people_get_a_picture_each_time(monkeypatch: pytest.MonkeyPatch, l2sync: Callable[..., tuple[int, str, str]]):
-    told = [b'{"in_sync": true, "verdict": "IN SYNC with 2 of 2 nodes"}', "it went\x1b[2J away"]
+    told = [b'{"in_sync": true, "verdict": "IN SYNC on 3 of 3 hosts"}', "it went\x1b[2J away"]
     monkeypatch.setattr(watch, "statuses", lambda socket, interval: iter(told))
     status, out, _ = l2sync("status", "--watch")
     assert status == 0 and r"it went\x1b[2J away" in out

@@ -1,7 +1,7 @@
 // What somebody should know or decide, as a list of items. Each has a tone, a subject, a text and buttons.
 
 import { approve, ban, forget, rescan, restoreTree, resume } from "./actions.js";
-import { isPausedByUser, reasonsOf, TONES } from "./situation.js";
+import { isPausedByUser, reasonsOf, TONES, unsharedText } from "./situation.js";
 import { amount, count, moment, names, since, span } from "./words.js";
 
 const DOING = { apply: "cannot be updated", read: "cannot be read" };
@@ -22,6 +22,10 @@ function ofTree(status, tree) {
     items.push({ tone: "warn", subject: tree.name, text: tree.paused_reason, buttons: [["Resume", () => resume(tree.name)]] });
   } else if (!tree.held.length && !["in sync", "partial", "syncing", "scanning", "waiting"].includes(tree.state)) {
     items.push({ tone: "bad", subject: tree.name, text: tree.paused_reason ?? reasonsOf(status, tree)[0] ?? tree.state });
+  }
+  if (tree.unshared) {
+    const more = ["A tree is synced only with hosts that have a tree of the same name."];
+    items.push({ tone: "warn", subject: tree.name, text: unsharedText(status, tree), more });
   }
   items.push(...failures(tree));
   for (const { node, path, reason, count: all } of tree.refused) {
@@ -105,6 +109,7 @@ function ofHosts(status) {
     if (["few", "link", "index", "refused"].includes(problem.code)) {
       items.push({ tone: "bad", subject: status.node.name, text: problem.text });
     } else if (problem.code === "segments") items.push({ tone: "warn", subject: "segments", text: problem.text });
+    else if (problem.code === "interface") items.push({ tone: "warn", subject: "interfaces", text: problem.text });
     else if (problem.code === "quorum") items.push({ tone: "warn", subject: "quorum", text: problem.text });
     else if (["hook", "hooks"].includes(problem.code)) items.push({ tone: "warn", subject: "hooks", text: problem.text });
   }

@@ -7,7 +7,7 @@ import { mark, part } from "./parts.js";
 import { queuesPart } from "./queues.js";
 import { quorumPart } from "./quorum.js";
 import { segmentsPart } from "./segments.js";
-import { isStuck, pausedOn, reasonsOf, stateOf } from "./situation.js";
+import { isStuck, missingText, ofAll, pausedOn, reasonsOf, stateOf } from "./situation.js";
 import { update } from "./state.js";
 import { amount, count, moment, span } from "./words.js";
 import { workloadsPart } from "./workloads.js";
@@ -58,7 +58,7 @@ function treeRow(status, tree) {
   const stuck = isStuck(tree);
   const calm = status.attendance.here ? "good" : "wait"; // alone, a tree is in sync with nothing
   const paused = pausedOn(status, tree).length > 0;
-  const tone = stuck ? "bad" : paused ? "warn" : tree.state === "in sync" ? calm : "busy";
+  const tone = stuck ? "bad" : paused || tree.unshared ? "warn" : tree.state === "in sync" ? calm : "busy";
   const sentences = stuck || paused || tree.held.length ? [] : reasonsOf(status, tree);
   const size = `${count(tree.entries, "entry", "entries")}, ${amount(tree.bytes)}`;
   const free = tree.disk_size ? `${amount(tree.disk_free)} free` : "";
@@ -69,6 +69,7 @@ function treeRow(status, tree) {
     h("div", { class: "who" }, mark(tone), h("strong", {}, tree.name), h("span", { class: "state" }, stateOf(tree))),
     h("span", { class: "end" }, size),
     h("p", { class: "facts" }, h("code", {}, tree.path), way && h("span", {}, way), free && h("span", { class: "end" }, free)),
+    tree.missing_on?.length ? h("p", { class: "facts" }, `On ${ofAll(status, tree.hosts)}: ${missingText(tree, "it")}`) : null,
     tree.progress && progress(tree),
     sentences.map((line) => h("p", { class: "facts" }, line)),
   );

@@ -5,21 +5,41 @@ import { amount, count, moment, names, since, span } from "./words.js";
 /** Tones, from calm to alarming. Each has an image, which is also the icon of the browser's tab. */
 export const TONES = ["good", "busy", "warn", "bad"];
 const PASSING = new Set(["in sync", "partial", "syncing", "scanning", "waiting"]);
+const MAX_NAMED_TREES = 3;
 
 /** The tone, the headline and the sentence below it. `lost`: why nothing new is heard; null: all is well. */
 export function situation(status, lost) {
   if (lost) return silence(status, lost);
   if (!status) return { tone: "wait", headline: "Asking the agent", lead: "" };
   const { attendance } = status;
-  if (!attendance.here && attendance.others) return alone(status);
+  if (!attendance.here && (attendance.others || attendance.alone_cause)) return alone(status);
   const stuck = status.trees.find(isStuck);
   if (stuck) return { tone: "bad", headline: `Not in sync: ${stuckText(stuck)}`, lead: `${causes(stuck)} ${awayText(status)}`.trim() };
   const paused = status.trees.find((tree) => pausedOn(status, tree).length);
   if (paused) return { tone: "warn", headline: `${paused.name} is paused on ${names(pausedOn(status, paused))}`, lead: awayText(status) };
   if (!status.in_sync) return busy(status);
-  if (!attendance.others) return { tone: "warn", headline: "No other host has been seen yet", lead: setUpText(status) };
-  const headline = `In sync on ${attendance.here + 1} of ${count(attendance.others + 1, "host")}`;
-  return { tone: attendance.away.length ? "warn" : "good", headline, lead: awayText(status) || wholeText(status) };
+  if (!attendance.others) return { tone: "warn", headline: "No other host is known", lead: setUpText(status) };
+  const unshared = status.trees.find((tree) => tree.unshared);
+  if (unshared) return { tone: "warn", headline: `Not shared: ${unsharedText(status, unshared)}`, lead: awayText(status) };
+  const hosts = attendance.here + 1 - Math.max(0, ...status.trees.map((tree) => tree.missing_on?.length ?? 0));
+  const missing = status.trees.filter((tree) => tree.missing_on?.length).slice(0, MAX_NAMED_TREES);
+  const absent = [awayText(status), ...missing.map((tree) => `${missingText(tree, tree.name)}.`)].join(" ").trim();
+  return { tone: attendance.away.length ? "warn" : "good", headline: `In sync on ${ofAll(status, hosts)}`, lead: absent || wholeText(status) };
+}
+
+/** A number of hosts, out of all that are expected. Both numbers include this host, as in `l2sync status`. */
+export function ofAll({ attendance }, hosts) {
+  return `${hosts} of ${count(attendance.others + 1, "host")}`;
+}
+
+/** Which online hosts don't have a tree. `what`: the word for it. */
+export function missingText(tree, what) {
+  return `${names(tree.missing_on)} ${tree.missing_on.length === 1 ? "does" : "do"} not have ${what}`;
+}
+
+/** The agent's sentence on a tree that no other host has. */
+export function unsharedText(status, tree) {
+  return status.problems.find((one) => one.code === "unshared" && one.tree === tree.name)?.text ?? `no other host has ${tree.name}`;
 }
 
 /** Whether a tree needs somebody before it can be in sync. */
@@ -49,6 +69,7 @@ export function stateOf(tree) {
   if (PASSING.has(tree.state) && tree.failing_count) return `${count(tree.failing_count, "file")} failing`;
   if (PASSING.has(tree.state) && tree.refused.length) return `waits for ${names(tree.refused.map((one) => one.node))}`;
   if (tree.state === "partial") return `not synced with ${names(tree.excluded.map((one) => one.node))}`;
+  if (tree.state === "in sync" && tree.hosts === 1 && tree.missing_on.length) return "only here";
   return tree.state;
 }
 
@@ -71,8 +92,8 @@ function silence(status, lost) {
 
 function alone(status) {
   const at = status.attendance.alone_since;
-  const lead = at ? `Last heard of another one at ${moment(at)}, ${since(at)} ago.` : "None has been seen since the start.";
-  return { tone: "bad", headline: "Alone: no other host is online", lead };
+  const lead = at ? `Last heard of another one at ${moment(at)}, ${since(at)} ago.` : "No other host is online.";
+  return { tone: "bad", headline: `Alone: ${status.attendance.alone_cause || "no other host is online"}`, lead };
 }
 
 function busy(status) {

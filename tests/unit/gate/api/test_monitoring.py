@@ -21,7 +21,7 @@ from l2sync.schema.status import (
     Status,
     TreeInfo,
 )
-from tests.unit.cli.screens import JOINED
+from tests.unit.cli.screens import JOINED, SCREENS
 
 from .bench import gate
 
@@ -60,6 +60,11 @@ def numbers(metrics: Metrics) -> dict[str, float]:
         for one in metric.samples
         if one.name.startswith("l2sync")
     }
+
+
+def test_hosts_are_counted_by_tree() -> None:
+    told = numbers(Metrics(SCREENS["A tree's name is mistyped"][1], None))
+    assert [told[f"l2sync_tree_{name},ww"] for name in ("nodes", "missing_nodes", "unshared")] == [1, 2, 1]
 
 
 def test_each_figure_of_the_status_has_its_metric() -> None:
