@@ -40,8 +40,8 @@ interface = {interface}
 #state_dir = {state_dir}
 # The socket over which commands reach the agent.
 #control_socket = {socket}
-# A group that may use this socket, besides root.
-#control_group = "adm"
+# A group that may use this socket, besides root. The gate's service needs "l2sync".
+#control_group = "l2sync"
 
 [log]
 # The lowest level that is logged: debug, info, warning or error

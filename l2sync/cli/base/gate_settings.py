@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterator
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar
 
@@ -18,6 +20,8 @@ if TYPE_CHECKING:
 
 _Section = TypeVar("_Section", "GateSettings", "OverlaySettings")
 
+_CREDENTIALS = "/run/credentials/"
+"""Where systemd puts a service's credentials, only while it runs, and perhaps for it alone."""
 _REMEDIES = {
     "gate": "write it as a table, beginning with [gate]",
     "gate.listen": 'give a list of IP addresses with ports, such as listen = ["0.0.0.0:10000"]',
@@ -90,14 +94,53 @@ def _read(file: Path, name: str, kind: type[_Section]) -> _Section:
 
 
 def gate_faults(file: Path) -> list[Fault]:
-    """The faults of both sections. The agent runs all the same."""
+    """The faults of both sections, and of the files that they name. The agent runs all the same."""
     found = list[Fault]()
-    for read in (read_gate_settings, read_overlay_settings):
+    for find in (_http_faults, _overlay_faults):
         try:
-            read(file)
+            found += find(file)
         except ConfigError as error:
             found += [Fault(one.file, one.key, one.reason, one.remedy, fatal=False) for one in error.faults if one.key]
     return found
+
+
+def _http_faults(file: Path) -> Iterator[Fault]:
+    from l2sync.gate.http.tokens import read_tokens
+
+    settings = read_gate_settings(file)
+    yield from _file_faults(file, "gate", settings.token, settings.client_tls)
+    try:
+        read_tokens(Path(settings.tokens))
+    except (OSError, ValueError) as error:
+        reason = f"the gate accepts no token of {settings.tokens}: {getattr(error, 'strerror', None) or error}"
+        yield Fault(str(file), "gate.tokens", reason, "copy it from another host, or remove it", fatal=False)
+
+
+def _overlay_faults(file: Path) -> Iterator[Fault]:
+    yield from _file_faults(file, "overlay", read_overlay_settings(file).password)
+
+
+def _file_faults(file: Path, section: str, *readers: Callable[[], object]) -> Iterator[Fault]:
+    """The errors of ``readers``, the functions with which the gate reads files at its start."""
+    from l2sync.gate.http.settings import SettingsFileError
+
+    for read in readers:
+        try:
+            read()
+        except SettingsFileError as error:
+            if not error.reason.startswith(_CREDENTIALS):
+                yield Fault(str(file), f"{section}.{error.key}", error.reason, error.remedy, fatal=False)
+
+
+def gate_files(file: Path) -> dict[str, str]:
+    """The files that the gate reads besides the configuration, by key. A section with faults names none."""
+    files = dict[str, str]()
+    with suppress(ConfigError):
+        settings = read_gate_settings(file)
+        files |= {f"gate.{key}": name for key, name in (settings.files() | {"tokens": settings.tokens}).items()}
+    with suppress(ConfigError):
+        files |= {f"overlay.{key}": name for key, name in read_overlay_settings(file).files().items()}
+    return {key: name for key, name in files.items() if not name.startswith(_CREDENTIALS)}
 
 
 def load_gate_settings(config: Path) -> GateSettings:

@@ -1,10 +1,12 @@
-"""Checks the capabilities of the installed systemd unit. An upgrade may have left that of an older release."""
+"""Reads installed systemd units, and checks the agent's: an upgrade may have left that of an older release."""
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from pathlib import Path
 
 from l2sync.agent.config.errors import Fault
@@ -12,30 +14,57 @@ from l2sync.agent.host.capabilities import LEASE_REMEDY, WITHOUT_LEASES
 
 UNIT_DIRECTORIES = tuple(Path(top, "systemd/system") for top in ("/etc", "/run", "/usr/local/lib", "/usr/lib", "/lib"))
 """A file in an earlier one hides those of the same name in later ones."""
-_UNIT = "l2sync.service"
-_BOUNDING_SET = re.compile(r"^[ \t]*CapabilityBoundingSet[ \t]*=(.*)$", re.MULTILINE)
+
+
+@dataclass(frozen=True, slots=True)
+class InstalledUnit:
+    """A unit's ``file``, and its ``text``, followed by that of its drop-ins."""
+
+    file: Path
+    text: str
+
+    def values(self, key: str) -> list[str]:
+        """All assignments to a key, in order."""
+        return [value.strip() for value in re.findall(rf"^[ \t]*{key}[ \t]*=(.*)$", self.text, re.MULTILINE)]
+
+    def value(self, key: str) -> str:
+        """The last assignment to a key; empty if there is none."""
+        return ["", *self.values(key)][-1]
+
+
+def installed_unit(name: str, directories: Sequence[Path] = UNIT_DIRECTORIES) -> InstalledUnit | None:
+    """Read a unit. Returns None if it is not installed, or one of its files is unreadable."""
+    unit, drop_ins = None, dict[str, Path]()
+    for directory in reversed(directories):
+        with suppress(OSError):
+            unit = directory / name if (directory / name).exists() else unit
+            drop_ins |= {path.name: path for path in (directory / f"{name}.d").glob("*.conf")}
+    if unit is None:
+        return None
+    try:
+        texts = [file.read_text(errors="replace") for file in (unit, *map(drop_ins.__getitem__, sorted(drop_ins)))]
+    except OSError:
+        return None
+    return InstalledUnit(unit, "\n".join(texts).replace("\\\n", " "))
+
+
+def is_enabled(name: str, directories: Sequence[Path] = UNIT_DIRECTORIES) -> bool:
+    """Whether another unit wants this one, as after `systemctl enable`."""
+    return any(os.path.lexists(wants / name) for directory in directories for wants in directory.glob("*.wants"))
 
 
 def lease_faults(directories: Sequence[Path] = UNIT_DIRECTORIES) -> Iterator[Fault]:
     """A warning if the unit and its drop-ins deny CAP_LEASE to the agent."""
-    unit, drop_ins = None, dict[str, Path]()
-    for directory in reversed(directories):
-        with suppress(OSError):
-            unit = directory / _UNIT if (directory / _UNIT).exists() else unit
-            drop_ins |= {path.name: path for path in (directory / f"{_UNIT}.d").glob("*.conf")}
-    if unit is not None and not _allows_leases([unit, *(drop_ins[name] for name in sorted(drop_ins))]):
+    unit = installed_unit("l2sync.service", directories)
+    if unit is not None and not _allows_leases(unit):
         reason = f"the service lacks this capability: {WITHOUT_LEASES}"
-        yield Fault(str(unit), "CAP_LEASE", reason, LEASE_REMEDY, fatal=False)
+        yield Fault(str(unit.file), "CAP_LEASE", reason, LEASE_REMEDY, fatal=False)
 
 
-def _allows_leases(files: Sequence[Path]) -> bool:
-    """By systemd.exec(5): lists add up, ``~`` subtracts, and an empty list resets. True if a file is unreadable."""
-    try:
-        text = "\n".join(file.read_text(errors="replace") for file in files)
-    except OSError:
-        return True
+def _allows_leases(unit: InstalledUnit) -> bool:
+    """By systemd.exec(5): lists add up, ``~`` subtracts, and an empty list resets."""
     allowed: bool | None = None
-    for value in map(str.strip, _BOUNDING_SET.findall(text.replace("\\\n", " "))):
+    for value in unit.values("CapabilityBoundingSet"):
         inverted, names = value.startswith("~"), re.findall(r"\w+", value.upper())
         if allowed is None or not names or "CAP_LEASE" in names:
             allowed = ("CAP_LEASE" in names) != inverted

@@ -219,7 +219,7 @@ def test_every_commented_key_is_one_that_the_agent_knows(tmp_path: Path) -> None
     (tmp_path / "c").write_text(all_keys())
     config = load_config(tmp_path / "c")
     assert config.trees[0].ignore == ("*.swp", "cache/")
-    assert config.node.control_group == "adm"
+    assert config.node.control_group == "l2sync"
 
 
 def test_every_commented_key_of_the_gate_is_right_as_it_stands(tmp_path: Path) -> None:
