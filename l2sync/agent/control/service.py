@@ -69,6 +69,7 @@ from .path_names import PathNames, Refusal
 from .pause import pause, resume
 from .queue_requests import QueueRequests
 from .quorum_requests import QuorumRequests
+from .reload_state import ReloadState
 from .status_events import MOST_NAMED, Look
 
 _AGAIN_S = 0.25
@@ -104,6 +105,7 @@ class ControlService:
         self.roots = roots
         self.naming = PathNames(roots)
         self.locks = ClientLocks(driver, watches, self.naming, self.agent_status)
+        self.reloads = ReloadState()
         self.events: EventSource | None = None
         """Tells what happens."""
         self.quorum: QuorumRequests | None = None
@@ -118,7 +120,7 @@ class ControlService:
     def status(self) -> Status:
         """The status of the agent now."""
         status = self.agent_status.take()
-        problems = (*status.problems, *self.hook_reports.problems())
+        problems = (*status.problems, *self.hook_reports.problems(), *self.reloads.problems())
         status = replace(status, hooks=self.hook_reports.hooks(), problems=problems)
         if self.overlay is not None:
             status = self.overlay.completed(status)

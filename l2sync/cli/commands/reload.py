@@ -17,7 +17,8 @@ def reload(socket: Path | None) -> None:
     """Make the agent reload its configuration and its key file.
 
     If one of them has a fault, the command names it, and the agent keeps its settings. It also refuses keys that would
-    cut off a node that is online.
+    cut off a node that is online. `state_dir`, `control_socket` and `control_group` change only with a restart: the
+    command applies all else, names them, and fails. `l2sync status` shows what was not applied.
 
     The gate reads [gate] and [overlay] again at SIGHUP. `systemctl reload l2sync` reloads both.
     \f
