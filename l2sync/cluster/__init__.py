@@ -1,5 +1,6 @@
 """The cluster protocol of one node, without I/O: membership, reliable messages, locks, and how frames reach peers."""
 
+from .base.ban_list import MOST_BY as MAX_BANS_BY_ONE
 from .base.ban_list import BanList, BanRecord
 from .base.events import (
     BansChanged,
@@ -31,6 +32,7 @@ from .lock.lock_table import LockEntry, LockTable
 from .membership.join import SelfState
 
 __all__ = [
+    "MAX_BANS_BY_ONE",
     "BanList",
     "BanRecord",
     "BansChanged",

@@ -47,12 +47,12 @@ from .queue_commands import (
 )
 
 SECOND = 1_000_000_000
-_MAX_SETTINGS = 65536
+MAX_SETTINGS = 65536
 
 
 class _State(msgspec.Struct, array_like=True):
     revision: Annotated[int, msgspec.Meta(ge=0, le=1 << 62)] = 0
-    settings: Annotated[dict[str, tuple[bytes, int]], msgspec.Meta(max_length=_MAX_SETTINGS)] = {}
+    settings: Annotated[dict[str, tuple[bytes, int]], msgspec.Meta(max_length=MAX_SETTINGS)] = {}
     requests: Annotated[dict[int, AcquireLock], msgspec.Meta(max_length=LockQueue.MAX_LOCKS)] = {}
 
 
@@ -190,8 +190,8 @@ class ReplicatedState:
             self._settings.pop(asked.name, None)
             self._size -= freed
         else:
-            if not there.version and len(self._settings) >= _MAX_SETTINGS:
-                return Refused(f"there are {_MAX_SETTINGS} settings already")
+            if not there.version and len(self._settings) >= MAX_SETTINGS:
+                return Refused(f"there are {MAX_SETTINGS} settings already")
             if len(asked.value) > self.MAX_VALUE:
                 return Refused(f"a setting's value has {self.MAX_VALUE} bytes at the most")
             size = self._size - freed + name_size + len(asked.value)

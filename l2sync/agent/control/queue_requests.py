@@ -44,7 +44,7 @@ from .path_names import Refusal
 
 _TIMEOUT_S = 5.0
 """How long the quorum has for a request. A new master is elected within 2 s."""
-_MOST_TOLD = 1024
+MAX_IN_STATUS = 1024
 """The most queues in a status."""
 
 
@@ -62,7 +62,7 @@ class QueueRequests:
         if trio.current_time() > at + 1:
             # A status may be asked for many times a second, and there may be thousands of queues.
             queues = self._client.own_queues
-            known = tuple(_info(queues.stat(one)) for one in queues.queues()[:_MOST_TOLD]) if queues else ()
+            known = tuple(_info(queues.stat(one)) for one in queues.queues()[:MAX_IN_STATUS]) if queues else ()
             self._figures = trio.current_time(), known
         return known
 

@@ -8,6 +8,7 @@ from shlex import quote
 from l2sync.agent.quorum.client import QuorumClient
 from l2sync.agent.quorum.common_settings import BAN, DROP_KEY, objection
 from l2sync.agent.quorum.member import QuorumError
+from l2sync.cluster import MAX_BANS_BY_ONE
 from l2sync.consensus import QuorumStatus
 from l2sync.consensus.foreign import is_foreign, is_url
 from l2sync.replicated import (
@@ -15,6 +16,7 @@ from l2sync.replicated import (
     DeleteSetting,
     GetSetting,
     ListLocks,
+    ListSettings,
     LockState,
     LockStates,
     Refused,
@@ -24,6 +26,7 @@ from l2sync.replicated import (
     Result,
     SetSetting,
     Setting,
+    Settings,
 )
 from l2sync.replicated.lock_queue import LockQueue
 from l2sync.schema.gate import GateQuery
@@ -213,6 +216,8 @@ class QuorumRequests:
         if value is not None:
             if reason := self._objection(name, value):
                 raise Refusal("failed", reason)
+            if name.startswith(BAN):
+                await self._check_room_for_ban(name)
             try:
                 value = self._prepare(name, value)
             except ValueError as error:
@@ -223,6 +228,15 @@ class QuorumRequests:
             now = f"has version {result.version}" if result.version else "does not exist"
             raise Refusal("changed", f"{name} {now}, not version {version}")
         return _setting(result)
+
+    async def _check_room_for_ban(self, name: str) -> None:
+        """Raise Refusal if the master could not apply this ban besides the others."""
+        bans = await self._client.ask(ListSettings(BAN), _TIMEOUT_S)
+        assert isinstance(bans, Settings)
+        names = {one.name for one in bans.settings}
+        if name not in names and len(names) >= MAX_BANS_BY_ONE:
+            remedy = f"delete one of those that l2sync setting list {BAN} shows"
+            raise Refusal("failed", f"settings can ban {MAX_BANS_BY_ONE} nodes at most: {remedy}")
 
     def _objection(self, name: str, value: bytes) -> str | None:
         """Why agents could not obey this setting. None: they can, as far as is known here, or it is none of theirs."""
