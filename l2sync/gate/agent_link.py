@@ -12,6 +12,7 @@ import msgspec
 import trio
 
 from l2sync.agent.control.client import NoAgent, check_reply, encode_request
+from l2sync.base.error_text import reason_of
 from l2sync.schema.requests import Query, Reply, decode_reply
 
 from .shared_turns import MAX_WAIT_S, SharedTurns
@@ -58,7 +59,7 @@ class AgentLink:
                 async with await trio.open_unix_socket(self._path) as stream:
                     yield AgentConnection(stream)
             except (OSError, trio.BrokenResourceError) as error:
-                raise NoAgent(f"no agent answers at {self._path}: {error}") from None
+                raise NoAgent(f"no agent answers at {self._path}: {reason_of(error)}") from None
             except msgspec.DecodeError as error:
                 raise self._unknown(error) from None
 

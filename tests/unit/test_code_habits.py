@@ -28,3 +28,8 @@ def test_no_tool_needs_the_tests() -> None:
     """What both need is in l2sync/testing. Only the generators print what the tests assert."""
     others = [line for line in lines_like(TESTS, "tools") if not line.startswith("tools/generators/")]
     assert others == lines_like(TESTS, "l2sync") == []
+
+
+def test_no_message_takes_an_exception_for_false() -> None:
+    """An exception is true also if its message is empty. `reason_of` gives a text in any case."""
+    assert lines_like(re.compile(r"\{(error|exc) or "), "l2sync") == []

@@ -10,6 +10,8 @@ from typing import Any, Literal
 
 import structlog
 
+from l2sync.base.display_path import named_path
+from l2sync.base.error_text import reason_of
 from l2sync.base.transitions import Transitions
 
 from .repeats import RepeatedEvents
@@ -30,6 +32,7 @@ def set_up_logs(style: Style = "auto", level: str = "info") -> None:
         bursts,
         structlog.processors.add_log_level,
         _readable,
+        _with_reason,
         # Tracebacks are logged without local variables, because these may hold the cluster's key or users' files.
         structlog.processors.format_exc_info,
     ]
@@ -77,6 +80,8 @@ def _line(logger: object, method: str, event: structlog.typing.EventDict) -> str
     """Format an event as a sentence. Each line of a traceback becomes an entry with the same priority."""
     priority = f"<{_PRIORITIES.get(event.pop('level', 'info'), 6)}>"
     trace = event.pop("exception", "")
+    if "path" in event:
+        event["path"] = named_path(event["path"])
     lines = [sentence(str(event.pop("event")), event), *trace.splitlines()]
     return "\n".join(f"{priority}{line}" for line in lines)
 
@@ -88,6 +93,15 @@ def _readable(logger: object, method: str, event: structlog.typing.EventDict) ->
             event[key] = value.decode(errors="backslashreplace")
         elif isinstance(value, (list, tuple)):
             event[key] = [v.decode(errors="backslashreplace") if isinstance(v, bytes) else v for v in value]
+    return event
+
+
+def _with_reason(logger: object, method: str, event: structlog.typing.EventDict) -> structlog.typing.EventDict:
+    """Replace an empty reason, as an exception without a message gives, by the name of that exception."""
+    if event.get("reason") == "":
+        error = event.get("exc_info")
+        error = error if isinstance(error, BaseException) else sys.exception()
+        event["reason"] = "unknown" if error is None else reason_of(error)
     return event
 
 

@@ -16,6 +16,7 @@ import structlog
 import trio
 
 from l2sync.agent.runtime.worker import Worker
+from l2sync.base.error_text import reason_of
 from l2sync.consensus import (
     Answer,
     DurableState,
@@ -190,7 +191,7 @@ class QuorumMember:
                     self.counters["quorum_failed"] += 1
                     if trio.current_time() > began + _RETRY_MOST_S:
                         wait = _RETRY_S  # it has worked since the last error
-                    self._failure = str(error)
+                    self._failure = reason_of(error)
                     self._log.error("quorum_failed", reason=str(error), again_s=wait, exc_info=error)
                 self._give_up()
                 await trio.sleep(wait)

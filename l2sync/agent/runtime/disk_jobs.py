@@ -9,6 +9,7 @@ from typing import TypeVar
 import outcome
 import structlog
 
+from l2sync.base.error_text import reason_of
 from l2sync.base.wakeups import Urgency
 from l2sync.node import api
 from l2sync.store import Paused, TreeStore
@@ -116,8 +117,3 @@ class DiskJobs:
         else:
             self.log.error(f"{what}_failed", reason=reason, exc_info=error)
         return reason
-
-
-def reason_of(error: Exception) -> str:
-    """An error in words."""
-    return str(error) or type(error).__name__

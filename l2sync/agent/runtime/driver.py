@@ -15,6 +15,7 @@ import structlog
 import trio
 
 from l2sync.agent.host.coalesced_timers import CoalescedTimers
+from l2sync.base.error_text import reason_of
 from l2sync.base.wakeups import Urgency, Wake
 from l2sync.cluster import BanRecord
 from l2sync.consensus import Send as SendToQuorum
@@ -168,7 +169,7 @@ class Driver:
         except Exception as error:
             self._contain(error)
             if (waiter := self._waiters.pop(number, None)) is not None:
-                waiter(api.Answer(number, False, f"an error in the agent, see its log: {error}"))
+                waiter(api.Answer(number, False, f"an error in the agent, see its log: {reason_of(error)}"))
         self._act()
         return number
 

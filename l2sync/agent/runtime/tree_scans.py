@@ -9,13 +9,14 @@ from typing import NamedTuple
 
 import outcome
 
+from l2sync.base.error_text import reason_of
 from l2sync.modtree import Entry, Observation, TreePath
 from l2sync.node import api
 from l2sync.node.api.scan_parts import SCAN_PARTS
 from l2sync.store import ScanResult
 
 from .crash_marker import Work
-from .disk_jobs import DiskJobs, reason_of
+from .disk_jobs import DiskJobs
 from .ordered_reports import OrderedReports
 from .pending_scans import PendingScans, Scan
 

@@ -12,6 +12,7 @@ import structlog
 import trio
 
 from l2sync.base.bounded_dict import BoundedDict
+from l2sync.base.error_text import reason_of
 from l2sync.consensus.messages import Fault, Submitted
 from l2sync.consensus.mixed_group import Call, GroupReply, GroupRequest, KeyValues, MixedGroup
 from l2sync.gate.http.settings import GateSettings
@@ -171,7 +172,7 @@ class GroupHost:
         except trio.TooSlowError:
             self._problems[call.address] = f"it has not answered for {_TIMEOUT_S:.0f} s"
         except (httpx2.HTTPError, httpx2.InvalidURL) as error:
-            self._problems[call.address] = f"it can't be reached: {error or type(error).__name__}"
+            self._problems[call.address] = f"it can't be reached: {reason_of(error)}"
         if machine is self._machine:
             self._tell(lambda machine, now: machine.answered(call.number, told, now))
 

@@ -10,6 +10,7 @@ import structlog
 import trio
 
 from l2sync.agent.control.client import NoAgent, RequestFailed
+from l2sync.base.error_text import reason_of
 from l2sync.consensus.foreign import is_foreign
 from l2sync.consensus.messages import Envelope, Member, pack_message, unpack_message
 from l2sync.gate.agent_link import AgentLink
@@ -92,7 +93,7 @@ class Courier:
                 except trio.TooSlowError:
                     self._problems[url] = f"it has not answered for {_TIMEOUT_S:.0f} s"
                 except (httpx2.HTTPError, httpx2.InvalidURL) as error:
-                    self._problems[url] = f"it can't be reached: {error or type(error).__name__}"
+                    self._problems[url] = f"it can't be reached: {reason_of(error)}"
                 except (NoAgent, RequestFailed) as error:
                     self._log.debug("answer_not_passed_on", url=url, reason=str(error))
                 except Exception as error:  # in one message, and the others go on

@@ -56,7 +56,7 @@ class SystemdEngine:
                 with trio.fail_after(_START_S):
                     connection, _ = await listener.accept()
         except (OSError, trio.TooSlowError) as error:
-            return NotStarted(f"{unit} can't be started: {error or 'it does not connect to the gate'}")
+            return NotStarted(f"{unit} can't be started: {str(error) or 'it does not connect to the gate'}")
         finally:
             with contextlib.suppress(OSError):
                 place.unlink()

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from difflib import get_close_matches
 
 from l2sync.base.ban_order import BY_SETTING, command_to_lift, ordered
-from l2sync.base.display_path import display_path
+from l2sync.base.display_path import display_path, named_path
 from l2sync.cluster import Event, Granted
 from l2sync.frames import NOID, LocalError, Purpose
 from l2sync.modtree import ROOT
@@ -317,7 +317,7 @@ class Requests(Component):
             return "takes no changes of other hosts (direction = send)"
         if refused := self.outgoing_batches.refused_paths.of(shared, peer):
             path, reason = min(refused.items())
-            which = (display_path(path) or "the root") + (f" and {len(refused) - 1} more" if len(refused) > 1 else "")
+            which = named_path(path) + (f" and {len(refused) - 1} more" if len(refused) > 1 else "")
             return f"does not take {which}: {reason}"
         if shared.sends_only:
             return "has changes that are not taken here (direction = send)"
@@ -327,6 +327,6 @@ class Requests(Component):
 def _unread(shared: SharedTree) -> str | None:
     for path, failure in shared.path_failures.unreadable.items():
         more = len(shared.path_failures.unreadable) - 1
-        which = (display_path(path) or "the root") + (f" and {more} more" if more else "")
+        which = named_path(path) + (f" and {more} more" if more else "")
         return f"{shared.name}: {which} cannot be read here: {failure.reason}"
     return None

@@ -145,3 +145,12 @@ def test_every_event_has_a_sentence_and_the_fields_for_it() -> None:
     assert len(events) > 50
     bound = {"tree", "workload", "hook"}  # by the logger
     assert not [name for name, given in events if (used := fields_of(name)) is None or not used - bound <= given]
+
+
+def test_no_line_has_an_empty_path_or_reason(capsys: pytest.CaptureFixture[str]) -> None:
+    set_up_logs("text")
+    try:
+        raise TimeoutError
+    except TimeoutError as error:
+        structlog.get_logger().warning("peer_failed", peer="web7", path=b"", reason=str(error))
+    assert "web7 cannot update the root: TimeoutError" in capsys.readouterr().err
