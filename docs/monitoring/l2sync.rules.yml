@@ -37,6 +37,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is not in sync for half an hour"
           remedy: "l2sync status"
+      - alert: L2syncTreeUnshared
+        expr: l2sync_tree_unshared == 1
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.tree }} on {{ $labels.instance }}: no other host has this tree"
+          remedy: "l2sync status"
       - alert: L2syncHeld
         expr: l2sync_tree_held > 0
         for: 5m

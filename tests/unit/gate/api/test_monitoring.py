@@ -28,7 +28,9 @@ from .bench import gate
 STATUS = Status(
     node=NodeInfo(1, "web1", version="0.1.0", since=1_800_000_000),
     peers=(PeerInfo(2, 'web"2\n', "online", rtt_ms=0.5, in_sync=True, owed_bytes=7), PeerInfo(3, "web3", "offline")),
-    trees=(TreeInfo("www", "/srv/www", "in sync", 10, 1000, pending=3, conflicts=2, held=(HeldInfo("web1"),)),),
+    trees=(
+        TreeInfo("www", "/srv/www", "in sync", 10, 1000, pending=3, conflicts=2, held=(HeldInfo("web1"),), hosts=2),
+    ),
     counters={"bytes_out_data": 5, "frames_in_ping": 6, "retransmissions": 4, "replayed": 1, "data_rate": 100},
     attendance=AttendanceInfo(2, 1),
     problems=(ProblemInfo("away", node="web3"), ProblemInfo("held", tree="www")),
