@@ -8,7 +8,6 @@ import time
 from collections.abc import Callable, Mapping
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 import trio
 from msgspec.structs import replace
@@ -70,14 +69,13 @@ from .pause import pause, resume
 from .queue_requests import QueueRequests
 from .quorum_requests import QuorumRequests
 from .reload_state import ReloadState
+from .request_threads import RequestThreads
 from .status_events import MOST_NAMED, Look
 
 _AGAIN_S = 0.25
 _TAKING_UP_S = 60.0
-_LOOKS = 4
+MAX_FILE_READERS = 4
 """The most requests that may read the trees' file systems at the same time. Some file systems may never answer."""
-
-T = TypeVar("T")
 
 
 class ControlService:
@@ -115,7 +113,7 @@ class ControlService:
         self.overlay: OverlayRequests | None = None
         """Answers the gate's requests about the segments of the cluster."""
         self.hook_reports = HookReports(hooks, clock)
-        self._threads = trio.CapacityLimiter(_LOOKS)
+        self._threads = RequestThreads(MAX_FILE_READERS)
 
     def status(self) -> Status:
         """The status of the agent now."""
@@ -245,7 +243,9 @@ class ControlService:
         for name in self.naming.trees(tree):
             paths, tree_executor = node.conflicts(name), self.driver.tree_executors.get(name)
             mounts = None if tree_executor is None else tree_executor.store.mounts
-            copies = await self._look(partial(copies_of, name, roots[name], paths, node.in_conflict(name), mounts))
+            copies = await self._threads.run(
+                partial(copies_of, name, roots[name], paths, node.in_conflict(name), mounts)
+            )
             if len(copies) < len(paths) and tree_executor is not None and tree_executor.store.options.copies_aside:
                 tree_executor.scans.begin(paths)  # no watcher reports that root has removed a file in the copy area
             found += copies
@@ -279,16 +279,12 @@ class ControlService:
             raise Refusal("failed", f"{os.fsdecode(place[1]) or place[0]} has no conflict copies: see l2sync conflicts")
         return done
 
-    async def _look(self, look: Callable[[], T]) -> T:
-        """Run a function in a thread. After a cancellation the thread is abandoned: it may hang in a file system."""
-        return await trio.to_thread.run_sync(look, abandon_on_cancel=True, limiter=self._threads)
-
     async def _changes(self, query: LogQuery) -> ChangesTold:
         if query.tree is not None:
             self.naming.trees(query.tree)
         if (change_log := self.change_log) is None:
             return ChangesTold(())
-        return await self._look(lambda: change_log.read(query.tree, query.since, query.after))
+        return await self._threads.run(lambda: change_log.read(query.tree, query.since, query.after))
 
     async def _subscribe(self, query: SubscribeQuery) -> EventsTold:
         if query.tree:
@@ -370,7 +366,9 @@ class ControlService:
     async def _versions(self, query: VersionsQuery) -> object:
         place = None if query.where is None else self.naming.find(query.where)
         try:
-            return await self._look(partial(kept_versions, self.driver.tree_executors, self.roots, place, query.since))
+            return await self._threads.run(
+                partial(kept_versions, self.driver.tree_executors, self.roots, place, query.since)
+            )
         except OSError as error:
             raise Refusal("failed", str(error)) from None
 
