@@ -25,7 +25,7 @@ from .connections import Connections
 from .listeners import Listeners
 from .local_users import LocalUsers
 from .roles import is_public
-from .settings import HttpSettings
+from .settings import PRIVATE_CA_VERIFY_FLAGS, HttpSettings
 
 _HANDSHAKE_S = 5
 
@@ -89,6 +89,7 @@ async def serve(
         config.certfile, config.keyfile = settings.certificate, settings.key
     if settings.ca:
         config.ca_certs, config.verify_mode = settings.ca, ssl.CERT_REQUIRED
+        config.verify_flags = PRIVATE_CA_VERIFY_FLAGS
     tls = config.create_ssl_context()
     listeners = list(sockets)
     urls = [_url("https" if tls else "http", listener) for listener in listeners]

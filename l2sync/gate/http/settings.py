@@ -23,6 +23,11 @@ _HOW = (
     "set token_file (a token that all your hosts share), or certificate, key and ca (mutual TLS), or name the hosts of "
     "other programs in foreign"
 )
+PRIVATE_CA_VERIFY_FLAGS = ssl.VERIFY_X509_TRUSTED_FIRST
+"""How certificates of `ca` are verified, with any Python.
+
+From 3.13, the default adds VERIFY_X509_STRICT, which refuses a CA from plain `openssl req -x509`: it has no key usage.
+"""
 
 
 class SettingsError(Exception):
@@ -127,6 +132,8 @@ class HttpSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
             if file := getattr(self, key):
                 read_named_file(key, file)
         context = _trusting("ca", self.ca)
+        if self.ca:
+            context.verify_flags = PRIVATE_CA_VERIFY_FLAGS
         if self.certificate:
             _trusting("certificate", self.certificate)  # so that the next error can only be the key's
             try:

@@ -90,6 +90,24 @@ async def test_only_a_host_with_a_certificate_of_the_ca_is_heard(tmp_path: Path)
                 await stranger.post(place, content=BODY)
 
 
+async def test_a_ca_without_key_usage_works_with_the_strict_default_of_python_3_13(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """As a CA from plain `openssl req -x509`, that of `make_certificates` has no key usage."""
+    create = ssl.create_default_context
+
+    def create_strict(*arguments: object, **options: object) -> ssl.SSLContext:
+        context = create(*arguments, **options)
+        context.verify_flags |= ssl.VERIFY_X509_STRICT
+        return context
+
+    monkeypatch.setattr("ssl.create_default_context", create_strict)
+    monkeypatch.setattr("hypercorn.config.create_default_context", create_strict)
+    settings = make_certificates(tmp_path)
+    async with served(settings) as url, new_client(settings.client_tls()) as client:
+        assert (await client.post(f"{url}/_clusterc/web/accept", content=BODY)).status_code == 200
+
+
 async def test_a_certificate_that_the_settings_name_has_its_role_only(tmp_path: Path) -> None:
     """Given a certificate for "host", then it is one of our hosts, unless the settings make it a reader."""
     hosts = make_certificates(tmp_path)
