@@ -77,3 +77,10 @@ def test_nothing_is_installed_past_the_lock_files() -> None:
         for line in re.findall(r".*(?:pip|/python\" -m pip) install\b.*", text):
             assert "--require-hashes" in line or "--no-deps" in line or '"${options[@]}"' in line, (place, line)
     assert "--require-hashes" in texts["tools/prepare"] and "--require-hashes" in texts["README.md"]
+
+
+def test_no_message_advises_an_install_past_the_lock_files() -> None:
+    for source in (ROOT / "l2sync").rglob("*.py"):
+        for line in re.findall(r".*pip install.*", source.read_text()):
+            assert "--require-hashes" in line, (source, line)
+            assert all(hashes for _, hashes in locked(re.search(r"requirements[\w-]*\.lock", line)[0]).values())
