@@ -55,7 +55,7 @@ def _faults(parts: list[str]) -> Iterator[tuple[int, str, str]]:
             yield line, f"is nested more than {MAX_DEPTH} levels deep", "correct its brackets or its key"
         elif first != "#" and not is_unicode(token):
             yield line, "is not UTF-8 text", "save the file as UTF-8"
-        elif not first.isascii():
+        elif not first.isascii() or first in "`;/":
             name = unicodedata.name(first, "character").lower()
             remedy = 'put text in straight quotes ("), and begin comments with #'
             yield line, f"is not TOML: it has U+{ord(first):04X} ({name}) outside quotes", remedy

@@ -126,6 +126,7 @@ def test_devices_fifos_and_huge_files_are_refused_at_once(tmp_path: Path, read: 
         (b'a = "' + b'\\"' * 50_000, "it is not TOML"),
         (b'ignore = [\n"caf\xe9"]', "line 10 is not UTF-8 text; save the file as UTF-8"),
         ("watch = \u201cauto\u201d".encode(), r"line 9 is not TOML: it has U\+201C \(left double quotation mark\)"),
+        (b"; a comment", r"U\+003B \(semicolon\) outside quotes; .* begin comments with #"),
         (b"[cluster]", "move its keys into the first table of that name"),
     ],
     ids=lambda value: ascii(value[:16]),
