@@ -183,10 +183,10 @@ class Client:
 
 def _explain(path: Path, error: OSError) -> str:
     if isinstance(error, PermissionError):
-        return f"{path}: permission denied; be root, or a member of the socket's group"
+        return f"{path}: permission denied; be root, or in the group that control_group names (see l2sync check)"
     if isinstance(error, FileNotFoundError | ConnectionRefusedError):
         return (
-            f"no agent answers at {path}; start one with systemctl start l2sync (or l2sync run), "
-            "or name its socket with --socket"
+            f"no agent answers at {path}; run l2sync check, which names what keeps it from starting, "
+            "then systemctl start l2sync (or l2sync run); or name its socket with --socket"
         )
     return f"{path}: {error.strerror or error}"

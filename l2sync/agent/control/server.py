@@ -102,7 +102,7 @@ class ControlServer:
         """The bytes of all answers that are being sent."""
         self._turn = trio.Lock()
         self.reload: Callable[[], list[str]] = list
-        """Reloads the configuration; returns what is wrong with it."""
+        """Reloads the configuration; returns the lines that say what was not applied. Raises Refusal if nothing was."""
         self._log = structlog.get_logger()
 
     async def serve(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
@@ -328,12 +328,11 @@ class _Conversation:
 
     async def _reload(self) -> Reply:
         """Reload the configuration, and answer when the new settings are in force."""
-        if faults := self._server.reload():
-            return failure("not_reloaded", "\n".join(faults))
+        not_applied = self._server.reload()
         with trio.move_on_after(_START_S):
             if (control_service := await self._server.opened(_START_S)) is not None:
                 await control_service.be_done()
-        return success()
+        return failure("not_reloaded", "\n".join(not_applied)) if not_applied else success()
 
     async def _work(self, query: Query) -> Reply:
         """Answer a request. If the agent's session ends meanwhile, the request is repeated in the next one."""

@@ -55,7 +55,7 @@ def judged(seen: Status, most_away: int) -> Level:
 
 
 def _line(seen: Status) -> str:
-    told = ("unshared", "few", "interface", "quorum", "hook", "hooks", "segments")
+    told = ("unshared", "few", "interface", "quorum", "hook", "hooks", "segments", "reload", "restart")
     few = [problem.text for problem in seen.problems if problem.code in told]
     verdict = seen.verdict or "no verdict, since the agent is an older version"
     return "; ".join([verdict, *(text for text in (*seen.reasons, *few) if text not in verdict)])

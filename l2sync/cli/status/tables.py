@@ -28,6 +28,7 @@ _MOST_FAILING = 10
 _LONG_AWAY = 3600
 """Seconds after which a node that is away may never return."""
 _MOST_AWAY = 3
+_OF_RELOADS = ("reload", "restart")
 _MOST_QUEUES = 3
 _LONG_WAITING = 600
 """Seconds after which somebody should have received a message."""
@@ -115,6 +116,7 @@ def _notes(status: Status) -> list[tuple[str, Text]]:
         more = f"; and {len(neglected) - _MOST_QUEUES} more" if len(neglected) > _MOST_QUEUES else ""
         notes.append(("queues", Text("; ".join(neglected[:_MOST_QUEUES]) + more, "yellow")))
     notes += [("segments", Text(one.text, "yellow")) for one in status.problems if one.code == "segments"]
+    notes += [("configuration", Text(one.text, "yellow")) for one in status.problems if one.code in _OF_RELOADS]
     notes += [("hooks", Text(one.text, "yellow")) for one in status.problems if one.code in ("hook", "hooks")]
     notes += [("segment", Text(suspicion, "yellow")) for suspicion in status.segment.suspects]
     for tree in status.trees:

@@ -111,6 +111,7 @@ function ofHosts(status) {
     } else if (problem.code === "segments") items.push({ tone: "warn", subject: "segments", text: problem.text });
     else if (problem.code === "interface") items.push({ tone: "warn", subject: "interfaces", text: problem.text });
     else if (problem.code === "quorum") items.push({ tone: "warn", subject: "quorum", text: problem.text });
+    else if (["reload", "restart"].includes(problem.code)) items.push({ tone: "warn", subject: "configuration", text: problem.text });
     else if (["hook", "hooks"].includes(problem.code)) items.push({ tone: "warn", subject: "hooks", text: problem.text });
   }
   for (const text of status.segment.suspects) items.push({ tone: "warn", subject: "segment", text });
