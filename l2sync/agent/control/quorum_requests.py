@@ -8,6 +8,7 @@ from shlex import quote
 from l2sync.agent.quorum.client import QuorumClient
 from l2sync.agent.quorum.common_settings import BAN, DROP_KEY, objection
 from l2sync.agent.quorum.member import QuorumError
+from l2sync.base.error_text import reason_of
 from l2sync.cluster import MAX_BANS_BY_ONE
 from l2sync.consensus import QuorumStatus
 from l2sync.consensus.foreign import is_foreign, is_url
@@ -99,7 +100,7 @@ class QuorumRequests:
         try:
             return _lost(member.lost) or member.problem()
         except Exception as error:  # the status of the sync does not depend on the quorum
-            return f"an error in the quorum: {error}"
+            return f"an error in the quorum: {reason_of(error)}"
 
     @property
     def counters(self) -> Mapping[str, int]:

@@ -15,7 +15,8 @@ from msgspec.structs import replace
 from l2sync.agent.host.attendance import Attendance
 from l2sync.agent.runtime.driver import Driver
 from l2sync.agent.runtime.tree_watch import TreeWatch
-from l2sync.base.display_path import display_path
+from l2sync.base.display_path import display_path, named_path
+from l2sync.base.error_text import reason_of
 from l2sync.frames import Verdict
 from l2sync.modtree import ROOT, TreePath
 from l2sync.node import api
@@ -226,7 +227,7 @@ class ControlService:
             try:
                 changes[name] = await self.watches[name].scan(None)
             except Exception as error:
-                raise Refusal("failed", f"{name} cannot be scanned: {error}") from error
+                raise Refusal("failed", f"{name} cannot be scanned: {reason_of(error)}") from error
         return Rescanned(changes)
 
     async def _take_up(self, name: str) -> None:
@@ -329,7 +330,7 @@ class ControlService:
             raise Refusal("failed", answer.detail)
         if left := await executor.worker.run(lambda: executor.not_set_aside):
             first, reason = min(left.items())
-            which = display_path(first) + (f" and {len(left) - 1:,} more" if len(left) > 1 else "")
+            which = named_path(first) + (f" and {len(left) - 1:,} more" if len(left) > 1 else "")
             raise Refusal("failed", f"{tree}: not undone: {which}: {reason}")
         return success(text=answer.detail)
 
