@@ -13,6 +13,7 @@ from .commit.applier import Applier
 from .commit.outcomes import CommitResult
 from .commit.waiting_paths import WaitingPaths
 from .fs.open_directories import Directories
+from .fs.timestamp_granularity import flag_if_racy
 from .fs.tree_root import Beneath, System
 from .history.versions import Versions
 from .ignore.matcher import IgnoreMatcher
@@ -131,11 +132,16 @@ class Batches:
         batch.journaled |= self._index.journal.write(batch.label, _not_noted(targets, batch.journaled))
         interrupted = self.interrupted.journals
         self.waiting.release(beneath, (target.entry.path for target in targets))
+        started = time.time_ns()
         try:
             with self._versions.keeping(beneath) as keeping:
                 rules, note = self._ignore, self._guard.note
                 applier = Applier(beneath, self._index, rules, special, batch, note, keeping, self._freeing)
                 result, records = applier.run(targets)
+            refreshed = applier.refreshed
+            if tick := beneath.long_tick:
+                records = [(entry, flag_if_racy(sig, started, tick)) for entry, sig in records]
+                refreshed = {path: flag_if_racy(sig, started, tick) for path, sig in refreshed.items()}
             if applier.broken_off:
                 interrupted.add(rest := batch.label + _REST)
                 self._index.journal.write(rest, applier.broken_off)
@@ -154,7 +160,7 @@ class Batches:
         self._scans.placed.note(records, applier.known)
         with suppress(Paused):  # the next operation raises it
             self._guard.changed()
-        self._index.set_signatures(applier.refreshed.items())
+        self._index.set_signatures(refreshed.items())
         for entry, _ in records if self._scans.seen else ():
             self._scans.seen.pop(entry.path, None)
         self.spares.note_commit(beneath, records, (file.inode for file in batch.files.values()))
