@@ -33,9 +33,9 @@ from l2sync.node.safety.excluded_peers import excluded
 from l2sync.node.tree.path_failures import entries_told
 from l2sync.node.tree.shared_tree import SharedTree
 
-_MOST_LOCKS = 64
+MAX_LOCKS = 64
 """The most locks that users of this node can hold at a time. Peers limit the locks of each node, too."""
-_MOST_PATHS = 1000
+MAX_LOCK_PATHS = 1000
 _MOST_MADE_SURE = 1000
 """The most paths that are scanned again before a flush fails because of them. One that still differs is enough."""
 
@@ -127,8 +127,8 @@ class Requests(Component):
         shared = self.ctx.trees.get(request.tree)
         if shared is None:
             return f"no tree is named {request.tree!r}"
-        if len(self._locks) >= _MOST_LOCKS or len(request.paths) > _MOST_PATHS:
-            return f"at most {_MOST_LOCKS} locks at a time, of {_MOST_PATHS} paths each"
+        if len(self._locks) >= MAX_LOCKS or len(request.paths) > MAX_LOCK_PATHS:
+            return f"at most {MAX_LOCKS} locks at a time, of {MAX_LOCK_PATHS} paths each"
         try:
             self._locks[request.request] = self.ctx.cluster.lock(shared.name_tag, request.paths, Purpose.USER, now)
         except LocalError as error:

@@ -19,7 +19,7 @@ from .ignore_file import FILE, IgnoreFile, Memory, Obeyed
 from .patterns import MOST_BYTES, read_patterns
 
 _KEY = "ignore_files"
-_MOST_TEXT = 4 << 20
+MAX_TEXT = 4 << 20
 """Bytes that all ignore files of a tree may have together."""
 _MOST_TROUBLES = 100
 _MOST_BAD = 20
@@ -82,9 +82,9 @@ class NestedIgnoreFiles:
         if file.text == before and file.trouble == trouble and place in self._files:
             return False
         self.forget(place)
-        if self._bytes + len(file.text) > _MOST_TEXT:
+        if self._bytes + len(file.text) > MAX_TEXT:
             file.text = before
-            file.trouble = f"all ignore files of this tree together have more than {_MOST_TEXT >> 20} MiB"
+            file.trouble = f"all ignore files of this tree together have more than {MAX_TEXT >> 20} MiB"
         if file.text or (file.trouble is not None and len(self.troubles) < _MOST_TROUBLES):
             self._put(place, file)
         return file.text != before
