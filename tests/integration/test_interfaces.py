@@ -101,6 +101,7 @@ def test_a_port_of_a_bridge_is_named_by_status_and_check_and_their_remedy_works(
         hypervisor.start()
         other.start()
         assert wait(lambda: fault in [one["text"] for one in (hypervisor.status() or {}).get("problems", ())])
+        hypervisor.ask_until(["ALONE: eth0 is a port of the bridge vmbr0"], "status")
         # When the remedy is followed, then the hosts sync
         hypervisor.end()
         hypervisor.config.write_text(hypervisor.config.read_text().replace('"eth0"', '"vmbr0"', 1))
