@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import grp
+import signal
 import subprocess
+import sys
 import tempfile
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -15,6 +17,7 @@ from l2sync.agent.config.errors import Fault
 from l2sync.agent.config.file import load_config
 from l2sync.cli.base.gate_settings import gate_faults, read_gate_settings
 from l2sync.cli.setup.gate_service import gate_service_faults
+from l2sync.testing.agents import wait
 from tests.unit.gate.http.test_server import make_certificates
 
 from .conftest import FakeAgent
@@ -155,3 +158,22 @@ def test_a_file_that_systemd_hides_and_a_missing_group_are_reported(place: Path)
     (place / "l2sync-gate.service.d").mkdir()
     (place / "l2sync-gate.service.d/more.conf").write_text("[Service]\nSupplementaryGroups=no-such-group\n")
     assert service_faults(place)[0].remedy == "create it: groupadd --system no-such-group"
+
+
+@pytest.mark.system
+@pytest.mark.slow
+def test_a_reload_of_the_gate_applies_a_renewed_token(tmp_path: Path, agent: FakeAgent) -> None:
+    (tmp_path / "token").write_text("a" * 32)
+    file = configure(tmp_path, f'listen = ["127.0.0.1:0"]\nbroker = []\ntoken_file = "{tmp_path}/token"')
+    command = [sys.executable, "-m", "l2sync.cli", "gate", "--config", file, "--socket", agent.path]
+    with open(tmp_path / "log", "w") as log, subprocess.Popen(command, stderr=log) as gate:
+        try:
+            assert wait(lambda: "gate_started" in (tmp_path / "log").read_text())
+            (tmp_path / "token").write_text("short")
+            gate.send_signal(signal.SIGHUP)
+            assert wait(lambda: "16 letters" in (tmp_path / "log").read_text())
+            (tmp_path / "token").write_text("b" * 32)
+            gate.send_signal(signal.SIGHUP)
+            assert wait(lambda: (tmp_path / "log").read_text().count("gate_started") == 2)
+        finally:
+            gate.terminate()
