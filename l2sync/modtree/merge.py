@@ -22,6 +22,7 @@ _MOST_AUTHOR = 64
 """The most bytes of a node's name in the name of a conflict copy."""
 _LONGEST_CHARACTER = 4
 _COPY = re.compile(rb"\.conflict-.*-\d{8}-\d{6}-[0-9a-f]{8}", re.DOTALL)
+_COPY_WITHOUT_HASH = re.compile(rb"\.conflict-[^-]*-(\d{8}-\d{6})(?=\.|\Z)")
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
@@ -270,12 +271,18 @@ def in_conflict(entry: Entry) -> bool:
     The restored file has a new dot. But its version includes the copy's dot, and its modification time is the one in
     its name. A file that a user has written has another time.
     """
-    if is_copy(entry):
+    if is_copy(entry) or _is_first_release_copy(entry):
         return True
     told, stamp = name(entry.path).rpartition(_MARK_BYTES)[2], _stamp(entry.mtime_ns).encode()
     return any(
         count == 1 and b"-%s-%s" % (stamp, (b"%016x" % label)[:8]) in told for label, count in entry.version.dots
     )
+
+
+def _is_first_release_copy(entry: Entry) -> bool:
+    """Whether an entry is a conflict copy as 70f57991 named them: with its modification time, but without a hash."""
+    stamps = _COPY_WITHOUT_HASH.findall(name(entry.path))
+    return entry.kind is not Kind.DIR and _stamp(entry.mtime_ns).encode() in stamps
 
 
 def _stamp(mtime_ns: int) -> str:
