@@ -36,6 +36,7 @@ from .joined_segment import join_segment
 from .log.logging import set_up_logs, warn_of_unlisted
 from .node_runtime import NodeRuntime, build
 from .runtime.open_link import open_link
+from .stored_formats import format_faults
 
 LEAVE_S = 3.0
 """The longest time for an orderly goodbye. After that, the agent stops without one."""
@@ -71,6 +72,8 @@ def run_agent(file: Path) -> None:
     tame_collector()
     state_dir = Path(config.node.state_dir)
     with only_agent(state_dir, str(file)), _one_error(), observed(warn_of_unlisted):
+        if faults := [*format_faults(config)]:
+            raise ConfigError(faults)
         claim_state(state_dir, config.node.name, str(file))
         trio.run(agent.run, restrict_keyboard_interrupt_to_checkpoints=True)
 
@@ -79,7 +82,7 @@ def _read(file: Path) -> tuple[Config, dict[int, bytes]]:
     """Read the configuration and its key file. Raises ConfigError if they can't be used."""
     config = load_config(file)
     keys = read_keys(Path(config.cluster.key_file))
-    if faults := [*identity_faults(config)]:
+    if faults := [fault for fault in identity_faults(config) if fault.fatal]:
         raise ConfigError(faults)
     return config, keys
 

@@ -7,7 +7,9 @@ from pathlib import Path
 import msgspec
 import trio
 
-from l2sync.agent.host.replace_file import replace_file
+from l2sync.agent.config.errors import ConfigError
+from l2sync.agent.host.state_file import StateFile, later_format_fault, warn_unreadable
+from l2sync.base.formats import JsonFormat, LaterFormat
 
 
 class HookState(msgspec.Struct, frozen=True):
@@ -17,20 +19,27 @@ class HookState(msgspec.Struct, frozen=True):
     last_run: int = 0
 
 
+FORMAT = JsonFormat("the state of the hooks", dict[str, HookState])
+
+
 class HookStates:
     """The states of all hooks, by name, in one file."""
 
     def __init__(self, path: Path) -> None:
-        """Read the file. If it is damaged, all hooks begin with the oldest event, so that none is lost."""
-        self._path = path
+        """Read the file. If it is damaged, all hooks begin with the oldest event, so that none is lost.
+
+        Raises ConfigError if a later release wrote it.
+        """
+        self._directory, self._file = path.parent, StateFile(path.name, FORMAT, 0o600)
         self._states: dict[str, HookState] = {}
         self._damaged = False
         self._turn = trio.Lock()
         try:
-            self._states = msgspec.json.decode(path.read_bytes(), type=dict[str, HookState])
-        except FileNotFoundError:
-            pass
-        except (OSError, msgspec.DecodeError, UnicodeDecodeError):
+            self._states = self._file.load(self._directory) or {}
+        except LaterFormat as error:
+            raise ConfigError([later_format_fault(path, error)]) from None
+        except (OSError, ValueError) as error:
+            warn_unreadable(path, str(error), "the hooks get all kept events again")
             self._damaged = True
 
     def get(self, name: str) -> HookState | None:
@@ -51,5 +60,4 @@ class HookStates:
 
     async def _write(self) -> None:
         async with self._turn:
-            content = msgspec.json.encode(self._states)
-            await trio.to_thread.run_sync(replace_file, self._path, content, 0o600)
+            await trio.to_thread.run_sync(self._file.save, self._directory, self._states.copy())

@@ -1,7 +1,7 @@
 """The model of a tree: entries, version vectors, digests, and the merge of two trees. It does no I/O."""
 
 from .bounds import MOST_CHUNK, MOST_ENTRY, MOST_SIZE, excess, excess_of_size, excess_of_xattrs, most_chunks
-from .codec import ENTRY, MalformedEntry, fault, pack_entry, unfit, unpack_entry
+from .codec import ENTRY, FORMAT, MalformedEntry, fault, pack_entry, unfit, unpack_entry
 from .compact.block import name_hash
 from .compact.packed import compact, expand
 from .compact.zeros import PIECE, chunk_hash, is_zeros, of_pieces, zeros_hash
@@ -80,6 +80,7 @@ __all__ = [
     "COPY_MARK",
     "ENTRY",
     "FEW",
+    "FORMAT",
     "LEAST_CHUNKS",
     "MAX_DEPTH",
     "MAX_NAME",

@@ -16,7 +16,7 @@ import msgspec
 
 from l2sync.consensus import Ballot, DurableState, Persist, Snapshot
 from l2sync.consensus.messages import Entry
-from l2sync.store import file_identity, is_damage, put_aside
+from l2sync.store import DatabaseFormat, file_identity, is_damage, put_aside
 
 NAME = "quorum.db"
 COUNT_NAME = "quorum.count"
@@ -27,6 +27,8 @@ _SCHEMA = """
 CREATE TABLE IF NOT EXISTS state (name TEXT PRIMARY KEY, body BLOB NOT NULL, checksum BLOB NOT NULL) WITHOUT ROWID;
 CREATE TABLE IF NOT EXISTS entries (sequence INTEGER PRIMARY KEY, body BLOB NOT NULL, checksum BLOB NOT NULL);
 """
+FORMAT = DatabaseFormat("the log of the quorum", (_SCHEMA,), ("state", "entries"))
+"""It also covers the values in the tables, and the file `COUNT_NAME`."""
 _pack = msgspec.msgpack.Encoder().encode
 _ballot = msgspec.msgpack.Decoder(Ballot).decode
 _snapshot = msgspec.msgpack.Decoder(Snapshot).decode
@@ -63,7 +65,7 @@ class LogStore:
     def load(self) -> DurableState | None:
         """Open the log, and read it. Returns None if this host was never asked to be a member of a quorum.
 
-        Raises LogLost after the log was moved aside, and OSError or sqlite3.Error if it can't be read now.
+        Raises LogLost after the log was moved aside, OSError or sqlite3.Error if it can't be read now, and LaterFormat.
         """
         if not self.path.exists():
             if not self._count_path.exists():
@@ -124,10 +126,7 @@ class LogStore:
             created = not self.path.exists()
             if created:
                 os.close(os.open(self.path, os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600))
-            self._db = sqlite3.connect(self.path, isolation_level=None, check_same_thread=False)
-            self._db.execute("PRAGMA journal_mode=WAL")
-            self._db.execute("PRAGMA synchronous=FULL")
-            self._db.executescript(_SCHEMA)
+            self._db = FORMAT.connect(self.path)
             _reserve(self.path.with_name(f"{NAME}-wal"))
             self._identity = file_identity(self.path)
             self._count_file = os.open(self._count_path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)

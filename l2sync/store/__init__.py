@@ -6,6 +6,8 @@ from .history.resolve_conflict import CannotResolve, Settled
 from .history.restore import CannotRestore
 from .ignore.matcher import matcher
 from .index.damage import fails_check, is_damage, put_aside
+from .index.database import INDEX_FORMAT
+from .index.database_format import DatabaseFormat
 from .index.outbox import Batch, Outbox
 from .options import TreeOptions
 from .root.mounts import NotCrossed
@@ -21,10 +23,12 @@ from .watch.debounce import Debouncer
 from .watch.watcher import Naming, Touched, Watcher
 
 __all__ = [
+    "INDEX_FORMAT",
     "Batch",
     "CannotResolve",
     "CannotRestore",
     "CommitResult",
+    "DatabaseFormat",
     "Debouncer",
     "Naming",
     "NotCrossed",

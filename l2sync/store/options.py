@@ -4,7 +4,10 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from l2sync.modtree import TreePath
+
 from .ignore.ignore_file import Obeyed
+from .ignore.patterns import exact_patterns
 
 MS = 1_000_000
 
@@ -15,6 +18,10 @@ class TreeOptions:
 
     ignore: tuple[str, ...] = ()
     """Patterns in the language of `.gitignore`, besides those in the tree's own ``.l2syncignore``."""
+    withheld: tuple[TreePath, ...] = ()
+    """The agent's own files in the tree: they are not scanned, and other hosts' changes of them are refused."""
+    warnings: tuple[str, ...] = ()
+    """What the status says about these options."""
     ignore_file: Obeyed = "root"
     """Which ``.l2syncignore`` files count."""
     devices: bool = False
@@ -41,3 +48,8 @@ class TreeOptions:
     """Whether conflict copies are stored in `.l2sync/conflicts`, and not beside their files."""
     owners_by_name: bool = False
     """Whether entries name their users and groups. Else they have this host's numbers."""
+
+    @property
+    def patterns(self) -> tuple[str, ...]:
+        """All patterns that no file of the tree can cancel."""
+        return self.ignore + exact_patterns(self.withheld)

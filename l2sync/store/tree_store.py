@@ -59,9 +59,9 @@ class TreeStore:
         """All entries that the agent knows of the tree, with the signatures of their files."""
         self.guard = guard
         """Decides whether the tree's root can be trusted now."""
-        self.ignore_rules = IgnoreMatcher(options.ignore, options.ignore_file, index)
+        self.ignore_rules = IgnoreMatcher(options.patterns, options.ignore_file, index)
         """The rules in force: those of the configuration, and those of ignore files in the tree."""
-        self.trust = Privileges(options.privileged, index)
+        self.trust = Privileges(options.privileged, index, options.withheld)
         """Decides which entries of other hosts are refused."""
         self._mounts = Mounts(name, guard.root, index, options.cross_mounts)
         self._versions = Versions(options.keep_versions_ns, options.keep_versions_bytes, options.keep_deleted_ns)
@@ -113,7 +113,8 @@ class TreeStore:
         if options.privileged != self.options.privileged:
             self.trust.configure(options.privileged)
         self.options = options
-        self.ignore_rules.configure(options.ignore, options.ignore_file)
+        self.trust.withheld = options.withheld
+        self.ignore_rules.configure(options.patterns, options.ignore_file)
         self.ignored.changed()
         self._scans.devices = options.devices
         self.open_files.limit_ns = options.close_wait_ns
@@ -321,7 +322,8 @@ class TreeStore:
     @property
     def warnings(self) -> tuple[str, ...]:
         """Warnings about the tree as a whole. Any thread."""
-        return self.notes + self._access.notes + self.ignore_rules.warnings + self._databases.warnings
+        notes = self.notes + self.options.warnings + self._access.notes
+        return notes + self.ignore_rules.warnings + self._databases.warnings
 
     @property
     def room(self) -> tuple[int, int]:

@@ -13,14 +13,18 @@ from random import Random
 import structlog
 import trio
 
+from l2sync.agent.config.errors import ConfigError
 from l2sync.agent.host.coalesced_timers import CoalescedTimers
 from l2sync.agent.host.instance_lock import only_agent
+from l2sync.agent.host.state_file import later_format_fault
 from l2sync.agent.host.systemd import Notifier
 from l2sync.agent.log.logging import set_up_logs
+from l2sync.base.formats import LaterFormat
 from l2sync.consensus import Envelope
 from l2sync.consensus.foreign import is_foreign
 from l2sync.gate.http.server import build_app, open_sockets, serve
 from l2sync.gate.quorum.consensus_routes import UnknownCluster, consensus_routes
+from l2sync.quorum import log_store
 
 from .settings import WitnessSettings, load_witness_settings
 from .voter import NoAnswer, Voter
@@ -34,6 +38,10 @@ def run_witness(file: Path) -> None:
     set_up_logs()
     state_dir = Path(settings.state_dir)
     with only_agent(state_dir, str(file), "state_dir", "witness"):
+        try:
+            log_store.FORMAT.check_version(state_dir / log_store.NAME)
+        except LaterFormat as error:
+            raise ConfigError([later_format_fault(state_dir / log_store.NAME, error)]) from None
         sockets = open_sockets(settings)
         trio.run(Witness(settings).run, sockets, restrict_keyboard_interrupt_to_checkpoints=True)
 

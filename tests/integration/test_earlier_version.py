@@ -26,22 +26,28 @@ HERE = Path(__file__).parent
 ROOT = HERE.parents[1]
 RELEASED = sorted((HERE / "released").glob("*.tar.xz"))
 COMMITS = [path.name.removesuffix(".tar.xz") for path in RELEASED]
+SAME_PROTOCOL = [path for path in RELEASED if path.name != "70f57991.tar.xz"]
+"""The releases that sync with this one."""
 Make = Callable[[int], Cluster]
-
-
-@pytest.fixture(params=RELEASED, ids=COMMITS, scope="module")
-def earlier(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A directory with an earlier version's package, which names its commit, as an installed one does."""
-    code = tmp_path_factory.mktemp("earlier")  # shared, so that its bytecode is compiled once
-    with tarfile.open(request.param) as archive:
-        archive.extractall(code)
-    named = code / "l2sync/__init__.py"
-    named.write_text(re.sub(r'(__version__ = "[^"]*)', rf"\1+g{commit_of(request.param)}", named.read_text()))
-    return code
 
 
 def commit_of(archive: Path) -> str:
     return archive.name.removesuffix(".tar.xz")
+
+
+def unpack(commit: str, code: Path) -> Path:
+    """Fill a directory with an earlier version's package, which names its commit, as an installed one does."""
+    with tarfile.open(HERE / f"released/{commit}.tar.xz") as archive:
+        archive.extractall(code)
+    named = code / "l2sync/__init__.py"
+    named.write_text(re.sub(r'(__version__ = "[^"]*)', rf"\1+g{commit}", named.read_text()))
+    return code
+
+
+@pytest.fixture(params=SAME_PROTOCOL, ids=commit_of, scope="module")
+def earlier(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """An earlier version's package. It is shared, so that its bytecode is compiled once."""
+    return unpack(commit_of(request.param), tmp_path_factory.mktemp("earlier"))
 
 
 def version(agent: Agent) -> str:

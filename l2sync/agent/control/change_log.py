@@ -17,6 +17,8 @@ from pathlib import Path
 import msgspec
 import structlog
 
+from l2sync.agent.host.state_file import warn_unreadable
+from l2sync.base.formats import JsonFormat, LaterFormat
 from l2sync.node.tree.change_history import Pairs, changes
 from l2sync.schema.requests import ChangeRecord, ChangesTold
 
@@ -34,6 +36,8 @@ MOST_TOLD_BYTES = 8 << 20
 _RECORD = 300
 """The bytes that a change takes besides its paths, roughly."""
 
+FORMAT = JsonFormat("the change log", ChangeRecord)
+"""The format of a line. All lines of a file have the same version."""
 _encoder = msgspec.json.Encoder()
 _decoder = msgspec.json.Decoder(ChangeRecord)
 
@@ -69,7 +73,7 @@ class ChangeLog:
     """The change log. `note` is called in the thread of trio's loop, `write` and `read` in any other thread."""
 
     def __init__(self, state_dir: Path, clock: Callable[[], float] = time.time) -> None:
-        self._place = state_dir / FILE_NAME
+        self._former, self._place = files(state_dir)
         self._clock = clock
         self._lock = threading.Lock()
         """Protects the files."""
@@ -84,6 +88,8 @@ class ChangeLog:
         Numbers begin with the time of day, so that they keep rising over a restart.
         """
         self._failed = False
+        self._skipped = dict[Path, int]()
+        """The damaged lines of each file that were logged."""
 
     def note(self, tree: str, pairs: Pairs, here: bool) -> None:
         """Add changes that a tree got at one time. ``here``: whether they were made on this node."""
@@ -139,10 +145,6 @@ class ChangeLog:
         with open(self._place, "ab", opener=lambda path, flags: os.open(path, flags, 0o600)) as file:
             file.write(lines)
 
-    @property
-    def _former(self) -> Path:
-        return self._place.with_suffix(".old.jsonl")
-
     def read(self, tree: str | None, since: float, after: int | None) -> ChangesTold:
         """Return the changes since a time (s since 1970), at most the latest 10,000.
 
@@ -172,10 +174,33 @@ class ChangeLog:
     def _kept(self) -> Iterator[ChangeRecord]:
         """Read the changes in both files, the oldest first."""
         for place in (self._former, self._place):
+            skipped = 0
             with contextlib.suppress(FileNotFoundError), open(place, "rb") as lines:
                 for line in lines:
-                    with contextlib.suppress(msgspec.DecodeError):  # a crash may leave half a line
+                    try:
                         yield _decoder.decode(line)
+                    except ValueError:  # a crash may leave half a line
+                        skipped += 1
+            if skipped > self._skipped.get(place, 0):
+                warn_unreadable(place, f"{skipped:,} of its lines are damaged", "l2sync log lacks these changes")
+            self._skipped[place] = skipped
+
+
+def files(state_dir: Path) -> tuple[Path, Path]:
+    """The two files of the change log, the older first."""
+    place = state_dir / FILE_NAME
+    return place.with_suffix(".old.jsonl"), place
+
+
+def check_version(file: Path) -> None:
+    """Raise LaterFormat if a later release wrote this file of the change log."""
+    try:
+        with open(file, "rb") as lines:
+            FORMAT.decode(lines.readline(PIECE))
+    except LaterFormat:
+        raise
+    except (OSError, ValueError):
+        return  # reported when the log is read
 
 
 def _piece(waiting: _Some) -> bytes:

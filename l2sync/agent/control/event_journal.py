@@ -14,17 +14,18 @@ import sqlite3
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
 import msgspec
 import structlog
 
+from l2sync.agent.host.state_file import warn_unreadable
 from l2sync.base.display_path import display_path
 from l2sync.schema.events import MOST_EVENTS, MOST_PATHS, Event, EventsTold
 from l2sync.schema.wording import count
-from l2sync.store import Batch, Outbox, is_damage, put_aside
+from l2sync.store import Batch, DatabaseFormat, Outbox, is_damage, put_aside
 
 FILE_NAME = "events.db"
 MOST_BYTES = 32 << 20
@@ -49,6 +50,7 @@ CREATE TABLE IF NOT EXISTS event(number INTEGER PRIMARY KEY, at_ms INTEGER NOT N
 CREATE TABLE IF NOT EXISTS position(tree TEXT PRIMARY KEY, identity TEXT NOT NULL, number INTEGER NOT NULL);
 CREATE TABLE IF NOT EXISTS known(name TEXT PRIMARY KEY, value BLOB NOT NULL);
 """
+FORMAT = DatabaseFormat("the journal of events", (_SCHEMA,), ("event", "position", "known"))
 _pack = msgspec.msgpack.Encoder().encode
 _event = msgspec.msgpack.Decoder(Event).decode
 
@@ -332,11 +334,8 @@ class EventJournal:
 
     def _open(self) -> sqlite3.Connection:
         os.close(os.open(self._place, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW, 0o600))
-        db = sqlite3.connect(self._place, isolation_level=None, check_same_thread=False)
+        db = FORMAT.connect(self._place)
         try:
-            db.execute("PRAGMA journal_mode=WAL")
-            db.execute("PRAGMA synchronous=FULL")
-            db.executescript(_SCHEMA)
             # A new journal begins with the time of day, so that its numbers are greater than those of a lost one.
             begun = max(round(self._clock() * 1000), self.last)
             db.execute("INSERT OR IGNORE INTO known VALUES('begun', ?)", (begun,))
@@ -347,12 +346,19 @@ class EventJournal:
             latest = db.execute(
                 "SELECT packed FROM event WHERE kind<>'batch' ORDER BY number DESC LIMIT ?", (_LATEST,)
             ).fetchall()
-            with contextlib.suppress(msgspec.DecodeError):  # a damaged event must not keep others from being written
-                self.latest = tuple(_event(packed) for (packed,) in reversed(latest))
+            self.latest = tuple(self._readable(packed for (packed,) in reversed(latest)))
         except BaseException:
             db.close()
             raise
         return db
+
+    def _readable(self, rows: Iterable[bytes]) -> Iterator[Event]:
+        """Decode events. A damaged one is logged and skipped: it must not keep others from being written."""
+        for packed in rows:
+            try:
+                yield _event(packed)
+            except (ValueError, TypeError) as error:
+                warn_unreadable(self._place, str(error), "one event is skipped")
 
 
 def _enrol(db: sqlite3.Connection, readers: frozenset[str], position: int) -> None:

@@ -14,10 +14,11 @@ import trio
 
 from l2sync.agent.config.file import FeedSection
 from l2sync.agent.host.coalesced_timers import CoalescedTimers
+from l2sync.agent.host.state_file import warn_unreadable
 from l2sync.agent.runtime.tree_executor import TreeExecutor
 from l2sync.schema.events import EventsTold, SubscribeQuery
 
-from .event_journal import EventJournal
+from .event_journal import FILE_NAME, EventJournal
 from .path_names import Refusal
 from .status_events import Key, Look, StatusEvents, Told
 
@@ -201,5 +202,6 @@ def _unpacked(known: bytes | None) -> Told:
     """What was told before the restart. If another version has written it otherwise, all is told again."""
     try:
         return {} if known is None else dict(_KNOWN.decode(known))
-    except msgspec.DecodeError:
+    except msgspec.DecodeError as error:
+        warn_unreadable(FILE_NAME, str(error), "the events of the current status are told again")
         return {}

@@ -6,14 +6,14 @@ import time
 from collections.abc import Callable, Collection, Iterable
 from pathlib import Path
 
-import msgspec
 import structlog
 
+from l2sync.base.formats import JsonFormat
 from l2sync.schema.status import AttendanceInfo, AwayInfo, PeerInfo
 
-from .node_ids import save_json
+from .state_file import StateFile
 
-FILE_NAME = "heard.json"
+HEARD = StateFile("heard.json", JsonFormat("the list of known nodes", dict[str, int]))
 _MOST = 1024
 """The most offline nodes that are remembered. Above that, the newest names go, so invented names replace no node."""
 _FORGOTTEN_S = 30 * 24 * 3600
@@ -37,9 +37,9 @@ class Attendance:
         clock: Callable[[], float] = time.time,
     ) -> None:
         self.expect, self.min_nodes = frozenset(expect), min_nodes
-        self._place = None if state_dir is None else state_dir / FILE_NAME
+        self._state_dir = state_dir
         self._clock = clock
-        self._heard = {} if self._place is None else _load(self._place)
+        self._heard = {} if state_dir is None else _load(state_dir)
         self._here: dict[str, int] = {}
         """The online nodes, and since when each has been online (s since 1970)."""
         self._trees: dict[str, tuple[str, ...]] = {}
@@ -89,14 +89,11 @@ class Attendance:
 
     def save(self) -> None:
         """Save the file for the next start. Raises OSError."""
-        if self._place is not None:
+        if self._state_dir is not None:
             self._saved = frozenset(self._here), self._clock()
-            save_json(self._place, self._heard.copy())
+            HEARD.save(self._state_dir, self._heard.copy())
 
 
-def _load(place: Path) -> dict[str, int]:
+def _load(state_dir: Path) -> dict[str, int]:
     """Read the file; returns nothing if it is missing or damaged, as nodes are recorded again when they come online."""
-    try:
-        return msgspec.json.decode(place.read_bytes(), type=dict[str, int])
-    except (OSError, msgspec.DecodeError):
-        return {}
+    return HEARD.load_or_warn(state_dir, "nodes that are away now are not missed") or {}

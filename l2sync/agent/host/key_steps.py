@@ -8,9 +8,10 @@ from pathlib import Path
 import msgspec
 
 from l2sync.agent.config.errors import ConfigError, Fault
+from l2sync.base.formats import JsonFormat
 from l2sync.frames import key_check
 
-from .node_ids import save_json
+from .state_file import StateFile
 
 NAME = "key-steps.json"
 
@@ -34,6 +35,9 @@ class KeySteps(msgspec.Struct, frozen=True):
         return dict(sorted(left.items(), key=lambda item: check_of(item[1]) != self.use))
 
 
+KEY_STEPS = StateFile(NAME, JsonFormat("the state of the key rotation", KeySteps))
+
+
 def check_of(key: bytes) -> str:
     """Identifies a key, and reveals nothing about it."""
     return key_check(key).hex()
@@ -41,16 +45,13 @@ def check_of(key: bytes) -> str:
 
 def load_steps(state_dir: Path) -> KeySteps:
     """Read the steps. Raises ConfigError if the file can't be read: without it, a dropped key would count again."""
-    place = state_dir / NAME
     try:
-        return msgspec.json.decode(place.read_bytes(), type=KeySteps)
-    except FileNotFoundError:
-        return KeySteps()
-    except (OSError, msgspec.DecodeError) as error:
+        return KEY_STEPS.load(state_dir) or KeySteps()
+    except (OSError, ValueError) as error:
         remedy = "copy the key file from another host, without the old keys; then remove this file"
-        raise ConfigError([Fault(str(place), "node.state_dir", str(error), remedy)]) from error
+        raise ConfigError([Fault(str(state_dir / NAME), "node.state_dir", str(error), remedy)]) from error
 
 
 def save_steps(state_dir: Path, steps: KeySteps) -> None:
     """Save the steps durably. Raises OSError."""
-    save_json(state_dir / NAME, steps)
+    KEY_STEPS.save(state_dir, steps)

@@ -104,6 +104,7 @@ _SAYINGS = {
     "local_undone": "{tree}: undid {count} local changes",
     "index_rolled_back": "{tree}: the index is older than expected: {reason}",
     "index_damaged": "{tree}: the index was damaged, and is replaced: {reason}",
+    "state_unreadable": "{file} cannot be read, so {consequence}: {reason}",
     "index_not_closed": "an index could not be closed: {reason}",
     "index_not_writable": "{tree}: the index cannot be written: {reason}",
     "tree_left_alone": "{tree} is not used: {reason}; {remedy}",

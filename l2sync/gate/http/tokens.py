@@ -13,6 +13,7 @@ import msgspec
 import structlog
 
 from l2sync.agent.text_file import MissingFileError, TextFileError, read_text_file
+from l2sync.base.formats import JsonFormat
 
 RoleName: TypeAlias = Literal["read", "operate", "admin"]
 _PREFIX = "l2sync_"
@@ -27,6 +28,9 @@ class Token(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     since: str
 
 
+FORMAT = JsonFormat("the token file", dict[str, Token])
+
+
 def new_token(role: RoleName, since: str) -> tuple[str, Token]:
     """Make a token. Returns its text, and what the file says of it.
 
@@ -37,9 +41,9 @@ def new_token(role: RoleName, since: str) -> tuple[str, Token]:
 
 
 def read_tokens(file: Path) -> dict[str, Token]:
-    """All tokens, by name; none if there is no file. Raises OSError, and ValueError if it is damaged."""
+    """All tokens, by name; none if there is no file. Raises LaterFormat, OSError, and ValueError if damaged."""
     try:
-        return msgspec.json.decode(read_text_file(file).text, type=dict[str, Token])
+        return FORMAT.decode(read_text_file(file).text.encode())
     except MissingFileError:
         return {}
     except TextFileError as error:
@@ -48,7 +52,7 @@ def read_tokens(file: Path) -> dict[str, Token]:
 
 def write_tokens(tokens: dict[str, Token]) -> bytes:
     """The content of the file."""
-    return msgspec.json.format(msgspec.json.encode(tokens)) + b"\n"
+    return FORMAT.encode(tokens)
 
 
 class TokenFile:

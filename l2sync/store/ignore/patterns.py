@@ -6,6 +6,8 @@ An expression matches a whole path (bytes) from the file's directory on. A linea
 
 from __future__ import annotations
 
+import contextlib
+import os
 import re
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
@@ -89,6 +91,22 @@ def read_patterns(text: bytes) -> tuple[list[Pattern], list[tuple[int, bytes, st
         except BadPattern as error:
             bad.append((number, line, str(error)))
     return found, bad
+
+
+def exceeds_limits(text: bytes) -> bool:
+    """Whether a file has valid patterns that are skipped, because they are too long or too many."""
+    for number, line, _ in read_patterns(text)[1]:
+        with contextlib.suppress(BadPattern):
+            parse(line, number)
+            return True
+    return False
+
+
+def exact_patterns(paths: Iterable[TreePath]) -> tuple[str, ...]:
+    """Lines that match these paths, and let none be deleted with its directory. They may follow any other lines."""
+    escaped = (re.sub(rb"[*?[\\ ]", rb"\\\g<0>", path) for path in paths)
+    lines = tuple(os.fsdecode(b"/" + re.sub(rb"[\r\n]", b"?", path)) for path in escaped)
+    return ("# l2sync: precious", *lines) if lines else ()
 
 
 def parse(line: bytes, number: int = 1) -> Pattern:

@@ -9,7 +9,11 @@ from functools import cache
 from itertools import chain
 from pathlib import Path
 
-_SCHEMA = """
+from .database_format import DatabaseFormat
+
+FIRST_RELEASE = "first_release"
+"""The key in the table ``meta`` that is set if the index was made in format 1, by the release 70f57991."""
+_TO_1 = """
 CREATE TABLE IF NOT EXISTS meta(key TEXT PRIMARY KEY, value TEXT NOT NULL) WITHOUT ROWID;
 CREATE TABLE IF NOT EXISTS entry(id INTEGER PRIMARY KEY, path BLOB NOT NULL UNIQUE, kind INTEGER NOT NULL,
     packed BLOB NOT NULL, signature BLOB NOT NULL);
@@ -19,16 +23,24 @@ CREATE TABLE IF NOT EXISTS link(label BLOB NOT NULL, entry INTEGER NOT NULL, PRI
 CREATE INDEX IF NOT EXISTS inode ON entry(substr(signature, 1, 8)) WHERE kind NOT IN (0, 2);
 CREATE TABLE IF NOT EXISTS journal(batch TEXT NOT NULL, packed BLOB NOT NULL);
 CREATE TABLE IF NOT EXISTS leftover(batch TEXT NOT NULL, packed BLOB NOT NULL);
+"""
+# Format 1 stored no ignore patterns: `IgnoreFile` takes those of the file that was obeyed then.
+_TO_2 = f"""
+INSERT OR IGNORE INTO meta SELECT '{FIRST_RELEASE}', '1' FROM meta
+    WHERE key='replica' AND NOT EXISTS (SELECT 1 FROM sqlite_master WHERE name='blind');
 CREATE TABLE IF NOT EXISTS outbox(number INTEGER PRIMARY KEY, at_ms INTEGER NOT NULL, paths BLOB);
 CREATE TABLE IF NOT EXISTS blind(path BLOB PRIMARY KEY) WITHOUT ROWID;
-CREATE TEMP TABLE wanted_path(path BLOB PRIMARY KEY) WITHOUT ROWID;
 """
+INDEX_FORMAT = DatabaseFormat(
+    "the index", (_TO_1, _TO_2), ("meta", "entry", "chunk", "link", "journal", "leftover", "outbox", "blind")
+)
+"""It also covers the packed entries and the values in ``meta``."""
 _ROWS_OF_REST = 8
 _ROWS_A_STEP = 64
 
 
 class Database:
-    """An SQLite file in WAL mode, used by one thread at a time. Methods raise sqlite3.Error."""
+    """An SQLite file in WAL mode, used by one thread at a time. Methods raise sqlite3.Error; opening, LaterFormat."""
 
     def __init__(self, path: Path) -> None:
         path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
@@ -38,13 +50,11 @@ class Database:
         self._db = self._connect()
 
     def _connect(self) -> sqlite3.Connection:
-        db = sqlite3.connect(self._path, isolation_level=None, check_same_thread=False)
+        db = INDEX_FORMAT.connect(self._path)
         try:
-            db.execute("PRAGMA journal_mode=WAL")
-            db.execute("PRAGMA synchronous=FULL")
             db.execute("PRAGMA temp_store=MEMORY")
             db.execute("PRAGMA cache_size=-8192")
-            db.executescript(_SCHEMA)
+            db.execute("CREATE TEMP TABLE wanted_path(path BLOB PRIMARY KEY) WITHOUT ROWID")
         except BaseException:
             db.close()
             raise

@@ -9,7 +9,20 @@ from typing import Any, NamedTuple
 
 from blake3 import blake3
 
-from l2sync.modtree import Entry, Kind, TreePath, compact, expand, fault, looks_new, pack_entry, tree_path, unpack_entry
+from l2sync.base.formats import LaterFormat
+from l2sync.modtree import (
+    FORMAT,
+    Entry,
+    Kind,
+    TreePath,
+    compact,
+    expand,
+    fault,
+    looks_new,
+    pack_entry,
+    tree_path,
+    unpack_entry,
+)
 from l2sync.store.owners.owner_map import OwnerMap
 
 from .database import Database
@@ -363,12 +376,13 @@ class Index(Database):
         """Delete the rows that can't be read, durably. Returns their number. Their paths are then scanned again.
 
         If there are more than a few, the whole index is damaged, and nothing is deleted: without tombstones, files that
-        were deleted elsewhere would come back.
+        were deleted elsewhere would come back. Raises LaterFormat if they are a later release's entries.
         """
         total = self._db.execute("SELECT count(*) FROM entry").fetchone()[0]
         entries = self._db.execute("SELECT id, path, packed FROM entry")
         bad = [(number,) for number, path, packed in entries if not _reads(packed, path)]
         if len(bad) > max(1, total // _BAD_OF) or len(bad) == total:
+            self._check_entry_format(len(bad))
             bad = []
         noted = [
             (table, number)
@@ -382,6 +396,13 @@ class Index(Database):
             for table, number in noted:
                 self._db.execute(f"DELETE FROM {table} WHERE rowid=?", (number,))
         return len(bad) + len(noted)
+
+    def _check_entry_format(self, unreadable: int) -> None:
+        """Raise LaterFormat if most unreadable entries have the next format: damage isn't so regular."""
+        query = "SELECT count(*) FROM entry WHERE substr(packed, 1, 1)=?"
+        later = self._db.execute(query, (bytes([FORMAT + 1]),)).fetchone()[0]
+        if later and 2 * later > unreadable:
+            raise LaterFormat("an entry of the index", FORMAT + 1, FORMAT)
 
     def set_signatures(self, signatures: Iterable[tuple[TreePath, bytes]]) -> None:
         """Store new signatures of files whose entries are still right. Need not be durable."""

@@ -13,6 +13,7 @@ from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.index.index import Index
 
 _OTHERS_WRITE = 0o022
+_OWN_FILE = "it is one of l2sync's own files on this host (allow_identity = true syncs these too)"
 _META = "unprivileged"
 _OPENED = (
     "on another host, users other than root own this tree's root or may write to it: do the same here by hand "
@@ -39,8 +40,10 @@ class Privileges:
     another host could make it privileged by changing the root.
     """
 
-    def __init__(self, option: bool | None, index: Index) -> None:
+    def __init__(self, option: bool | None, index: Index, withheld: tuple[TreePath, ...] = ()) -> None:
         self._index = index
+        self.withheld = withheld
+        """The agent's own files in the tree, which no other host may change."""
         self.configure(option)
 
     def configure(self, option: bool | None) -> None:
@@ -65,10 +68,13 @@ class Privileges:
 
     def refused(self, entries: Iterable[Entry], beneath: Beneath) -> dict[TreePath, str]:
         """The entries of other hosts that are refused here, with the reason. Raises OSError."""
+        found = dict[TreePath, str]()
+        if self.withheld:
+            entries = list(entries)
+            found = {one.path: _OWN_FILE for one in entries if one.path in self.withheld}
         # In a privileged tree, few entries have to be checked at all.
         entries = [one for one in entries if not self._decided or not one.path or one.mode & stat.S_ISGID]
         rows = self._index.rows(entry.path for entry in entries) if entries else {}
-        found = dict[TreePath, str]()
         for entry in entries:
             row = rows.get(entry.path)
             if (why := self._why(entry, row.entry() if row is not None else None, beneath)) is not None:

@@ -10,6 +10,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
+from l2sync.base.formats import LaterFormat
 from l2sync.base.pause_text import pause_text
 from l2sync.modtree import PRIVATE
 from l2sync.store.fs.openat import Swapped
@@ -23,6 +24,10 @@ from .root_identity import RootId, identity_at
 
 _MARK = re.compile(rb"(within )?[0-9a-f]{32}( \d+)?")
 """Also matches the marker of a file system that was mounted within a tree."""
+_FORMAT = 1
+"""The version of the private directory's layout: markers, kept versions, conflict copies and staged files."""
+_LATER_MARK = re.compile(rb"[0-9a-f]{32} \d+ ([2-9]|[1-9]\d{1,2})(?: .*)?", re.DOTALL)
+"""From version 2 on, the marker's third field is the version."""
 _WRITTEN = b"written"
 _PROBE = b"probe"
 GENERATION_S = 60.0
@@ -400,6 +405,8 @@ def _read_marker(beneath: Beneath) -> tuple[bytes | None, int]:
     except OSError as error:
         raise Paused(f"the tree's marker cannot be read: {error.strerror}") from error
     if found is None or not _MARK.fullmatch(found):
+        if later := _LATER_MARK.fullmatch(found or b""):
+            raise Paused(str(LaterFormat(f"the directory {PRIVATE.decode()}", int(later[1]), _FORMAT)))
         return None, 0
     mark, _, generation = found.partition(b" ")
     return mark, int(generation) if generation.isdigit() else 0

@@ -48,7 +48,7 @@ def glance(root: Path, index: Path, options: TreeOptions, author: str | None = N
         beneath, own = Beneath(root), open_index(copy, options.owners_by_name, author)
         try:
             beneath.home.only_look(os.open(place, DIRECTORY))
-            ignore = IgnoreMatcher(options.ignore, options.ignore_file, own)
+            ignore = IgnoreMatcher(options.patterns, options.ignore_file, own)
             ignore.refresh(beneath)
             found = Scanner(beneath, own, ignore, ScanOptions(options.devices, at_once=True)).whole()
             known = {entry.path: entry for entry in (unpack_entry(packed)[0] for packed in own.packed())}

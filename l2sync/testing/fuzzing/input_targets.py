@@ -23,6 +23,7 @@ from l2sync.agent.control.server import ControlServer
 from l2sync.agent.control.service import ControlService
 from l2sync.agent.node_runtime import open_tree
 from l2sync.agent.runtime.driver import Driver
+from l2sync.base.formats import LaterFormat
 from l2sync.frames import KEY_SIZE, LocalError, format_key, load_keys
 from l2sync.modtree import TreePath, to_entry
 from l2sync.node import api
@@ -239,8 +240,11 @@ def index(data: bytes) -> None:
     try:
         (state / "trees").mkdir()
         (state / "trees" / "t.db").write_bytes(damaged)
-        with structlog.testing.capture_logs():
-            store, setup = open_tree(_section(base / "tree"), state, "web0")
+        try:
+            with structlog.testing.capture_logs():
+                store, setup = open_tree(_section(base / "tree"), state, "web0")
+        except LaterFormat:  # the damage has hit the version
+            return
         try:
             reason = store.health()
             assert reason is None or isinstance(reason, str)
