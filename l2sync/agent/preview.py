@@ -19,7 +19,8 @@ from l2sync.node.queries.survey_client import CannotSurvey
 from l2sync.store import glance, index_place
 
 from .config.file import Config, TreeSection
-from .config.tree_settings import shared_options, tree_options
+from .config.host_identity import options_on_host
+from .config.tree_settings import shared_options
 from .control.client import Client, NoAgent
 from .survey import visit
 
@@ -93,7 +94,7 @@ def preview(config: Config, tree: TreeSection) -> Preview:
         index = index_place(Path(config.node.state_dir), tree.name)
         if not index.exists():
             index = index_place(Path(config.node.state_dir), tree.name, tree.owners == "name")
-        here = glance(Path(tree.path), index, tree_options(tree), config.node.name)
+        here = glance(Path(tree.path), index, options_on_host(config, tree), config.node.name)
     except CannotSurvey as error:
         raise CannotPreview(str(error)) from None
     except (OSError, sqlite3.Error) as error:

@@ -1,18 +1,25 @@
-"""Refuses trees with files of the host's identity: all hosts would get the same name, users and keys."""
+"""Refuses trees with files of the host's identity: all hosts would get the same name, users and keys.
+
+70f57991 synced such trees. One of those runs on with a warning, but without the agent's own files.
+"""
 
 from __future__ import annotations
 
 import glob
 import os
 from collections.abc import Iterable, Iterator
+from dataclasses import replace
 from pathlib import Path
 
 from l2sync.modtree import TreePath
+from l2sync.store import TreeOptions, index_place
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.ignore.matcher import IgnoreMatcher
+from l2sync.store.root.first_release import synced_by_first_release
 
 from .errors import Fault
 from .file import Config, TreeSection
+from .tree_settings import tree_options
 
 OF_A_HOST = (
     "/etc/machine-id",
@@ -25,16 +32,18 @@ OF_A_HOST = (
     "/etc/ssh/ssh_host_*_key",
 )
 _NAMED = 4
+_DECIDE = "add these files to ignore, or sync them all: allow_identity = true"
 
 
 def identity_faults(config: Config) -> Iterator[Fault]:
     """The trees that would copy this host's identity to the others, or theirs to this one."""
-    own = [config.file, config.cluster.key_file, config.node.state_dir]
     for number, tree in enumerate(config.trees, 1):
-        if tree.allow_identity or not (found := _kept_in_sync(tree, own)):
+        if not (found := _identity_files(config, tree)):
             continue
-        more = f" and {len(found) - _NAMED} more" if len(found) > _NAMED else ""
-        reason = f"it contains files of this host's identity: {', '.join(found[:_NAMED])}{more}"
+        if _is_inherited(config, tree):
+            yield Fault(config.file, f"tree[{number}].path", _warning(config, found), _DECIDE, fatal=False)
+            continue
+        reason = f"it contains files of this host's identity: {_listed(found)}"
         remedy = (
             "set a directory that all hosts share (such as /etc/nginx, not /etc), add these files to ignore, "
             "or allow it: allow_identity = true (l2sync init --allow-identity)"
@@ -42,10 +51,44 @@ def identity_faults(config: Config) -> Iterator[Fault]:
         yield Fault(config.file, f"tree[{number}].path", reason, remedy)
 
 
-def _kept_in_sync(tree: TreeSection, own: list[str]) -> list[str]:
-    """The identity files and the agent's ``own`` files that are in the tree, and are not ignored."""
+def options_on_host(config: Config, tree: TreeSection) -> TreeOptions:
+    """The settings for a tree's store, with the agent's own files withheld if the tree would sync them."""
+    options = tree_options(tree)
+    if not (found := _identity_files(config, tree)) or not _is_inherited(config, tree):
+        return options
+    root = os.path.realpath(tree.path)
+    own = tuple(TreePath(os.fsencode(os.path.relpath(_place(path), root))) for path in found if path in _own(config))
+    return replace(options, withheld=own, warnings=(f"{_warning(config, found)}; {_DECIDE}",))
+
+
+def _own(config: Config) -> list[str]:
+    return [config.file, config.cluster.key_file, config.node.state_dir]
+
+
+def _identity_files(config: Config, tree: TreeSection) -> list[str]:
+    """The identity files and the agent's own files that are in the tree, and are neither ignored nor allowed."""
+    if tree.allow_identity:
+        return []
     there = [path for pattern in OF_A_HOST for path in sorted(glob.glob(pattern))]
-    return synced(tree, there + own)
+    return synced(tree, there + _own(config))
+
+
+def _is_inherited(config: Config, tree: TreeSection) -> bool:
+    indexes = (index_place(Path(config.node.state_dir), tree.name, by_name) for by_name in (False, True))
+    return any(synced_by_first_release(Path(tree.path), index) for index in indexes)
+
+
+def _warning(config: Config, found: list[str]) -> str:
+    own = [path for path in found if path in _own(config)]
+    of_host = [path for path in found if path not in own]
+    parts = [f"l2sync's own files, which are no longer synced: {_listed(own)}"] if own else []
+    parts += [f"files of this host's identity, which are still synced: {_listed(of_host)}"] if of_host else []
+    return f"it contains {'; and '.join(parts)}"
+
+
+def _listed(paths: list[str]) -> str:
+    more = f" and {len(paths) - _NAMED} more" if len(paths) > _NAMED else ""
+    return ", ".join(paths[:_NAMED]) + more
 
 
 def synced(tree: TreeSection, paths: Iterable[str]) -> list[str]:

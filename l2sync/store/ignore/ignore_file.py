@@ -2,6 +2,7 @@
 
 The last text that counted is stored in the index. It stays in force, also after a restart, until a valid file says
 otherwise or the configuration changes. Else somebody who damages the file could have ignored files sent to all nodes.
+For the same reason, the file that 70f57991 obeyed, whoever owns it, is the first such text of an index that it made.
 """
 
 from __future__ import annotations
@@ -14,7 +15,11 @@ from typing import Literal, Protocol
 
 from l2sync.base.text import to_utf8
 from l2sync.store.fs.chunker import READ
+from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.openat import open_beneath
+from l2sync.store.index.database import FIRST_RELEASE
+
+from .patterns import exceeds_limits
 
 FILE = b".l2syncignore"
 """Name of the ignore file.
@@ -26,6 +31,10 @@ LONGEST = 1 << 18
 Obeyed = Literal["root", "any", "none"]
 """Which files count: those that only root or the agent's user may write to; all; none."""
 _KEY = "ignore_file"
+_FIRST_RELEASE_LONGEST = 1 << 20
+"""The bytes of the file that 70f57991 read."""
+_HOLD_ALL = b"# too many patterns\n*\n"
+"""Stands for patterns of 70f57991 that are beyond the limits now: any file may be one that they named."""
 
 
 class Memory(Protocol):
@@ -54,12 +63,18 @@ class IgnoreFile:
     def refresh(self, directory: int) -> bool:
         """Read the file again from its open directory. Returns whether other patterns are in force than before.
 
-        Raises what the memory raises.
+        Raises what the memory raises, and OSError if the file of 70f57991 can't be read now.
         """
+        if self._fresh and self._memory is not None and self._memory.meta(FIRST_RELEASE):
+            self._inherit(directory, self._memory)
         try:
             text = b"" if self._obeyed == "none" else self._read(directory)
+            if self.text == _HOLD_ALL and exceeds_limits(text):
+                raise NotObeyed("its patterns are too many or too long (shorten it)")
         except NotObeyed as error:
             kept = "its last valid patterns stay in force" if self.text else "it has no patterns in force"
+            if self.text == _HOLD_ALL:
+                kept = "no change is sent until it is valid and within the limits"
             self.trouble = f"it is not used, and {kept}: {error}"
             return False
         self.trouble = None
@@ -70,6 +85,24 @@ class IgnoreFile:
         first, self._fresh = self._fresh, False
         self.text = text
         return not first
+
+    def _inherit(self, directory: int, memory: Memory) -> None:
+        """Store the patterns that 70f57991 obeyed as the last valid ones, unless some are stored."""
+        if memory.meta(_KEY) is not None:
+            return
+        text = b""
+        try:
+            with opened(open_beneath(directory, FILE, READ)) as fd:
+                if stat.S_ISREG(os.fstat(fd).st_mode):
+                    text = os.read(fd, _FIRST_RELEASE_LONGEST)
+        except OSError as error:
+            if error.errno not in (errno.ENOENT, errno.ELOOP, errno.ENXIO):
+                raise  # the file may have patterns, so the tree must not be scanned without them
+        # Without comments: a mark in a user's file must not let root delete anything.
+        text = b"".join(line + b"\n" for line in text.splitlines() if line.strip() and not line.startswith(b"#"))
+        text = _HOLD_ALL if exceeds_limits(text) else text
+        memory.set_meta(_KEY, base64.b64encode(text).decode())
+        self.text = text
 
     def _read(self, directory: int) -> bytes:
         try:
