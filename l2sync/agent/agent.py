@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import grp
 import random
 import secrets
 import signal
@@ -23,10 +22,13 @@ from .config.errors import ConfigError, Fault
 from .config.file import Config, load_config
 from .config.host_identity import identity_faults
 from .config_reload import goes_on, take_up
+from .control.path_names import Refusal
+from .control.reload_state import ReloadState
 from .control.server import ControlServer
 from .host.capabilities import warn_without_leases
 from .host.clocks import Clocks
 from .host.coalesced_timers import CoalescedTimers
+from .host.control_group import control_group_id
 from .host.instance_lock import only_agent
 from .host.key_file import read_keys
 from .host.machine_identity import claim_state
@@ -50,6 +52,8 @@ LONG_S = 600.0
 """If a session lasted longer than this, its error doesn't count as a repetition of the one before."""
 REFUSED_S = 15.0
 """The wait after the cluster has refused this node, before it tries to join again."""
+_RESTART_KEYS = ("state_dir", "control_socket", "control_group")
+"""The settings of [node] that a reload can't change."""
 
 
 class Next(Enum):
@@ -99,9 +103,10 @@ class Agent:
         self.config = config
         self.keys = keys
         self.notifier = Notifier()
-        self.control = ControlServer(Path(config.node.control_socket), _group(config))
+        self.control = ControlServer(Path(config.node.control_socket), control_group_id(config))
         self.control.reload = self._reload
         self.coalesced_timers = CoalescedTimers()
+        self._reloads = ReloadState()
         self._log = structlog.get_logger()
         self._running: NodeRuntime | None = None
         self._waits_for = "starting"
@@ -187,6 +192,7 @@ class Agent:
             try:
                 join_segment(running, config, gate, self.control.group)
                 self._running, self._lived = running, True
+                running.control_service.reloads = self._reloads
                 running.control_service.agent_status.sessions_failed = self.sessions_failed
                 # The configuration may have been reloaded while the indexes were read. If this node can take the new
                 # settings, it gets them now. If not, its scope was cancelled, and it ends at the next checkpoint.
@@ -292,6 +298,8 @@ class Agent:
             if number == signal.SIGHUP:
                 try:
                     self._reload()
+                except Refusal:
+                    pass  # it is in the log and in the status
                 except Exception as error:
                     self._log.error("not_reloaded", fault="an error in the agent", exc_info=error)
                 continue
@@ -305,7 +313,7 @@ class Agent:
         self._scope.cancel()
 
     def _reload(self) -> list[str]:
-        """Reload the configuration and the keys; returns what is wrong with them. Then nothing is changed."""
+        """Reload the configuration and the keys; returns what was not applied. Raises Refusal if nothing was."""
         faults: list[str] = []
         self.notifier.reloading()
         try:
@@ -321,7 +329,10 @@ class Agent:
         # Without a service that answers, `_serve` reports readiness later.
         if self.control.control_service is not None or not self.control.soon:
             self.notifier.ready()
-        return faults
+        self._reloads.faults = tuple(faults)
+        if faults:
+            raise Refusal("not_reloaded", "\n".join([*faults, "nothing was applied"]))
+        return [self._reloads.restart_text(), "all other settings are in force"] if self._reloads.restart_keys else []
 
     def _objections(self, keys: dict[int, bytes]) -> list[str]:
         """The reasons why a reload refuses these keys: an online node would be cut off. A restart accepts them."""
@@ -331,15 +342,15 @@ class Agent:
 
     def _take_up(self, config: Config, keys: dict[int, bytes]) -> None:
         old = self.config
-        for key in ("state_dir", "control_socket", "control_group"):
-            if getattr(config.node, key) != getattr(old.node, key):
-                self._log.warning("not_reloaded", fault=f"node.{key} changes with a restart only")
+        fixed = {key: getattr(old.node, key) for key in _RESTART_KEYS}
+        self._reloads.restart_keys = tuple(f"node.{key}" for key in fixed if getattr(config.node, key) != fixed[key])
         set_up_logs(config.log.format, config.log.level)
         renewed = list(keys.items()) != list(self.keys.items())
-        fixed = {key: getattr(old.node, key) for key in ("state_dir", "control_socket", "control_group")}
         self.config, self.keys = replace(config, node=replace(config.node, **fixed)), keys
         anew = not goes_on(old, self.config)
         self._log.info("reloaded", begins_anew=anew, keys=list(keys) if renewed else None)
+        if self._reloads.restart_keys:
+            self._log.warning("restart_needed", reason=self._reloads.restart_text())
         if anew:
             if self._running is not None:
                 self._running.enrol(self.config)  # its last commits have to reach new hooks and feeds
@@ -356,16 +367,6 @@ async def _until_cancelled(stopping: trio.Event) -> None:
         await trio.sleep_forever()
     finally:
         stopping.set()
-
-
-def _group(config: Config) -> int | None:
-    if not config.node.control_group:
-        return None
-    try:
-        return grp.getgrnam(config.node.control_group).gr_gid
-    except KeyError:
-        reason = f'there is no group "{config.node.control_group}"'
-        raise ConfigError([Fault(config.file, "node.control_group", reason, "name a group of this host")]) from None
 
 
 @contextmanager

@@ -29,6 +29,7 @@ _SAYINGS = {
     "not_set_aside": "{tree}: {path} cannot be moved aside: {reason}",
     "waiting_for_link": "waiting for the interface: {reason}",
     "not_reloaded": "the configuration could not be reloaded: {fault}",
+    "restart_needed": "{reason}",
     "reloaded": "the configuration has been reloaded",
     "cluster_warning": "{reason}",
     "ban": "{reason}",
