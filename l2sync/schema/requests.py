@@ -261,10 +261,14 @@ class ChangeRecord(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class ChangesTold(msgspec.Struct, frozen=True):
-    """Changes, oldest first, and the number of the last one, for the next request."""
+    """Changes, oldest first, and the number of the last one, for the next request.
+
+    ``omitted``: how many earlier changes match, but did not fit into the reply.
+    """
 
     changes: tuple[ChangeRecord, ...]
     last: int = 0
+    omitted: int = 0
 
 
 class ConflictCopy(msgspec.Struct, frozen=True):

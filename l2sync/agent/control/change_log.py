@@ -31,7 +31,7 @@ MOST_RECENT = 1 << 20
 """The most bytes of recent changes in memory, from which `l2sync log --follow` is answered."""
 PIECE = 1 << 20
 """The bytes that are written at a time."""
-_MOST_TOLD = 10_000
+MAX_IN_REPLY = 10_000
 MOST_TOLD_BYTES = 8 << 20
 _RECORD = 300
 """The bytes that a change takes besides its paths, roughly."""
@@ -150,18 +150,20 @@ class ChangeLog:
 
         ``tree``: only those of one tree. ``after``: only those with a higher number.
         """
-        told = _Some()
+        told, omitted = _Some(), 0
         with self._guard:
             last = self._number
             recent = self._recent.records.copy() if after is not None and after >= self._floor else None
 
         def tell(found: Iterable[ChangeRecord]) -> None:
+            nonlocal omitted
             for one in found:
                 if one.at_ms < since * 1000 or tree not in (None, one.tree) or not (after or 0) < one.number <= last:
                     continue
                 told.add(one)
-                while len(told.records) > _MOST_TOLD or told.bytes > MOST_TOLD_BYTES:
+                while len(told.records) > MAX_IN_REPLY or told.bytes > MOST_TOLD_BYTES:
                     told.take()
+                    omitted += 1
 
         if recent is not None:
             tell(recent)
@@ -169,7 +171,7 @@ class ChangeLog:
             self.write()
             with self._lock:
                 tell(self._kept())
-        return ChangesTold(tuple(told.records), last)
+        return ChangesTold(tuple(told.records), last, omitted)
 
     def _kept(self) -> Iterator[ChangeRecord]:
         """Read the changes in both files, the oldest first."""

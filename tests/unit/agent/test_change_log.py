@@ -104,3 +104,11 @@ def test_half_a_line_is_passed_over(tmp_path: Path) -> None:
     with open(tmp_path / change_log.FILE_NAME, "ab") as file:
         file.write(b'{"number":1,"at')
     assert names(kept) == ["a"]
+
+
+def test_a_reply_counts_the_changes_that_do_not_fit(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(change_log, "MAX_IN_REPLY", 2)
+    kept = ChangeLog(tmp_path, Clock())
+    kept.note("www", added(*"abcde"), here=True)
+    assert (names(kept), kept.read(None, 0, None).omitted) == (["d", "e"], 3)
+    assert kept.read("etc", 0, None).omitted == 0
