@@ -33,8 +33,8 @@ Obeyed = Literal["root", "any", "none"]
 _KEY = "ignore_file"
 _FIRST_RELEASE_LONGEST = 1 << 20
 """The bytes of the file that 70f57991 read."""
-_HOLD_ALL = b"# too many patterns\n*\n"
-"""Stands for patterns of 70f57991 that are beyond the limits now: any file may be one that they named."""
+_HOLD_ALL = b"# unknown patterns\n*\n"
+"""Stands for stored patterns that are damaged, or are of 70f57991 and beyond the limits: they may name any file."""
 
 
 class Memory(Protocol):
@@ -151,6 +151,6 @@ def _writable_by_others(status: os.stat_result) -> str | None:
 
 def _unpacked(remembered: str) -> bytes:
     try:
-        return base64.b64decode(remembered)
+        return base64.b64decode(remembered, validate=True)
     except ValueError:  # this value is damaged in the index
-        return b""
+        return _HOLD_ALL

@@ -12,7 +12,7 @@ import contextlib
 import json
 import os
 
-from l2sync.modtree import TreePath, ancestors
+from l2sync.modtree import ROOT, TreePath, ancestors
 from l2sync.store.fs.openat import open_beneath
 
 from .ignore_file import FILE, IgnoreFile, Memory, Obeyed
@@ -49,7 +49,11 @@ class NestedIgnoreFiles:
         """By directory, the faulty lines: number, line, reason."""
         self._beyond: set[TreePath] = set()
         self._unsaved = False
-        for place, text in _unpacked(memory.meta(_KEY) or "{}" if memory is not None else "{}").items():
+        stored = _unpacked(memory.meta(_KEY) or "{}" if memory is not None else "{}")
+        if stored is None:
+            self.troubles[ROOT] = "the stored patterns of the files below it were damaged, so these are read again"
+            self._unsaved = True
+        for place, text in (stored or {}).items():
             if obeyed != "none":
                 file = IgnoreFile(obeyed)
                 file.text = text
@@ -159,8 +163,8 @@ def _text(raw: bytes) -> str:
     return base64.b64encode(raw).decode()
 
 
-def _unpacked(remembered: str) -> dict[TreePath, bytes]:
+def _unpacked(remembered: str) -> dict[TreePath, bytes] | None:
     with contextlib.suppress(ValueError, AttributeError, TypeError):  # this value is damaged in the index
         known = json.loads(remembered)
         return {TreePath(base64.b64decode(place)): base64.b64decode(text) for place, text in known.items()}
-    return {}
+    return None

@@ -72,3 +72,18 @@ def test_a_withheld_path_is_no_pattern(replica: Make, name: str) -> None:
     assert not a.store.ignore_rules.expendable(TreePath(name.encode()), False)
     a.store.take_up(TreeOptions())
     assert name.encode() in seen(a)
+
+
+def test_stored_patterns_that_are_damaged_are_not_taken_as_none(replica: Make) -> None:
+    a = replica("a")
+    a_secret_and_others(a)
+    put(a, "secret\n", mode=ANYBODYS)
+    for key in ("ignore_file", "ignore_files"):
+        a.store.index.set_meta(key, "{?")
+    a.reopen()
+    assert seen(a) == set()
+    assert "no change is sent" in a.store.warnings[0] and "were damaged" in a.store.warnings[1]
+    put(a, "secret\n")
+    assert seen(a) == {b"plain", b"x.swp"}
+    a.reopen()
+    assert not a.store.warnings
