@@ -9,7 +9,8 @@ from msgspec.structs import replace
 from l2sync.base.rates import parse_rate
 
 from .config.file import ClusterSection, Config, TreeSection
-from .config.tree_settings import limits, tree_options
+from .config.host_identity import options_on_host
+from .config.tree_settings import limits
 
 if TYPE_CHECKING:
     from .node_runtime import NodeRuntime
@@ -30,7 +31,7 @@ _OF_TREES = (
     "keep_versions_size",
 )
 _OF_THE_CLUSTER = ("max_rate", "key_file", "expect", "min_nodes")
-_SEEN = ("ignore", "ignore_file", "devices", "privileged")
+_SEEN = ("ignore", "ignore_file", "devices", "privileged", "allow_identity")
 """Settings that change what a scan finds. After a change of one, the whole tree is scanned."""
 
 
@@ -54,11 +55,11 @@ def take_up(running: NodeRuntime, old: Config, new: Config) -> None:
     running.enrol(new)
     running.control_service.hook_reports.configure(len(new.hooks))
     for before, tree in zip(old.trees, new.trees, strict=True):
-        if tree == before:
+        if tree == before and new.cluster.key_file == old.cluster.key_file:
             continue
         running.node.trees[tree.name].change_limits(**limits(tree))
         watch, tree_executor = running.watches[tree.name], running.driver.tree_executors[tree.name]
         watch.rescan_s = tree.rescan_s
-        options = tree_options(tree)
+        options = options_on_host(new, tree)
         watch.pending.settler.change(options.settle_ns, options.settle_most_ns)
         tree_executor.take_up(options, look=any(getattr(tree, key) != getattr(before, key) for key in _SEEN))

@@ -16,6 +16,7 @@ from l2sync.agent.config.writers import who_renames_in
 from l2sync.agent.host.capabilities import CAP_CHOWN, CAP_LEASE, WITHOUT_LEASES, effective_capabilities
 from l2sync.agent.host.key_file import read_keys
 from l2sync.agent.host.machine_identity import machine_fault
+from l2sync.agent.stored_formats import format_faults
 from l2sync.link.ethernet.interfaces import (
     OVS_DATAPATH,
     Interface,
@@ -56,6 +57,7 @@ def host_faults(config: Config) -> list[Fault]:
     for number, tree in enumerate(config.trees, 1):
         found += _tree_faults(config, f"tree[{number}].path", tree)
     found += identity_faults(config)
+    found += format_faults(config)
     found += _watch_faults()
     found += _data_path_faults()
     found += unit_faults(config)

@@ -95,7 +95,7 @@ def _judged(text: str, file: Path, harden: bool) -> Config:
     try:
         text.encode()
         parsed = parse_config(text, str(file))
-        if faults := [*identity_faults(parsed)]:
+        if faults := [fault for fault in identity_faults(parsed) if fault.fatal]:
             raise ConfigError(faults)
         if harden:
             drop_in(parsed)  # raises Failure for a path that systemd does not support
