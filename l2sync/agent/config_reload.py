@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from l2sync.base.rates import parse_rate
+from l2sync.base.values import parse_rate_limit
 
 from .config.file import ClusterSection, Config, TreeSection
 from .config.host_identity import options_on_host
@@ -49,7 +49,7 @@ def _fixed(config: Config) -> tuple[object, ...]:
 
 def take_up(running: NodeRuntime, old: Config, new: Config) -> None:
     """Apply a new configuration to a running node. `goes_on` must have allowed it."""
-    running.rate_limit.set_own(parse_rate(new.cluster.max_rate))
+    running.rate_limit.set_own(parse_rate_limit(new.cluster.max_rate))
     attendance = running.control_service.agent_status.attendance
     attendance.expect, attendance.min_nodes = frozenset(new.cluster.expect), new.cluster.min_nodes
     running.enrol(new)

@@ -17,7 +17,7 @@ import structlog
 import trio
 from msgspec.structs import astuple
 
-from l2sync.base.rates import parse_rate
+from l2sync.base.values import parse_rate_limit
 from l2sync.cluster import BanRecord, FanOut
 from l2sync.frames import Keyring
 from l2sync.link import MultiLink
@@ -214,7 +214,7 @@ async def build(
             bans=_bans(state_dir, config.file),
             destination=FanOut(config.cluster.destination),
             settings=NodeSettings(
-                most_rate=parse_rate(config.cluster.max_rate), remote_wait=int(config.cluster.remote_wait_s * 1e9)
+                most_rate=parse_rate_limit(config.cluster.max_rate), remote_wait=int(config.cluster.remote_wait_s * 1e9)
             ),
         )
     except BaseException:
@@ -231,7 +231,7 @@ async def build(
     if control_service.events is not None:
         with trio.CancelScope(shield=True):  # whoever is cancelled here would leave the trees open
             await control_service.events.begin(outdated)
-    rate_limit = RateLimit(node.outgoing_batches.pacing.limit, parse_rate(config.cluster.max_rate))
+    rate_limit = RateLimit(node.outgoing_batches.pacing.limit, parse_rate_limit(config.cluster.max_rate))
 
     def away() -> list[str]:
         return [one.name for one in control_service.status().attendance.away]

@@ -155,7 +155,7 @@ def test_a_rate_that_is_set_once_holds_on_all_hosts(place: Path) -> None:
         found_quorum(cluster, 1)
         refused = run(cluster.agents[1], "setting", "set", "l2sync/max_rate", "200")
         assert refused.returncode == 1 and "is not a rate" in refused.stderr
-        assert run(cluster.agents[1], "setting", "set", "l2sync/max_rate", "8Mbit").returncode == 0
+        assert run(cluster.agents[1], "setting", "set", "l2sync/max_rate", "8 Mbps").returncode == 0
         logs = [agent.place / "log" for agent in cluster.agents]
         assert wait(lambda: all('"rate": "8Mbit"' in log.read_text() for log in logs))
         # Given two seconds' worth of data, then no host sends it in less than one

@@ -17,6 +17,7 @@ from l2sync.cli.base.exit_codes import Code
 from l2sync.cli.main import SECTIONS, command
 
 from ._manual import man, markdown, table
+from .configuration import VALUES
 
 SOURCE = "the commands in l2sync/cli and tools/generators/commands.py"
 
@@ -192,7 +193,7 @@ def text() -> str:
             assert found is not None
             blocks += described(found, f"l2sync {name}")
     status = table(("status", "meaning"), [(str(code.value), EXIT_STATUS[code]) for code in Code])
-    return "\n\n".join([*blocks, MONITORING, "## Exit status", status, END])
+    return "\n\n".join([*blocks, MONITORING, VALUES.rstrip(), "## Exit status", status, END])
 
 
 def pages() -> dict[str, str]:

@@ -14,7 +14,7 @@ from typing import Annotated, Any, Literal, get_args
 
 import msgspec
 
-from l2sync.base.rates import LEAST_RATE, parse_rate
+from l2sync.base.values import parse_rate_limit, parse_size, value_faults
 from l2sync.schema.events import EventKind
 from l2sync.schema.queues import QueueId
 
@@ -60,8 +60,7 @@ class ClusterSection(msgspec.Struct, frozen=True):
     and changes the route mode if necessary.
     """
     max_rate: str = ""
-    """The highest rate at which this node sends data, in `kbit`, `Mbit` or `Gbit` per second, such as `"200Mbit"`; at
-    least 1Mbit.
+    """The highest rate at which this node sends data, such as `"200Mbit"` or `"25MB/s"`; at least 1Mbit.
 
     Without a limit, the agent sends as fast as the receivers can take, and yields to other traffic. With a quorum, the
     setting `l2sync/max_rate` limits all nodes at once; the lower limit applies.
@@ -259,8 +258,8 @@ class TreeSection(msgspec.Struct, frozen=True):
     links is not kept.
     """
     keep_versions_size: str = "1G"
-    """The space for all kept versions of the tree, in bytes or with K, M, G or T (powers of 1024). The oldest are
-    removed first. A larger file is not kept.
+    """The space for all kept versions of the tree, such as `"10G"`. The oldest are removed first. A larger file is
+    not kept.
     """
 
 
@@ -445,18 +444,11 @@ class _Reader(TableReader):
                 self.fault(f"{where}.path", reason, "move node.state_dir out of the tree")
 
 
-def parse_size(text: str) -> int | None:
-    """Convert a size with an optional K, M, G or T (powers of 1024) to bytes. Returns None if it is malformed."""
-    match = re.fullmatch(r"(\d{1,15})([KMGT]?)", text)
-    return int(match[1]) << 10 * " KMGT".index(match[2] or " ") if match else None
-
-
 def _cluster_faults(cluster: ClusterSection) -> Iterator[tuple[str, str]]:
     yield from name_faults(cluster.name)
     yield from path_faults("key_file", cluster.key_file)
     yield from (("interface", reason) for reason in _interface_faults(cluster.interfaces, bool(cluster.segment)))
-    if cluster.max_rate and (parse_rate(cluster.max_rate) or 0) < LEAST_RATE:
-        yield "max_rate", f"{cluster.max_rate!r} is not a rate"
+    yield from value_faults("max_rate", parse_rate_limit, cluster.max_rate)
     if cluster.segment:
         yield from (("segment", reason) for _, reason in name_faults(cluster.segment))
     for name in cluster.expect:
@@ -487,8 +479,7 @@ def _tree_faults(tree: TreeSection) -> Iterator[tuple[str, str]]:
     if not _TREE_NAME.fullmatch(tree.name) or len(tree.name) > MAX_TREE_NAME:
         yield "name", f"{tree.name!r} is not a valid tree name"
     yield from path_faults("path", tree.path)
-    if parse_size(tree.keep_versions_size) is None:
-        yield "keep_versions_size", f"{tree.keep_versions_size!r} is not a size"
+    yield from value_faults("keep_versions_size", parse_size, tree.keep_versions_size)
     if os.path.normpath(tree.path) == "/":
         yield "path", "the whole file system cannot be a tree"
     yield from (("ignore", reason) for reason in pattern_faults(tree.ignore))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import difflib
 import re
+import time
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import Any, TypeVar
@@ -11,10 +12,14 @@ from typing import Any, TypeVar
 import msgspec
 
 from l2sync.agent.text_file import MissingFileError, TextFileError, read_text_file
+from l2sync.base.field_values import field_value
 
 from .errors import ConfigError, Fault
+from .home_paths import expand_home_in
 
 _Section = TypeVar("_Section", bound=msgspec.Struct)
+_PATH_KEYS = ("path", "state_dir", "control_socket", "certificate", "key", "ca", "tokens")
+"""The keys whose values are paths, besides those that end in `_file`."""
 MAX_FAULTS = 100
 """Reading stops after so many faults, as in a file that is no configuration at all."""
 
@@ -54,12 +59,20 @@ class TableReader:
         for field in fields:
             if field.name in table:
                 try:
-                    values[field.name] = msgspec.convert(table[field.name], field.type)
+                    values[field.name] = self._value(field.name, field.type, table[field.name])
                 except msgspec.ValidationError as error:
                     self.fault(_key(where, field.name), _plain(str(error)))
+                except ValueError as error:
+                    self.fault(_key(where, field.name), str(error))
             elif field.required:
                 self.fault(_key(where, field.name), "it is missing")
         return kind(**values) if len(self.faults) == before else None
+
+    def _value(self, key: str, kind: Any, value: object) -> Any:
+        """Convert a key's value to its type. Raises msgspec.ValidationError, ValueError."""
+        if isinstance(value, str) and (key in _PATH_KEYS or key.endswith("_file")):
+            value = expand_home_in(self._file, value)
+        return msgspec.convert(field_value(key, kind, value, time.time()), kind)
 
     def refuse_unknown(self, where: str, table: Mapping[str, Any], known: list[str]) -> None:
         """Note each key that is not known, and a similar one."""

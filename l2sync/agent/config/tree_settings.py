@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TypedDict
 
+from l2sync.base.values import parse_size
 from l2sync.frames import TreeOption
 from l2sync.modtree import TreePath
 from l2sync.node.api import SECOND
 from l2sync.node.safety.kept_deletions import KEPT_S
 from l2sync.store import TreeOptions, matcher
 
-from .file import TreeSection, parse_size
+from .file import TreeSection
 
 MS = 1_000_000
 DAY = 24 * 3600 * 1_000_000_000
@@ -57,5 +58,5 @@ def tree_options(tree: TreeSection) -> TreeOptions:
         close_wait_ns=tree.close_wait_s * SECOND,
         keep_versions_ns=tree.keep_versions_days * DAY,
         keep_deleted_ns=0 if tree.max_delete_percent == 100 else KEPT_S * SECOND,
-        keep_versions_bytes=parse_size(tree.keep_versions_size) or 0,
+        keep_versions_bytes=parse_size(tree.keep_versions_size),
     )

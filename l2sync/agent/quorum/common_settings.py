@@ -10,7 +10,7 @@ import msgspec
 import structlog
 
 from l2sync.base.ban_order import BY_SETTING
-from l2sync.base.rates import LEAST_RATE, parse_rate
+from l2sync.base.values import parse_rate
 from l2sync.consensus import Envelope, Fault, Quorum, Send
 from l2sync.consensus.messages import Submitted
 from l2sync.replicated import ListSettings, ReplicatedState, Setting, Settings, pack, result_of
@@ -56,15 +56,19 @@ def objection(name: str, value: bytes | None) -> str | None:
         obeyed = f"{MAX_RATE}, {BAN}NODE, {USE_KEY}, {DROP_KEY}"
         known = f"{obeyed}, those of the gate, and those of l2sync workload"
         return f"names that begin with {PREFIX} are for settings that agents obey, and there are only {known}"
-    if rate_of(value) is None:
-        return f"{value.decode(errors='backslashreplace')!r} is not a rate of 1Mbit at least, such as 200Mbit"
+    try:
+        parse_rate(value.decode(errors="backslashreplace"))
+    except ValueError as error:
+        return str(error)
     return None
 
 
 def rate_of(value: bytes) -> int | None:
     """The rate (bytes per second) that a value means; None: it is none that an agent takes."""
-    rate = parse_rate(value.decode(errors="replace"))
-    return rate if rate is not None and rate >= LEAST_RATE else None
+    try:
+        return parse_rate(value.decode(errors="replace"))
+    except ValueError:
+        return None
 
 
 def key_of(value: bytes) -> str | None:

@@ -9,6 +9,7 @@ import structlog
 from l2sync.agent.runtime.driver import Driver
 from l2sync.agent.runtime.key_rotation import KeyRotation
 from l2sync.agent.runtime.rate_limit import RateLimit
+from l2sync.base.values import portable_rate
 from l2sync.node.api import ObeyBansRequest
 from l2sync.node.node import Node
 from l2sync.node.queries.requests import not_to_ban
@@ -46,6 +47,8 @@ class Obedience:
             cluster_state = self._node.ctx.cluster.cluster_state
             if reason := not_to_ban(name.removeprefix(BAN), cluster_state.name, cluster_state.registry):
                 raise ValueError(reason)
+        if name == MAX_RATE:
+            return portable_rate(value.decode()).encode()
         if name in (USE_KEY, DROP_KEY):
             return self._key_rotation.choose(value.decode(), drop=name == DROP_KEY).encode()
         return value

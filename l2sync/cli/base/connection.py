@@ -18,6 +18,7 @@ from l2sync.schema.status import Status
 
 from .exit_codes import Code, Failure
 from .output import say
+from .parameters import HomePath
 
 PROBE_S = 20.0
 """After this time without a reply, a command checks that the agent is responsive, and gives it as long for that."""
@@ -29,7 +30,7 @@ def socket_option(command: _Command) -> _Command:
     """Add the option --socket. The command gets it as `socket: Path | None`."""
     return click.option(
         "--socket",
-        type=click.Path(path_type=Path),
+        type=HomePath(path_type=Path),
         metavar="S",
         envvar="L2SYNC_SOCKET",
         help=f"The agent's control socket (default: the one set in {DEFAULT_CONFIG}).",
@@ -95,8 +96,11 @@ def _configured_socket(config: Path) -> Path:
         return Path(DEFAULT_SOCKET)
     import tomllib  # only here, since few configurations name a socket
 
+    from l2sync.agent.config.home_paths import expand_home_in
+
     with contextlib.suppress(tomllib.TOMLDecodeError, KeyError, TypeError):
         path = tomllib.loads(text)["node"]["control_socket"]
+        path = expand_home_in(str(config), path) if isinstance(path, str) else ""
         if os.path.isabs(path) and "\0" not in path:
             return Path(path)
     said = re.search(r"""^\s*control_socket\s*=\s*["'](/[^"']+)["']""", text, re.MULTILINE)

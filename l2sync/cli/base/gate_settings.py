@@ -108,6 +108,8 @@ def _http_faults(file: Path) -> Iterator[Fault]:
     from l2sync.gate.http.tokens import read_tokens
 
     settings = read_gate_settings(file)
+    for key, reason in settings.warnings():
+        yield Fault(str(file), f"gate.{key}", reason, _REMEDIES[f"gate.{key}"], fatal=False)
     yield from _file_faults(file, "gate", settings.token, settings.client_tls)
     try:
         read_tokens(Path(settings.tokens))

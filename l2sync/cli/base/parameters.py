@@ -1,49 +1,103 @@
-"""Types of options that several commands share."""
+"""The types of options: durations, times, sizes, enum values and paths. `l2sync.base.values` has the parsers."""
 
 from __future__ import annotations
 
-import re
+import math
+import os
 import time
+from collections.abc import Iterable
 from pathlib import Path
+from typing import Any
 
 import click
 
-FILE = click.Path(path_type=Path, dir_okay=False, readable=False)
-_UNITS = {"s": 1, "m": 60, "h": 3600, "d": 86400}
+from l2sync.base.values import DAY_S, format_duration, parse_duration, parse_size, parse_time, size_warning
+
+from .output import say
+
+_FOREVER_S = 1e9
+"""The longest wait that the agent takes."""
 
 
-class Span(click.ParamType[int]):
-    """A duration with a unit, such as 90s, 30m, 1h or 2d. The value is in seconds. ``most``: the longest, in days."""
+class HomePath(click.Path):
+    """A path that may begin with `~`, which shells don't expand in `--config=~/file`."""
+
+    def convert(self, value: str | os.PathLike[str], param: click.Parameter | None, ctx: click.Context | None) -> Any:
+        """Expand and check the path."""
+        if isinstance(value, str) and value.startswith("~"):
+            from l2sync.agent.config.home_paths import expand_home  # only here, for a faster start
+
+            value = expand_home(value)
+        return super().convert(value, param, ctx)
+
+
+FILE = HomePath(path_type=Path, dir_okay=False, readable=False)
+
+
+def choice(words: Iterable[str]) -> click.Choice[str]:
+    """One of these words, in any case."""
+    return click.Choice(tuple(words), case_sensitive=False)
+
+
+class Duration(click.ParamType[float]):
+    """A duration in seconds, within bounds. A bare number is seconds."""
 
     name = "time"
-    kinds = "a duration such as 30m, 1h or 2d"
 
-    def __init__(self, most: int) -> None:
-        self.most = most
+    def __init__(self, minimum: float = 0, maximum: float = math.inf) -> None:
+        self.minimum = minimum
+        self.maximum = maximum
 
-    def convert(self, value: object, param: click.Parameter | None, ctx: click.Context | None) -> int:
+    def convert(self, value: object, param: click.Parameter | None, ctx: click.Context | None) -> float:
         """Convert the text of an option to seconds."""
-        match = re.fullmatch(r"(\d{1,6})([smhd])", str(value))
-        seconds = int(match[1]) * _UNITS[match[2]] if match else 0
-        if not 0 < seconds <= self.most * _UNITS["d"]:
-            self.fail(f"{str(value)!r} is not {self.kinds}, up to {self.most}d", param, ctx)
-        return seconds
+        try:
+            seconds = self._parse(str(value))
+        except ValueError as error:
+            self.fail(str(error), param, ctx)
+        if seconds < self.minimum:
+            self.fail(f"{value} is less than {format_duration(self.minimum)}", param, ctx)
+        if seconds > self.maximum:
+            self.fail(f"{value} is more than {format_duration(self.maximum)}", param, ctx)
+        return min(seconds, _FOREVER_S)
+
+    def _parse(self, text: str) -> float:
+        return parse_duration(text, "s")
 
 
-class Since(Span):
-    """How long ago something was: a duration, or a time of day, which is the last one that has passed."""
+class Span(Duration):
+    """A long duration, rounded up to whole seconds. It needs a unit, since `60` may as well mean minutes."""
 
-    kinds = f"a time of day such as 03:00, nor {Span.kinds}"
+    def __init__(self, max_days: int) -> None:
+        super().__init__(1, max_days * DAY_S)
+
+    def _parse(self, text: str) -> int:
+        return math.ceil(parse_duration(text))
+
+
+class Since(click.ParamType[float]):
+    """A time in seconds since 1970."""
+
+    name = "time"
+
+    def convert(self, value: object, param: click.Parameter | None, ctx: click.Context | None) -> float:
+        """Convert a date, a time of day, or a duration before now."""
+        try:
+            return parse_time(str(value), time.time())
+        except ValueError as error:
+            self.fail(str(error), param, ctx)
+
+
+class Size(click.ParamType[int]):
+    """A size in bytes."""
+
+    name = "size"
 
     def convert(self, value: object, param: click.Parameter | None, ctx: click.Context | None) -> int:
-        """Convert the text of an option to seconds, rounded up."""
-        match = re.fullmatch(r"([01]?\d|2[0-3]):([0-5]\d)", str(value), re.ASCII)
-        return _since(int(match[1]), int(match[2])) if match else super().convert(value, param, ctx)
-
-
-def _since(hour: int, minute: int) -> int:
-    now = time.time()
-    year, month, day, *_ = time.localtime(now)
-    # There is always a day before: mktime takes day 0, too.
-    times = (time.mktime((year, month, one, hour, minute, 0, 0, 0, -1)) for one in (day, day - 1))
-    return int(now - next(at for at in times if at <= now)) + 1
+        """Convert the text of an option to bytes. Warns if its unit is probably missing."""
+        try:
+            size = parse_size(str(value))
+        except ValueError as error:
+            self.fail(str(error), param, ctx)
+        if warning := size_warning(str(value)):
+            say(f"l2sync: warning: {param.opts[0] if param else 'the size'} {warning}", err=True)
+        return size

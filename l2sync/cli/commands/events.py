@@ -14,7 +14,7 @@ import msgspec
 from l2sync.cli.base.connection import agent, socket_option
 from l2sync.cli.base.exit_codes import Code, Failure
 from l2sync.cli.base.output import printable, say, say_json
-from l2sync.cli.base.parameters import Since
+from l2sync.cli.base.parameters import Since, choice
 from l2sync.schema.events import Event, EventKind, EventsTold, SubscribeQuery
 from l2sync.schema.shown import shown_event
 from l2sync.schema.wording import date_time
@@ -28,26 +28,24 @@ _LAST = 10
 class _Since(Since):
     """A time, or the number of an event."""
 
-    kinds = f"the number of an event, nor {Since.kinds}"
-
-    def convert(self, value: object, param: click.Parameter | None, ctx: click.Context | None) -> int:
-        """Convert a duration to seconds, and a number to its negative."""
+    def convert(self, value: object, param: click.Parameter | None, ctx: click.Context | None) -> float:
+        """Convert a number to an int, and a time to a float."""
         text = str(value)
-        return -int(text) if text.isdecimal() and len(text) < 19 else super().convert(value, param, ctx)
+        return int(text) if text.isdecimal() and len(text) < 19 else float(super().convert(value, param, ctx))
 
 
 @click.command()
 @click.option("-f", "--follow", is_flag=True, help="Keep showing new events, until Ctrl-C.")
 @click.option(
     "--since",
-    type=_Since(3650),
+    type=_Since(),
     metavar="TIME|N",
-    help="Only events since 03:00, within 30m, 1h or 2d, or after the event with this number.",
+    help="Only events since 03:00 or 2026-12-25, within 1h30m, or after the event with this number.",
 )
 @click.option(
     "--kind",
     "kinds",
-    type=click.Choice(get_args(EventKind)),
+    type=choice(get_args(EventKind)),
     multiple=True,
     metavar="KIND",
     help=f"Only events of this kind: {', '.join(get_args(EventKind))}. The option can be repeated.",
@@ -56,7 +54,7 @@ class _Since(Since):
 @click.option("--json", "as_json", is_flag=True, help="Print a line of JSON for each event.")
 @socket_option
 def events(
-    follow: bool, since: int | None, kinds: tuple[EventKind, ...], tree: str, as_json: bool, socket: Path | None
+    follow: bool, since: float | None, kinds: tuple[EventKind, ...], tree: str, as_json: bool, socket: Path | None
 ) -> None:
     """Show what has happened on this host, oldest first: changed trees, problems, hosts that came or went, and more.
 
@@ -68,7 +66,7 @@ def events(
     """
     after, begin = (None if follow else 0), 0.0
     if since is not None:
-        after, begin = (-since, 0.0) if since <= 0 else (0, time.time() - since)
+        after, begin = (since, 0.0) if isinstance(since, int) else (0, since)
     with contextlib.suppress(KeyboardInterrupt):
         goes_on = False
         for event in _events(SubscribeQuery(after, begin, kinds, tree), follow, socket):

@@ -8,14 +8,13 @@ import click
 
 from l2sync.cli.base.connection import agent, ask_patiently, socket_option
 from l2sync.cli.base.output import say
+from l2sync.cli.base.parameters import Duration
 from l2sync.schema.requests import FlushQuery
 
 
 @click.command()
 @click.argument("tree", required=False)
-@click.option(
-    "--timeout", type=click.FloatRange(0), default=60.0, show_default=True, metavar="S", help="Seconds to wait."
-)
+@click.option("--timeout", type=Duration(), default="60s", show_default=True, metavar="TIME", help="How long to wait.")
 @click.option("--all", "everybody", is_flag=True, help="Also wait for nodes that are away.")
 @socket_option
 def flush(tree: str | None, timeout: float, everybody: bool, socket: Path | None) -> None:

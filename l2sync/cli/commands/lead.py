@@ -17,6 +17,7 @@ from l2sync.cli.base.exit_codes import Code, Failure
 from l2sync.cli.base.lease import Lease, LeaseLost
 from l2sync.cli.base.lock_lease import acquire
 from l2sync.cli.base.output import say
+from l2sync.cli.base.parameters import Duration
 from l2sync.cli.base.process_group import Group
 from l2sync.cli.base.wrapped_command import Wrapper, run, wrapped
 from l2sync.schema.quorum import LeaseQuery
@@ -30,11 +31,11 @@ def ttl_option(command: _Command) -> _Command:
     """Add --ttl."""
     return click.option(
         "--ttl",
-        type=click.FloatRange(3, 86400),
-        default=15,
+        type=Duration(3, 86400),
+        default="15s",
         show_default=True,
-        metavar="S",
-        help="The quorum's lock ends S seconds after this host has failed. It is renewed before.",
+        metavar="TIME",
+        help="The quorum's lock ends this long after this host has failed. It is renewed before.",
     )(command)
 
 

@@ -12,6 +12,7 @@ from click.core import ParameterSource
 from l2sync.agent.control.client import Client, NoAgent, RequestFailed
 from l2sync.cli.base.connection import agent, ask_patiently, named, socket_option
 from l2sync.cli.base.output import say
+from l2sync.cli.base.parameters import Duration
 from l2sync.cli.base.process_group import Group
 from l2sync.cli.base.wrapped_command import Wrapper, run, wrapped
 from l2sync.schema.quorum import LeaseQuery
@@ -25,8 +26,8 @@ _END = 0
 
 def _action(ctx: click.Context, option: click.Parameter, word: str) -> int | None:
     """The reaction to a lost lock: only a message (None), end the command (0), or the number of a signal to send."""
-    if word in ("tell", "end"):
-        return _END if word == "end" else None
+    if word.lower() in ("tell", "end"):
+        return _END if word.lower() == "end" else None
     name = word.upper().removeprefix("SIG")
     if f"SIG{name}" not in signal.Signals.__members__:
         raise click.BadParameter(f"{word!r} is none of: tell, end, the name of a signal")
@@ -35,7 +36,7 @@ def _action(ctx: click.Context, option: click.Parameter, word: str) -> int | Non
 
 @click.command(cls=Wrapper)
 @click.argument("paths", nargs=-1, metavar="PATH...", type=click.Path())
-@click.option("--wait", type=click.FloatRange(0), metavar="S", help="Give up after S seconds (default: never).")
+@click.option("--wait", type=Duration(), metavar="TIME", help="Give up after this time (default: never).")
 @click.option(
     "--on-loss",
     metavar="ACTION",

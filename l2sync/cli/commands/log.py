@@ -27,10 +27,10 @@ _LAST = 10
 @click.command()
 @click.argument("tree", required=False)
 @click.option("-f", "--follow", is_flag=True, help="Keep showing new changes, until Ctrl-C.")
-@click.option("--since", type=Since(3650), metavar="TIME", help="Only changes since 03:00, or within 30m, 1h or 2d.")
+@click.option("--since", type=Since(), metavar="TIME", help="Only changes since 03:00 or 2026-12-25, or within 1h30m.")
 @click.option("--json", "as_json", is_flag=True, help="Print a line of JSON for each change.")
 @socket_option
-def log(tree: str | None, follow: bool, since: int | None, as_json: bool, socket: Path | None) -> None:
+def log(tree: str | None, follow: bool, since: float | None, as_json: bool, socket: Path | None) -> None:
     """Show who changed what in TREE, or in all trees, oldest first.
 
     Each line has the time, the kind of change, the node, and the path. Files that moved with their directory share one
@@ -40,9 +40,8 @@ def log(tree: str | None, follow: bool, since: int | None, as_json: bool, socket
     state directory. Users who can write to a tree can push older changes out. Files that existed before a tree's first
     scan are not in the log.
     """
-    begin = 0.0 if since is None else time.time() - since
     with contextlib.suppress(KeyboardInterrupt):
-        for told in _portions(LogQuery(tree, begin), follow, socket):
+        for told in _portions(LogQuery(tree, since or 0), follow, socket):
             for line in () if as_json else _lines(told):
                 say(line)
             for one in told if as_json else ():

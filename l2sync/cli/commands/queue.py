@@ -7,6 +7,7 @@ import os
 import re
 import secrets
 import sys
+from collections.abc import Iterable
 from pathlib import Path
 
 import click
@@ -19,6 +20,7 @@ from l2sync.cli.base.exit_codes import Code, Failure
 from l2sync.cli.base.lease import SECOND, LeaseLost, boot_time
 from l2sync.cli.base.message_lease import MessageLease, free, new_holder, receive
 from l2sync.cli.base.output import printable, say, say_exactly, say_json
+from l2sync.cli.base.parameters import Duration
 from l2sync.cli.base.wrapped_command import Wrapper, check_program, given_command, run
 from l2sync.cli.status.queues import render_queues
 from l2sync.schema.queues import (
@@ -89,18 +91,19 @@ def send(queue: QueueId, text: str, socket: Path | None) -> None:
         raise Failure(f"a message has {MAX_PAYLOAD} bytes at the most: send the name of a file instead", Code.USAGE)
     with agent(socket) as client:
         client.request(SendMessageQuery(queue, payload, id=secrets.randbelow(_MOST - 1) + 1))
+        _warn_of_similar(client, queue)
 
 
 @queue.command(cls=Wrapper, short_help="Get a message, or run a command with it.")
 @_queue
-@click.option("--wait", type=click.FloatRange(0, 86400), default=0, metavar="S", help="Wait up to S seconds for one.")
+@click.option("--wait", type=Duration(0, 86400), default=0, metavar="TIME", help="Wait up to this time for one.")
 @click.option(
     "--lease",
-    type=click.FloatRange(3, 86400),
-    default=60,
+    type=Duration(3, 86400),
+    default="60s",
     show_default=True,
-    metavar="S",
-    help="Others get it S seconds after this host has failed.",
+    metavar="TIME",
+    help="Others get it this long after this host has failed.",
 )
 @click.option(
     "--max-deliveries",
@@ -146,6 +149,7 @@ def recv(
     with agent(socket) as client:
         message = _received(client, query)
         if not message.token:
+            _warn_of_similar(client, queue)
             ctx.exit(Code.TIMEOUT)
         if command:
             ctx.exit(_run(command, client, message, query))
@@ -227,6 +231,8 @@ def clear(queue: QueueId, dead: bool, socket: Path | None) -> None:
             deleted += 1
         if token:
             client.request(FreeMessageQuery(token))
+        if not deleted:
+            _warn_of_similar(client, queue)
     say(f"{count(deleted, 'message')} deleted")
 
 
@@ -240,6 +246,7 @@ def list_(as_json: bool, socket: Path | None) -> None:
         say_json(msgspec.json.encode(found), indent=2)
     elif found:
         console().print(render_queues(found))
+        _warn_of_names(found)
     else:
         say("no queue has messages or a name")
 
@@ -250,7 +257,10 @@ def list_(as_json: bool, socket: Path | None) -> None:
 @socket_option
 def stat(queue: QueueId | None, as_json: bool, socket: Path | None) -> None:
     """Print how many messages QUEUE has, or all queues together: waiting, held by receivers, and dead."""
-    found = [one for one in _look(socket) if queue is None or queue in (one.number, one.name)]
+    queues = _look(socket)
+    if isinstance(queue, str):
+        _warn_of_names(queues, queue)
+    found = [one for one in queues if queue is None or queue in (one.number, one.name)]
     sums = {name: sum(getattr(one, name) for one in found) for name in ("waiting", "held", "dead")}
     oldest = min((one.oldest for one in found if one.oldest), default=0)
     if as_json:
@@ -275,6 +285,8 @@ def names(name: str | None, number: int | None, delete: bool, socket: Path | Non
             raise click.UsageError(f"{name} is a number, and no name")
         with agent(socket) as client:
             client.request(NameQueueQuery(name, number))
+            if not delete:
+                _warn_of_similar(client, name)
         return
     named = {one.name: one.number for one in _look(socket) if one.name}
     if name is None:
@@ -284,6 +296,28 @@ def names(name: str | None, number: int | None, delete: bool, socket: Path | Non
         say(str(named[name]))
     else:
         raise Failure(f"no queue is named {name}")
+
+
+def _warn_of_similar(client: Client, queue: QueueId) -> None:
+    """Warn if this name is probably a typo. The command's work is done, so nothing here may fail it."""
+    if isinstance(queue, str):
+        with contextlib.suppress(NoAgent, RequestFailed):
+            _warn_of_names(client.ask(QueuesQuery(), QueuesInfo).queues, queue)
+
+
+def _warn_of_names(queues: Iterable[QueueInfo], only: str | None = None) -> None:
+    """Warn of names that differ only in case or in surrounding spaces. ``only``: the one name of interest."""
+    similar: dict[str, set[str]] = {}
+    for name in filter(None, [only, *(one.name for one in queues)]):
+        similar.setdefault(name.strip().casefold(), set()).add(name)
+    for group in similar.values():
+        if only is not None and only not in group:
+            continue
+        shown = " and ".join(map(repr, sorted(group)))
+        if len(group) > 1:
+            say(f"l2sync: warning: {shown} are different queues, since case and spaces count", err=True)
+        elif any(name != name.strip() for name in group):
+            say(f"l2sync: warning: the queue's name {shown} begins or ends with a space", err=True)
 
 
 def _look(socket: Path | None) -> tuple[QueueInfo, ...]:

@@ -14,6 +14,7 @@ from l2sync.agent.control.client import Client
 from l2sync.cli.base.connection import agent, named, socket_option
 from l2sync.cli.base.exit_codes import Code
 from l2sync.cli.base.output import full_path, name_of, on_terminal, printable, say, say_json
+from l2sync.cli.base.parameters import choice
 from l2sync.schema.requests import ConflictCopy, ConflictsQuery, Keep, Resolved, ResolveQuery
 from l2sync.schema.shown import shown_result
 from l2sync.schema.wording import amount, count, date_time
@@ -23,7 +24,7 @@ from l2sync.schema.wording import amount, count, date_time
 @click.argument("paths", nargs=-1, metavar="PATH|TREE...", type=click.Path())
 @click.option(
     "--keep",
-    type=click.Choice(get_args(Keep)),
+    type=choice(get_args(Keep)),
     required=True,
     help="The version to keep: written here, on another node, or last; the one at PATH itself; or all.",
 )

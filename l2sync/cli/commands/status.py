@@ -10,7 +10,7 @@ import click
 from l2sync.cli.base.agent_status import ask_status
 from l2sync.cli.base.connection import agent, socket_option
 from l2sync.cli.base.output import say_json
-from l2sync.cli.base.parameters import Span
+from l2sync.cli.base.parameters import Duration, Span
 from l2sync.cli.status.layout import show
 from l2sync.cli.status.tables import render_status
 from l2sync.schema.requests import StatusQuery
@@ -31,11 +31,11 @@ from l2sync.schema.requests import StatusQuery
 )
 @click.option(
     "--interval",
-    metavar="S",
-    type=click.FloatRange(0.05),
-    default=1.0,
+    metavar="TIME",
+    type=Duration(0.05),
+    default="1s",
     show_default=True,
-    help="With --watch: seconds between updates.",
+    help="With --watch: the time between updates.",
 )
 @socket_option
 def status(

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from pathlib import Path
 
 import click
@@ -21,13 +20,13 @@ from l2sync.schema.wording import amount, date_time
 @click.argument("path", required=False, type=click.Path())
 @click.option(
     "--since",
-    type=Since(3650),
+    type=Since(),
     metavar="TIME",
-    help="Only versions replaced since 03:00, or within 30m, 1h or 2d.",
+    help="Only versions replaced since 03:00 or 2026-12-25, or within 1h30m.",
 )
 @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 @socket_option
-def versions(path: str | None, since: int | None, as_json: bool, socket: Path | None) -> None:
+def versions(path: str | None, since: float | None, as_json: bool, socket: Path | None) -> None:
     """List the versions that other nodes replaced or deleted, and that are kept here.
 
     PATH is a path in a tree, TREE:PATH, or a tree's name. It need not exist any more. Everything below it is listed
@@ -35,8 +34,7 @@ def versions(path: str | None, since: int | None, as_json: bool, socket: Path | 
 
     The setting keep_versions_days says how long versions are kept. `l2sync restore` restores one.
     """
-    begin = 0.0 if since is None else time.time() - since
-    query = VersionsQuery(None if path is None else named(path), begin)
+    query = VersionsQuery(None if path is None else named(path), since or 0)
     with agent(socket) as client:
         if as_json:
             say_json(client.request(query).data)

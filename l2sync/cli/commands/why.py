@@ -10,6 +10,7 @@ import msgspec
 from l2sync.cli.base.connection import agent, named, socket_option
 from l2sync.cli.base.exit_codes import Code
 from l2sync.cli.base.output import say, say_json
+from l2sync.cli.base.parameters import Duration
 from l2sync.schema.path_report import Explanation, NodeAccount
 from l2sync.schema.requests import WhyQuery
 
@@ -21,11 +22,11 @@ from .why_text import sentences
 @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 @click.option(
     "--timeout",
-    type=click.FloatRange(0, 600),
-    default=5.0,
+    type=Duration(0, 600),
+    default="5s",
     show_default=True,
-    metavar="S",
-    help="Seconds to wait for the other nodes' answers.",
+    metavar="TIME",
+    help="How long to wait for the other nodes' answers.",
 )
 @socket_option
 def why(path: str, as_json: bool, timeout: float, socket: Path | None) -> None:

@@ -15,13 +15,12 @@ import msgspec
 import trio
 
 from l2sync.agent.config.default_paths import DEFAULT_CONFIG
-from l2sync.agent.config.file import parse_size
 from l2sync.cli.base.connection import agent, control_socket, socket_option
 from l2sync.cli.base.console import console
 from l2sync.cli.base.exit_codes import Code, Failure
 from l2sync.cli.base.gate_client import GateClient
 from l2sync.cli.base.output import say, say_json
-from l2sync.cli.base.parameters import FILE
+from l2sync.cli.base.parameters import FILE, Size, choice
 from l2sync.cli.base.wrapped_command import Wrapper, given_command, wrapped
 from l2sync.cli.status.workloads import render_workloads
 from l2sync.gate.agent_link import AgentLink
@@ -38,20 +37,6 @@ _PROOF_S = 1.0
 """A program that runs for this time is believed to run (s)."""
 
 _no_wait = click.option("--no-wait", is_flag=True, help="Do not wait until that is done.")
-
-
-class Size(click.ParamType[int]):
-    """A number of bytes, such as 512M or 2G."""
-
-    name = "size"
-
-    def convert(self, value: object, param: click.Parameter | None, ctx: click.Context | None) -> int:
-        """Convert the text of an option to bytes."""
-        if isinstance(value, int):
-            return value
-        if (size := parse_size(str(value))) is None:
-            self.fail(f"{str(value)!r} is not a size such as 512M or 2G", param, ctx)
-        return size
 
 
 @click.group()
@@ -87,7 +72,7 @@ def list_(as_json: bool, socket: Path | None) -> None:
 @click.option("--memory", type=Size(), default=0, metavar="SIZE", help="The most memory it may use, such as 2G.")
 @click.option(
     "--engine",
-    type=click.Choice(["process", "systemd", "libvirt"]),
+    type=choice(["process", "systemd", "libvirt"]),
     default="process",
     show_default=True,
     help="What runs it: the gate, a unit l2sync-workload@UNIT, or a virtual machine.",

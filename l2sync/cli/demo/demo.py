@@ -14,6 +14,7 @@ import click
 
 from l2sync.cli.base.exit_codes import Failure
 from l2sync.cli.base.output import say
+from l2sync.cli.base.parameters import HomePath
 from l2sync.testing.lab import Lab, LabError, check_prerequisites, sweep
 
 from .one_segment import OneSegment
@@ -29,7 +30,7 @@ _KEPT = "kept"
 )
 @click.option(
     "--tree",
-    type=click.Path(path_type=Path, exists=True, file_okay=False),
+    type=HomePath(path_type=Path, exists=True, file_okay=False),
     default=Path("/usr/share/doc"),
     show_default=True,
     help="The directory to copy and keep identical. It is not changed.",

@@ -15,6 +15,7 @@ from l2sync.agent.config.file import Config, load_config
 from l2sync.agent.host.replace_file import replace_file
 from l2sync.cli.base.exit_codes import Code, Failure
 from l2sync.cli.base.output import printable, say
+from l2sync.cli.base.parameters import HomePath
 
 DROP_IN = Path("/etc/systemd/system/l2sync.service.d/trees.conf")
 _HOMES = ("/home", "/root", "/run/user")
@@ -37,7 +38,7 @@ ProtectHome={homes}
 @click.command()
 @click.option(
     "--config",
-    type=click.Path(path_type=Path, dir_okay=False),
+    type=HomePath(path_type=Path, dir_okay=False),
     default=DEFAULT_CONFIG,
     show_default=True,
     metavar="F",
@@ -45,7 +46,7 @@ ProtectHome={homes}
 )
 @click.option(
     "--output",
-    type=click.Path(path_type=Path, dir_okay=False, allow_dash=True),
+    type=HomePath(path_type=Path, dir_okay=False, allow_dash=True),
     default=DROP_IN,
     show_default=True,
     metavar="F",

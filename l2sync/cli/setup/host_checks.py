@@ -9,6 +9,7 @@ from pathlib import Path
 from shlex import quote
 
 from l2sync import native
+from l2sync.agent.config.ambiguities import ambiguities
 from l2sync.agent.config.errors import ConfigError, Fault
 from l2sync.agent.config.file import Config, TreeSection
 from l2sync.agent.config.host_identity import identity_faults
@@ -58,6 +59,7 @@ def host_faults(config: Config) -> list[Fault]:
         found += _tree_faults(config, f"tree[{number}].path", tree)
     found += identity_faults(config)
     found += format_faults(config)
+    found += ambiguities(config)
     found += _watch_faults()
     found += _data_path_faults()
     found += unit_faults(config)

@@ -10,9 +10,11 @@ from pathlib import Path
 import click
 import msgspec
 
+from l2sync.agent.config.ambiguities import ambiguities
 from l2sync.agent.config.default_paths import DEFAULT_CONFIG, DEFAULT_KEY_FILE
 from l2sync.agent.config.errors import ConfigError, Fault
 from l2sync.agent.config.file import Config, load_config, parse_config
+from l2sync.agent.config.home_paths import expand_home
 from l2sync.agent.config.host_identity import identity_faults
 from l2sync.agent.config.template import configuration_text
 from l2sync.agent.config.trust import trust_of
@@ -71,6 +73,8 @@ def init(
         cluster, str(key_file), interfaces if len(interfaces) > 1 else interfaces[0], node, named, allow_identity
     )
     parsed = _judged(text, config, harden)
+    for fault in ambiguities(parsed):
+        say(f"warning: {fault}", err=True)
     made = _provide_key(key_file)
     _write(config, text)
     if harden:
@@ -176,7 +180,7 @@ def _existing(interface: str) -> str:
 
 
 def _ask_tree() -> tuple[str, str]:
-    path = _ask("--tree", "Directory to sync", None, os.path.abspath)
+    path = _ask("--tree", "Directory to sync", None, _absolute)
     return _ask("--tree", "Name of the tree, the same on all hosts", os.path.basename(path) or "tree"), path
 
 
@@ -184,4 +188,8 @@ def _split_tree(text: str) -> tuple[str, str]:
     name, found, path = text.partition("=")
     if not found or not name or not path:
         raise click.UsageError(f"--tree {text} is not NAME=PATH, such as www=/srv/www")
-    return name, os.path.abspath(path)
+    return name, _absolute(path)
+
+
+def _absolute(path: str) -> str:
+    return os.path.abspath(expand_home(path))

@@ -17,6 +17,7 @@ from l2sync.agent.preview import preview as look
 from l2sync.base.display_path import display_path
 from l2sync.cli.base.exit_codes import Code, Failure
 from l2sync.cli.base.output import name_of, printable, say, say_json
+from l2sync.cli.base.parameters import HomePath
 from l2sync.schema.wording import amount, date_time
 
 _FEW = 20
@@ -35,7 +36,7 @@ _FATES = {
 @click.argument("tree")
 @click.option(
     "--config",
-    type=click.Path(path_type=Path, dir_okay=False),
+    type=HomePath(path_type=Path, dir_okay=False),
     default=DEFAULT_CONFIG,
     show_default=True,
     metavar="F",

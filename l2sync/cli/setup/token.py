@@ -19,7 +19,7 @@ from l2sync.agent.host.replace_file import replace_file
 from l2sync.cli.base.exit_codes import Code, Failure
 from l2sync.cli.base.gate_settings import load_gate_settings
 from l2sync.cli.base.output import printable, say, say_json
-from l2sync.cli.base.parameters import FILE
+from l2sync.cli.base.parameters import FILE, choice
 
 if TYPE_CHECKING:
     from l2sync.gate.http.tokens import RoleName, Token
@@ -47,7 +47,7 @@ def token() -> None:
 @click.argument("name")
 @click.option(
     "--role",
-    type=click.Choice(["read", "operate", "admin"]),
+    type=choice(["read", "operate", "admin"]),
     required=True,
     help="read: see everything. operate: also approve, restore, resolve, start and stop. admin: everything.",
 )

@@ -9,12 +9,13 @@ import click
 from l2sync.agent.config.errors import ConfigError
 from l2sync.cli.base.exit_codes import Code, Failure
 from l2sync.cli.base.gate_settings import missing_package
+from l2sync.cli.base.parameters import HomePath
 
 
 @click.command()
 @click.option(
     "--config",
-    type=click.Path(path_type=Path, dir_okay=False),
+    type=HomePath(path_type=Path, dir_okay=False),
     default=Path("/etc/l2sync/witness.toml"),
     show_default=True,
     metavar="F",

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import AsyncExitStack
+from functools import cache
 from typing import Any, TypeVar, get_args, get_type_hints
 from urllib.parse import parse_qsl
 
@@ -15,6 +17,7 @@ from starlette.types import Receive, Scope, Send
 
 from l2sync.agent.control.client import NoAgent, RequestFailed
 from l2sync.base.decoders import json_decoder
+from l2sync.base.field_values import field_value
 from l2sync.gate.http.roles import note
 from l2sync.gate.shared_turns import SharedTurns
 
@@ -74,15 +77,32 @@ async def _given(operation: Operation, request: Request) -> msgspec.Struct:
             told = _json(body or b"{}")
             if not isinstance(told, dict):
                 raise Refused(400, "bad_request", "the body must be a JSON object")
-            return msgspec.convert(_with_whole_numbers(told) | fields, operation.takes)
-        return msgspec.convert(_query(request) | fields, operation.takes, strict=False)
+            return msgspec.convert(_with_values(operation.takes, _with_whole_numbers(told) | fields), operation.takes)
+        return msgspec.convert(_with_values(operation.takes, _query(request) | fields), operation.takes, strict=False)
     except (msgspec.DecodeError, ValueError) as error:
         raise Refused(400, "bad_request", f"{error}{_choices(operation.takes, str(error))}") from None
 
 
+def _with_values(takes: type[msgspec.Struct], fields: dict[str, Any]) -> dict[str, Any]:
+    """The fields with numbers for texts such as `30s`, and enum values in their case. Raises ValueError."""
+    types, now = _field_types(takes), time.time()
+    for name, value in fields.items():
+        if isinstance(value, str) and name in types:
+            try:
+                fields[name] = field_value(name, types[name], value, now)
+            except ValueError as error:
+                raise ValueError(f"{error} - at `$.{name}`") from None
+    return fields
+
+
+@cache
+def _field_types(takes: type[msgspec.Struct]) -> dict[str, Any]:
+    return get_type_hints(takes)
+
+
 def _choices(takes: type[msgspec.Struct], fault: str) -> str:
     """What a field may be, if it takes one of some words and was given another one."""
-    for name, kind in get_type_hints(takes).items() if fault.startswith("Invalid enum value") else ():
+    for name, kind in _field_types(takes).items() if fault.startswith("Invalid enum value") else ():
         if fault.endswith(f"`$.{name}`"):
             return f"; it can be {', '.join(_words(kind))}"
     return ""

@@ -20,7 +20,10 @@ _ABOUT = """\
 The HTTP API of l2sync, as `l2sync gate` serves it. Whatever the command can do has an operation here.
 
 An error is an object with a stable `code`, and a `text` for people. Paths are there twice: `path` for people, and
-`path_base64` exactly. Either can be sent back."""
+`path_base64` exactly. Either can be sent back.
+
+Durations (`*_s`), sizes (`memory`) and times (`since`) may also be texts, such as `1h30m`, `1.5G` and `2026-12-25`.
+Enum values may be in any case."""
 _ERRORS = {
     "400": "The request is wrong.",
     "401": "The caller is unknown.",

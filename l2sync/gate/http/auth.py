@@ -79,6 +79,7 @@ class Authentication:
         self._users = users
         self._public = tuple(public)
         self._names = settings.own_names()
+        self._origins = settings.allowed_origins()
         token = settings.token()
         self._hosts_token = token.encode() if token else None
         self._tokens = TokenFile(Path(settings.tokens))
@@ -105,7 +106,7 @@ class Authentication:
     async def _identify(self, connection: HTTPConnection) -> Caller:
         """Who calls. Raises Refused."""
         if is_of_another_site(connection):
-            if connection.headers.get("origin") not in self._settings.origins:
+            if connection.headers.get("origin") not in self._origins:
                 raise Refused(403, "other_site", _ELSEWHERE)
             # The browser may have a certificate, or a trusted address. So only a token shows what the page may do.
             if "authorization" not in connection.headers:

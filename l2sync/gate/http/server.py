@@ -39,9 +39,9 @@ def build_app(routes: Iterable[BaseRoute], settings: HttpSettings, control_socke
     public = [route for route in routes if isinstance(route, Route) and is_public(route.endpoint)]
     access = Middleware(Authentication, settings=settings, users=LocalUsers(control_socket), public=public)
     layers = [access, Middleware(BodyLimit)]
-    if settings.origins:  # it tells their browsers that their pages may read the answers
+    if origins := settings.allowed_origins():  # it tells their browsers that their pages may read the answers
         methods, headers = ("GET", "POST", "DELETE"), ("Authorization", "Content-Type")
-        cors = Middleware(CORSMiddleware, allow_origins=settings.origins, allow_methods=methods, allow_headers=headers)
+        cors = Middleware(CORSMiddleware, allow_origins=origins, allow_methods=methods, allow_headers=headers)
         layers.insert(0, cors)
     handlers: dict[Any, Any] = {Exception: _failed, ClientDisconnect: _gone}
     return Starlette(routes=routes, middleware=layers, exception_handlers=handlers)

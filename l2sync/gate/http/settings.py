@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import ssl
 from collections.abc import Iterator
 from shlex import quote
@@ -99,7 +100,7 @@ class HttpSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
             if not is_url(url) or not is_ip(urlsplit(url).hostname):
                 yield "foreign", f"{url} is no URL with an IP address"
         for origin in self.origins:
-            if not is_url(origin):
+            if not is_url(origin.lower()):
                 yield (
                     "origins",
                     f"{origin} is no site as browsers name it: without a path, and without a slash at the end",
@@ -158,7 +159,19 @@ class HttpSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
 
     def own_names(self) -> frozenset[str]:
         """The names that requests may give this host."""
-        return frozenset(name.lower() for name in self.names)
+        return frozenset(map(_host_name, self.names))
+
+    def allowed_origins(self) -> tuple[str, ...]:
+        """``origins`` as browsers send them: in lower case, and without a default port (RFC 6454)."""
+        return tuple(re.sub(r"^(http:.*):80$|^(https:.*):443$", r"\1\2", one.lower()) for one in self.origins)
+
+    def warnings(self) -> Iterator[tuple[str, str]]:
+        """What is valid, but probably not what was intended, each with its key."""
+        for name in self.names:
+            if (host := _host_name(name)) != name.lower():
+                yield "names", f"{name!r} counts as {host!r}, since only the host name is compared"
+        for key, values in (("names", self.names), ("origins", self.origins)):
+            yield from ((key, f"{one!r} matches nothing, since * is no wildcard") for one in values if "*" in one)
 
     def objection(self, url: str) -> str | None:
         """Why no message of ours may go to this URL; None: it may."""
@@ -225,6 +238,14 @@ def _trusting(key: str, file: str) -> ssl.SSLContext:
 
 def _tls_reason(error: OSError) -> str:
     return (getattr(error, "reason", None) or "not PEM").lower().replace("_", " ")
+
+
+def _host_name(name: str) -> str:
+    """A host name in lower case, without the scheme, port or spaces that may have been written with it."""
+    try:
+        return urlsplit(name.strip() if "//" in name else f"//{name.strip()}").hostname or name.lower()
+    except ValueError:
+        return name.lower()
 
 
 def split_address(address: str) -> tuple[str, int]:

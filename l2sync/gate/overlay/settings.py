@@ -7,8 +7,8 @@ from typing import Annotated, Literal
 
 import msgspec
 
-from l2sync.base.rates import LEAST_RATE, parse_rate
 from l2sync.base.text import is_unicode
+from l2sync.base.values import parse_rate_limit, value_faults
 from l2sync.gate.http.settings import SettingsError, SettingsFileError, read_named_file, split_address
 
 _CLIENTS = ("127.0.0.1:5556",)
@@ -66,8 +66,7 @@ class OverlaySettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
         if bool(self.zookeeper_user) != bool(self.zookeeper_password_file):
             missing = "zookeeper_password_file" if self.zookeeper_user else "zookeeper_user"
             yield missing, "it is missing, and the other one of the two is set"
-        if self.max_rate and (parse_rate(self.max_rate) or 0) < LEAST_RATE:
-            yield "max_rate", f"{self.max_rate!r} is not a rate"
+        yield from value_faults("max_rate", parse_rate_limit, self.max_rate)
 
     def files(self) -> dict[str, str]:
         """The files that are read at the start, by key."""
@@ -92,4 +91,4 @@ class OverlaySettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
 
     def most_rate(self) -> int | None:
         """``max_rate`` in bytes per second."""
-        return parse_rate(self.max_rate)
+        return parse_rate_limit(self.max_rate)

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from l2sync.agent.config.errors import ConfigError
 from l2sync.agent.config.file import load_config, parse_config
-from l2sync.base.rates import parse_rate
+from l2sync.base.values import parse_rate
 
 GOOD = """
 [cluster]
@@ -62,7 +62,7 @@ def test_a_rate_is_given_in_bits_per_second(text: str, rate: int):
     assert config.cluster.max_rate == text
 
 
-@pytest.mark.parametrize("text", ["200", "200M", "fast", "-1Mbit", "999kbit", "0Mbit", "1e3Mbit", "200 Mbit"])
+@pytest.mark.parametrize("text", ["200", "200M", "fast", "-1Mbit", "1e3Mbit", "200mbps"])
 def test_what_is_no_rate_is_refused(text: str):
     told = faults_of(GOOD.replace("[node]", f'max_rate = "{text}"\n[node]', 1))["cluster.max_rate"]
     assert "is not a rate" in told and "200Mbit" in told

@@ -73,5 +73,5 @@ def test_a_time_is_given_with_its_unit(agent: FakeAgent, l2sync: Run) -> None:
     assert l2sync("approve", "--for", "90m", "www")[0] == 0
     (query,) = decided(agent)
     assert isinstance(query, DecideQuery) and query.for_s == 5400
-    for wrong in ("90", "1w", "0s", "8d", "-1h"):
+    for wrong in ("90", "2w", "0s", "8d", "-1h"):
         assert l2sync("approve", f"--for={wrong}", "www")[0] == 64

@@ -130,11 +130,12 @@ for name in command.list_commands(None):
         ),
         (
             ("flush", "--timeout", "x"),
-            "l2sync flush: invalid value for '--timeout': 'x' is not a number\nFor help: l2sync flush --help\n",
+            "l2sync flush: invalid value for '--timeout': 'x' is not a duration such as 30s, 1h30m or 2d\n"
+            "For help: l2sync flush --help\n",
         ),
         (
             ("flush", "--timeout", "-1"),
-            "l2sync flush: invalid value for '--timeout': -1.0 is less than 0\nFor help: l2sync flush --help\n",
+            "l2sync flush: invalid value for '--timeout': -1 is less than 0s\nFor help: l2sync flush --help\n",
         ),
         (
             ("demo", "--nodes", "40"),

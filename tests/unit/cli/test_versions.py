@@ -45,7 +45,7 @@ def test_only_what_was_replaced_lately_is_asked_for(agent: FakeAgent, l2sync: Ru
     assert l2sync("versions", "--since", "2h")[1] == "no versions are kept from this time\n"
     (asked,) = agent.asked
     assert isinstance(asked, VersionsQuery) and abs(time.time() - 7200 - asked.since) < 60
-    assert l2sync("versions", "--since", "yesterday")[0] == 64
+    assert l2sync("versions", "--since", "lately")[0] == 64
 
 
 def test_json_is_what_the_agent_says(agent: FakeAgent, l2sync: Run) -> None:

@@ -103,7 +103,8 @@ async def test_a_setting_that_no_agent_could_obey_is_refused(autojump_clock: obj
     async with three(tmp_path, 1) as hosts:
         requests = QuorumRequests(hosts[0].client, "web", PathNames({}), list)
         for name, value, told in (
-            (MAX_RATE, b"200", "'200' is not a rate of 1Mbit at least, such as 200Mbit"),
+            (MAX_RATE, b"200", "'200' is not a rate, as it may mean bits or bytes: write 200Mbit or 200MB/s"),
+            (MAX_RATE, b"500kbit", "below the lowest rate"),
             ("l2sync/maxrate", b"200Mbit", "there are only l2sync/max_rate, l2sync/ban/NODE"),
         ):
             with pytest.raises(Refusal, match=told):

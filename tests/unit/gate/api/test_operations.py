@@ -49,7 +49,7 @@ async def test_errors_say_what_is_wrong(tmp_path: Path) -> None:
         assert (await refused(bench, "GET", "/why?path=/etc"))[:2] == (404, "outside")
         assert "no tree is named 'x'" in (await refused(bench, "GET", "/conflicts?tree=x"))[2]
         assert "unknown field `lang`" in (await refused(bench, "GET", "/status?lang=de"))[2]
-        assert "int" in (await refused(bench, "POST", "/approve", json={"path": "t", "for_s": "long"}))[2]
+        assert "not a duration" in (await refused(bench, "POST", "/approve", json={"path": "t", "for_s": "long"}))[2]
         assert (await refused(bench, "POST", "/flush", content=b"tree=t"))[:2] == (415, "not_json")
         assert (await refused(bench, "POST", "/flush", json=[]))[:2] == (400, "bad_request")
         told = (await refused(bench, "GET", "/journal?kind=x"))[2]

@@ -252,6 +252,14 @@ async def test_a_page_of_a_site_that_is_named_needs_a_token(tokens: dict[str, st
     assert (await ask(asgi, "/operate", origin="https://evil.example", authorization=bearer)).status_code == 403
 
 
+async def test_an_origin_counts_as_browsers_spell_it(tokens: dict[str, str], tmp_path: Path) -> None:
+    site, bearer = "https://admin.example", f"Bearer {tokens['operate']}"
+    asgi = app(tokens=str(tmp_path / "tokens"), origins=("https://Admin.Example:443",))
+    answer = await ask(asgi, "/operate", origin=site, authorization=bearer)
+    assert (answer.status_code, answer.headers["access-control-allow-origin"]) == (200, site)
+    assert (await ask(asgi, "/operate", origin=f"{site}:8443", authorization=bearer)).status_code == 403
+
+
 @pytest.mark.parametrize(("site", "allowed"), [("https://admin.example", True), ("https://evil.example", False)])
 async def test_a_browser_learns_before_whether_a_page_may_send_a_token(site: str, allowed: bool) -> None:
     asked = {"access_control_request_method": "POST", "access_control_request_headers": "authorization"}
