@@ -12,7 +12,6 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-import msgspec
 import structlog
 import trio
 from msgspec.structs import astuple
@@ -25,10 +24,21 @@ from l2sync.modtree import ModTree
 from l2sync.node.api import NodeSettings, TreeSetup
 from l2sync.node.node import Node
 from l2sync.schema.wording import headway
-from l2sync.store import Debouncer, TreeStore, Watcher, fails_check, index_place, is_damage, open_watcher, put_aside
+from l2sync.store import (
+    Debouncer,
+    TreeOptions,
+    TreeStore,
+    Watcher,
+    fails_check,
+    index_place,
+    is_damage,
+    open_watcher,
+    put_aside,
+)
 
 from .config.errors import ConfigError, Fault
 from .config.file import Config, TreeSection
+from .config.host_identity import options_on_host
 from .config.tree_settings import limits, shared_options, tree_options
 from .control.change_log import ChangeLog
 from .control.event_journal import EventJournal
@@ -257,7 +267,8 @@ async def _open_index(config: Config, tree: TreeSection, state_dir: Path) -> _Op
     try:
         os.makedirs(state_dir / "trees", mode=0o700, exist_ok=True)
         at_work = CrashMarker(state_dir / "trees" / f"{tree.name}.atwork")
-        opening = partial(open_tree, tree, state_dir, config.node.name, at_work.suspicion)
+        options = await worker.run(partial(options_on_host, config, tree))
+        opening = partial(open_tree, tree, state_dir, config.node.name, at_work.suspicion, options)
         store, setup = await worker.run(partial(at_work.do, Work.READ_INDEX, opening))
     except (OSError, sqlite3.Error) as error:
         await worker.close()
@@ -350,24 +361,25 @@ _REMEDY = "repair the state directory, or remove this index: the tree is then sc
 def _bans(state_dir: Path, file: str) -> tuple[BanRecord, ...]:
     try:
         return load_bans(state_dir)
-    except (OSError, msgspec.DecodeError) as error:
+    except (OSError, ValueError) as error:
         remedy = "repair it, or remove it: the other nodes then send their bans again"
         raise ConfigError([Fault(file, "node.state_dir", f"{state_dir / BANS_NAME}: {error}", remedy)]) from error
 
 
 def open_tree(
-    tree: TreeSection, state_dir: Path, node_name: str, suspicion: str | None = None
+    tree: TreeSection, state_dir: Path, node_name: str, suspicion: str | None = None, options: TreeOptions | None = None
 ) -> tuple[TreeStore, TreeSetup]:
     """Open a tree's store, and read its index. A damaged index is moved aside, and a new one is made.
 
     The tree's state then counts as lost: what only this node has is not sent before a user has decided.
     ``suspicion``: if given, the reason to leave the tree alone until a user approves; its index is not read. Raises
-    OSError or sqlite3.Error if the index can't be read now.
+    OSError or sqlite3.Error if the index can't be read now. ``options``: by default those of ``tree`` alone.
     """
+    options = options or tree_options(tree)
     if suspicion is not None:
         structlog.get_logger().error("tree_left_alone", tree=tree.name, reason=suspicion, remedy=_APPROVE)
     try:
-        return _load(tree, state_dir, node_name, suspicion)
+        return _load(tree, options, state_dir, node_name, suspicion)
     except Exception as error:
         place = index_place(state_dir, tree.name)
         if not place.exists():
@@ -377,16 +389,16 @@ def open_tree(
             raise
         aside = put_aside(place)
         structlog.get_logger().error("index_damaged", tree=tree.name, reason=str(error), kept=str(aside))
-    store, setup = _load(tree, state_dir, node_name)
+    store, setup = _load(tree, options, state_dir, node_name)
     store.notes = (f"its index was damaged and has been replaced; the damaged one is {aside}",)
     return store, setup
 
 
 def _load(
-    tree: TreeSection, state_dir: Path, node_name: str, suspicion: str | None = None
+    tree: TreeSection, options: TreeOptions, state_dir: Path, node_name: str, suspicion: str | None = None
 ) -> tuple[TreeStore, TreeSetup]:
     os.makedirs(state_dir / "trees", mode=0o700, exist_ok=True)
-    store = TreeStore.open(tree.name, Path(tree.path), state_dir, tree_options(tree), node_name)
+    store = TreeStore.open(tree.name, Path(tree.path), state_dir, options, node_name)
     if store.outdated:
         reason = "the state is older than the tree: was it restored from a backup?"
         structlog.get_logger().warning("index_rolled_back", tree=tree.name, reason=reason)

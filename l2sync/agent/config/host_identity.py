@@ -54,7 +54,7 @@ def identity_faults(config: Config) -> Iterator[Fault]:
 def options_on_host(config: Config, tree: TreeSection) -> TreeOptions:
     """The settings for a tree's store, with the agent's own files withheld if the tree would sync them."""
     options = tree_options(tree)
-    if not (found := _identity_files(config, tree)) or not _is_inherited(config, tree):
+    if not (found := _identity_files(config, tree)):
         return options
     root = os.path.realpath(tree.path)
     own = tuple(TreePath(os.fsencode(os.path.relpath(_place(path), root))) for path in found if path in _own(config))

@@ -1,0 +1,216 @@
+"""This release starts on what the real agents of earlier releases have stored, and e8db0998 on what this one has."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import shutil
+import sqlite3
+import subprocess
+import sys
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from l2sync.gate.http.tokens import TokenFile
+from l2sync.testing.agents import PATIENCE_S, Agent, Cluster, wait
+
+from .test_earlier_version import unpack
+
+pytestmark = [pytest.mark.root, pytest.mark.slow]
+Make = Callable[[int], Cluster]
+USER = 12345
+NO_SYSTEMD = "class SystemdNotifier:\n    def notify(self, state): pass\n"
+"""Stands in for a library that only 70f57991 imports. Outside of systemd, that does nothing either."""
+HOOK = """
+[[hook]]
+name = "note"
+tree = "www"
+paths = ["*.txt"]
+run = ["sh", "-c", 'tr "\\0" "\\n" >>{place}/ran']
+[gate]
+tokens = "{place}/tokens"
+"""
+
+
+def command(*words: str) -> list[str]:
+    return [sys.executable, "-m", "l2sync.cli", *words]
+
+
+def run(agent: Agent, *words: str, status: int = 0) -> str:
+    """Run a command of the release that the agent has; returns its output."""
+    environment = {**os.environ, "L2SYNC_SOCKET": str(agent.socket)}
+    done = subprocess.run(
+        command(*words), cwd=agent.code, env=environment, capture_output=True, text=True, timeout=PATIENCE_S
+    )
+    assert done.returncode == status, done.stdout + done.stderr
+    return done.stdout + done.stderr * bool(status)
+
+
+def logs(made: Cluster) -> str:
+    return "\n".join((agent.place / "log").read_text()[-1500:] for agent in made.agents)
+
+
+def tree_status(agent: Agent) -> dict[str, Any]:
+    assert wait(agent.answers), (agent.place / "log").read_text()
+    tree: dict[str, Any] = (agent.status() or {})["trees"][0]
+    return tree
+
+
+def test_the_state_of_70f57991(cluster: Make, tmp_path: Path) -> None:
+    made, old = cluster(2), unpack("70f57991", tmp_path)
+    (old / "sdnotify.py").write_text(NO_SYSTEMD)
+    first, second = made.agents
+    # The configuration is in the tree, as in a synced /etc. Each host has its own name for it.
+    for agent in made.agents:
+        agent.code = old
+        agent.config = Path(shutil.move(agent.config, agent.tree / f"l2sync [{agent.number}].toml"))
+        (agent.tree / "fought.txt").write_text(f"of web{agent.number}")
+        (agent.tree / "kept").write_text(f"of web{agent.number}")
+    (first.tree / ".l2syncignore").write_text("*.secret\n")
+    os.chown(first.tree / ".l2syncignore", USER, USER)
+    (first.tree / "db.secret").write_text("password")
+    made.start()
+    assert wait(lambda: all(len([*one.tree.glob("*.conflict-*")]) == 2 for one in made.agents)), logs(made)
+    assert wait(lambda: (second.tree / first.config.name).exists() and (first.tree / second.config.name).exists())
+    assert wait(lambda: (second.tree / ".l2syncignore").exists())
+    for agent in made.agents:
+        assert agent.end() == 0
+        agent.code = None
+    synced_config = first.config.read_text()
+    first.config.write_text(synced_config + "# edited after the upgrade\n")
+
+    made.start()
+    made.flush()
+    assert not (second.tree / "db.secret").exists()
+    assert (second.tree / first.config.name).read_text() == synced_config
+    for agent in made.agents:
+        tree = tree_status(agent)
+        assert tree["conflicts"] == 2
+        own, ignore_file = tree["warnings"]
+        assert f"l2sync's own files, which are no longer synced: {agent.config}" in own
+        assert "its last valid patterns stay in force" in ignore_file
+    assert run(first, "conflicts").count(".conflict-") == 2
+    run(first, "resolve", "--keep", "ours", str(first.tree / "fought.txt"))
+    run(first, "resolve", "--keep", "both", str(first.tree / "kept"))
+    made.flush()
+    assert (second.tree / "fought.txt").read_text() == "of web0" and not [*second.tree.glob("*.conflict-*")]
+
+    # Both hold over a restart, and until somebody decides.
+    assert first.end() == 0
+    first.start()
+    made.flush()
+    assert not (second.tree / "db.secret").exists() and len(tree_status(first)["warnings"]) == 2
+    (first.tree / "new").write_text("")
+    (first.tree / "new").rename(first.tree / ".l2syncignore")
+    first.config.write_text(synced_config + "allow_identity = true\n")
+    run(first, "reload")
+    assert wait(lambda: (second.tree / "db.secret").exists())
+    assert wait(lambda: "allow_identity" in (second.tree / first.config.name).read_text())
+    assert wait(lambda: not tree_status(first)["warnings"])
+
+    # No other host changes the configuration of one that has not decided.
+    before = second.config.read_text()
+    (first.tree / second.config.name).write_text("of another host")
+    assert wait(lambda: "l2sync's own files on this host" in json.dumps(second.status()))
+    assert second.config.read_text() == before
+
+    # The same name for another directory is no known tree.
+    assert second.end() == 0
+    other = second.place / "other"
+    other.mkdir()
+    (other / "l2sync.toml").write_text(before.replace(str(second.tree), str(other)))
+    second.config = other / "l2sync.toml"
+    assert "files of this host's identity" in refusal(second)
+
+
+def refusal(agent: Agent) -> str:
+    """Start an agent that has to refuse its configuration or state; returns its output."""
+    (agent.place / "log").unlink()
+    agent.start()
+    assert agent.process is not None and agent.process.wait(PATIENCE_S) == 78
+    agent.process = None
+    return (agent.place / "log").read_text()
+
+
+@contextlib.contextmanager
+def hooks(agent: Agent) -> Iterator[None]:
+    with open(agent.place / "log", "ab") as log:
+        process = agent.host.popen(command("hooks", "--config", str(agent.config)), stderr=log, cwd=agent.code)
+    try:
+        yield
+    finally:
+        process.terminate()
+        process.wait(PATIENCE_S)
+
+
+def add_to_state(made: Cluster, word: str) -> str:
+    """Run the only agent, and add ``word`` to each kind of state. Returns the text of a new token."""
+    (agent,) = made.agents
+    states = agent.place / "state/hooks/states.json"
+    made.start()
+    assert wait(agent.answers), (agent.place / "log").read_text()
+    if not (agent.place / "state/quorum.db").exists():
+        run(agent, "quorum", "start")
+    run(agent, "setting", "set", word, "set")
+    run(agent, "queue", "send", "jobs", word)
+    run(agent, "ban", f"node-{word}")
+    (agent.tree / f"{word}.txt").write_text(word)
+
+    def hook_is_done() -> bool:
+        events = map(json.loads, run(agent, "events", "--json", "--kind", "batch").splitlines())
+        numbers = [event["number"] for event in events if f"{word}.txt" in json.dumps(event)]
+        return bool(numbers) and json.loads(states.read_text())["note"]["position"] >= numbers[-1]
+
+    with hooks(agent):
+        assert wait(hook_is_done)
+    return run(agent, "token", "add", word, "--role", "read", "--config", str(agent.config)).strip()
+
+
+def test_the_state_of_e8db0998_after_an_upgrade_and_a_downgrade(cluster: Make, tmp_path: Path) -> None:
+    made, old = cluster(1), unpack("e8db0998", tmp_path)
+    (agent,) = made.agents
+    with open(agent.config, "a") as file:
+        file.write(HOOK.format(place=agent.place))
+    # Only nodes that were seen can be banned.
+    (agent.place / "state").mkdir()
+    (agent.place / "state/nodes.json").write_text('{"node-first": 7, "node-upgraded": 8, "node-downgraded": 9}')
+    tokens = dict[str, str]()
+    for word, code in (("first", old), ("upgraded", None), ("downgraded", old)):
+        agent.code = code
+        tokens[word] = add_to_state(made, word)
+        settings, events, log = run(agent, "setting", "list"), run(agent, "events"), run(agent, "log", "--since", "1d")
+        listed, status = run(agent, "token", "list", "--config", str(agent.config)), json.dumps(agent.status())
+        for known, text in tokens.items():
+            assert known in settings and f"{known}.txt" in events and f"{known}.txt" in log
+            assert known in listed and f"node-{known}" in status
+            assert TokenFile(agent.place / "tokens").find(text) == (known, "read")
+        assert run(agent, "queue", "stat", "jobs").split()[0] == str(len(tokens))
+        assert [line for line in (agent.place / "ran").read_text().split() if line.endswith(".txt")] == [
+            f"{known}.txt" for known in tokens
+        ]
+        assert agent.end() == 0
+        assert not [*(agent.place / "state").rglob("*.damaged")]
+    assert "cannot be read" not in (agent.place / "log").read_text()
+
+    # Now a later release has been here.
+    state, agent.code = agent.place / "state", None
+    later = [state / name for name in ("quorum.db", "events.db", "trees/www.db")]
+    for path in later:
+        with contextlib.closing(sqlite3.connect(path)) as db:
+            db.execute("PRAGMA user_version=9")
+    for name in ("machine.json", "nodes.json", "bans.json", "heard.json", "key-steps.json", "changes.jsonl"):
+        later.append(state / name)
+        later[-1].write_text('{"l2sync/format": 9, "data": "new"}\n')
+
+    def contents() -> dict[Path, bytes]:
+        return {path: path.read_bytes() for path in state.rglob("*") if path.is_file() and "lock" not in path.name}
+
+    before, refused = contents(), refusal(agent)
+    checked = run(agent, "check", "--config", str(agent.config), status=1)
+    for output in (refused, checked):
+        assert all(f"{path}: " in output for path in later) and output.count("has format 9") == len(later), output
+    assert contents() == before
