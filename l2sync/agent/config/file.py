@@ -27,6 +27,8 @@ DEFAULT_ETHERTYPE = 0x88B5
 
 MAX_NAME = 255
 """The most bytes in the name of a cluster or a node, because of its field in frames."""
+MAX_TREES = 1000
+"""Each ping has the states of all trees, and has at most 64 KiB."""
 MAX_TREE_NAME = 64
 """The most bytes in a tree's name, because it is part of a file name."""
 MAX_INTERFACE = 15
@@ -418,6 +420,9 @@ class _Reader(TableReader):
             return []
         if not isinstance(tables, list):
             self.fault("tree", "it is not a list of tables", "write [[tree]], with two brackets")
+            return []
+        if len(tables) > MAX_TREES:
+            self.fault("tree", f"there are more than {MAX_TREES}", "sync a directory that contains several of them")
             return []
         found = []
         for number, table in enumerate(tables, 1):

@@ -39,6 +39,17 @@ def choice(words: Iterable[str]) -> click.Choice[str]:
     return click.Choice(tuple(words), case_sensitive=False)
 
 
+class NumberRange(click.FloatRange):
+    """A number within bounds. click's own type lets NaN pass, since no comparison with it is true."""
+
+    def convert(self, value: object, param: click.Parameter | None, ctx: click.Context | None) -> float:
+        """Convert the text of an option to a number."""
+        number: float = super().convert(value, param, ctx)
+        if math.isnan(number):
+            self.fail(f"{value!r} is not a number", param, ctx)
+        return number
+
+
 class Duration(click.ParamType[float]):
     """A duration in seconds, within bounds. A bare number is seconds."""
 

@@ -17,7 +17,7 @@ from l2sync.cli.base.output import name_of, printable, say, say_json
 from l2sync.cli.base.parameters import Since
 from l2sync.schema.requests import ChangeRecord, ChangesTold, LogQuery
 from l2sync.schema.shown import shown_change
-from l2sync.schema.wording import date_time
+from l2sync.schema.wording import count, date_time
 
 _AGAIN_S = 0.5
 _LAST = 10
@@ -34,7 +34,7 @@ def log(tree: str | None, follow: bool, since: float | None, as_json: bool, sock
     """Show who changed what in TREE, or in all trees, oldest first.
 
     Each line has the time, the kind of change, the node, and the path. Files that moved with their directory share one
-    line, except with --json. The log holds about the last 50,000 changes.
+    line, except with --json. It shows the last 10,000 changes that match, of about 50,000 that the log holds.
     \f
     The kinds are added, changed, deleted and moved. The agent keeps the last 8 MB or more in `changes.jsonl` in the
     state directory. Users who can write to a tree can push older changes out. Files that existed before a tree's first
@@ -56,6 +56,9 @@ def _portions(query: LogQuery, follow: bool, socket: Path | None) -> Iterator[tu
                 while True:
                     told = client.ask(query, ChangesTold)
                     first = follow and query.after is None and not query.since
+                    if told.omitted and not first:
+                        left_out = f"{count(told.omitted, 'earlier change')} left out, for the size of a reply"
+                        say(f"l2sync: {left_out}; changes.jsonl in the state directory has them", err=True)
                     yield told.changes[-_LAST:] if first else told.changes
                     if not follow:
                         return

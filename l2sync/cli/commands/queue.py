@@ -283,6 +283,7 @@ def names(name: str | None, number: int | None, delete: bool, socket: Path | Non
         assert name is not None
         if re.fullmatch(_NUMBER, name):
             raise click.UsageError(f"{name} is a number, and no name")
+        Queue().convert(name, None, click.get_current_context())
         with agent(socket) as client:
             client.request(NameQueueQuery(name, number))
             if not delete:

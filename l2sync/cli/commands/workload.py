@@ -15,12 +15,13 @@ import msgspec
 import trio
 
 from l2sync.agent.config.default_paths import DEFAULT_CONFIG
+from l2sync.base.decoders import json_decoder
 from l2sync.cli.base.connection import agent, control_socket, socket_option
 from l2sync.cli.base.console import console
 from l2sync.cli.base.exit_codes import Code, Failure
 from l2sync.cli.base.gate_client import GateClient
 from l2sync.cli.base.output import say, say_json
-from l2sync.cli.base.parameters import FILE, Size, choice
+from l2sync.cli.base.parameters import FILE, NumberRange, Size, choice
 from l2sync.cli.base.wrapped_command import Wrapper, given_command, wrapped
 from l2sync.cli.status.workloads import render_workloads
 from l2sync.gate.agent_link import AgentLink
@@ -33,6 +34,7 @@ from l2sync.schema.workloads import Workload, WorkloadInfo
 _T = TypeVar("_T")
 _WAIT_S = 30.0
 _LOOK_S = 0.3
+_MAX_ORDER = 32 << 10
 _PROOF_S = 1.0
 """A program that runs for this time is believed to run (s)."""
 
@@ -68,7 +70,7 @@ def list_(as_json: bool, socket: Path | None) -> None:
 @click.argument("name")
 @click.option("--tree", default="", metavar="T", help="The tree it works on, which then has to be in sync.")
 @click.option("--host", default="", metavar="NODE", help="The host that should run it, if that can.")
-@click.option("--cpu", type=click.FloatRange(0, 1024), default=0, metavar="N", help="The most processors it may use.")
+@click.option("--cpu", type=NumberRange(0, 1024), default=0, metavar="N", help="The most processors it may use.")
 @click.option("--memory", type=Size(), default=0, metavar="SIZE", help="The most memory it may use, such as 2G.")
 @click.option(
     "--engine",
@@ -164,11 +166,13 @@ def logs(name: str, config: Path) -> None:
 def guard(ctx: click.Context) -> None:
     """Run COMMAND until the gate says that it has to end. The unit l2sync-workload@ does this."""
     line = b""
-    while not line.endswith(b"\n"):  # what follows is for the runner, so no byte more may be read
-        if not (byte := os.read(0, 1)):
-            raise Failure("the gate has not told what to run: only the gate can start this unit")
+    # What follows the line is for the runner, so no byte more may be read.
+    while not line.endswith(b"\n") and len(line) < _MAX_ORDER and (byte := os.read(0, 1)):
         line += byte
-    order = msgspec.json.decode(line, type=StartOrder)
+    try:
+        order = json_decoder(StartOrder)(line)
+    except msgspec.DecodeError:
+        raise Failure("the gate has not told what to run: only the gate can start this unit") from None
     os.environ |= {"L2SYNC_TOKEN": str(order.token), "L2SYNC_WORKLOAD": order.name}
     words = [sys.executable, "-I", runner.__file__, "0", "0", order.directory, *wrapped(ctx)]
     os.execv(sys.executable, words)

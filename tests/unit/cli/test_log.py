@@ -79,3 +79,9 @@ def test_following_asks_for_what_comes_next(agent: FakeAgent, l2sync: Run, monke
 
 def test_without_an_agent_it_says_so(l2sync: Run) -> None:
     assert l2sync("log", "-f", "--socket", "/nowhere/socket")[0] == 2
+
+
+def test_it_says_how_many_changes_are_left_out(agent: FakeAgent, l2sync: Run) -> None:
+    agent.answer = lambda query: success(ChangesTold((MOVED,), 2, omitted=7))
+    status, out, err = l2sync("log")
+    assert (status, len(out.splitlines())) == (0, 1) and "7 earlier changes left out" in err
