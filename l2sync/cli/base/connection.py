@@ -13,6 +13,7 @@ import click
 
 from l2sync.agent.config.default_paths import DEFAULT_CONFIG, DEFAULT_SOCKET
 from l2sync.agent.control.client import Client, NoAgent, RequestFailed, Unresponsive
+from l2sync.agent.text_file import TextFileError, read_text_file
 from l2sync.schema.requests import Named, Query, Reply, StatusQuery
 from l2sync.schema.status import Status
 
@@ -47,6 +48,9 @@ def agent(socket: Path | None) -> Iterator[Client]:
         if socket is None and not DEFAULT_CONFIG.exists():
             text = f"this host is not set up, since {DEFAULT_CONFIG} does not exist; to set it up: l2sync init"
             raise Failure(text, Code.NO_AGENT) from None
+        if socket is None and control_socket(None) != Path(DEFAULT_SOCKET) and os.path.exists(DEFAULT_SOCKET):
+            text = f"an agent may still be at {DEFAULT_SOCKET}: a changed control_socket needs systemctl restart l2sync"
+            raise Failure(f"{error}\n{text}", Code.NO_AGENT) from None
         raise Failure(str(error), Code.NO_AGENT) from None
     except UnicodeEncodeError as error:
         raise Failure(f"{error.object}: a name must be UTF-8 text", Code.USAGE) from None
@@ -89,17 +93,18 @@ def control_socket(chosen: Path | None, config: Path | None = None) -> Path:
 def _configured_socket(config: Path) -> Path:
     """The socket that a configuration names. Nothing else is checked: the agent may run although it is wrong now."""
     try:
-        text = config.read_text(encoding="utf-8", errors="replace")
-    except OSError:
+        text = read_text_file(config).text
+    except TextFileError:
         return Path(DEFAULT_SOCKET)
     if not re.search(r"^(?![ \t]*#).*control_socket", text, re.MULTILINE):
         return Path(DEFAULT_SOCKET)
-    import tomllib  # only here, since few configurations name a socket
-
+    # Imported only here, since few configurations name a socket.
+    from l2sync.agent.config.errors import ConfigError
     from l2sync.agent.config.home_paths import expand_home_in
+    from l2sync.agent.config.toml_text import parse_toml
 
-    with contextlib.suppress(tomllib.TOMLDecodeError, KeyError, TypeError):
-        path = tomllib.loads(text)["node"]["control_socket"]
+    with contextlib.suppress(ConfigError, KeyError, TypeError):
+        path = parse_toml(text, str(config))["node"]["control_socket"]
         path = expand_home_in(str(config), path) if isinstance(path, str) else ""
         if os.path.isabs(path) and "\0" not in path:
             return Path(path)

@@ -86,7 +86,7 @@ def test_without_an_agent_each_command_says_what_to_do(l2sync: Run, tmp_path: Pa
     where = [arguments[0], "--socket", str(tmp_path / "none"), *arguments[1:]]
     status, out, err = l2sync(*where)
     assert (status, out) == (2, "")
-    assert "systemctl start l2sync" in err
+    assert "run l2sync check" in err and "systemctl start l2sync" in err
     assert "Traceback" not in err
 
 

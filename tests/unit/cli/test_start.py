@@ -41,7 +41,7 @@ def started(agent: FakeAgent, *words: str) -> tuple[bool, set[str]]:
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("words", "libraries", "max_own"),
-    [("--help", {"click"}, 10), ("flush", _DECODING, 29), ("status", _DECODING, 38), ("status --json", _DECODING, 38)],
+    [("--help", {"click"}, 10), ("flush", _DECODING, 31), ("status", _DECODING, 40), ("status --json", _DECODING, 40)],
 )
 def test_frequent_commands_import_little(agent: FakeAgent, words: str, libraries: set[str], max_own: int) -> None:
     _, modules = started(agent, *words.split())
@@ -65,6 +65,8 @@ def test_garbage_is_collected_while_a_command_runs(agent: FakeAgent) -> None:
         ('[node]\n#control_socket = "/a"', "/run/l2sync/control.sock"),
         ('[node]\ncontrol_socket = "a"', "/run/l2sync/control.sock"),
         ("[node]\ncontrol_socket = 1", "/run/l2sync/control.sock"),
+        ('\ufeffnode.control_socket\xa0= "/a"\r', "/a"),
+        ("node.control_socket = " + "[" * 600, "/run/l2sync/control.sock"),
         ('node = "control_socket"', "/run/l2sync/control.sock"),
     ],
 )
