@@ -92,7 +92,8 @@ def _of_others(config: Config, file: str, key: str, who: str) -> Iterator[Fault]
     """Warnings: other members of the cluster can change a file, because it is in a tree."""
     for tree in config.trees:
         with contextlib.suppress(OSError):
-            if tree.direction != "send" and synced(tree, [file]) and (os.lstat(file).st_uid or takes_roots_files(tree)):
+            received = tree.direction != "send" and synced(tree, [file])
+            if received and (os.lstat(file).st_uid or takes_roots_files(config, tree)):
                 reason = f"{file} is in the tree {tree.name}: root on any other host can change what {who} does here"
                 remedy = f"add it to `ignore` of {tree.name}, unless all hosts trust each other's root"
                 yield Fault(config.file, key, reason, remedy, fatal=False)

@@ -3,21 +3,39 @@
 from __future__ import annotations
 
 import os
+import sqlite3
+from pathlib import Path
 
-from l2sync.store.root.privileges import only_root_writes
+from l2sync.store.root.privileges import only_root_writes, privileged_by_default, was_unprivileged
+from l2sync.store.tree_store import index_place
 
-from .file import TreeSection
+from .file import Config, TreeSection
 
-
-def trust_of(tree: TreeSection) -> str:
-    """State whether a tree accepts privileged files, and why. Raises OSError if its root can't be examined."""
-    privileged, why = takes_roots_files(tree), "as configured"
-    if tree.privileged is None:
-        why = f"{'only root' if privileged else 'a user other than root'} can write to the tree's root"
-    taken = "are taken from" if privileged else "are refused from"
-    return f"set-id bits, devices, file capabilities and files of root {taken} other hosts ({why})"
+_WHAT = "set-id bits, devices, file capabilities and files of root"
 
 
-def takes_roots_files(tree: TreeSection) -> bool:
-    """Whether other hosts may bring files of root. Raises OSError."""
-    return only_root_writes(os.stat(tree.path)) if tree.privileged is None else tree.privileged
+def trust_of(config: Config, tree: TreeSection) -> str:
+    """State whether a tree accepts privileged files, why, and how to change that."""
+    try:
+        privileged, only_root = takes_roots_files(config, tree), only_root_writes(os.stat(tree.path))
+    except OSError as error:
+        return f"it is unknown whether {_WHAT} are taken from other hosts ({error})"
+    if tree.privileged is not None:
+        return f"{_WHAT} are {'taken' if privileged else 'refused'} from other hosts (as configured)"
+    if privileged:
+        return f"{_WHAT} are taken from other hosts (only root can write to the tree's root)"
+    why = f"a user other than root {'could once' if only_root else 'can'} write to the tree's root"
+    return f"{_WHAT} are refused from other hosts ({why}); to take them, set privileged = true for the tree, and reload"
+
+
+def takes_roots_files(config: Config, tree: TreeSection) -> bool:
+    """Whether the agent lets other hosts bring files of root. Raises OSError."""
+    if tree.privileged is not None:
+        return tree.privileged
+    index = index_place(Path(config.node.state_dir), tree.name)
+    if tree.owners == "name" and not index.exists():  # otherwise the agent takes that one over
+        index = index_place(Path(config.node.state_dir), tree.name, owners_by_name=True)
+    try:
+        return privileged_by_default(was_unprivileged(index), os.stat(tree.path))
+    except sqlite3.Error as error:
+        raise OSError(f"{index}: {error}") from None

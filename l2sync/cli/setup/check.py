@@ -28,10 +28,13 @@ def check(config: Path, as_json: bool) -> None:
 
     The command names all faults, and what to do about them.
     \f
-    It warns if users other than root can rename entries of a tree's root, or of a directory above it. It also warns if
-    the systemd service cannot write to a tree: trees in `/usr`, `/boot` and `/efi` need `l2sync harden`, and trees in
-    `/tmp` and `/var/tmp` cannot be used, because the service has private ones. And it warns if the C
-    module is missing, so that the slower data path in Python runs.
+    Faults of the gate are warnings, since the agent runs without it: its settings, its token and TLS files, and, if
+    its service is enabled, whether its user can read them and use the control socket.
+
+    The command warns if users other than root can rename entries of a tree's root, or of a directory above it. It also
+    warns if the systemd service cannot write to a tree: trees in `/usr`, `/boot` and `/efi` need `l2sync harden`, and
+    trees in `/tmp` and `/var/tmp` cannot be used, because the service has private ones. And it warns if the C module is
+    missing, so that the slower data path in Python runs.
     """
     if as_json:
         _check_for_programs(config)
@@ -42,7 +45,7 @@ def check(config: Path, as_json: bool) -> None:
     interfaces = " and ".join(checked.cluster.interfaces) or "no interface"
     say(f"{config}: cluster {checked.cluster.name} on {interfaces}, trees {names}: {found}")
     for tree in checked.trees:
-        say(f"  {tree.name}: {trust_of(tree)}")
+        say(f"  {tree.name}: {trust_of(checked, tree)}")
     say(f"  data path: {native.DATA_PATH}")
     if checked.hooks:
         try:

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import os
 import stat
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from functools import partial
 from pathlib import Path
 from shlex import quote
 
@@ -15,7 +16,9 @@ from l2sync.agent.config.file import Config, TreeSection
 from l2sync.agent.config.host_identity import identity_faults
 from l2sync.agent.config.writers import who_renames_in
 from l2sync.agent.host.capabilities import CAP_CHOWN, CAP_LEASE, WITHOUT_LEASES, effective_capabilities
+from l2sync.agent.host.control_group import control_group_id
 from l2sync.agent.host.key_file import read_keys
+from l2sync.agent.host.key_steps import load_steps
 from l2sync.agent.host.machine_identity import machine_fault
 from l2sync.agent.stored_formats import format_faults
 from l2sync.link.ethernet.interfaces import (
@@ -50,7 +53,7 @@ _WATCHES_ENOUGH = 1_048_576
 def host_faults(config: Config) -> list[Fault]:
     """All faults of this host. Those that are not fatal are warnings."""
     found = [fault for name in config.cluster.interfaces for fault in _interface_faults(config, name)]
-    found += [*_capability_faults(config), *_key_faults(config)]
+    found += [*_capability_faults(config), *_start_faults(config)]
     found += _place_faults(config, "node.state_dir", Path(config.node.state_dir))
     if (fault := machine_fault(Path(config.node.state_dir), config.node.name, config.file)) is not None:
         found.append(fault)
@@ -58,7 +61,7 @@ def host_faults(config: Config) -> list[Fault]:
     for number, tree in enumerate(config.trees, 1):
         found += _tree_faults(config, f"tree[{number}].path", tree)
     found += identity_faults(config)
-    found += format_faults(config)
+    found += [*format_faults(config)] or _state_faults(config)
     found += ambiguities(config)
     found += _watch_faults()
     found += _data_path_faults()
@@ -119,11 +122,28 @@ def _capability_faults(config: Config) -> Iterator[Fault]:
             yield Fault(f"process {os.getpid()}", name, f"this capability is missing: {why}", remedy, fatal=needed)
 
 
-def _key_faults(config: Config) -> Iterator[Fault]:
-    try:
-        read_keys(Path(config.cluster.key_file))
-    except ConfigError as error:
-        yield from error.faults
+def _start_faults(config: Config) -> Iterator[Fault]:
+    """What stops the agent before it has a control socket."""
+    yield from _errors_of(partial(read_keys, Path(config.cluster.key_file)), partial(control_group_id, config))
+    socket = config.node.control_socket
+    if os.path.exists(socket) and not Path(socket).is_socket():
+        yield Fault(config.file, "node.control_socket", f"{socket} is no socket", "set another path, or move that file")
+
+
+def _state_faults(config: Config) -> Iterator[Fault]:
+    """Damaged files in the state directory, without which the agent does not start."""
+    state_dir = Path(config.node.state_dir)
+    if os.path.isdir(state_dir) and os.access(state_dir, os.X_OK):
+        yield from _errors_of(partial(load_steps, state_dir))
+
+
+def _errors_of(*steps: Callable[[], object]) -> Iterator[Fault]:
+    """Call functions that the agent itself calls at its start; yields their faults."""
+    for step in steps:
+        try:
+            step()
+        except ConfigError as error:
+            yield from error.faults
 
 
 def _place_faults(config: Config, key: str, directory: Path) -> Iterator[Fault]:
@@ -150,11 +170,12 @@ def _tree_faults(config: Config, key: str, tree: TreeSection) -> Iterator[Fault]
     elif not os.access(path, os.R_OK | os.W_OK | os.X_OK):
         yield Fault(config.file, key, f"{path} cannot be read and written", "run as root, or mount it read-write")
     else:
-        yield from _owner_faults(config, key, path.resolve())
+        yield from _owner_faults(config, key, tree)
 
 
-def _owner_faults(config: Config, key: str, root: Path) -> Iterator[Fault]:
+def _owner_faults(config: Config, key: str, tree: TreeSection) -> Iterator[Fault]:
     """Warnings: users other than root can rename entries of the tree's root, or of a directory above it."""
+    root = Path(tree.path).resolve()
     for place in (root, *root.parents):
         if (who := who_renames_in(place.stat())) is None:
             continue
@@ -162,6 +183,8 @@ def _owner_faults(config: Config, key: str, root: Path) -> Iterator[Fault]:
             what = f"{who} can rename and replace everything in {root}, also .l2syncignore"
             typed = quote(str(root))
             remedy = f"chown root: {typed} && chmod go-w {typed}, and give the user a directory below it"
+            if tree.privileged is None:
+                remedy += "; to take files of root from other hosts, also set privileged = true for the tree"
         else:
             what = f"{who} can rename entries of {place}, and so replace {root}; the tree is paused if that happens"
             remedy = "move the tree to a place where only root can write to the directories above it"

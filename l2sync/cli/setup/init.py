@@ -26,6 +26,7 @@ from l2sync.cli.base.parameters import FILE
 from l2sync.hooks.settings import hook_faults
 from l2sync.link.ethernet.interfaces import port_fault
 
+from .gate_service import gate_service_faults
 from .harden import DROP_IN, drop_in, write_drop_in
 from .host_checks import ethernet_interfaces, has_interface, host_faults, likely_interfaces
 from .keygen import make_key
@@ -116,15 +117,16 @@ def _looked_at(file: Path) -> tuple[Config | None, Sequence[Fault]]:
         config = load_config(file)
     except ConfigError as error:
         return None, [*error.faults, *gate_faults(file)]
-    return config, [*host_faults(config), *gate_faults(file), *hook_faults(config)]
+    return config, [*host_faults(config), *gate_faults(file), *gate_service_faults(config), *hook_faults(config)]
 
 
 def _check_for_programs(file: Path) -> None:
     """Print the result of `check` as JSON. Raises Exit if there are faults."""
     config, faults = _looked_at(file)
     ok = config is not None and not any(fault.fatal for fault in faults)
-    trees = config.trees if config is not None and ok else ()
-    shown = [{"name": tree.name, "path": tree.path, "trust": trust_of(tree)} for tree in trees]
+    shown = []
+    if config is not None and ok:
+        shown = [{"name": tree.name, "path": tree.path, "trust": trust_of(config, tree)} for tree in config.trees]
     told = {"config": str(file), "ok": ok, "faults": faults, "trees": shown}
     say_json(msgspec.json.encode(told), indent=2)
     if not ok:

@@ -5,11 +5,15 @@
 from __future__ import annotations
 
 import os
+import sqlite3
 import stat
 from collections.abc import Iterable
+from contextlib import closing
+from pathlib import Path
 
 from l2sync.modtree import ROOT, Entry, TreePath, borrowed_group, refusal
 from l2sync.store.fs.tree_root import Beneath
+from l2sync.store.index.damage import is_damage
 from l2sync.store.index.index import Index
 
 _OTHERS_WRITE = 0o022
@@ -27,6 +31,29 @@ def only_root_writes(status: os.stat_result) -> bool:
     If there is an access control list, the group's bits of the mode are its mask: it grants no more than these.
     """
     return status.st_uid == 0 and not stat.S_IMODE(status.st_mode) & _OTHERS_WRITE
+
+
+def privileged_by_default(once_unprivileged: bool, root: os.stat_result) -> bool:
+    """Whether a tree without the setting `privileged` is privileged, by its past and by the status of its root."""
+    return not once_unprivileged and only_root_writes(root)
+
+
+def was_unprivileged(index: Path) -> bool:
+    """Whether an index records that its tree was once unprivileged. Writes nothing, and an agent may use the index.
+
+    Raises OSError, sqlite3.Error.
+    """
+    if not index.exists():
+        return False
+    # Without a log, nobody has it open. SQLite would then create one, even for reading.
+    mode = "mode=ro" if os.path.exists(f"{index}-wal") else "immutable=1"
+    try:
+        with closing(sqlite3.connect(f"{index.absolute().as_uri()}?{mode}", uri=True)) as database:
+            return any(value for (value,) in database.execute("SELECT value FROM meta WHERE key = ?", (_META,)))
+    except sqlite3.Error as error:
+        if is_damage(error):  # the agent starts a new one
+            return False
+        raise
 
 
 def _only_roots(entry: Entry) -> bool:
@@ -58,12 +85,11 @@ class Privileges:
 
     def look(self, beneath: Beneath) -> None:
         """Check who may write to the root now. Raises OSError, sqlite3.Error."""
-        if self._option is not None:
+        if self._option is not None or self._decided is False:
             return
-        if self._decided is None:
-            self._decided = not self._index.meta(_META)
-        if self._decided and not only_root_writes(os.fstat(beneath.fd)):
-            self._decided = False
+        recorded = self._decided is None and bool(self._index.meta(_META))
+        self._decided = privileged_by_default(recorded, os.fstat(beneath.fd))
+        if not self._decided and not recorded:
             self._index.set_meta(_META, "1")
 
     def refused(self, entries: Iterable[Entry], beneath: Beneath) -> dict[TreePath, str]:
