@@ -42,7 +42,7 @@ def choice(words: Iterable[str]) -> click.Choice[str]:
 class NumberRange(click.FloatRange):
     """A number within bounds. click's own type lets NaN pass, since no comparison with it is true."""
 
-    def convert(self, value: object, param: click.Parameter | None, ctx: click.Context | None) -> float:
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> float:
         """Convert the text of an option to a number."""
         number: float = super().convert(value, param, ctx)
         if math.isnan(number):
