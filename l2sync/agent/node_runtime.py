@@ -17,7 +17,7 @@ import trio
 from msgspec.structs import astuple
 
 from l2sync.base.values import parse_rate_limit
-from l2sync.cluster import BanRecord, FanOut
+from l2sync.cluster import FanOut
 from l2sync.frames import Keyring
 from l2sync.link import MultiLink
 from l2sync.modtree import ModTree
@@ -52,7 +52,7 @@ from .host.attendance import Attendance
 from .host.coalesced_timers import CoalescedTimers
 from .host.entropy import fresh
 from .host.key_steps import load_steps, save_steps
-from .host.node_ids import BANS_NAME, load_bans, load_registry, save_bans, save_registry
+from .host.node_ids import bans_at_start, load_registry, save_bans, save_registry
 from .quorum.client import QuorumClient
 from .quorum.gate_carrier import GateCarrier
 from .quorum.member import QuorumMember
@@ -221,7 +221,7 @@ async def build(
             mtu=link.mtu,
             registry=load_registry(state_dir),
             rng=rng,
-            bans=_bans(state_dir, config.file),
+            bans=bans_at_start(state_dir, config.file),
             destination=FanOut(config.cluster.destination),
             settings=NodeSettings(
                 most_rate=parse_rate_limit(config.cluster.max_rate), remote_wait=int(config.cluster.remote_wait_s * 1e9)
@@ -356,14 +356,6 @@ def _quorum_member(
 
 _APPROVE = "see why (memory, the kernel's log), then l2sync approve TREE"
 _REMEDY = "repair the state directory, or remove this index: the tree is then scanned again"
-
-
-def _bans(state_dir: Path, file: str) -> tuple[BanRecord, ...]:
-    try:
-        return load_bans(state_dir)
-    except (OSError, ValueError) as error:
-        remedy = "repair it, or remove it: the other nodes then send their bans again"
-        raise ConfigError([Fault(file, "node.state_dir", f"{state_dir / BANS_NAME}: {error}", remedy)]) from error
 
 
 def open_tree(

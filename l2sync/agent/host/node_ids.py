@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
+from l2sync.agent.config.errors import ConfigError, Fault
 from l2sync.base.formats import JsonFormat
 from l2sync.cluster import BanRecord
 
@@ -31,6 +32,15 @@ def load_bans(state_dir: Path) -> tuple[BanRecord, ...]:
     Raises OSError or ValueError if the file can't be read: without its ban, a node could join again.
     """
     return BANS.load(state_dir) or ()
+
+
+def bans_at_start(state_dir: Path, file: str) -> tuple[BanRecord, ...]:
+    """As `load_bans`, but raises ConfigError. ``file``: the configuration's name, for messages."""
+    try:
+        return load_bans(state_dir)
+    except (OSError, ValueError) as error:
+        remedy = "repair it, or remove it: the other nodes then send their bans again"
+        raise ConfigError([Fault(file, "node.state_dir", f"{state_dir / BANS_NAME}: {error}", remedy)]) from error
 
 
 def save_bans(state_dir: Path, records: Sequence[BanRecord]) -> None:
