@@ -83,6 +83,8 @@ and node concerned:
 | `segments` | this segment is not joined to the others of the cluster |
 | `hook` | a hook has failed, and is retried |
 | `hooks` | nothing runs the configured hooks, or their configuration has an error |
+| `reload` | the last reload failed, and the former settings are in force |
+| `restart` | a changed setting is not applied until the agent is restarted |
 | `no_agent` | no agent answers (only with `--watch`) |
 
 ## Counters

@@ -27,14 +27,17 @@ SOURCE = "the settings' declarations and tools/generators/configuration.py"
 DESCRIPTION = """\
 ## Description
 
-The configuration is `/etc/l2sync/l2sync.toml`, in TOML (UTF-8). It needs the table `[cluster]`, and one `[[tree]]`
+The configuration is `/etc/l2sync/l2sync.toml`, in TOML. It needs the table `[cluster]`, and one `[[tree]]`
 for each tree. `l2sync init` writes a commented file. `l2sync check` reports each error with file, key, reason and
 remedy. Unknown tables and keys are errors.
+
+This file, the key file and the token file may be in UTF-8 or UTF-16, with a byte order mark and any line ends. Comments
+may also be in a legacy encoding. Outside quotes, a no-break space counts as a space.
 
 The agent reads the file at its start, and on `l2sync reload` or SIGHUP. If a reload finds an error, nothing changes.
 
 - Most settings of trees, and `max_rate`, `expect` and `min_nodes`, change without an interruption.
-- `state_dir`, `control_socket` and `control_group` change only with a restart.
+- `state_dir`, `control_socket` and `control_group` change only with a restart. A reload names them, and fails.
 - A change of any other setting, of the list of trees, or of a tree's `path`, `direction`, `cross_mounts` or `watch`
   starts a new session. That takes a moment, and ends the node's locks.
 
