@@ -17,10 +17,16 @@ _MAKE = {"ext4": ["mkfs.ext4", "-q", "-m", "0"], "xfs": ["mkfs.xfs", "-q"], "btr
 
 @contextlib.contextmanager
 def mounted(kind: str, where: Path, image: Path, megabytes: int) -> Iterator[Path]:
-    """Mount a new file system at ``where``, and remove it at the end. Raises subprocess.CalledProcessError."""
+    """Mount a new file system at ``where``, and remove it at the end. Raises subprocess.CalledProcessError.
+
+    ``kind``: one of `KINDS`, or "bindfs", whose rename takes no flags. Its ``image`` is a directory, and has no size.
+    """
     where.mkdir(parents=True, exist_ok=True)
     if kind == "tmpfs":
         subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={megabytes}m", "none", where], check=True)
+    elif kind == "bindfs":
+        image.mkdir()
+        subprocess.run(["bindfs", image, where], check=True)
     else:
         with open(image, "wb") as file:
             file.truncate(megabytes * MB)
@@ -31,6 +37,7 @@ def mounted(kind: str, where: Path, image: Path, megabytes: int) -> Iterator[Pat
     finally:
         while os.path.ismount(where):
             subprocess.run(["umount", "-l", where], check=True)
+        shutil.rmtree(image, ignore_errors=True)
         with contextlib.suppress(FileNotFoundError):
             os.unlink(image)
 

@@ -65,6 +65,22 @@ def test_every_kind_of_file_system_gives_to_every_other(field: Cluster) -> None:
     assert sum(Path(path).name.startswith("f") for path in times(field.agents[0].tree)) == 120
 
 
+def test_a_subvolume_and_a_project_directory_are_written_to(field: Cluster) -> None:
+    giver, on_xfs, on_btrfs, _ = field.agents
+    subprocess.run(["btrfs", "subvolume", "create", on_btrfs.tree / "site"], check=True, capture_output=True)
+    converged(field)
+    subprocess.run(["xfs_io", "-c", "chproj 42", "-c", "chattr +P", on_xfs.tree / "site"], check=True)
+    (giver.tree / "site/d").mkdir()
+    for text in ("new", "edited"):
+        for number in range(20):
+            (giver.tree / f"site/d/f{number}").write_text(f"{text} {number}")
+        converged(field)
+    (giver.tree / "site/d").rename(giver.tree / "site/e")
+    (giver.tree / "site/e/f0").unlink()
+    converged(field)
+    assert len(os.listdir(on_btrfs.tree / "site/e")) == 19
+
+
 @pytest.mark.parametrize("number", [0, 2], ids=["ext4", "btrfs"])
 def test_a_full_disk_pauses_its_tree_alone_and_catches_up_with_room(field: Cluster, number: int) -> None:
     full, giver, third, _ = field.agents[number:] + field.agents[:number]

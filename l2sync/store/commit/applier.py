@@ -36,6 +36,7 @@ from l2sync.store.staging.swap import Keep, Raced, put, put_if_free, take
 
 from .content_sources import ContentSources
 from .directories import NOT_EMPTY, CommitDirectories, Unsynced
+from .forwarding import Forwarding
 from .hidden_directories import HiddenDirectories
 from .job import Job
 from .link_plan import LinkPlan
@@ -45,6 +46,9 @@ from .pointer_order import PointerOrder
 from .precondition import Precondition, PreconditionCheck
 from .touched_directories import TouchedDirectories
 from .unshare import SharedInodes
+
+_UNLINKED = b""
+"""Stands for the staged name of a follower whose leader can't be linked into the staging area."""
 
 
 class Applier:
@@ -81,6 +85,7 @@ class Applier:
             beneath, self._directories, self._parents, self._jobs, self._wanted_directories, note
         )
         self._new_files = NewFiles(batch)
+        self._forwarding = Forwarding(batch, self._written.enter)
         self._order = PointerOrder(())
         self._hidden = HiddenDirectories(batch, self._directories, self._outcomes, ())
         self._records: list[tuple[Entry, bytes]] = []
@@ -209,7 +214,9 @@ class Applier:
         """Put these jobs' targets in place, and the new files that need no job."""
         taken = self._new_files.place(self._written.enter)
         self._jobs.update((job.path, job) for job in taken)
-        self._outcomes.each(taken + self._place_new(jobs), self.place)
+        if left := taken + self._place_new(jobs):
+            with contextlib.closing(self._forwarding.ahead_of(left)) as ready:
+                self._outcomes.each(ready, self.place)
 
     # --- beginning --------------------------------------------------------------------------------
 
@@ -306,7 +313,7 @@ class Applier:
             self._commit_directories.narrow(job)
             return
         if self._hidden.hides(job):
-            self._hidden.make(job)
+            self._hidden.make(job, self._written.enter)
             return
         directory = self._written.enter(parent(job.path))
         if job.status is not None and not self._may_proceed(job):
@@ -337,8 +344,11 @@ class Applier:
             self._written.needs_full_sync = True
         else:
             try:
-                area = self._batch.at(job.path)
-                put(job.staged, area, name(job.path), directory, job.status, self._keep(job), self._freeing)
+                area, keep = self._batch.at(job.path) if job.area is None else job.area, self._keep(job)
+                if job.staged == _UNLINKED:
+                    self._links.put_follower(job, directory, job.status, keep)
+                elif copy := put(job.staged, area, name(job.path), directory, job.status, keep, self._freeing):
+                    job.inode, self._forwarding.needed = copy.st_ino, True
             except OSError as error:
                 if error.errno not in NOT_EMPTY:
                     raise
@@ -397,7 +407,7 @@ class Applier:
             return None
         if job.status is not None and self._has_writer(job):
             raise InUse  # before the link is made, which changes the leader's signature
-        job.staged = self._links.stage(job)
+        job.staged = self._links.stage(job) or _UNLINKED
         return self.place(job)
 
     def _change_attributes(self, job: Job, directory: int) -> None:

@@ -5,12 +5,13 @@ from __future__ import annotations
 import os
 from collections.abc import Mapping
 
-from l2sync.modtree import ROOT, Entry, Kind, TreePath, name
+from l2sync.modtree import ROOT, Entry, Kind, TreePath, ancestors, name
+from l2sync.store.fs import selinux
 from l2sync.store.fs.chunker import READ, Read, Unsettled, hash_file
 from l2sync.store.fs.file_handle import FileHandle, make, same_thing
 from l2sync.store.fs.in_use import has_writer
 from l2sync.store.fs.open_directories import Directories
-from l2sync.store.fs.openat import Swapped
+from l2sync.store.fs.openat import CrossDevice, Swapped
 from l2sync.store.fs.stat import SPECIAL, kind_of, same_attributes, same_content
 from l2sync.store.fs.xattrs import Xattrs
 from l2sync.store.index.index import Index
@@ -135,13 +136,23 @@ class ContentSources:
             staged = self._batch.fresh_name()
             try:
                 with FileHandle(name(path), self._directories.holder(path), status) as held:
+                    if selinux.policy is not None and not self._label_fits(held, job.path):
+                        continue
                     held.link(staged, area)
-            except Swapped:
+            except (Swapped, CrossDevice):
                 continue
             self.linked[paths.pop(at)] = job
             job.staged, job.inode = staged, status.st_ino
             return True
         return False
+
+    def _label_fits(self, file: FileHandle, path: TreePath) -> bool:
+        """Whether a file has the SELinux label for ``path``. A missing directory will be labelled by the one above."""
+        for above in ancestors(path):
+            status = self._directories.stat(above)
+            if status is not None and kind_of(status) is Kind.DIR:
+                return selinux.wanted_label(file, name(path), self._directories.get(above)) is None
+        return selinux.wanted_label(file, name(path), self._directories.get(ROOT)) is None
 
     def _copy(self, job: Job) -> bool:
         entry = job.entry

@@ -14,7 +14,7 @@ from l2sync.modtree import Kind, TreePath, name
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.file_handle import give_open, make, narrowed, restrict, same_thing, set_time
 from l2sync.store.fs.open_directories import Directories
-from l2sync.store.fs.openat import DIRECTORY, stat_beneath
+from l2sync.store.fs.openat import DIRECTORY, rewound, stat_beneath
 from l2sync.store.fs.stat import kind_of, owner_of, signature, without_ctime
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.fs.xattrs import access_list
@@ -72,7 +72,7 @@ class CommitDirectories:
         job.staged = self._batch.fresh_name()
         area = self._batch.at(job.path)
         made = make(job.entry, job.staged, area, self._beneath.system(job.path).xattrs)
-        put(job.staged, area, name(job.path), directory, job.status, keep)
+        made = put(job.staged, area, name(job.path), directory, job.status, keep) or made
         self._directories.hold(job.path, made)
         job.made = True
 
@@ -169,7 +169,7 @@ class CommitDirectories:
     def _children(self, path: TreePath, directory: int) -> Iterator[tuple[TreePath, os.stat_result, bytes | None]]:
         """The children of a directory with their status and the signature in the index (None if it has none)."""
         known, prefix = self._index.children(path), path + b"/" if path else b""
-        with os.scandir(directory) as listing:
+        with os.scandir(rewound(directory)) as listing:
             for item in listing:
                 child = TreePath(prefix + os.fsencode(item.name))
                 yield child, stat_beneath(directory, os.fsencode(item.name)), known.get(child)
@@ -201,7 +201,7 @@ class CommitDirectories:
         """Why a directory keeps what is in it; None if a scan would report that, so that the path counts as changed."""
         if self._beneath.holds_closed(job.path):
             return "a file system is, or was, mounted below it: see l2sync status"
-        with os.scandir(self._directories.get(job.path)) as listing:
+        with os.scandir(rewound(self._directories.get(job.path))) as listing:
             for item in listing:
                 child = TreePath(job.path + b"/" + os.fsencode(item.name))
                 if kind_of(item.stat(follow_symlinks=False), self._special) and not self._ignore(child, item.is_dir()):

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from l2sync.modtree import TreePath
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.in_use import InUse, check_all_unused
-from l2sync.store.fs.openat import DIRECTORY, open_beneath, stat_beneath
+from l2sync.store.fs.openat import DIRECTORY, open_beneath, rewound, stat_beneath
 from l2sync.store.ignore.matcher import IgnoreMatcher
 from l2sync.store.staging.swap import Raced, take
 
@@ -61,6 +61,6 @@ def _remove(child: bytes, is_directory: bool, above: int, owner: int, spare: tup
 
 def _children(directory: int) -> Iterator[tuple[bytes, bool]]:
     """The names in an open directory, and whether each is a directory itself."""
-    with os.scandir(directory) as listing:
+    with os.scandir(rewound(directory)) as listing:
         found = [(os.fsencode(item.name), item.is_dir(follow_symlinks=False)) for item in listing]
     return iter(found)

@@ -4,23 +4,24 @@ from __future__ import annotations
 
 import contextlib
 import shutil
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 
 from l2sync.modtree import ROOT, Kind, TreePath, has_copy_name, name, parent
+from l2sync.store.fs import selinux
 from l2sync.store.fs.file_handle import make
 from l2sync.store.fs.in_use import check_unused
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import RENAME_NOREPLACE, rename_beneath
 from l2sync.store.fs.stat import kind_of
+from l2sync.store.fs.transit import HIDDEN, Transit, is_other_domain
 from l2sync.store.history.quarantine import bring_aside
 from l2sync.store.staging.staging import StagedBatch
 from l2sync.store.staging.swap import Keep, put
 
+from .forwarding import MAX_TRANSITS
 from .job import Job
 from .outcomes import Outcomes
 
-HIDDEN = b"hidden-"
-"""Begins the name of such a directory in the staging area. No user has had access to it, so it may be removed."""
 MAX_DEPTH = 200
 """Limit of the levels in a hidden directory, because its removal is recursive. A deeper one is filled in place."""
 
@@ -36,6 +37,8 @@ class HiddenDirectories:
         self._members: dict[TreePath, list[Job]] = {}
         self._staged: dict[TreePath, tuple[bytes, int]] = {}
         """Name and area of each directory that is hidden now."""
+        self._transits: dict[TreePath, Transit] = {}
+        """The areas of those in other rename domains, by the directory above."""
         self.top_of: dict[TreePath, TreePath] = {}
         """For each path in a hidden directory, and for that directory itself: the directory."""
         for job in jobs:
@@ -53,13 +56,18 @@ class HiddenDirectories:
         """Whether the job's directory is to be made by `make`."""
         return job.path in self._members
 
-    def make(self, job: Job) -> None:
-        """Make the directory in the staging area, with its owner and mode. Raises InUse, OSError."""
+    def make(self, job: Job, enter: Callable[[TreePath], int]) -> None:
+        """Make the directory in the staging area, with its owner and mode. Raises InUse, OSError.
+
+        ``enter`` checks a directory, and opens it for writing in it.
+        """
         try:
             if job.status is not None:
                 check_unused(name(job.path), self._directories.holder(job.path), job.status)
-            staged, area = HIDDEN + self._batch.fresh_name(), self._batch.at(job.path)
+            staged, area = HIDDEN + self._batch.fresh_name(), self._area(job.path, enter)
             made = make(job.entry, staged, area, self._directories.system(job.path).xattrs)
+            if selinux.policy is not None:  # now, because what is put into it is labelled by it
+                selinux.label_staged(staged, area, name(job.path), self._directories.holder(job.path))
         except BaseException:
             self._give_up(job.path)
             raise
@@ -68,21 +76,32 @@ class HiddenDirectories:
         self._directories.diverted[job.path] = staged, area
         job.staged, job.made = staged, True
 
+    def _area(self, path: TreePath, enter: Callable[[TreePath], int]) -> int:
+        """Where to build a directory: if possible where a rename reaches its place, since a copy loses hard links."""
+        above, area = parent(path), self._batch.at(path)
+        wanted = above not in self._transits and len(self._transits) < MAX_TRANSITS
+        if wanted and is_other_domain(area, self._directories.get(above)):
+            self._transits[above] = Transit(enter(above))
+        return self._transits[above].fd if above in self._transits else area
+
     def reveal(self, job: Job, directory: int, keep: Keep | None) -> None:
         """Give the directory its name, in place of the file ``job.status``. Raises OSError, Raced."""
         staged, area = self._staged[job.path]
         if job.status is None:
-            put(staged, area, name(job.path), directory, None)
+            copy = put(staged, area, name(job.path), directory, None)
         else:
             # The exchange may bring a user's directory here, so this name must not say that it is ours.
             rename_beneath(staged, area, spare := self._batch.fresh_name(), area, RENAME_NOREPLACE)
             try:
-                put(spare, area, name(job.path), directory, job.status, keep)
+                copy = put(spare, area, name(job.path), directory, job.status, keep)
             except Exception:
                 with contextlib.suppress(OSError):
                     bring_aside(self._directories.system(job.path), area, spare, name(job.path))
                 raise
         del self._staged[job.path], self._directories.diverted[job.path]
+        if copy is not None:
+            self._directories.forget_below(job.path)
+            self._directories.hold(job.path, copy)
 
     def drop(self, top: TreePath) -> None:
         """Remove a directory that could not get its name, and end the jobs in it: their entries are sent again."""
@@ -96,9 +115,11 @@ class HiddenDirectories:
         self._remove(top)
 
     def close(self) -> None:
-        """Remove the directories that are still hidden, because the commit has ended early."""
+        """Remove the directories that are still hidden because the commit has ended early, and their areas."""
         for top in list(self._staged):
             self._remove(top)
+        while self._transits:
+            self._transits.popitem()[1].close()
 
     def _remove(self, top: TreePath) -> None:
         staged, area = self._staged.pop(top)

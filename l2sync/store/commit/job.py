@@ -26,6 +26,8 @@ class Job:
 
     inode: int = 0
     """Inode of the staged file. It identifies the file in its place."""
+    area: int | None = None
+    """Descriptor of the transit directory that holds the staged file; None if the batch's directory does."""
     narrowed: os.stat_result | None = None
     """The directory's status after its permissions were narrowed."""
     made: bool = False

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import os
 from collections import Counter
@@ -11,11 +12,12 @@ from typing import TypeAlias
 from l2sync.modtree import Entry, Kind, TreePath, name
 from l2sync.store.fs.file_handle import FileHandle
 from l2sync.store.fs.open_directories import Directories
+from l2sync.store.fs.openat import CrossDevice
 from l2sync.store.fs.stat import same_attributes, signature, signed_inode, without_ctime
 from l2sync.store.index.index import Index, Row
 from l2sync.store.scan.hard_links import shared_key
 from l2sync.store.staging.staging import StagedBatch
-from l2sync.store.staging.swap import Raced
+from l2sync.store.staging.swap import Keep, Raced, put_link
 
 from .in_place import InPlace
 from .job import Job
@@ -78,23 +80,35 @@ class LinkPlan:
         leader = self._directories.stat(self._leaders[job.path])
         return leader is not None and job.status is not None and inode(leader) == inode(job.status)
 
-    def stage(self, job: Job) -> bytes:
-        """Link the leader's inode into the batch's staging directory.
+    def stage(self, job: Job) -> bytes | None:
+        """Link the leader's inode into the batch's staging directory, and set the job's inode.
 
-        Returns the name, and sets the job's inode. Raises OSError, Raced.
+        Returns the name; None if the leader is in another rename domain. Raises OSError, Raced.
         """
-        path, area = self._leaders[job.path], self._batch.at(job.path)
-        system = self._directories.system(job.path)
+        staged, area = self._batch.fresh_name(), self._batch.at(job.path)
+        with self._open_leader(job) as leader:
+            try:
+                leader.link(staged, area)
+            except CrossDevice:
+                return None
+        return staged
+
+    def put_follower(self, job: Job, directory: int, status: os.stat_result | None, keep: Keep | None) -> None:
+        """Put a follower in place of the file ``status``, if `stage` could not link it. Raises OSError, Raced."""
+        with self._open_leader(job) as leader:
+            job.inode = put_link(leader, name(job.path), directory, status, keep).st_ino
+
+    @contextlib.contextmanager
+    def _open_leader(self, job: Job) -> Iterator[FileHandle]:
+        path, system = self._leaders[job.path], self._directories.system(job.path)
         if self._directories.system(path) is not system:
             raise OSError(errno.EXDEV, _APART)
-        staged = self._batch.fresh_name()
         with FileHandle(name(path), self._directories.holder(path)) as leader:
             if leader.status.st_ino != self._inode(path) or not same_attributes(job.entry, leader.status, system):
                 raise Raced
-            leader.link(staged, area)
             self.moved.add(inode(leader.status))
             job.inode = leader.status.st_ino
-        return staged
+            yield leader
 
     def _inode(self, leader: TreePath) -> int:
         """The inode of a leader, as the commit put it in place or changed it, or as the index knows it."""

@@ -10,6 +10,7 @@ from collections.abc import Callable, Container, Iterator
 
 from l2sync.modtree import Entry, Kind, TreePath, has_copy_name, split_path
 from l2sync.native import read_signatures, rename_files
+from l2sync.store.fs import selinux
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.stat import is_signature_of
 from l2sync.store.staging.staging import StagedBatch, StagedFile
@@ -61,7 +62,10 @@ class NewFiles:
             moved = [False] * len(files)
             with contextlib.suppress(OSError):  # each job meets the same error, and reports it
                 names = [(file.name, child) for child, file in files.items()]
-                moved = rename_files(self._batch.fd, enter(above), names)
+                directory = enter(above)
+                for staged, child in names if selinux.policy is not None else ():
+                    selinux.label_staged(staged, self._batch.fd, child, directory)
+                moved = rename_files(self._batch.fd, directory, names)
             if not all(moved):
                 left += [_job(files.pop(child)) for child, done in zip(list(files), moved, strict=True) if not done]
             self._placed[above] = files

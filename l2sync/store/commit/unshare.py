@@ -57,8 +57,10 @@ def part(entry: Entry, inode: int, batch: StagedBatch, directories: Directories)
         with FileHandle(file.name, file.area) as held:
             held.give(entry, xattrs)
     batch.sync()  # before the rename, so that a power failure leaves no half file
-    put(file.name, file.area, child, directory, status)
-    return file.inode if same else 0
+    copy = put(file.name, file.area, child, directory, status)
+    if not same:
+        return 0
+    return file.inode if copy is None else copy.st_ino
 
 
 class SharedInodes:
@@ -110,6 +112,8 @@ class SharedInodes:
         if status is None or status.st_ino != shared:
             raise Raced
         area, above = self._batch.at(mate.path), self._directories.holder(mate.path)
-        put(self._links.stage(mate), area, name(mate.path), above, status)
-        mate.inode = leader.inode
+        if (staged := self._links.stage(mate)) is None:
+            self._links.put_follower(mate, above, status, None)
+        elif (copy := put(staged, area, name(mate.path), above, status)) is not None:
+            mate.inode = copy.st_ino
         self._ended.append(mate)

@@ -26,16 +26,19 @@ from .tree_root import Beneath, System
 _current_tree: ContextVar[Beneath | None] = ContextVar("current_tree", default=None)
 
 
-def folder_name(directory: int) -> bytes:
+def folder_name(system: System, directory: int) -> bytes:
     """The name of an open directory's folder. Raises OSError.
 
     Inode numbers are reused, so the birth time is part of it. If the file system has none, owner and mode are: a later
-    directory with the same name then lets in the same users.
+    directory with the same name then lets in the same users. A Btrfs snapshot repeats both, so a directory of another
+    subvolume than the private directory's also has that subvolume's id, which is in ``f_fsid``.
     """
     status = os.fstat(directory)
+    other = status.st_dev != system.device
+    subvolume = b"-%x" % os.fstatvfs(directory).f_fsid if other else b""
     if birth := birth_time(directory):
-        return b"%d-%x" % (status.st_ino, birth)
-    return b"%d-%d-%d-%o" % (status.st_ino, status.st_uid, status.st_gid, status.st_mode)
+        return b"%d-%x" % (status.st_ino, birth) + subvolume
+    return b"%d-%d-%d-%o" % (status.st_ino, status.st_uid, status.st_gid, status.st_mode) + subvolume
 
 
 def open_folder(system: System, directory: int) -> Descriptor | None:
@@ -43,14 +46,14 @@ def open_folder(system: System, directory: int) -> Descriptor | None:
     if not system.has_copy_area:
         return None
     try:
-        return Descriptor(system.open(COPY_AREA + b"/" + folder_name(directory), DIRECTORY))
+        return Descriptor(system.open(COPY_AREA + b"/" + folder_name(system, directory), DIRECTORY))
     except FileNotFoundError:
         return None
 
 
 def make_folder(system: System, directory: int) -> Descriptor:
     """Open the folder of an open directory, and make it if it is missing. Raises OSError."""
-    folder = folder_name(directory)
+    folder = folder_name(system, directory)
     for path in (COPIES, COPIES + b"/" + folder):
         with contextlib.suppress(FileExistsError):
             os.mkdir(path, 0o700, dir_fd=system.private)

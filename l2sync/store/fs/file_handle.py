@@ -9,7 +9,6 @@ attributes and times, and never by a name: ``/proc/self/fd/N`` is the inode of d
 
 from __future__ import annotations
 
-import contextlib
 import errno
 import os
 import stat
@@ -20,8 +19,8 @@ import msgspec
 from l2sync.modtree import Entry, Kind
 from l2sync.store.owners.owner_map import NO_OWNER
 
-from .openat import DIRECTORY, Swapped, open_beneath
-from .xattrs import CAPABILITY, Attributes, Xattrs
+from .openat import DIRECTORY, CrossDevice, Swapped, open_beneath
+from .xattrs import CAPABILITY, SELINUX, Attributes, Xattrs
 
 _HOLD = os.O_PATH | os.O_NOFOLLOW
 _TYPES = {Kind.FIFO: stat.S_IFIFO, Kind.CHAR: stat.S_IFCHR, Kind.BLOCK: stat.S_IFBLK}
@@ -94,18 +93,22 @@ class FileHandle:
         """
         _give(entry, self.path, self.status, xattrs)
 
-    def give_like(self, status: os.stat_result) -> None:
-        """Give a new symbolic link the owner and times of another one. Raises OSError."""
-        os.chown(self.path, status.st_uid, status.st_gid)
-        os.utime(self.path, ns=(status.st_atime_ns, status.st_mtime_ns))
+    def set_attribute(self, attribute: bytes, value: bytes) -> None:
+        """Set one extended attribute. Raises OSError."""
+        os.setxattr(self.path, attribute, value)
 
     def touch(self, mtime_ns: int) -> None:
         """Set the modification time, in ns. Raises OSError, OverflowError."""
         os.utime(self.path, ns=(self.status.st_atime_ns, mtime_ns))
 
     def link(self, child: bytes, directory: int) -> None:
-        """Add a hard link to this inode. Raises OSError."""
-        os.link(self.path, child, dst_dir_fd=directory, follow_symlinks=True)
+        """Add a hard link to this inode. Raises CrossDevice, OSError."""
+        try:
+            os.link(self.path, child, dst_dir_fd=directory, follow_symlinks=True)
+        except OSError as error:
+            if error.errno == errno.EXDEV:
+                raise CrossDevice(os.fsdecode(child)) from None
+            raise
 
 
 def make(entry: Entry, child: bytes, area: int, xattrs: Xattrs) -> os.stat_result:
@@ -136,14 +139,25 @@ def give_open(entry: Entry, fd: int, xattrs: Xattrs) -> None:
     _give(entry, fd, os.fstat(fd), xattrs)
 
 
-def give_like(status: os.stat_result, fd: int, source: int) -> None:
-    """Give a new open file all attributes of ``source``, whose status is given. Raises OSError."""
-    os.chown(fd, status.st_uid, status.st_gid)
-    for attribute in os.listxattr(source):
-        with contextlib.suppress(OSError):  # the other file system can't store it
-            os.setxattr(fd, attribute, os.getxattr(source, attribute))
-    os.chmod(fd, stat.S_IMODE(status.st_mode))
-    os.utime(fd, ns=(status.st_atime_ns, status.st_mtime_ns))
+def give_like(source: FileHandle, file: int | bytes, lossy: bool) -> None:
+    """Give a new file all attributes of ``source``. ``lossy``: but those that can't be stored. Raises OSError."""
+    status = source.status
+    os.chown(file, status.st_uid, status.st_gid)
+    try:
+        attributes = os.listxattr(source.path)
+    except OSError as error:
+        if error.errno != errno.ENOTSUP:
+            raise
+        attributes = []
+    for attribute in attributes:
+        try:
+            os.setxattr(file, attribute, os.getxattr(source.path, attribute))
+        except OSError:
+            if not lossy and os.fsencode(attribute) != SELINUX:  # the policy has labelled the new file
+                raise
+    if not stat.S_ISLNK(status.st_mode):
+        os.chmod(file, stat.S_IMODE(status.st_mode))
+    os.utime(file, ns=(status.st_atime_ns, status.st_mtime_ns))
 
 
 def restrict(fd: int, mode: int, owner: tuple[int, int] | None) -> None:

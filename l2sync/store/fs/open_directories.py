@@ -111,6 +111,11 @@ class Directories:
         for known in [one for one in self._open if one == path or one.startswith(below)]:
             del self._open[known]
 
+    def forget_below(self, path: TreePath) -> None:
+        """As `forget`, and the directories below may be other ones, too."""
+        self.forget(path)
+        self._inodes = {one: inode for one, inode in self._inodes.items() if not one.startswith(path + b"/")}
+
     def stat(self, path: TreePath) -> os.stat_result | None:
         """The status of ``path``, links not followed; None if nothing stands there. Raises OSError for other errors."""
         try:

@@ -26,6 +26,9 @@ DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 NOT_THERE = (errno.ENOENT, errno.ENOTDIR, errno.ELOOP)
 """Errors of opening a directory that mean that there is none (ELOOP: a symbolic link is in the way)."""
 
+NO_RENAME_FLAGS = (errno.EINVAL, errno.ENOSYS, errno.EOPNOTSUPP)
+"""Errors of file systems whose rename takes no flags: NFS, many FUSE file systems, OpenZFS before 2.2."""
+
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
@@ -34,6 +37,13 @@ class Swapped(OSError):
 
     def __init__(self, path: str) -> None:
         super().__init__(errno.ESTALE, "something else is there now", path)
+
+
+class CrossDevice(OSError):
+    """EXDEV of a rename or link: the two directories are in different rename domains. See `transit`."""
+
+    def __init__(self, path: str) -> None:
+        super().__init__(errno.EXDEV, os.strerror(errno.EXDEV), path)
 
 
 class _OpenHow(ctypes.Structure):
@@ -89,10 +99,30 @@ def stat_beneath(directory: int, child: bytes) -> os.stat_result:
 
 
 def rename_beneath(old: bytes, old_directory: int, new: bytes, new_directory: int, flags: int) -> None:
-    """Move a child of one open directory to another by ``renameat2``. Raises OSError."""
-    if _libc.renameat2(old_directory, old, new_directory, new, flags) != 0:
-        code = ctypes.get_errno()
-        raise OSError(code, os.strerror(code), os.fsdecode(new))
+    """Move a child of one open directory to another by ``renameat2``. Raises CrossDevice, OSError.
+
+    Where RENAME_NOREPLACE is unsupported, the name is checked just before a plain rename. RENAME_EXCHANGE has no such
+    substitute: it fails with one of `NO_RENAME_FLAGS`.
+    """
+    if _libc.renameat2(old_directory, old, new_directory, new, flags) == 0:
+        return
+    code = ctypes.get_errno()
+    if code == errno.EXDEV:
+        raise CrossDevice(os.fsdecode(new))
+    if flags == RENAME_NOREPLACE and code in NO_RENAME_FLAGS:
+        try:
+            stat_beneath(new_directory, new)
+        except FileNotFoundError:
+            rename_beneath(old, old_directory, new, new_directory, 0)
+            return
+        code = errno.EEXIST
+    raise OSError(code, os.strerror(code), os.fsdecode(new))
+
+
+def rewound(directory: int) -> int:
+    """Prepare an open directory for a listing, and return it. Else Btrfs omits what was added since it was opened."""
+    os.lseek(directory, 0, os.SEEK_SET)
+    return directory
 
 
 def start_writeback(fd: int) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import ctypes
 import errno
 import os
@@ -127,15 +128,21 @@ def copy_all(source: int, target: int, size: int) -> None:
 
 def _copy(source: int, target: int, offset: int, end: int) -> None:
     while offset < end:
-        try:
-            done = os.copy_file_range(source, target, end - offset, offset, offset)
-        except OSError:
-            data = os.pread(source, min(end - offset, 1 << 20), offset)
-            _write(target, memoryview(data), offset)
-            done = len(data)
+        done = _copy_range(source, target, offset, end - offset)
         if not done:
             raise EOFError("the source ended early")
         offset += done
+
+
+def _copy_range(source: int, target: int, offset: int, length: int) -> int:
+    """Copy the start of a range, in the kernel if possible. Returns the number of bytes; 0 at the source's end."""
+    if hasattr(os, "copy_file_range"):  # a Python that was built for an old C library lacks it
+        with contextlib.suppress(OSError):
+            if done := os.copy_file_range(source, target, length, offset, offset):
+                return done
+    data = os.pread(source, min(length, 1 << 20), offset)
+    _write(target, memoryview(data), offset)
+    return len(data)
 
 
 def _write(fd: int, data: memoryview, offset: int) -> None:

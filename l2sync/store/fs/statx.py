@@ -8,6 +8,9 @@ import struct
 
 _EMPTY_PATH = 0x1000
 _DONT_SYNC = 0x4000
+_FORCE_SYNC = 0x2000
+_NO_FOLLOW = 0x100
+_BASIC_STATS = 0x7FF
 _BIRTH = 0x800
 _BIRTH_AT = 80
 """Offset of the birth time in a ``struct statx``."""
@@ -23,6 +26,11 @@ def birth_time(fd: int) -> int:
         return 0
     seconds, nanoseconds = struct.unpack_from("qI", found, _BIRTH_AT)
     return int(seconds) * 1_000_000_000 + int(nanoseconds)
+
+
+def refresh_status(child: bytes, directory: int) -> None:
+    """Replace the status that the kernel has cached of a child on NFS or FUSE. Errors show at the next stat."""
+    _libc.statx(directory, child, _NO_FOLLOW | _FORCE_SYNC, _BASIC_STATS, _Statx())
 
 
 def statx(fd: int, wanted: int) -> ctypes.Array[ctypes.c_char]:

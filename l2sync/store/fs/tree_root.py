@@ -11,6 +11,7 @@ from pathlib import Path
 from l2sync.modtree import PRIVATE, ROOT, TreePath, ancestors, covers, leads_to_private
 from l2sync.store.private_area import COPIES, check_private, refusal
 
+from . import selinux
 from .descriptor import Descriptor, opened
 from .mount_table import serving_user
 from .openat import DIRECTORY, open_beneath, sync_file_system
@@ -46,7 +47,7 @@ class System:
         Raises OSError.
         """
         with opened(self.open(PRIVATE, DIRECTORY)) as directory:
-            return Xattrs.probe(directory)
+            return Xattrs.probe(directory, selinux.policy is not None)
 
     @cached_property
     def fine_times(self) -> bool:

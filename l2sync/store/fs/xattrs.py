@@ -18,9 +18,10 @@ T = TypeVar("T", bound=Observation)
 ACCESS_ACL = b"system.posix_acl_access"
 DEFAULT_ACL = b"system.posix_acl_default"
 CAPABILITY = b"security.capability"
+SELINUX = b"security.selinux"
 _LISTS = (ACCESS_ACL, DEFAULT_ACL)
 _NAMESPACES = (b"user.", b"trusted.", b"security.")
-_LABELS = (b"security.selinux", b"security.SMACK64", b"security.ima", b"security.evm", b"security.apparmor")
+_LABELS = (SELINUX, b"security.SMACK64", b"security.ima", b"security.evm", b"security.apparmor")
 """Attributes that a security module may manage.
 
 Then nobody can remove them, and they count as attributes that can't be stored.
@@ -50,14 +51,19 @@ class Xattrs:
         """Attributes that can't be stored, although their namespace can."""
 
     @classmethod
-    def probe(cls, directory: int) -> Xattrs:
-        """Test an open directory of the agent's own, by setting and removing attributes."""
+    def probe(cls, directory: int, selinux: bool = False) -> Xattrs:
+        """Test an open directory of the agent's own, by setting and removing attributes.
+
+        ``selinux``: the host has a policy, so its labels are its own, and none is tried.
+        """
         namespaces = {one for one in _NAMESPACES if _keeps(directory, one + b"l2sync", b"probe")}
         if _keeps(directory, ACCESS_ACL, _OWNER_ONLY):
             namespaces |= {ACCESS_ACL, DEFAULT_ACL}
         if _keeps(directory, CAPABILITY, _NO_CAPABILITY):  # needs a separate privilege
             namespaces.add(CAPABILITY)
-        others = {one for one in _LABELS if b"security." in namespaces and not _keeps(directory, one, b"l2sync")}
+        others = {SELINUX} if selinux else set()
+        if b"security." in namespaces:
+            others |= {one for one in _LABELS if one not in others and not _keeps(directory, one, b"l2sync")}
         return cls(frozenset(namespaces), frozenset(others))
 
     @classmethod
@@ -186,6 +192,15 @@ def _of_group(attributes: Attributes) -> int:
 def access_list(entry: Observation) -> bytes | None:
     """An entry's access control list; None if it has none."""
     return dict(entry.xattrs).get(ACCESS_ACL)
+
+
+def remove_default_acl(directory: int) -> None:
+    """Remove the default access list that an open directory of the agent's has inherited, if any. Raises OSError."""
+    try:
+        os.removexattr(directory, DEFAULT_ACL)
+    except OSError as error:
+        if error.errno not in (errno.ENODATA, *_NEITHER):
+            raise
 
 
 def _keeps(directory: int, attribute: bytes, value: bytes) -> bool:

@@ -22,7 +22,7 @@ from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.index.index import Index
 from l2sync.store.private_area import COPIES, COPY_AREA
 from l2sync.store.root.mounts import View, entered
-from l2sync.store.staging.swap import Raced, put, set_aside
+from l2sync.store.staging.swap import Raced, move, set_aside
 
 from .quarantine import new_place
 
@@ -50,7 +50,7 @@ def place_all_copies(beneath: Beneath, index: Index, reported: Iterable[TreePath
     place_copies(beneath, copies)
     # If a directory is missing, its deletion is held or it has just been renamed. Then no folder is known to be unused.
     with contextlib.suppress(OSError), Directories(beneath) as directories:
-        used = {folder_name(directories.get(above)) for above in set(map(parent, copies))}
+        used = {folder_name(beneath.system(above), directories.get(above)) for above in set(map(parent, copies))}
         for system in beneath.systems:
             if system.has_copy_area:
                 _clean(system, used, beneath.copies_aside)
@@ -69,7 +69,7 @@ def locate_copies(root: Path, mounts: View, paths: Iterable[TreePath]) -> dict[T
             with contextlib.suppress(OSError):
                 directory = directories.get(parent(path))
                 if directories.holder(path) != directory:
-                    inside = b"/".join((COPY_AREA, folder_name(directory), name(path)))
+                    inside = b"/".join((COPY_AREA, folder_name(beneath.system(path), directory), name(path)))
                     found[path] = child_path(beneath.system(path).top, inside)
     return found
 
@@ -90,7 +90,7 @@ def _place(beneath: Beneath, directory: int, path: TreePath) -> None:
     if beneath.copies_aside:
         set_aside(child, directory, child, make_folder(system, directory), status)
     else:
-        put(child, holder, child, directory, None)
+        move(child, holder, child, directory, None)
     set_time(directory, before.st_mtime_ns)
 
 

@@ -3,22 +3,33 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from datetime import UTC, datetime
 from typing import NamedTuple
 
 from l2sync.modtree import PRIVATE, TreePath, ancestors, has_copy_name, parent
 from l2sync.modtree import name as last_name
+from l2sync.store.fs.copy import Copy
 from l2sync.store.fs.copy_area import holder_of_copy
+from l2sync.store.fs.descriptor import opened
+from l2sync.store.fs.file_handle import set_time
 from l2sync.store.fs.in_use import InUse, check_all_unused
-from l2sync.store.fs.openat import DIRECTORY, NOT_THERE, rename_beneath, sync_file_system
+from l2sync.store.fs.openat import (
+    DIRECTORY,
+    NOT_THERE,
+    RENAME_NOREPLACE,
+    CrossDevice,
+    open_beneath,
+    rename_beneath,
+    sync_file_system,
+)
+from l2sync.store.fs.transit import Transit, is_transit, remove_own, remove_transit
 from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.root.root_guard import pausing
-from l2sync.store.staging.swap import put_back
+from l2sync.store.staging.swap import PARTIAL, put_back
 
 ASIDE = PRIVATE + b"/aside"
-_KEEP = 1
-"""RENAME_NOREPLACE."""
+_LEAVING = b"leaving"
 
 
 class Quarantined(NamedTuple):
@@ -77,18 +88,72 @@ def _set_aside(beneath: System, paths: Iterable[TreePath]) -> tuple[bytes, dict[
 def _move_unused(child: bytes, directory: int, place: int) -> None:
     """Move a child to another directory, unless a file at or below it is open for writing. Raises InUse, OSError."""
     check_all_unused(child, directory)
-    rename_beneath(child, directory, child, place, _KEEP)
     try:
-        check_all_unused(child, place)
+        _rename_unused(child, directory, child, place)
+    except CrossDevice:
+        _copy_unused(child, directory, place)
+
+
+def _rename_unused(child: bytes, directory: int, new: bytes, place: int) -> None:
+    rename_beneath(child, directory, new, place, RENAME_NOREPLACE)
+    try:
+        check_all_unused(new, place)
     except InUse:
-        put_back(child, place, child, directory)
+        put_back(new, place, child, directory)
         raise
+
+
+def _copy_unused(child: bytes, directory: int, place: int) -> None:
+    """As `_move_unused`, from another rename domain. It leaves the tree first, so that it does so in one step."""
+    with Transit(directory) as transit:
+        try:
+            _rename_unused(child, directory, _LEAVING, transit.fd)
+        except CrossDevice:  # it belongs to another project than its directory
+            _carry(child, directory, child, place)
+            return
+        try:
+            _carry(_LEAVING, transit.fd, child, place)
+        except OSError:
+            put_back(_LEAVING, transit.fd, child, directory)
+            raise
+
+
+def _carry(child: bytes, directory: int, wanted: bytes, place: int) -> None:
+    """Move a child to the quarantine; from another rename domain, by a durable copy. Raises OSError."""
+    try:
+        rename_beneath(child, directory, wanted, place, RENAME_NOREPLACE)
+    except CrossDevice:
+        copy = Copy(PARTIAL, place)
+        copy.make(child, directory)
+        rename_beneath(PARTIAL, place, wanted, place, RENAME_NOREPLACE)
+        sync_file_system(place)
+        copy.remove_original(child, directory)
 
 
 def bring_aside(system: System, directory: int, child: bytes, wanted: bytes) -> None:
     """Move one child of an open directory to a new place, under the name ``wanted``. Raises OSError."""
     with _Opened(system, new_place(system)) as new:
-        rename_beneath(child, directory, wanted, new.fd, _KEEP)
+        _carry(child, directory, wanted, new.fd)
+
+
+def clear_transit(
+    system: System, child: bytes, directory: int, dispose: Callable[[bytes, int], bool] | None = None
+) -> None:
+    """Remove a child of an open directory if it is a transit directory. The directory keeps its time.
+
+    What came out of the tree is offered to ``dispose``, and else goes to the quarantine. Raises OSError.
+    """
+    with opened(open_beneath(directory, child, DIRECTORY)) as transit:
+        if not is_transit(child, os.fstat(transit)):
+            return
+        # First, since it fails in a read-only snapshot: each scan would copy what is in it again.
+        set_time(transit, 0)
+        for left in remove_own(transit):
+            if dispose is None or not dispose(left, transit):
+                bring_aside(system, transit, left, left)
+        before = os.fstat(directory)
+        remove_transit(transit)
+    set_time(directory, before.st_mtime_ns)
 
 
 class _Opened:

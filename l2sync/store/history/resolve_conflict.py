@@ -15,7 +15,7 @@ from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.stat import same_attributes
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.staging.staging import StagedBatch
-from l2sync.store.staging.swap import Keep, Raced, dispose, put, put_back, set_aside
+from l2sync.store.staging.swap import Keep, Raced, dispose, move, put_back, set_aside
 
 from .versions import Keeping
 
@@ -72,7 +72,7 @@ class Resolver:
                     _check_owner(directory, expected, seen[winner.path])
                 with _aside(batch, directories, [one for one in copies if one is not winner], seen) as others:
                     if winner is not standing:
-                        put(name(winner.path), directories.holder(winner.path), name(path), directory, expected, keep)
+                        move(name(winner.path), directories.holder(winner.path), name(path), directory, expected, keep)
                         done.changed += [path, winner.path]
                 for copy, holder, spare, area in others:
                     try:
@@ -104,7 +104,7 @@ class Resolver:
         for number in range(1, _MOST_TRIES):
             path = settled_path(copy, number)
             try:
-                put(name(copy), holder, name(path), directory, None)
+                move(name(copy), holder, name(path), directory, None)
             except Raced:
                 continue
             os.fsync(directory)
@@ -123,10 +123,10 @@ class Resolver:
     def _keep(self, path: TreePath, done: Settled) -> Keep | None:
         if self._keeping is None:
             return None
-        move = self._keeping.of(path, self._author)
+        mover = self._keeping.of(path, self._author)
 
         def keep(child: bytes, directory: int) -> bool:
-            kept = move(child, directory)
+            kept = mover(child, directory)
             done.kept += kept
             return kept
 

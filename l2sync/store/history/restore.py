@@ -218,7 +218,7 @@ class _Restorer:
         staged, area = self._batch.fresh_name(), self._batch.at(path)
         made_one = make(entry, staged, area, self._beneath.system(path).xattrs)
         try:
-            put(staged, area, name(path), above, None)
+            made_one = put(staged, area, name(path), above, None) or made_one
         except Raced:
             raise CannotRestore(f"something else was just made at {_text(path)}: try again") from None
         self._directories.hold(path, made_one)

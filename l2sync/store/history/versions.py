@@ -11,7 +11,6 @@ the disk, and never stops the deletion (decision 66).
 from __future__ import annotations
 
 import contextlib
-import errno
 import os
 import re
 import stat
@@ -22,12 +21,13 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 
 from l2sync.modtree import PRIVATE, InvalidPath, Kind, TreePath, name, parent, tree_path
-from l2sync.store.fs.copy import copy_thing
+from l2sync.store.fs.copy import Copy
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.fsync import sync_directories
 from l2sync.store.fs.open_directories import Directories
-from l2sync.store.fs.openat import DIRECTORY, RENAME_NOREPLACE, rename_beneath, sync_file_system
+from l2sync.store.fs.openat import DIRECTORY, RENAME_NOREPLACE, CrossDevice, rename_beneath, sync_file_system
 from l2sync.store.fs.stat import kind_of, signature, without_ctime
+from l2sync.store.fs.statx import refresh_status
 from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.index.index import Index
 from l2sync.store.private_area import STAGING_AREA as STAGING
@@ -199,6 +199,9 @@ class Keeping:
 
     def _move(self, child: bytes, directory: int, path: TreePath, author: str) -> bool:
         status = os.stat(child, dir_fd=directory, follow_symlinks=False)
+        if status.st_nlink > 1:  # NFS and FUSE may still count a name that was just replaced
+            refresh_status(child, directory)
+            status = os.stat(child, dir_fd=directory, follow_symlinks=False)
         kind, cost = kind_of(status), _cost(status)
         if kind is None or kind not in _KEPT or status.st_nlink > 1 or self.too_large(status):
             return False
@@ -207,7 +210,7 @@ class Keeping:
         while True:
             kept = Kept(path, _id(now, author), kind, status.st_size, status.st_mtime_ns, now, cost)
             try:
-                self._carry(child, directory, kept.id, place)
+                self._carry(child, directory, kept, place)
                 break
             except FileExistsError:
                 now += 1
@@ -215,17 +218,18 @@ class Keeping:
         self._versions.note(kept)
         return True
 
-    def _carry(self, child: bytes, directory: int, label: bytes, place: int) -> None:
-        """Move a file to the versions, or copy it from another file system. Raises OSError, FileExistsError."""
+    def _carry(self, child: bytes, directory: int, kept: Kept, place: int) -> None:
+        """Move a file to the versions, or copy it from another rename domain. Raises OSError, FileExistsError."""
+        brief = self._versions.brief
         try:
-            rename_beneath(child, directory, label, place, RENAME_NOREPLACE)
+            rename_beneath(child, directory, kept.id, place, RENAME_NOREPLACE)
             return
-        except OSError as error:
-            if error.errno != errno.EXDEV or self._versions.brief:
-                raise
+        except CrossDevice:
+            if brief and self._beneath.system(kept.path).nested:
+                raise  # a copy from another file system shares no blocks, and would delay the deletion
         with opened(self._beneath.home.open(STAGING, DIRECTORY)) as area:
-            copy_thing(child, directory, _COPY, area)
-            rename_beneath(_COPY, area, label, place, RENAME_NOREPLACE)
+            Copy(_COPY, area, durable=not brief, lossy=True).make(child, directory)
+            rename_beneath(_COPY, area, kept.id, place, RENAME_NOREPLACE)
         os.unlink(child, dir_fd=directory)
 
     def too_large(self, status: os.stat_result) -> bool:

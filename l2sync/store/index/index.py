@@ -289,6 +289,13 @@ class Index(Database):
             "SELECT path, id, kind, packed, signature FROM link JOIN entry ON entry.id=entry WHERE label=?", label
         )
 
+    def link_groups(self) -> Iterable[list[TreePath]]:
+        """The existing paths of each hard-link label."""
+        groups: dict[bytes, list[TreePath]] = {}
+        for label, path in self._db.execute("SELECT label, path FROM link JOIN entry ON entry.id=entry"):
+            groups.setdefault(label, []).append(TreePath(path))
+        return groups.values()
+
     def _found(self, query: str, value: bytes) -> dict[TreePath, Row]:
         rows = self._db.execute(query, (value,))
         return {

@@ -74,11 +74,14 @@ def _came_home(child: bytes, area: int, path: TreePath, known: Row | None, direc
     return True
 
 
-def adopt(index: Index, beneath: Beneath, batches: Collection[str] | None = None) -> list[Entry]:
+def adopt(
+    index: Index, beneath: Beneath, batches: Collection[str] | None = None, touched: Collection[TreePath] = ()
+) -> list[Entry]:
     """Record the journaled entries that stand on disk but not in the index. Returns them.
 
     ``batches``: only the journals of these; None: all. They are closed at the end. Without this, the next scan would
-    make new versions of these files, and a half-done batch would become a conflict.
+    make new versions of these files, and a half-done batch would become a conflict. ``touched``: further
+    directories whose time the commit has changed.
     """
     adopted: dict[TreePath, tuple[Entry, bytes]] = {}
     started = time.time_ns()
@@ -93,7 +96,7 @@ def adopt(index: Index, beneath: Beneath, batches: Collection[str] | None = None
                 continue
             if sig is not None:
                 adopted[entry.path] = (entry, sig)
-        finishing.restore_times(adopted)
+        finishing.restore_times(adopted, touched)
     _leave_unlinked(index, adopted)
     if adopted:
         beneath.sync()  # before the index records them: the interrupted commit may not have synced them

@@ -55,9 +55,9 @@ class Finishing:
             self._batch.sync()
             self._batch.close()
 
-    def restore_times(self, adopted: Mapping[TreePath, object]) -> None:
-        """Give the directories their old times back in which something was put in place."""
-        for path in {parent(path) for path in adopted} - adopted.keys():
+    def restore_times(self, adopted: Mapping[TreePath, object], touched: Iterable[TreePath]) -> None:
+        """Give the directories their old times back in which something was put in place, and the ``touched``."""
+        for path in {parent(path) for path in adopted}.union(touched) - adopted.keys():
             row = self._rows.get(path)
             with contextlib.suppress(OSError):
                 status = self._directories.stat(path)
@@ -108,7 +108,7 @@ class Finishing:
         with contextlib.suppress(OSError):
             found, row = self._directories.stat(path), self._rows.get(path)
             had = row is not None and row.alive and row.signature[:8] == status.st_ino.to_bytes(8, "big")
-            return found is not None and found.st_ino == status.st_ino and not had
+            return found is not None and os.path.samestat(found, status) and not had
         return False
 
     def _aside(self) -> StagedBatch:

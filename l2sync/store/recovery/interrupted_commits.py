@@ -11,6 +11,7 @@ from l2sync.store.index.index import Index
 
 from .adopt import adopt, give_back
 from .strays import rescue
+from .transits import clear_transits
 
 
 class InterruptedCommits:
@@ -34,7 +35,8 @@ class InterruptedCommits:
         self._index.journal.keep()
         give_back(self._index, beneath, self._versions)
         left = self.rescue(beneath)
-        self._adopted += adopt(self._index, beneath)
+        touched = clear_transits(self._index, beneath, self._versions)
+        self._adopted += adopt(self._index, beneath, touched=touched)
         return left
 
     def rescue(self, beneath: Beneath, busy: Collection[str] = ()) -> set[str]:

@@ -14,10 +14,10 @@ from collections.abc import Collection
 from itertools import chain
 
 from l2sync.modtree import name
-from l2sync.store.commit.hidden_directories import HIDDEN
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.openat import DIRECTORY
 from l2sync.store.fs.stat import signature, without_ctime
+from l2sync.store.fs.transit import HIDDEN
 from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.history.quarantine import bring_aside
 from l2sync.store.index.index import Index

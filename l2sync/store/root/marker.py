@@ -12,7 +12,7 @@ import os
 from l2sync.base.display_path import display_path
 from l2sync.modtree import PRIVATE
 from l2sync.store.fs.descriptor import opened
-from l2sync.store.fs.openat import RENAME_EXCHANGE, RENAME_NOREPLACE, rename_beneath, stat_beneath
+from l2sync.store.fs.openat import RENAME_EXCHANGE, RENAME_NOREPLACE, rename_beneath, rewound, stat_beneath
 from l2sync.store.fs.tree_root import System
 from l2sync.store.private_area import check_empty, check_private
 
@@ -118,7 +118,7 @@ def _find(system: System, known: int | None) -> bool:
     """
     standing = _identity(system, PRIVATE)
     if known is not None and (standing is None or standing[1] != known):
-        with os.scandir(system.fd) as listing:
+        with os.scandir(rewound(system.fd)) as listing:
             names = [one.name for one in listing if one.inode() == known and one.is_dir(follow_symlinks=False)]
         for name in names:
             with contextlib.suppress(OSError):  # not ours: inode numbers are reused

@@ -25,7 +25,7 @@ _SHARE_OF_FREE = 4
 
 @dataclass(slots=True)
 class _BusyFile:
-    inode: int
+    inode: tuple[int, int]
     used_at: int = 0
     misses: int = 0
     """The number of its versions of which a chunk was gone when it was to be sent."""
@@ -138,7 +138,7 @@ class BusyFiles:
         """A scan reads an inode with several names under any one of them."""
         if (file := self._files.get(path)) is not None or status.st_nlink == 1:
             return file
-        return next((file for file in self._files.values() if file.inode == status.st_ino), None)
+        return next((file for file in self._files.values() if file.inode == (status.st_dev, status.st_ino)), None)
 
     def _add(self, path: TreePath, status: os.stat_result) -> _BusyFile | None:
         file = self._find(path, status)
@@ -149,8 +149,8 @@ class BusyFiles:
                 if (oldest := next(suspects, None)) is None:
                     return None
                 del self._files[oldest]
-            file = self._files[path] = _BusyFile(status.st_ino)
-        file.inode, file.used_at = status.st_ino, time.monotonic_ns()
+            file = self._files[path] = _BusyFile((status.st_dev, status.st_ino))
+        file.inode, file.used_at = (status.st_dev, status.st_ino), time.monotonic_ns()
         return file
 
 

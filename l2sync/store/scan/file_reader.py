@@ -15,9 +15,10 @@ from l2sync.store.fs.stat import observation, signature
 from l2sync.store.fs.timestamp_granularity import wait_for_the_tick
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.fs.xattrs import Attributes
-from l2sync.store.index.index import Index, Row
+from l2sync.store.index.index import Index
 
 from .file_hasher import FileHasher, Hashing
+from .inode_spaces import InodeSpaces
 
 
 class FileReader:
@@ -27,8 +28,9 @@ class FileReader:
         self._hasher = hasher or FileHasher(index, Hashing(), at_once=True, partial_scan=False, sends=False)
         self._beneath = beneath
         self._index = index
-        self._read: dict[bytes, Observation] = {}
-        """What was read of inodes with several names, by signature."""
+        self._spaces = InodeSpaces(beneath)
+        self._read: dict[tuple[int, bytes], Observation] = {}
+        """What was read of inodes with several names, by device and signature."""
         self._moving: dict[tuple[int, ...], tuple[Observation, bytes]] = {}
         """The same for files that changed while they were read, by inode and owner.
 
@@ -56,9 +58,9 @@ class FileReader:
         moving = self._moving.get(_inode(status))
         if moving is not None and moving[0].size <= status.st_size:
             return msgspec.structs.replace(moving[0], path=path, link_group=b""), moving[1]
-        known = self._read.get(sig)
+        known = self._read.get((status.st_dev, sig))
         if known is None:
-            rows = self._mates(path, status.st_ino)
+            rows = self._spaces.beside(path, self._index.sharing(status.st_ino)).values()
             mates = [row.entry() for row in rows if row.signature == sig]
             if mates:
                 known = observed(mates[0])
@@ -67,14 +69,8 @@ class FileReader:
                 # attributes.
                 like = before or next((row.entry() for row in rows if row.kind is kind), None)
                 known, sig = self.examine(path, kind, status, directory, like, may)
-            self._read[sig] = known
+            self._read[status.st_dev, sig] = known
         return msgspec.structs.replace(known, path=path, link_group=b""), sig
-
-    def _mates(self, path: TreePath, inode: int) -> list[Row]:
-        """The paths that were names of this inode, on the same file system, when they were last scanned."""
-        system, found = self._beneath.system(path), self._index.sharing(inode)
-        known = {mate: row for mate, row in found.items() if not self._beneath.closed(mate)}
-        return [row for mate, row in known.items() if self._beneath.system(mate) is system]
 
     def examine(
         self, path: TreePath, kind: Kind, status: os.stat_result, directory: int, before: Entry | None, may: May

@@ -19,6 +19,7 @@ from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.index.index import Index, Row
 
 from .file_reader import observed
+from .inode_spaces import InodeSpaces
 
 _LABEL = 16
 
@@ -119,6 +120,7 @@ class LinkedNames:
     def __init__(self, index: Index, beneath: Beneath) -> None:
         self._index = index
         self._beneath = beneath
+        self._spaces = InodeSpaces(beneath)
         self._met: dict[TreePath, Sighting] = {}
 
     def meet(self, path: TreePath, sighting: Sighting) -> None:
@@ -137,12 +139,8 @@ class LinkedNames:
         return {path: row for path, row in found.items() if path not in self._met and not self._beneath.closed(path)}
 
     def _sharing(self, path: TreePath, inode: int) -> dict[TreePath, Row]:
-        """The paths that were names of this inode, on the file system of ``path``, when they were last scanned."""
-        found, top = self._index.sharing(inode), self._top(path)
-        return {mate: row for mate, row in found.items() if self._top(mate) == top}
-
-    def _top(self, path: TreePath) -> TreePath | None:
-        return None if self._beneath.closed(path) else self._beneath.system(path).top
+        """The paths that were names of this inode, in the inode space of ``path``, when they were last scanned."""
+        return self._spaces.beside(path, self._index.sharing(inode))
 
     def settle(self, elsewhere: Container[TreePath]) -> Iterator[Sighting]:
         """Yield the paths with their labels, and other names whose label changes.
@@ -168,7 +166,7 @@ class LinkedNames:
             yield sighting
 
     def _inode(self, path: TreePath, signature: bytes) -> Hashable:
-        return self._top(path), signed_inode(signature)
+        return self._spaces.of(path), signed_inode(signature)
 
     def _taken(self, label: bytes, paths: list[TreePath]) -> bool:
         return bool(self._index.labelled(label).keys() - paths)

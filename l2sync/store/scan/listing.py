@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import stat
 from collections.abc import Iterator
@@ -12,6 +13,7 @@ from l2sync.modtree import (
     PRIVATE,
     TOO_LONG,
     TreePath,
+    ancestors,
     child_path,
     covers,
     has_copy_name,
@@ -20,7 +22,9 @@ from l2sync.modtree import (
     split_path,
 )
 from l2sync.store.fs.copy_area import has_child, holder_of_copy, open_folder
+from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.openat import DIRECTORY, Swapped
+from l2sync.store.fs.transit import PREFIX, is_transit
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.ignore.matcher import IgnoreMatcher
 from l2sync.store.root.marker import moved_private
@@ -58,7 +62,18 @@ class Listing:
         """Whether the path is in a private directory, or below an ignored one."""
         if self._beneath.leads_to_private(path) or any(covers(place, path) for place in self._moved):
             return True
-        return self._ignore.any_above(path)
+        return self._ignore.any_above(path) or (path.find(PREFIX) >= 0 and self._in_transit(path))
+
+    def _in_transit(self, path: TreePath) -> bool:
+        """Whether the path is a transit directory, or in one."""
+        for place in (path, *ancestors(path)):
+            child = split_path(place)[1] if place else b""
+            if child.startswith(PREFIX):
+                with contextlib.suppress(OSError), opened(self._beneath.open(place, os.O_PATH | os.O_NOFOLLOW)) as fd:
+                    if is_transit(child, os.fstat(fd)):
+                        self._conclusions.found.transits.add(place)
+                        return True
+        return False
 
     def is_private(self, status: os.stat_result) -> bool:
         """Whether this is the agent's private directory, whatever its name."""
@@ -121,6 +136,10 @@ class Listing:
                 status = top or _lstat(name, self.holder(child, fd) if has_copy_name(name) else fd)
                 replaced = stat.S_ISDIR(status.st_mode) != directory  # since its name was read
                 if self.is_private(status) or (replaced and self._ignore(child, not directory)):
+                    self._conclusions.skip(child)
+                    continue
+                if directory and is_transit(name, status):
+                    self._conclusions.found.transits.add(child)
                     self._conclusions.skip(child)
                     continue
             except OSError as error:

@@ -34,6 +34,8 @@ class ScanResult:
     """Whether this portion has the next symbolic links by ctime, and the scan has reported everything else."""
     moved: set[TreePath] = field(default_factory=set)
     """Observed paths that were renamed, by their inodes. Of a renamed directory, only the directory is named."""
+    transits: set[TreePath] = field(default_factory=set)
+    """Transit directories that a crash has left, or that a snapshot has caught. They are to be removed."""
 
     def ctime(self, path: TreePath) -> int | None:
         """The ctime of an observed path, in ns since 1970; None for any other."""

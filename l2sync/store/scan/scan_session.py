@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import time
 from collections.abc import Iterable, Set
 
-from l2sync.modtree import Entry, Kind, Observation, TreePath, ancestors
+from l2sync.modtree import Entry, Kind, Observation, TreePath, ancestors, name
 from l2sync.store.fs.fsync import make_durable
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.history.copy_placement import place_all_copies, place_copies
+from l2sync.store.history.quarantine import clear_transit
 from l2sync.store.history.versions import Versions
 from l2sync.store.ignore.matcher import IgnoredDirectories, IgnoreMatcher
 from l2sync.store.index.index import Index
@@ -20,6 +22,7 @@ from l2sync.store.root.root_guard import RootGuard
 from .conclusions import PASSING
 from .file_hasher import FileHasher, Hashing
 from .incremental_scan import IncrementalScan, InitialScan, PathScan
+from .inode_spaces import recheck_old_links
 from .moves import moved_paths
 from .open_files import OpenFiles
 from .recent_commits import RecentCommits
@@ -95,6 +98,7 @@ class ScanSession:
         self.placed.clear()
         scanner = Scanner(beneath, self._index, self._ignore, self._options(), attributes_only)
         if paths is None:
+            recheck_old_links(beneath, self._index)
             found = scanner.whole()
             self._update_carried(beneath)
             self.unsettled, self.unreadable = found.unsettled, found.unreadable  # `_report_gone` may add to them
@@ -168,6 +172,7 @@ class ScanSession:
                 return self.scan(beneath, None), False
             self._ignore.refresh(beneath)
             self.unsettled, self.unreadable = set(), {}
+            recheck_old_links(beneath, self._index)
             self._look = InitialScan(beneath, self._index, self._ignore, self._options())
         self.placed.clear()
         look, self._look = self._look, None  # a scan that fails isn't continued
@@ -290,6 +295,9 @@ class ScanSession:
         fresh = found.observations
         if self.receive:
             fresh = [seen for seen in fresh if self.seen.get(seen.path) != found.signatures[seen.path]]
+        for path in found.transits:
+            with contextlib.suppress(OSError), Directories(beneath) as directories:
+                clear_transit(beneath.system(path), name(path), directories.holder(path))
         place_copies(beneath, found.signatures)
         make_durable(fresh, beneath)
         self.seen.update(found.signatures)

@@ -16,7 +16,7 @@ from l2sync.modtree import CHUNK_RECORD, SHORTEST_CHUNK, Entry, TreePath
 from l2sync.native import write_files
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.file_handle import give_open, set_time
-from l2sync.store.fs.openat import DIRECTORY, start_writeback, sync_file_system
+from l2sync.store.fs.openat import DIRECTORY, rewound, start_writeback, sync_file_system
 from l2sync.store.fs.sparse import copy_all, has_holes, write_all
 from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.index.journal import Noted
@@ -438,7 +438,7 @@ def _area(system: System, label: bytes) -> int:
 
 
 def _empty(fd: int) -> None:
-    for left in os.listdir(fd):
+    for left in os.listdir(rewound(fd)):
         try:
             os.unlink(left, dir_fd=fd)
         except IsADirectoryError:  # a staged directory, which is empty

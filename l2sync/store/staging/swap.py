@@ -4,10 +4,13 @@ Between a check and a rename, a user can save the file anew, and the rename woul
 exchanged first. The old file is checked when nobody can reach it by name any more, and is put back if it isn't the
 expected one. A file that is open for writing is tested for both times: before, so that it keeps its name, and after,
 in case it was opened in between.
+
+Where a rename between the staging area and the directory fails with EXDEV, the same happens in a `Transit` directory.
 """
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import os
 import stat
@@ -15,20 +18,21 @@ from collections.abc import Callable
 from typing import TypeAlias
 
 from l2sync.modtree import Entry, Kind, TreePath, conflict_path
+from l2sync.store.fs import selinux
+from l2sync.store.fs.copy import Copy
 from l2sync.store.fs.copy_area import rescue_as_copy
 from l2sync.store.fs.file_handle import FileHandle, same_thing
 from l2sync.store.fs.in_use import check_moved_unused, check_unused
-from l2sync.store.fs.openat import RENAME_EXCHANGE, RENAME_NOREPLACE, rename_beneath
+from l2sync.store.fs.openat import NO_RENAME_FLAGS, RENAME_EXCHANGE, RENAME_NOREPLACE, CrossDevice, rename_beneath
 from l2sync.store.fs.stat import signature, without_ctime
+from l2sync.store.fs.statx import refresh_status
+from l2sync.store.fs.transit import Transit
 
 from .deferred_free import DeferredFree
 
-_UNSUPPORTED = (errno.EINVAL, errno.ENOSYS, errno.EOPNOTSUPP)
-"""Errors of file systems that can't exchange two names (NFS, for instance).
-
-A user's change in that moment is lost there.
-"""
-
+PARTIAL = b".l2sync-partial"
+"""Name of an unfinished copy in a directory of the private area."""
+_SPARE = b"taken"
 
 Keep: TypeAlias = Callable[[bytes, int], bool]
 """Moves a child of an open directory to the kept versions.
@@ -53,27 +57,104 @@ def put(
     expected: os.stat_result | None,
     keep: Keep | None = None,
     freeing: DeferredFree | None = None,
-) -> None:
+) -> os.stat_result | None:
     """Move ``staged`` from the directory ``area`` to ``child`` in ``directory``, in place of the file ``expected``.
 
     ``expected``: the status that was checked; None if nothing stood there. The old file goes to ``keep``, or is removed
     by ``freeing``. A directory is only replaced if it is empty: else this raises OSError ENOTEMPTY, and all is as
-    before. Raises Raced, InUse, OSError.
+    before. Returns None, or the status of the copy that stands there if no rename reaches the directory.
+    Raises Raced, InUse, OSError.
     """
+    if selinux.policy is not None:
+        selinux.label_staged(staged, area, child, directory)
+    return move(staged, area, child, directory, expected, keep, freeing)
+
+
+def move(
+    old: bytes,
+    area: int,
+    child: bytes,
+    directory: int,
+    expected: os.stat_result | None,
+    keep: Keep | None = None,
+    freeing: DeferredFree | None = None,
+) -> os.stat_result | None:
+    """As `put`, for a file that has been in the tree: it keeps its SELinux label."""
+    if _replace(old, area, child, directory, expected, keep, freeing):
+        return None
+    with FileHandle(old, area) as source, Transit(directory) as transit:
+        hidden, copy = transit.receive(source)
+        status = _put_from(transit, hidden, child, directory, expected, keep, freeing)
+    with contextlib.suppress(OSError):  # it goes with the staging area, or stays a conflict copy
+        copy.remove_original(old, area)
+    return status
+
+
+def put_link(
+    source: FileHandle, child: bytes, directory: int, expected: os.stat_result | None, keep: Keep | None
+) -> os.stat_result:
+    """As `put`, for a new name of a file that can't be linked into the staging area. Returns the status of that name.
+
+    It becomes a copy if the file is in another rename domain than ``directory``.
+    """
+    with Transit(directory) as transit:
+        try:
+            source.link(hidden := transit.hidden_name(), transit.fd)
+        except CrossDevice:
+            hidden, _ = transit.receive(source)
+            if selinux.policy is not None:
+                selinux.label_staged(hidden, transit.fd, child, directory)
+        return _put_from(transit, hidden, child, directory, expected, keep, None)
+
+
+def _put_from(
+    transit: Transit,
+    hidden: bytes,
+    child: bytes,
+    directory: int,
+    expected: os.stat_result | None,
+    keep: Keep | None,
+    freeing: DeferredFree | None,
+) -> os.stat_result:
+    staged, status = transit.expose(hidden, exchange=expected is not None)
+    if _replace(staged, transit.fd, child, directory, expected, keep, freeing):
+        return status
+    # The old file belongs to another project than its own directory, so it can't be exchanged even from here.
+    if expected is None or not _put_over(staged, transit.fd, child, directory, expected, keep):
+        raise CrossDevice(os.fsdecode(child))
+    return status
+
+
+def _replace(
+    staged: bytes,
+    area: int,
+    child: bytes,
+    directory: int,
+    expected: os.stat_result | None,
+    keep: Keep | None,
+    freeing: DeferredFree | None,
+) -> bool:
+    """As `move`, by renames only. Returns False at EXDEV."""
     if expected is None:
-        _put_new(staged, area, child, directory)
-        return
+        try:
+            rename_beneath(staged, area, child, directory, RENAME_NOREPLACE)
+        except FileExistsError as error:
+            raise Raced from error
+        except CrossDevice:
+            return False
+        return True
     check_unused(child, directory, expected)
     with FileHandle(staged, area) as ours:
         try:
             rename_beneath(staged, area, child, directory, RENAME_EXCHANGE)
         except FileNotFoundError as error:
             raise Raced from error
+        except CrossDevice:
+            return False
         except OSError as error:
-            if error.errno not in _UNSUPPORTED:
+            if error.errno not in NO_RENAME_FLAGS:
                 raise
-            _put_over(staged, area, child, directory, expected, keep)
-            return
+            return _put_over(staged, area, child, directory, expected, keep)
         try:
             judge(staged, area, expected)
             check_moved_unused(staged, area, expected)
@@ -81,11 +162,14 @@ def put(
         except (OSError, Raced):
             _give_back(staged, area, child, directory, ours, keep)
             raise
+    return True
 
 
 def put_if_free(staged: bytes, area: int, child: bytes, directory: int) -> bool:
     """Move a staged file to a free name. Returns False if that fails for any reason."""
     try:
+        if selinux.policy is not None:
+            selinux.label_staged(staged, area, child, directory)
         rename_beneath(staged, area, child, directory, RENAME_NOREPLACE)
     except OSError:
         return False
@@ -105,17 +189,39 @@ def take(
     or free it. Raises Raced, InUse, OSError.
     """
     check_unused(child, directory, expected)
-    if not _move(child, directory, spare, area):
-        judge(child, directory, expected)
-        _destroy(child, directory, expected, keep)
+    if _take_into(child, directory, spare, area, expected, keep, freeing):
         return
     try:
-        judge(spare, area, expected)
-        check_moved_unused(spare, area, expected)
+        transit = Transit(directory)
+    except OSError as error:
+        if error.errno not in (errno.ENOSPC, errno.EDQUOT):  # a full project must not stop a deletion
+            raise
+    else:
+        with transit:
+            if _take_into(child, directory, _SPARE, transit.fd, expected, keep, freeing):
+                return
+    judge(child, directory, expected)
+    _destroy(child, directory, expected, keep)
+
+
+def _take_into(
+    child: bytes,
+    directory: int,
+    spare: bytes,
+    area: int,
+    expected: os.stat_result,
+    keep: Keep | None,
+    freeing: DeferredFree | None,
+) -> bool:
+    """As `take`, by a rename only. Returns False at EXDEV."""
+    if not _move_checked(child, directory, spare, area, expected):
+        return False
+    try:
         _destroy(spare, area, expected, keep, freeing)
     except (OSError, Raced):
         put_back(spare, area, child, directory)
         raise
+    return True
 
 
 def set_aside(child: bytes, directory: int, spare: bytes, area: int, expected: os.stat_result) -> None:
@@ -124,15 +230,20 @@ def set_aside(child: bytes, directory: int, spare: bytes, area: int, expected: o
     Raises Raced, InUse and OSError; then all is as before.
     """
     check_unused(child, directory, expected)
-    if not _move(child, directory, spare, area):
-        judge(child, directory, expected)
-        os.rename(child, spare, src_dir_fd=directory, dst_dir_fd=area)
+    if _move_checked(child, directory, spare, area, expected):
         return
+    with FileHandle(child, directory, expected) as source:
+        Copy(PARTIAL, area).make_from(source)
     try:
-        judge(spare, area, expected)
-        check_moved_unused(spare, area, expected)
+        rename_beneath(PARTIAL, area, spare, area, RENAME_NOREPLACE)
+    except OSError:
+        os.unlink(PARTIAL, dir_fd=area)
+        raise
+    try:
+        os.fsync(area)
+        take(child, directory, PARTIAL, area, expected)
     except (OSError, Raced):
-        put_back(spare, area, child, directory)
+        os.unlink(spare, dir_fd=area)
         raise
 
 
@@ -142,7 +253,7 @@ def put_back(spare: bytes, area: int, child: bytes, directory: int) -> None:
     If a user has made another one at its name, it becomes a conflict copy. Raises OSError.
     """
     try:
-        _put_new(spare, area, child, directory)
+        move(spare, area, child, directory, None)
     except Raced:
         _put_beside(spare, area, child, directory)
 
@@ -163,7 +274,10 @@ def _give_back(staged: bytes, area: int, child: bytes, directory: int, ours: Fil
     try:
         for _ in range(_MOST_TIMES):
             given = _inode(staged, area)
-            rename_beneath(staged, area, child, directory, RENAME_EXCHANGE)
+            try:
+                rename_beneath(staged, area, child, directory, RENAME_EXCHANGE)
+            except CrossDevice:  # XFS checks the project of the first file only, and the old one may have another
+                rename_beneath(child, directory, staged, area, RENAME_EXCHANGE)
             found = _inode(staged, area)
             if found == there:
                 break
@@ -184,7 +298,10 @@ def _put_beside(aside: bytes, area: int, child: bytes, directory: int) -> None:
     status = os.stat(aside, dir_fd=area, follow_symlinks=False)
     version = (status.st_ino, status.st_ctime_ns)
     copy = conflict_path(Entry(path=TreePath(child), kind=Kind.FILE, mtime_ns=status.st_mtime_ns, dot=version))
-    rescue_as_copy(aside, area, copy, directory)
+    try:
+        rescue_as_copy(aside, area, copy, directory)
+    except CrossDevice:
+        move(aside, area, copy, directory, None)
 
 
 def _inode(child: bytes, directory: int) -> tuple[int, int]:
@@ -192,45 +309,76 @@ def _inode(child: bytes, directory: int) -> tuple[int, int]:
     return status.st_dev, status.st_ino
 
 
-def _put_new(staged: bytes, area: int, child: bytes, directory: int) -> None:
-    try:
-        rename_beneath(staged, area, child, directory, RENAME_NOREPLACE)
-    except FileExistsError as error:
-        raise Raced from error
-    except OSError as error:
-        if error.errno not in _UNSUPPORTED:
-            raise
-        os.rename(staged, child, src_dir_fd=area, dst_dir_fd=directory)
-
-
 def _put_over(
     staged: bytes, area: int, child: bytes, directory: int, expected: os.stat_result, keep: Keep | None
-) -> None:
-    """Replace a file on a file system that can't exchange names. What a user saves after the check is lost."""
+) -> bool:
+    """Replace a file without an exchange. What a user saves after the check is lost. Returns False at EXDEV."""
     judge(child, directory, expected)
     old, new = stat.S_ISDIR(expected.st_mode), stat.S_ISDIR(os.stat(staged, dir_fd=area, follow_symlinks=False).st_mode)
-    if old and not new:
-        os.rmdir(child, dir_fd=directory)
-    elif new and not old:
+    if old != new:
         _destroy(child, directory, expected, keep)
-    elif keep is not None:
-        keep(child, directory)
-    os.rename(staged, child, src_dir_fd=area, dst_dir_fd=directory)
+        return _replace(staged, area, child, directory, None, None, None)
+    # A second name holds the file that is to be kept, so that the path is never missing.
+    spare, linked = b"old-" + staged[:64], keep is not None and not old and expected.st_nlink == 1
+    if linked:
+        _link_or_copy(child, directory, spare, area, expected)
+    try:
+        rename_beneath(staged, area, child, directory, 0)
+    except OSError as error:
+        if linked:
+            os.unlink(spare, dir_fd=area)
+        if isinstance(error, CrossDevice):
+            return False
+        raise
+    if linked:
+        try:
+            _unshare(spare, area)
+            _destroy(spare, area, expected, keep)
+        except OSError:
+            rename_beneath(spare, area, child, directory, 0)
+            raise
+    return True
 
 
-def _move(child: bytes, directory: int, spare: bytes, area: int) -> bool:
-    """Move a file to a new name. Returns False if the file system can't do that without the risk of replacing a file.
+def _link_or_copy(child: bytes, directory: int, spare: bytes, area: int, expected: os.stat_result) -> None:
+    with FileHandle(child, directory) as held:
+        if not os.path.samestat(held.status, expected):
+            raise Raced
+        try:
+            held.link(spare, area)
+        except OSError:  # another rename domain, or a file system without hard links
+            Copy(spare, area).make_from(held)
 
-    Raises Raced if the file is gone, and OSError.
+
+def _unshare(spare: bytes, area: int) -> None:
+    """Replace a file by a copy if it still shows another name, since such a file is not kept.
+
+    NFS and FUSE give a hidden name to a replaced file that is open.
+    """
+    refresh_status(spare, area)
+    with FileHandle(spare, area) as held:
+        if held.status.st_nlink > 1:
+            Copy(PARTIAL, area).make_from(held)
+            rename_beneath(PARTIAL, area, spare, area, 0)
+
+
+def _move_checked(child: bytes, directory: int, spare: bytes, area: int, expected: os.stat_result) -> bool:
+    """Move a file to a new name, and check it there. Returns False at EXDEV.
+
+    Raises Raced, InUse and OSError; then all is as before.
     """
     try:
         rename_beneath(child, directory, spare, area, RENAME_NOREPLACE)
     except FileNotFoundError as error:
         raise Raced from error
-    except OSError as error:
-        if error.errno not in _UNSUPPORTED:
-            raise
+    except CrossDevice:
         return False
+    try:
+        judge(spare, area, expected)
+        check_moved_unused(spare, area, expected)
+    except (OSError, Raced):
+        put_back(spare, area, child, directory)
+        raise
     return True
 
 

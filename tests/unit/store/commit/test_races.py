@@ -314,8 +314,12 @@ def test_a_file_saved_at_the_last_moment_does_not_become_a_directory(
 def test_a_file_system_without_exchange_serves_too(synced: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
     a, b = synced
 
-    def refuse(*_: object) -> None:
-        raise OSError(22, "Invalid argument")
+    real = placing.rename_beneath
+
+    def refuse(old: bytes, old_directory: int, new: bytes, new_directory: int, flags: int) -> None:
+        if flags == placing.RENAME_EXCHANGE:
+            raise OSError(22, "Invalid argument")
+        real(old, old_directory, new, new_directory, flags)
 
     monkeypatch.setattr(placing, "rename_beneath", refuse)
     (a.root / "f").write_text("theirs")

@@ -28,9 +28,11 @@ ATTRIBUTES_IN = {
     "marker": {"utime", "removexattr"},  # the root, open: the private directory is made in it; that, open
 }
 NAMES_IN = {
-    "openat": {"renameat2"},  # is rename_beneath
+    "openat": {"renameat2", "rename_beneath"},  # is rename_beneath
     "file_handle": {"link", "symlink", "mkdir", "mknod"},  # fresh, in an area of our own; a link of what is held open
-    "swap": {"rename_beneath", "rename", "unlink", "rmdir"},  # moves, then judges what it has moved
+    "swap": {"rename_beneath", "unlink", "rmdir"},  # moves, then judges what it has moved
+    "transit": {"mkdir", "rmdir", "unlink", "rmtree", "rename_beneath"},  # a random name, judged when open; and in it
+    "copy": {"mkdir", "mknod", "symlink", "unlink", "rmdir", "rmtree"},  # in our own area; removes what it has copied
     "new_files": {"rename_files"},  # from our own area, to free names only
     "expendable": {"rmdir"},  # in directories whose owner could remove it himself
     "directories": {"rmdir"},  # takes what is empty only
@@ -42,9 +44,10 @@ NAMES_IN = {
     "staging": {"mkdir", "unlink", "rmdir", "write_files"},
     "copy_placement": {"rename_beneath", "rmdir"},
     "spare_files": {"rename", "unlink"},
+    "transits": {"unlink"},
+    "former_markers": {"unlink"},
     "kept_chunks": {"unlink"},
     "content_sources": {"unlink"},
-    "copy": {"symlink", "unlink"},
     "versions": {"rename_beneath", "mkdir", "unlink", "rmdir"},
     "reusable_staging": {"unlink", "rmtree"},
     "mounts": {"rmtree"},

@@ -17,6 +17,7 @@ import pytest
 from l2sync.agent.control.kept_versions import kept_versions
 from l2sync.agent.runtime.tree_executor import TreeExecutor
 from l2sync.modtree import TreePath
+from l2sync.store.fs.openat import RENAME_EXCHANGE, rename_beneath
 from l2sync.store.history import versions
 from l2sync.store.history.restore import CannotRestore
 from l2sync.store.history.versions import DAY_NS, Kept
@@ -201,7 +202,9 @@ def test_a_file_system_without_exchange_keeps_too(keeping: Pair, monkeypatch: py
     a, b = keeping
 
     def refuse(old: bytes, there: int, new: bytes, here: int, flags: int) -> None:
-        raise OSError(22, "Invalid argument") if flags else AssertionError
+        if flags == RENAME_EXCHANGE:
+            raise OSError(22, "Invalid argument")
+        rename_beneath(old, there, new, here, flags)
 
     monkeypatch.setattr(swap, "rename_beneath", refuse)
     change(a, "d/f", "second")
