@@ -31,8 +31,9 @@ def _wide_encoding(data: bytes) -> str | None:
         if data.startswith(mark):
             return encoding
     # Without a mark, the zero bytes of the first two characters show the byte order, as in RFC 4627, section 3.
-    zeros = tuple(byte == 0 for byte in data[:4])
-    return {(False, True, False, True): "utf-16-le", (True, False, True, False): "utf-16-be"}.get(zeros)
+    if re.match(rb"[^\0]\0[^\0]\0", data):
+        return "utf-16-le"
+    return "utf-16-be" if re.match(rb"\0[^\0]\0[^\0]", data) else None
 
 
 def decode_text(data: bytes) -> str:
