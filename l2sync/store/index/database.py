@@ -8,6 +8,7 @@ from contextlib import contextmanager
 from functools import cache
 from itertools import chain
 from pathlib import Path
+from typing import Literal
 
 from .database_format import DatabaseFormat
 
@@ -111,9 +112,9 @@ class Database:
             self._db.executemany(_inserting(into, len(rows[0]), 1), rows[at:])
 
     @contextmanager
-    def transaction(self) -> Iterator[None]:
+    def transaction(self, mode: Literal["IMMEDIATE", "DEFERRED"] = "IMMEDIATE") -> Iterator[None]:
         """Run the body as one transaction. On some errors, such as a full disk, SQLite itself rolls back."""
-        self._db.execute("BEGIN IMMEDIATE")
+        self._db.execute(f"BEGIN {mode}")
         try:
             yield
             self._db.execute("COMMIT")

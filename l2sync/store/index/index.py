@@ -183,13 +183,11 @@ class Index(Database):
 
     def _joined(self, query: str, paths: Iterable[TreePath]) -> list[Any]:
         """Run a query for which the temporary table ``wanted_path`` holds the paths."""
-        self._db.execute("BEGIN")
-        try:
+        with self.transaction("DEFERRED"):  # only the temporary table is written, so the file needs no write lock
             self.insert("INSERT OR IGNORE INTO wanted_path", [(path,) for path in paths])
-            return self._db.execute(query).fetchall()
-        finally:
+            found = self._db.execute(query).fetchall()
             self._db.execute("DELETE FROM wanted_path")
-            self._db.execute("COMMIT")
+        return found
 
     @property
     def most_rows(self) -> int:
