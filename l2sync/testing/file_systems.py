@@ -13,6 +13,7 @@ MB = 1 << 20
 KINDS = {"ext4": 160, "xfs": 320, "btrfs": 240, "tmpfs": 160}
 """The kinds of file systems, each with its usual size (MB)."""
 _MAKE = {"ext4": ["mkfs.ext4", "-q", "-m", "0"], "xfs": ["mkfs.xfs", "-q"], "btrfs": ["mkfs.btrfs", "-q"]}
+_MAKE["ext4-seconds"] = [*_MAKE["ext4"], "-I", "128"]  # such small inodes have time stamps in whole seconds
 
 
 @contextlib.contextmanager

@@ -10,7 +10,7 @@ from l2sync.modtree import ROOT, TreePath, has_copy_name, name, parent
 from .copy_area import holder_of_copy
 from .descriptor import Descriptor
 from .openat import DIRECTORY, NOT_THERE, Swapped, open_beneath, stat_beneath
-from .stat import signature
+from .stat import as_racy, signature
 from .tree_root import Beneath, System
 
 OPEN_DIRECTORIES = 128
@@ -130,6 +130,7 @@ class Directories:
     def unchanged(self, path: TreePath, sig: bytes) -> os.stat_result | None:
         """The status of ``path``, if it has this signature; None if not, or if it can't be read.
 
+        A racy signature counts: a name that a commit gives the inode is racy too, so the next scan reads its content.
         The caller must go on with the inode that was checked here. If it used the name again, a user could have put
         another file there with the same attributes.
         """
@@ -137,4 +138,7 @@ class Directories:
             status = self.stat(path)
         except OSError:
             return None
-        return status if status is not None and signature(status) == sig else None
+        if status is None:
+            return None
+        found = signature(status)
+        return status if found == sig or as_racy(found) == sig else None

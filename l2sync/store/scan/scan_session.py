@@ -10,6 +10,7 @@ from collections.abc import Iterable, Set
 from l2sync.modtree import Entry, Kind, Observation, TreePath, ancestors, name
 from l2sync.store.fs.fsync import make_durable
 from l2sync.store.fs.open_directories import Directories
+from l2sync.store.fs.timestamp_granularity import flag_if_racy
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.history.copy_placement import place_all_copies, place_copies
 from l2sync.store.history.quarantine import clear_transit
@@ -76,6 +77,8 @@ class ScanSession:
         self._look: IncrementalScan | None = None
         """A scan in portions that isn't finished."""
         self._fresh = False
+        self._reading_since = 0
+        """A time (ns since 1970) before every read whose result is still to be recorded."""
         self._unnamed: set[TreePath] = set()
         """The unreadable paths whose owner has no name."""
         self._result = ScanResult()
@@ -214,6 +217,10 @@ class ScanSession:
             self._index.set_signatures([(path, b"")])
 
     def _options(self, at_once: bool = False, settle_ns: int = 0, partial_scan: bool = False) -> ScanOptions:
+        """The options of a scan that starts now."""
+        # A scan in portions and a background read deliver later what they have read before.
+        if self._look is None and not self.hashing.background.paths:
+            self._reading_since = time.time_ns()
         return ScanOptions(
             self.devices,
             told=self.seen if self.receive else {},
@@ -278,6 +285,12 @@ class ScanSession:
         return portable
 
     def _recorded(self, found: ScanResult, beneath: Beneath) -> list[Observation]:
+        if tick := beneath.long_tick:
+            since = self._reading_since
+            found.signatures = {
+                path: (flag_if_racy(sig, since, tick), seen) for path, (sig, seen) in found.signatures.items()
+            }
+            found.refreshed = [(path, flag_if_racy(sig, since, tick)) for path, sig in found.refreshed]
         portable = self._portable(found)
         self.unsettled |= self.hashing.outdated
         self.hashing.outdated.clear()
