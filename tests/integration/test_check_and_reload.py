@@ -51,6 +51,14 @@ def test_following_the_remedies_of_check_gives_what_it_says(cluster: Make) -> No
     agent.host.run(["sh", "-ec", "\n".join(command[0] for command in commands if command)], check=True)
     assert check(agent)["ok"]
 
+    damaged = [agent.place / "state" / name for name in ("key-steps.json", "bans.json")] + [agent.socket]
+    damaged[0].parent.mkdir(exist_ok=True)
+    for file in damaged:
+        file.write_text("{")
+    assert sum(fault["fatal"] for fault in check(agent)["faults"]) == len(damaged)
+    for file in damaged:
+        file.unlink()
+
     os.chown(agent.tree, 12345, -1)
     agent.start()
     assert wait(lambda: privileged(agent) is False)

@@ -21,6 +21,7 @@ from l2sync.agent.host.control_group import control_group_id
 from l2sync.agent.host.key_file import read_keys
 from l2sync.agent.host.key_steps import load_steps
 from l2sync.agent.host.machine_identity import machine_fault
+from l2sync.agent.host.node_ids import bans_at_start
 from l2sync.agent.stored_formats import format_faults
 from l2sync.link.ethernet.interfaces import (
     OVS_DATAPATH,
@@ -137,7 +138,7 @@ def _state_faults(config: Config) -> Iterator[Fault]:
     """Damaged files in the state directory, without which the agent does not start."""
     state_dir = Path(config.node.state_dir)
     if os.path.isdir(state_dir) and os.access(state_dir, os.X_OK):
-        yield from _errors_of(partial(load_steps, state_dir))
+        yield from _errors_of(partial(load_steps, state_dir), partial(bans_at_start, state_dir, config.file))
 
 
 def _errors_of(*steps: Callable[[], object]) -> Iterator[Fault]:
