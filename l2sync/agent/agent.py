@@ -18,6 +18,7 @@ from l2sync.base.transitions import observed
 from l2sync.frames import UNHURRIED, Keyring
 from l2sync.link import GateLink, LinkDown, MultiLink, PacketLink
 
+from .config.ambiguities import ambiguities
 from .config.errors import ConfigError, Fault
 from .config.file import Config, load_config
 from .config.host_identity import identity_faults
@@ -70,6 +71,7 @@ def run_agent(file: Path) -> None:
     """
     config, keys = _read(file)
     set_up_logs(config.log.format, config.log.level)
+    _warn_of_ambiguities(config)
     warn_without_leases()
     tame_allocator()
     agent = Agent(file, config, keys)
@@ -80,6 +82,11 @@ def run_agent(file: Path) -> None:
             raise ConfigError(faults)
         claim_state(state_dir, config.node.name, str(file))
         trio.run(agent.run, restrict_keyboard_interrupt_to_checkpoints=True)
+
+
+def _warn_of_ambiguities(config: Config) -> None:
+    for fault in ambiguities(config):
+        structlog.get_logger().warning("setting_ambiguous", reason=str(fault))
 
 
 def _read(file: Path) -> tuple[Config, dict[int, bytes]]:
@@ -331,7 +338,7 @@ class Agent:
             self.notifier.ready()
         self._reloads.faults = tuple(faults)
         if faults:
-            raise Refusal("not_reloaded", "\n".join([*faults, "nothing was applied"]))
+            raise Refusal("not_reloaded", [*faults, "nothing was applied"])
         return [self._reloads.restart_text(), "all other settings are in force"] if self._reloads.restart_keys else []
 
     def _objections(self, keys: dict[int, bytes]) -> list[str]:
@@ -345,6 +352,7 @@ class Agent:
         fixed = {key: getattr(old.node, key) for key in _RESTART_KEYS}
         self._reloads.restart_keys = tuple(f"node.{key}" for key in fixed if getattr(config.node, key) != fixed[key])
         set_up_logs(config.log.format, config.log.level)
+        _warn_of_ambiguities(config)
         renewed = list(keys.items()) != list(self.keys.items())
         self.config, self.keys = replace(config, node=replace(config.node, **fixed)), keys
         anew = not goes_on(old, self.config)

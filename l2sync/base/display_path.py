@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 
 def display_path(path: bytes) -> str:
     """Convert a path to text for people. Bytes that aren't UTF-8 are escaped, as in a Python string.
@@ -19,6 +21,11 @@ def named_path(path: bytes | str) -> str:
 def printable(text: str) -> str:
     """Escape all characters that are not printable: control characters, changes of direction, invalid bytes."""
     return text if text.isprintable() else "".join(map(_shown, text))
+
+
+def printable_text(lines: str | Iterable[str]) -> str:
+    """Escape one line, or escape and join several. A str is always one line, so no name in it can forge another."""
+    return printable(lines) if isinstance(lines, str) else "\n".join(map(printable, lines))
 
 
 def _shown(character: str) -> str:

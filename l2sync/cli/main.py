@@ -147,13 +147,13 @@ def run(arguments: Sequence[str] | None = None) -> int:
     try:
         result = _carried_out(arguments)
     except click.exceptions.NoArgsIsHelpError as error:
-        say(error.format_message(), err=True)
+        say(error.format_message().split("\n"), err=True)
         return Code.USAGE
     except click.UsageError as error:
         _show(error)
         return Code.USAGE
     except click.ClickException as error:
-        say(f"l2sync: {error.format_message()}", err=True)
+        say(f"l2sync: {error.format_message()}".split("\n"), err=True)
         return error.code if isinstance(error, Failure) else Code.NO
     except (click.Abort, KeyboardInterrupt):
         return Code.INTERRUPTED
@@ -176,7 +176,7 @@ def _show(error: click.UsageError) -> None:
     message = error.format_message().rstrip(".")
     for jargon, plain in _PLAIN.items():
         message = re.sub(jargon, plain, message)
-    say(f"{where}: {message[:1].lower()}{message[1:]}\nFor help: {where} --help", err=True)
+    say([f"{where}: {message[:1].lower()}{message[1:]}", f"For help: {where} --help"], err=True)
 
 
 if __name__ == "__main__":

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 
+from l2sync.base.display_path import printable
+
 
 @dataclass(frozen=True, slots=True)
 class Fault:
@@ -18,7 +20,7 @@ class Fault:
 
     def __str__(self) -> str:
         where = f"{self.file}: {self.key}" if self.key else self.file
-        return f"{where}: {self.reason}; {self.remedy}"
+        return printable(f"{where}: {self.reason}; {self.remedy}")
 
 
 class ConfigError(Exception):
@@ -26,4 +28,5 @@ class ConfigError(Exception):
 
     def __init__(self, faults: Iterable[Fault]) -> None:
         self.faults = tuple(faults)
-        super().__init__("\n".join(map(str, self.faults)))
+        self.lines = [str(fault) for fault in self.faults]
+        super().__init__("\n".join(self.lines))

@@ -75,9 +75,9 @@ class ClientLocks:
             self._driver.cancel(number)
         held.clear()
 
-    def _holders(self, wanted: Iterable[str]) -> str:
+    def _holders(self, wanted: Iterable[str]) -> list[str]:
         names = set(wanted)
         held = [lock for lock in self._agent_status.take().locks if lock.tree in names and lock.granted]
         lines = [f"{lock.holder} has locked {', '.join(lock.paths[:3])} in {lock.tree}" for lock in held]
         lines += self._driver.node.disagreeing()
-        return "\n".join(dict.fromkeys(lines)) or "not every online node has agreed yet"
+        return list(dict.fromkeys(lines)) or ["not every online node has agreed yet"]

@@ -41,7 +41,7 @@ async def flush(
         trees = agent_status.trees()
         small = {one.name for one in trees if one.entries <= _FEW and one.state != "scanning"}
         if paused := [one for one in trees if one.name in names and one.paused_until is not None]:
-            raise Refusal("failed", "\n".join(f"{one.name}: {one.paused_reason}" for one in paused))
+            raise Refusal("failed", [f"{one.name}: {one.paused_reason}" for one in paused])
         for name in names:
             await _see_all(watches[name], name, name in small)
         while True:
@@ -50,7 +50,7 @@ async def flush(
                 await trio.sleep(_AGAIN_S)
             _, answer = await driver.ask(lambda number: api.FlushRequest(number, query.tree))
             if not answer.ok:
-                raise Refusal("failed", answer.detail)
+                raise Refusal("failed", answer.detail.split("\n"))
             status = agent_status.take()
             who = status.attendance
             missing = away(who, time.time())
@@ -63,7 +63,7 @@ async def flush(
     owed = [text for one in trees if one.name in names and (text := agent_status.owed(one)) is not None]
     hindrances = [text for text in (driver.reader.link_down, driver.effect_runner.stuck, missing, *owed) if text]
     lacking = hindrances + driver.node.lacking(query.tree)
-    raise Refusal("timeout", "\n".join(lacking) or "not every online node has confirmed yet that it has everything")
+    raise Refusal("timeout", lacking or "not every online node has confirmed yet that it has everything")
 
 
 async def _see_all(watch: TreeWatch, name: str, small: bool) -> None:
@@ -84,7 +84,7 @@ def _flushed(trees: Sequence[TreeInfo], who: AttendanceInfo) -> str:
     """
     if unshared := [unshared_text(tree, who) for tree in trees if tree.unshared]:
         remedy = "a tree is synced only with hosts that have a [[tree]] of the same name"
-        raise Refusal("failed", "\n".join([*unshared, remedy]))
+        raise Refusal("failed", [*unshared, remedy])
     hosts = hosts_having(trees, who)
     where = f"{of_all(hosts, who)} {'has' if hosts == 1 else 'have'} all changes"
     alone = ": ".join(filter(None, ["no other node is online", who.alone_cause]))

@@ -6,16 +6,16 @@ import os
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
-from l2sync.base.display_path import display_path
+from l2sync.base.display_path import display_path, printable_text
 from l2sync.modtree import InvalidPath, TreePath, tree_path
 from l2sync.schema.requests import Named
 
 
 class Refusal(Exception):
-    """A request can't be met. ``code`` is stable; the text is for people."""
+    """A request can't be met. ``code`` is stable; the text is for people: one line, or several."""
 
-    def __init__(self, code: str, text: str) -> None:
-        super().__init__(text)
+    def __init__(self, code: str, text: str | Iterable[str]) -> None:
+        super().__init__(printable_text(text))
         self.code = code
 
 

@@ -18,6 +18,7 @@ import trio
 from msgspec.structs import replace
 
 from l2sync.agent.host.local_socket import listen
+from l2sync.base.display_path import printable_text
 from l2sync.schema.events import SubscribeQuery
 from l2sync.schema.queues import QueueQuery, ReceiveMessageQuery
 from l2sync.schema.quorum import LeaseQuery, QuorumStartQuery, SetSettingQuery
@@ -332,7 +333,7 @@ class _Conversation:
         with trio.move_on_after(_START_S):
             if (control_service := await self._server.opened(_START_S)) is not None:
                 await control_service.be_done()
-        return failure("not_reloaded", "\n".join(not_applied)) if not_applied else success()
+        return failure("not_reloaded", printable_text(not_applied)) if not_applied else success()
 
     async def _work(self, query: Query) -> Reply:
         """Answer a request. If the agent's session ends meanwhile, the request is repeated in the next one."""

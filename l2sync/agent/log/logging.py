@@ -10,7 +10,7 @@ from typing import Any, Literal
 
 import structlog
 
-from l2sync.base.display_path import named_path
+from l2sync.base.display_path import named_path, printable, printable_text
 from l2sync.base.error_text import reason_of
 from l2sync.base.transitions import Transitions
 
@@ -109,13 +109,8 @@ def _printable(logger: object, method: str, event: structlog.typing.EventDict) -
     """Escape control characters, so that none from a file name or another node reaches a terminal."""
     for key, value in event.items():
         if key == "exception":
-            event[key] = "\n".join(map(_shown, value.split("\n")))
-        elif isinstance(value, str):
-            event[key] = _shown(value)
-        elif isinstance(value, list | tuple | dict):
-            event[key] = _shown(str(value))
+            # An error's message may have newlines. Indented, its lines can't pass for other events.
+            event[key] = printable_text(f"  {line}" for line in value.split("\n"))
+        elif not isinstance(value, int | float | None):
+            event[key] = printable(str(value))
     return event
-
-
-def _shown(text: str) -> str:
-    return text if text.isprintable() else "".join(c if c.isprintable() else repr(c)[1:-1] for c in text)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import string
 from collections.abc import Mapping
 
@@ -62,6 +63,7 @@ _SAYINGS = {
     "workload_lock_lost": "the workload {workload} is ended here, because its lock is lost",
     "workload_not_flushed": "the last changes of the workload {workload} may not be on all hosts yet: {reason}",
     "hooks_started": "{count} hooks wait for events",
+    "setting_ambiguous": "{reason}",
     "hook_doubtful": "{reason}",
     "no_hooks": "{file} has no [[hook]], so there is nothing to do",
     "hook_run": "the hook {hook} has run",
@@ -179,4 +181,7 @@ def sentence(event: str, fields: Mapping[str, object]) -> str:
 
 def _value(value: object) -> str:
     text = str(value)
-    return f'"{text}"' if " " in text or not text else text
+    if text and " " not in text and '"' not in text:
+        return text
+    # Escaped quotes can't end the value and forge a field, and a doubled backslash can't cancel that escape.
+    return '"' + re.sub(r'(\\*)("|$)', lambda match: match[1] * 2 + (match[2] and '\\"'), text) + '"'

@@ -50,12 +50,12 @@ def agent(socket: Path | None) -> Iterator[Client]:
             raise Failure(text, Code.NO_AGENT) from None
         if socket is None and control_socket(None) != Path(DEFAULT_SOCKET) and os.path.exists(DEFAULT_SOCKET):
             text = f"an agent may still be at {DEFAULT_SOCKET}: a changed control_socket needs systemctl restart l2sync"
-            raise Failure(f"{error}\n{text}", Code.NO_AGENT) from None
+            raise Failure([str(error), text], Code.NO_AGENT) from None
         raise Failure(str(error), Code.NO_AGENT) from None
     except UnicodeEncodeError as error:
         raise Failure(f"{error.object}: a name must be UTF-8 text", Code.USAGE) from None
     except RequestFailed as error:
-        raise Failure(str(error), _CODES.get(error.code, Code.NO)) from None
+        raise Failure(str(error).split("\n"), _CODES.get(error.code, Code.NO)) from None
 
 
 def ask_patiently(client: Client, query: Query, hindrances: Callable[[Status], Iterable[str]]) -> Reply:
@@ -72,7 +72,7 @@ def ask_patiently(client: Client, query: Query, hindrances: Callable[[Status], I
             raise
         except (NoAgent, RequestFailed):
             return
-        say("\n".join(f"l2sync: waiting: {line}" for line in lines or ["not all nodes have answered yet"]), err=True)
+        say((f"l2sync: waiting: {line}" for line in lines or ["not all nodes have answered yet"]), err=True)
 
     return client.request(query, tell)
 

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from enum import IntEnum
 
 import click
+
+from l2sync.base.display_path import printable_text
 
 
 class Code(IntEnum):
@@ -24,8 +27,8 @@ class Code(IntEnum):
 
 
 class Failure(click.ClickException):
-    """Ends the command with a message on standard error, and an exit code."""
+    """Ends the command with a message on standard error, and an exit code. As for `say`, a str is one line."""
 
-    def __init__(self, message: str, code: Code = Code.NO) -> None:
-        super().__init__(message)
+    def __init__(self, message: str | Iterable[str], code: Code = Code.NO) -> None:
+        super().__init__(printable_text(message))
         self.code = code

@@ -150,4 +150,4 @@ def load_gate_settings(config: Path) -> GateSettings:
     try:
         return read_gate_settings(config)
     except ConfigError as error:
-        raise Failure("\n".join(map(str, error.faults)), Code.CONFIG) from None
+        raise Failure(error.lines, Code.CONFIG) from None

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from l2sync.base.display_path import display_path
+from l2sync.base.display_path import display_path, printable_text
 from l2sync.base.display_path import printable as printable  # every command that writes needs it
 
 from .exit_codes import Failure
@@ -23,11 +23,6 @@ if TYPE_CHECKING:
     import msgspec
 
 _UNSHOWN = re.compile(r"[^\x20-\x7e]")
-
-
-def printable_lines(text: str) -> str:
-    """Escape a text of several lines."""
-    return "\n".join(map(printable, text.split("\n")))
 
 
 def name_of(path: bytes) -> str:
@@ -40,9 +35,9 @@ def full_path(root: str, path: bytes) -> bytes:
     return os.path.join(os.fsencode(root), path)
 
 
-def say(text: str, err: bool = False) -> None:
-    """Print text for people."""
-    click.echo(printable_lines(text), err=err)
+def say(lines: str | Iterable[str], err: bool = False) -> None:
+    """Print one line for people, or several. A newline within a line is escaped."""
+    click.echo(printable_text(lines), err=err)
 
 
 def say_styled(lines: Iterable[Iterable[tuple[str, str]]]) -> None:
@@ -74,7 +69,7 @@ def say_names(names: Iterable[bytes]) -> None:
 def say_exactly(content: bytes) -> None:
     """Print bytes as they are, and nothing after them. On a terminal, they are text for people."""
     if sys.stdout.isatty():
-        say(content.decode(errors="backslashreplace"))
+        say(content.decode(errors="backslashreplace").split("\n"))
     else:
         sys.stdout.buffer.write(content)
         sys.stdout.buffer.flush()

@@ -69,7 +69,7 @@ def _ask(client: Client, word: str) -> None:
     trees = ask_status(client).trees
     held = [one for tree in trees if _is_meant(tree, word) for one in tree.held]
     if held:
-        say("\n".join(map(held_text, held)))
+        say(map(held_text, held))
         whole = any(one.whole for one in held)
         question = "Make all nodes like this tree, deletions included?" if whole else "Delete these files on all nodes?"
         if not click.confirm(question):

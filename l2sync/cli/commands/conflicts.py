@@ -56,7 +56,7 @@ def conflicts(tree: str | None, null: bool, long: bool, as_json: bool, diff: str
     elif long and copies:
         say_long(copies)
     elif copies:
-        say("\n".join(name_of(full_path(copy.root, copy.path)) for copy in copies))
+        say(name_of(full_path(copy.root, copy.path)) for copy in copies)
     elif sys.stdout.isatty():
         say("no conflicts")
 

@@ -66,7 +66,7 @@ def hooks(config: Path, listed: bool, once: str | None, socket: Path | None) -> 
             return run_hooks(config, socket)
         loaded, found = load_hooks(config)
     except ConfigError as error:
-        raise Failure("\n".join(map(str, error.faults)), Code.CONFIG) from None
+        raise Failure(error.lines, Code.CONFIG) from None
     if listed:
         return console().print(render_hooks(_known(found, control_socket(socket, config))))
     named = [hook for hook in found if hook.name == once]

@@ -36,6 +36,6 @@ def local(tree: str | None, null: bool, as_json: bool, socket: Path | None) -> N
     elif null:
         say_names(full_path(one.root, one.path) for one in changes)
     elif changes:
-        say("\n".join(f"{one.what:<8}{name_of(full_path(one.root, one.path))}" for one in changes))
+        say(f"{one.what:<8}{name_of(full_path(one.root, one.path))}" for one in changes)
     elif sys.stdout.isatty():
         say("no local changes")

@@ -89,14 +89,14 @@ def status(ctx: click.Context, as_json: bool, group: str | None, config: Path, s
         if as_json:
             say_json(msgspec.json.encode(found), indent=2)
         else:
-            say("\n".join(_group_lines(found)))
+            say(_group_lines(found))
         ctx.exit(Code.NO if found.role == "none" else Code.OK if found.master else Code.TIMEOUT)
     with agent(socket) as client:
         info = client.ask(QuorumStatusQuery(), QuorumInfo)
     if as_json:
         say_json(msgspec.json.encode(info), indent=2)
     else:
-        say("\n".join(_lines(info)))
+        say(_lines(info))
     ctx.exit(Code.NO if info.role == "none" else Code.TIMEOUT if info.locks is None else Code.OK)
 
 

@@ -89,7 +89,7 @@ def say_long(copies: Iterable[ConflictCopy]) -> None:
         first = together[0]
         stands = f"current {_version(first.of_author, first.of_mtime_ns, first.of_size)}"
         now = stands if first.of_author else "no file has this name now"
-        say(f"{name_of(full_path(root, path))}\n  {now}")
+        say([name_of(full_path(root, path)), f"  {now}"])
         for copy in together:
             label = name_of(copy.path.rpartition(b"/")[2])
             say(f"  copy    {_version(copy.author, copy.mtime_ns, copy.size)}  {label}")

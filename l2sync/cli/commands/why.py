@@ -48,7 +48,7 @@ def why(path: str, as_json: bool, timeout: float, socket: Path | None) -> None:
     if as_json:
         say_json(told, indent=2)
     else:
-        say("\n".join(sentences(seen)))
+        say(sentences(seen))
     if any(node.state == "silent" for node in seen.nodes):
         raise click.exceptions.Exit(Code.TIMEOUT)
     if not seen.same_everywhere or any(map(_troubled, seen.nodes)):

@@ -156,7 +156,7 @@ def logs(name: str, config: Path) -> None:
     """Print what the workload NAME has written last on this host."""
     told = GateClient(config).ask(f"/l2sync/v1/workloads/{quote(name, safe='')}/logs")
     log = msgspec.json.decode(told, type=dict[str, str])
-    say(log["text"].rstrip("\n"))
+    say(log["text"].rstrip("\n").split("\n"))
     if log["continued_on"]:
         say(f"l2sync: {name} has run on {log['continued_on']} since, so ask there for the rest", err=True)
 

@@ -71,7 +71,7 @@ def demo(nodes: int, tree: Path, segments: int, keep: bool, remove: bool) -> Non
                     if keep:
                         lab.keep()
     except LabError as error:
-        raise Failure(str(error)) from None
+        raise Failure(str(error).splitlines()) from None
     except OSError as error:
         raise Failure(f"the demonstration failed: {error}") from None
     if keep:
@@ -137,9 +137,13 @@ def _remove_kept() -> None:
 
 
 def _tell_kept(folder: Path) -> None:
-    say(f"""
-The agents keep running. Their files are in {folder}. Try:
-    l2sync status --watch --socket {folder}/node1/control.sock
-    touch {folder}/node1/tree/hello && ls -l {folder}/node*/tree/hello
-    tail -f {folder}/node1/log
-To end and remove everything: l2sync demo --remove""")
+    say(
+        [
+            "",
+            f"The agents keep running. Their files are in {folder}. Try:",
+            f"    l2sync status --watch --socket {folder}/node1/control.sock",
+            f"    touch {folder}/node1/tree/hello && ls -l {folder}/node*/tree/hello",
+            f"    tail -f {folder}/node1/log",
+            "To end and remove everything: l2sync demo --remove",
+        ]
+    )

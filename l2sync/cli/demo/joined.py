@@ -110,6 +110,6 @@ def _wait(until: Callable[[], bool], complaint: str, node: DemoNode | None = Non
     while not until():
         if time.monotonic() > deadline:
             told = node and _segments(node)
-            why = "".join(f"\n  {line}" for line in shown_segments(told).problems) if told else ""
-            raise Failure(f"{complaint} after {LATER_S:.0f} s{why}")
+            why = [f"  {line}" for line in shown_segments(told).problems] if told else []
+            raise Failure([f"{complaint} after {LATER_S:.0f} s", *why])
         time.sleep(POLL_S)

@@ -87,7 +87,7 @@ class DemoNode:
         if self.process is None:
             return None
         if self.process.poll() is not None:
-            raise Failure(f"the agent of {self.name} has ended; the end of its log:\n{self.log_end()}")
+            raise Failure([f"the agent of {self.name} has ended; the end of its log:", *self.log_end()])
         try:
             with Client(self.socket) as client:
                 return client.ask(StatusQuery(), Status)
@@ -102,12 +102,12 @@ class DemoNode:
         except (NoAgent, RequestFailed) as error:
             raise Failure(f"{self.name}: {error}") from None
 
-    def log_end(self) -> str:
+    def log_end(self) -> list[str]:
         """The last lines of its log."""
         try:
-            return "\n".join(self.log.read_text(errors="backslashreplace").splitlines()[-15:])
+            return self.log.read_text(errors="backslashreplace").splitlines()[-15:]
         except OSError as error:
-            return str(error)
+            return [str(error)]
 
 
 class Snapshot:
@@ -163,5 +163,5 @@ def wait_until_agreed(
             lines = [f"not in sync after {seconds:.0f} s:"]
             for name, status in snapshot.seen.items():
                 lines.append(f"  {name}: {status.verdict if status is not None else 'does not answer'}")
-            raise Failure("\n".join(lines))
+            raise Failure(lines)
         time.sleep(POLL_S)

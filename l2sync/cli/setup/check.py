@@ -72,4 +72,4 @@ def _checked(file: Path) -> tuple[Config, int]:
 
 def _faulty(faults: Sequence[Fault]) -> Failure:
     count = "one fault" if len(faults) == 1 else f"{len(faults)} faults"
-    return Failure("\n".join([f"{count}:", *(f"  {fault}" for fault in faults)]), Code.NO)
+    return Failure([f"{count}:", *(f"  {fault}" for fault in faults)], Code.NO)

@@ -60,4 +60,4 @@ def gate(config: Path, socket: Path | None) -> None:
     try:
         run_gate(load, place)
     except SettingsError as error:
-        raise Failure(str(error), Code.CONFIG) from None
+        raise Failure(str(error).split("\n"), Code.CONFIG) from None

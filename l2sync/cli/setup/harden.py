@@ -63,12 +63,12 @@ def harden(config: Path, output: Path) -> None:
     try:
         loaded = load_config(config)
     except ConfigError as error:
-        raise Failure(str(error), Code.CONFIG) from None
+        raise Failure(error.lines, Code.CONFIG) from None
     if output == Path("-"):
-        say(drop_in(loaded).rstrip())
+        say(drop_in(loaded).rstrip().split("\n"))
     else:
         write_drop_in(loaded, output)
-        say(f"wrote {output}\nto apply it: systemctl daemon-reload && systemctl restart l2sync")
+        say([f"wrote {output}", "to apply it: systemctl daemon-reload && systemctl restart l2sync"])
 
 
 def write_drop_in(config: Config, place: Path = DROP_IN) -> None:

@@ -107,7 +107,7 @@ def _judged(text: str, file: Path, harden: bool) -> Config:
     except UnicodeEncodeError:
         raise Failure("a name is not UTF-8 text, which the configuration requires", Code.CONFIG) from None
     except ConfigError as error:
-        raise Failure(f"the configuration would have faults:\n{error}", Code.CONFIG) from None
+        raise Failure(["the configuration would have faults:", *error.lines], Code.CONFIG) from None
     return parsed
 
 
@@ -139,7 +139,7 @@ def _provide_key(file: Path) -> bool:
         try:
             read_keys(file)
         except ConfigError as error:
-            raise Failure(str(error), Code.CONFIG) from None
+            raise Failure(error.lines, Code.CONFIG) from None
         return False
     try:
         file.parent.mkdir(mode=0o755, parents=True, exist_ok=True)

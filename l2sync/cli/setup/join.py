@@ -66,19 +66,20 @@ def join(preview: bool, tree: str, config: Path, everything: bool, as_json: bool
             raise Failure(f"{config} has no tree named {tree!r}; its trees: {names}", Code.USAGE)
         found = look(loaded, section)
     except ConfigError as error:
-        raise Failure(str(error), Code.CONFIG) from None
+        raise Failure(error.lines, Code.CONFIG) from None
     except CannotPreview as error:
         raise Failure(str(error)) from None
     if as_json:
         say_json(msgspec.json.encode(_as_data(found)), indent=2)
     else:
-        say("\n".join(_told(found, None if everything else _FEW)))
+        say(_told(found, None if everything else _FEW))
 
 
 def _told(found: Preview, most: int | None) -> Iterator[str]:
     tree, (goes, comes) = found.tree, _FATES[found.tree.direction]
     yield f"{tree.name}: {tree.path} on this host, compared with {found.compared_with}'s tree"
-    yield f"({', '.join(found.answered)} answered)\n"
+    yield f"({', '.join(found.answered)} answered)"
+    yield ""
     yield from _kind("only here", found.only_here, goes, most)
     if found.deleted_there:
         yield from _kind("  of these, deleted there", found.deleted_there, "will be restored there", most)

@@ -53,7 +53,7 @@ def keygen(file: Path, add: bool, use: int | None, drop: int | None) -> None:
             make_key(file)
             say(f"{file}: new key; copy the file to all hosts of the cluster (scp -p)")
     except ConfigError as error:
-        raise Failure(str(error), Code.CONFIG) from None
+        raise Failure(error.lines, Code.CONFIG) from None
     except OSError as error:
         raise Failure(f"{file}: {error.strerror or error}") from None
 

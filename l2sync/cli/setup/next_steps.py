@@ -12,7 +12,7 @@ from l2sync.agent.config.default_paths import DEFAULT_CONFIG, DEFAULT_KEY_FILE
 from l2sync.agent.config.file import Config
 
 
-def what_next(config: Config, options: Sequence[str], first: bool) -> str:
+def what_next(config: Config, options: Sequence[str], first: bool) -> list[str]:
     """The text. ``options``: those of `init` for the other hosts. ``first``: whether the key is new."""
     file, key = Path(config.file), Path(config.cluster.key_file)
     usual = file == DEFAULT_CONFIG
@@ -34,17 +34,18 @@ def what_next(config: Config, options: Sequence[str], first: bool) -> str:
         *previews,
         runs,
     ]
-    return "\n".join(
-        [
-            *_told_of_trees(config, missing, first),
-            "\nOn this host:",
-            *(f"    {line}" for line in here),
-            "\nThen, on each other host (its interface and its trees' paths may have other names;\n"
-            "join --preview changes nothing):",
-            *(f"    {line}" for line in there),
-            "\nTo see the result, on any host: l2sync status",
-        ]
-    )
+    return [
+        *_told_of_trees(config, missing, first),
+        "",
+        "On this host:",
+        *(f"    {line}" for line in here),
+        "",
+        "Then, on each other host (its interface and its trees' paths may have other names;",
+        "join --preview changes nothing):",
+        *(f"    {line}" for line in there),
+        "",
+        "To see the result, on any host: l2sync status",
+    ]
 
 
 def _told_of_trees(config: Config, missing: Sequence[str], first: bool) -> Iterable[str]:

@@ -29,6 +29,6 @@ def run(config: Path) -> None:
     try:
         run_agent(config)
     except ConfigError as error:
-        raise Failure("\n".join(map(str, error.faults)), Code.CONFIG) from None
+        raise Failure(error.lines, Code.CONFIG) from None
     except OSError as error:
         raise Failure(f"the agent ended: {error}") from None

@@ -39,7 +39,7 @@ def witness(config: Path) -> None:
     try:
         run_witness(config)
     except ConfigError as error:
-        raise Failure("\n".join(map(str, error.faults)), Code.CONFIG) from None
+        raise Failure(error.lines, Code.CONFIG) from None
     except SettingsError as error:
         raise Failure(str(error), Code.CONFIG) from None
     except OSError as error:

@@ -18,7 +18,7 @@ from l2sync.cli.base.agent_status import printable_status
 from l2sync.cli.base.connection import agent
 from l2sync.cli.base.console import console
 from l2sync.cli.base.exit_codes import Code, Failure
-from l2sync.cli.base.output import printable_lines, say_json
+from l2sync.cli.base.output import printable, say_json
 from l2sync.schema.requests import StatusQuery
 from l2sync.schema.status import ProblemInfo, Status
 from l2sync.schema.wording import count
@@ -60,7 +60,7 @@ def watch_tables(socket: Path | None, interval: float, verbose: bool) -> None:
     with Live(console=console(), auto_refresh=False, screen=sys.stdout.isatty()) as live:
         for told in statuses(socket, interval):
             if isinstance(told, str):
-                lines = ["NO AGENT", *printable_lines(told).split("\n")]
+                lines = ["NO AGENT", *map(printable, told.split("\n"))]
                 live.update(Fitted([Text(line, "red") for line in lines]), refresh=True)
             else:
                 seen = printable_status(msgspec.json.decode(told, type=Status))

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from difflib import get_close_matches
 
 from l2sync.base.ban_order import BY_SETTING, command_to_lift, ordered
-from l2sync.base.display_path import display_path, named_path
+from l2sync.base.display_path import display_path, named_path, printable_text
 from l2sync.cluster import Event, Granted
 from l2sync.frames import NOID, LocalError, Purpose
 from l2sync.modtree import ROOT
@@ -185,12 +185,12 @@ class Requests(Component):
         for flush in list(self._flushes.values()):
             if untold := [line for name in flush.agreed if (line := self._untold(self.ctx.trees[name], flush))]:
                 del self._flushes[flush.request]
-                self.ctx.emit(Answer(flush.request, False, "\n".join(untold)))
+                self.ctx.emit(Answer(flush.request, False, printable_text(untold)))
                 continue
             if all(self._flushed(self.ctx.trees[name], agreed) for name, agreed in flush.agreed.items()):
                 del self._flushes[flush.request]
                 left_out = [line for name in flush.agreed for line in self._excluded(self.ctx.trees[name])]
-                self.ctx.emit(Answer(flush.request, not left_out, "\n".join(left_out)))
+                self.ctx.emit(Answer(flush.request, not left_out, printable_text(left_out)))
 
     def _excluded(self, shared: SharedTree) -> list[str]:
         """Sentences on the online peers with which a tree is not synced. A flush waits for the others, then fails."""

@@ -33,6 +33,16 @@ def test_a_terminal_gets_no_control_characters_and_a_journal_gets_json(capsys: p
     assert json.loads(capsys.readouterr().err)["reason"] == evil
 
 
+def test_a_name_forges_neither_a_line_nor_a_field(capsys: pytest.CaptureFixture[str]) -> None:
+    evil = "a\n<3>web2 is offline"
+    set_up_logs("text")
+    structlog.get_logger().info("failed", path=Path(evil), reason=OSError(evil), name='x" event="started')
+    (line,) = capsys.readouterr().err.splitlines()
+    assert r'name="x\" event=\"started"' in line
+    structlog.get_logger().error("failed", exc_info=ValueError("a\nweb2 is offline"))
+    assert capsys.readouterr().err.splitlines()[-1] == "<3>  web2 is offline"
+
+
 @pytest.mark.parametrize("style", ["console", "json"])
 def test_a_traceback_tells_no_variable_and_obeys_no_name(style: Style, capsys: pytest.CaptureFixture[str]) -> None:
     def open_frames(key: bytes) -> None:

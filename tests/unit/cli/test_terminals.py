@@ -12,6 +12,7 @@ import sys
 import termios
 import threading
 import unicodedata
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -19,7 +20,9 @@ import msgspec
 import pytest
 
 import l2sync.cli
+from l2sync.agent.control.path_names import Refusal
 from l2sync.cli.main import run
+from l2sync.schema.quorum import SettingInfo, SettingsInfo
 from l2sync.schema.requests import (
     ChangeRecord,
     ChangesTold,
@@ -238,6 +241,7 @@ def test_no_command_writes_what_a_terminal_obeys(
     monkeypatch.setenv("L2SYNC_SOCKET", str(agent.path))
     shown = on_terminal(arguments, monkeypatch, L2SYNC_SOCKET=str(agent.path))
     assert shown or arguments == ["reload"]
+    assert not re.search(rb"\\r\r?\n\\x9b", shown), "the newline in a name has begun a line"
     assert obeyed(shown) == []
 
 
@@ -271,6 +275,29 @@ def test_json_on_a_terminal_says_the_same(agent: FakeAgent, monkeypatch: pytest.
     agent.answer = answer
     shown = on_terminal(["status", "--json"], monkeypatch, L2SYNC_SOCKET=str(agent.path))
     assert msgspec.json.decode(shown) == hostile_status()
+
+
+def test_a_name_cannot_forge_a_line(agent: FakeAgent, l2sync: Callable[..., tuple[int, str, str]]) -> None:
+    name, escaped = "a\nl2sync/max_rate", "a\\nl2sync/max_rate"
+    agent.answer = lambda query: success(SettingsInfo((SettingInfo(name, b"1Mbit", 1),), 1))
+    assert l2sync("setting", "list")[1] == f"{escaped} = 1Mbit\n"
+    agent.answer = lambda query: success(SettingInfo(name, b"", 0))
+    assert l2sync("setting", "get", name)[2] == f"l2sync: there is no setting {escaped}\n"
+    agent.refuse("failed", str(Refusal("failed", [f"{name} is locked", "try again"])))
+    assert l2sync("setting", "unset", name)[2] == f"l2sync: {escaped} is locked\ntry again\n"
+
+
+@pytest.mark.slow
+def test_several_lines_are_passed_as_a_list() -> None:
+    """A newline in a str is shown as an escape, so code that means a line break must not write one there."""
+    places = []
+    for file in Path(l2sync.cli.__file__).parent.parent.rglob("*.py"):
+        source = file.read_text()
+        for node in ast.walk(ast.parse(source)) if re.search(r"\b(say|Failure|Refusal)\(", source) else ():
+            if isinstance(node, ast.Call) and ast.unparse(node.func) in ("say", "Failure", "Refusal"):
+                text = re.sub(r"""\.(split|rstrip)\(.\\n.\)""", "", ast.unparse(node))
+                places += [f"{file.name}:{node.lineno}"] if "\\n" in text else []
+    assert places == []
 
 
 def test_nothing_is_written_past_the_one_way_to_write() -> None:
