@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import os
 import stat
 from collections.abc import Callable, Iterator
@@ -15,6 +14,7 @@ from l2sync.agent.config.ambiguities import ambiguities
 from l2sync.agent.config.errors import ConfigError, Fault
 from l2sync.agent.config.file import Config, TreeSection
 from l2sync.agent.config.host_identity import identity_faults
+from l2sync.agent.config.network_file_systems import network_faults
 from l2sync.agent.config.writers import who_renames_in
 from l2sync.agent.host.capabilities import CAP_CHOWN, CAP_LEASE, WITHOUT_LEASES, effective_capabilities
 from l2sync.agent.host.control_group import control_group_id
@@ -31,8 +31,6 @@ from l2sync.link.ethernet.interfaces import (
     read_interface,
     receiving_interface,
 )
-from l2sync.modtree import ancestors
-from l2sync.store.fs.mount_table import mount_points, network_type
 
 from .harden import unit_faults
 from .installed_unit import lease_faults
@@ -175,26 +173,7 @@ def _tree_faults(config: Config, key: str, tree: TreeSection) -> Iterator[Fault]
         yield Fault(config.file, key, f"{path} cannot be read and written", "run as root, or mount it read-write")
     else:
         yield from _owner_faults(config, key, tree)
-        yield from _network_faults(config, key, tree)
-
-
-def _network_faults(config: Config, key: str, tree: TreeSection) -> Iterator[Fault]:
-    """Warnings: the tree's root, or a mount that belongs to the tree, is on a network file system."""
-    places = [Path(tree.path)]
-    with contextlib.suppress(OSError):
-        points, of_users = mount_points(places[0]) if tree.cross_mounts else ([], {})
-        places += [
-            places[0] / os.fsdecode(point) for point in points if of_users.keys().isdisjoint((point, *ancestors(point)))
-        ]
-    for place in places:
-        with contextlib.suppress(OSError):
-            if (kind := network_type(place)) is not None:
-                reason = (
-                    f"{place} is on a network file system ({kind}): what its other clients change is found only by "
-                    "the periodic scan, and a file that they have open may be replaced"
-                )
-                remedy = "run the agent on the file server, or change the tree on this host only, or lower rescan_s"
-                yield Fault(config.file, key, reason, remedy, fatal=False)
+        yield from network_faults(config, key, tree)
 
 
 def _owner_faults(config: Config, key: str, tree: TreeSection) -> Iterator[Fault]:
