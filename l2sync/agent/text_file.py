@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import os
+import select
 import stat
+import time
 from pathlib import Path
 from typing import NamedTuple
 
@@ -11,6 +13,8 @@ from l2sync.base.text import decode_text
 
 MAX_BYTES = 1 << 20
 """The size limit of such a file."""
+PIPE_TIMEOUT_S = 5.0
+"""How long the writer of a pipe may take, as in ``--config <(...)``."""
 
 
 class TextFileError(ValueError):
@@ -33,12 +37,17 @@ class TextFile(NamedTuple):
 
 
 def read_text_file(path: str | Path) -> TextFile:
-    """Read a regular file of up to `MAX_BYTES`, or /dev/null. Never waits for a writer. Raises TextFileError."""
+    """Read a regular file or pipe of up to `MAX_BYTES`, or /dev/null. Raises TextFileError."""
     try:
         with open(path, "rb", opener=_open_at_once) as file:
             status = os.fstat(file.fileno())
             regular = stat.S_ISREG(status.st_mode) or os.fspath(path) == os.devnull
             data = file.read(MAX_BYTES + 1) if regular else None
+            if stat.S_ISFIFO(status.st_mode):
+                data = _read_pipe(file.fileno())
+    except TimeoutError:
+        reason = f"it is a pipe that its writer has not closed within {PIPE_TIMEOUT_S:g} s"
+        raise TextFileError(reason, "give the path of a file") from None
     except FileNotFoundError as error:
         raise MissingFileError(error.strerror or str(error), "create it, or correct the path") from None
     except IsADirectoryError:
@@ -55,6 +64,20 @@ def read_text_file(path: str | Path) -> TextFile:
         return TextFile(decode_text(data), status)
     except ValueError as error:
         raise TextFileError(str(error), "save it as UTF-8") from None
+
+
+def _read_pipe(descriptor: int) -> bytes:
+    """Read up to the end, or until it is more than `MAX_BYTES`. Raises TimeoutError."""
+    data, deadline = bytearray(), time.monotonic() + PIPE_TIMEOUT_S
+    readable = select.poll()
+    readable.register(descriptor, select.POLLIN)
+    while len(data) <= MAX_BYTES:
+        if not readable.poll(max(0, deadline - time.monotonic()) * 1000):
+            raise TimeoutError
+        if not (part := os.read(descriptor, 1 << 16)):
+            break
+        data += part
+    return bytes(data)
 
 
 def _open_at_once(path: str, flags: int) -> int:

@@ -50,7 +50,7 @@ FIGURES: dict[str, list[float]] = {
     "Cluster and node names; tree names": [config.MAX_NAME, config.MAX_TREE_NAME],
     "Path of the control socket": [config.MAX_SOCKET],
     "Hooks per host": [MOST_HOOKS],
-    "Configuration": [text_file.MAX_BYTES],
+    "Configuration": [text_file.MAX_BYTES, text_file.PIPE_TIMEOUT_S],
     "Nesting and numbers in the configuration": [toml_text.MAX_DEPTH, toml_text.MAX_DIGITS],
     "Change log; event journal": [change_log.MOST_BYTES >> 20, 2 * change_log.MOST_BYTES, event_journal.MOST_BYTES],
     "Paths passed to a hook": [event_journal.MOST_NAMED],

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import subprocess
 import tomllib
 from collections.abc import Callable
 from pathlib import Path
@@ -16,7 +17,7 @@ from l2sync.agent.config.file import load_config
 from l2sync.agent.config.table_reader import MAX_FAULTS
 from l2sync.agent.config.toml_text import parse_toml
 from l2sync.agent.host.key_file import read_keys
-from l2sync.agent.text_file import MAX_BYTES
+from l2sync.agent.text_file import MAX_BYTES, TextFileError, read_text_file
 from l2sync.gate.http.settings import HttpSettings, SettingsError
 from l2sync.gate.overlay.settings import OverlaySettings
 from l2sync.store.ignore.ignore_file import IgnoreFile
@@ -104,14 +105,25 @@ def test_an_ignore_file_keeps_the_bytes_of_names_and_its_last_valid_patterns(tmp
 
 
 @pytest.mark.parametrize("read", [load_config, read_keys, token, password, tls])
-def test_devices_fifos_and_huge_files_are_refused_at_once(tmp_path: Path, read: Callable[[Path], object]) -> None:
+def test_devices_silent_pipes_and_huge_files_are_refused(tmp_path, read, monkeypatch) -> None:
+    monkeypatch.setattr("l2sync.agent.text_file.PIPE_TIMEOUT_S", 0.01)
     os.mkfifo(tmp_path / "fifo")
-    for path in (Path("/dev/zero"), tmp_path / "fifo", tmp_path):
+    with pytest.raises((ConfigError, SettingsError), match="it is a pipe that its writer has not closed"):
+        read(tmp_path / "fifo")
+    for path in (Path("/dev/zero"), tmp_path):
         with pytest.raises((ConfigError, SettingsError), match="it is not a regular file"):
             read(path)
     os.truncate(saved(tmp_path, b""), MAX_BYTES + 1)
     with pytest.raises((ConfigError, SettingsError), match="it is larger than 1 MiB"):
         read(tmp_path / "file")
+
+
+def test_a_pipe_is_read_like_a_file() -> None:
+    with subprocess.Popen(["echo", "[cluster]"], stdout=subprocess.PIPE) as writer:
+        writer.wait()
+        assert read_text_file(f"/dev/fd/{writer.stdout.fileno()}").text == "[cluster]\n"
+    with subprocess.Popen(["yes"], stdout=subprocess.PIPE) as writer, pytest.raises(TextFileError, match="larger"):
+        read_text_file(f"/dev/fd/{writer.stdout.fileno()}")
 
 
 @pytest.mark.parametrize(
