@@ -14,6 +14,7 @@ import structlog
 import trio
 from msgspec.structs import replace
 
+from l2sync.base.error_text import reason_of
 from l2sync.base.transitions import observed
 from l2sync.frames import UNHURRIED, Keyring
 from l2sync.link import GateLink, LinkDown, MultiLink, PacketLink
@@ -156,7 +157,7 @@ class Agent:
             return self._waits_for if self._running is None else self._running.describe()
         except Exception as error:
             self._log.error("not_described", exc_info=error)
-            return f"an error in the agent: {error}"
+            return f"an error in the agent: {reason_of(error)}"
 
     async def live(self) -> None:
         """Run one node from start to end. An error ends only its session; the agent goes on after a wait.

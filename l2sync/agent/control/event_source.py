@@ -20,6 +20,7 @@ from l2sync.schema.events import EventsTold, SubscribeQuery
 
 from .event_journal import FILE_NAME, EventJournal
 from .path_names import Refusal
+from .request_threads import RequestThreads
 from .status_events import Key, Look, StatusEvents, Told
 
 WRITE_S = 0.25
@@ -54,7 +55,7 @@ class EventSource:
         """What it returns changes when a tree gets out of sync."""
         self._coalesced_timers = coalesced_timers
         self._news = trio.Event()
-        self._readers = trio.CapacityLimiter(_READERS)
+        self._readers = RequestThreads(_READERS)
         self._status_events: StatusEvents | None = None
         """None until the journal is open."""
         self._connected = set[str]()
@@ -179,7 +180,7 @@ class EventSource:
 
     async def _ask(self, read: Callable[[], _T]) -> _T:
         try:
-            return await trio.to_thread.run_sync(read, limiter=self._readers, abandon_on_cancel=True)
+            return await self._readers.run(read)
         except (OSError, sqlite3.Error) as error:
             raise Refusal("failed", f"the journal of events cannot be read: {error}") from None
 

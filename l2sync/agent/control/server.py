@@ -50,6 +50,9 @@ from .path_names import Refusal
 from .service import ControlService
 
 _LONG_LINES = 2
+LONG_LINE_WAIT_S = 30.0
+"""How long a long line waits for its turn: the clients that have the turns may stall."""
+_TOO_MANY_LARGE = failure(OVERLOADED, "too many large requests wait for the agent: try again")
 MOST_CLIENTS = 1024
 """The most connections at a time. They never take more than three quarters of the agent's file descriptors."""
 KEPT_FOR_ROOT = 32
@@ -259,8 +262,12 @@ class _Conversation:
                     if self._last_reply is not None:
                         break
                     if not has_turn and len(first) > MAX_LINE:
-                        await self._server.long_lines.acquire()
-                        has_turn = True
+                        with trio.move_on_after(LONG_LINE_WAIT_S):
+                            await self._server.long_lines.acquire()
+                            has_turn = True
+                        if not has_turn:
+                            self._last_reply = _TOO_MANY_LARGE
+                            break
                     for line in whole:
                         await lines.send(bytes(line))
                         has_turn = False
@@ -272,7 +279,7 @@ class _Conversation:
 
     def _memory_refusal(self) -> Reply | None:
         if self._unanswered > _SHORT and self._server.unanswered > MOST_UNANSWERED:
-            return failure(OVERLOADED, "too many large requests wait for the agent: try again")
+            return _TOO_MANY_LARGE
         return None
 
     async def _send(self, answer: bytes) -> None:

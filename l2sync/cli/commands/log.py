@@ -96,6 +96,5 @@ def _way(one: ChangeRecord) -> tuple[int, str, str, bytes, bytes] | None:
 def _line(one: ChangeRecord) -> str:
     when = date_time(one.at_ms * 1_000_000)
     source = "" if one.source is None else f"{name_of(one.source)} -> "
-    return (
-        f"{when}  {printable(one.what):<7}  {printable(one.author)}  {printable(one.tree)}:{source}{name_of(one.path)}"
-    )
+    path = name_of(one.path) or "/"
+    return f"{when}  {printable(one.what):<7}  {printable(one.author)}  {printable(one.tree)}:{source}{path}"

@@ -120,6 +120,18 @@ async def test_long_lines_are_for_the_gate_and_wait_for_each_other(tmp_path: Pat
                     nursery.start_soon(send, d, len(long))
 
 
+async def test_a_long_line_behind_stalled_ones_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr(server, "LONG_LINE_WAIT_S", 0.01)
+    unfinished = encode_line(GateAnswerQuery(1, CarriedMessage(1, "web1", 1, bytes(3 << 20))))[:-1]
+    async with agent(tmp_path) as d, AsyncExitStack() as opened:
+        with trio.fail_after(60):
+            for _ in range(3):
+                stream = await opened.enter_async_context(await trio.open_unix_socket(d.path))
+                with suppress(trio.BrokenResourceError):
+                    await stream.send_all(unfinished)
+            assert b"too many large requests" in await stream.receive_some()
+
+
 async def test_requests_that_never_end_use_little_memory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     """Given clients that send requests without an end, then some are disconnected, and others are answered."""
     monkeypatch.setattr(server, "MOST_UNANSWERED", 4 << 20)
