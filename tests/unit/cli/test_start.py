@@ -73,3 +73,14 @@ def test_garbage_is_collected_while_a_command_runs(agent: FakeAgent) -> None:
 def test_the_socket_is_found_without_checking_the_configuration(tmp_path: Path, text: str, socket: str) -> None:
     (tmp_path / "l2sync.toml").write_text(text)
     assert control_socket(None, tmp_path / "l2sync.toml") == Path(socket)
+
+
+def test_names_are_utf8_in_an_ascii_locale(tmp_path: Path) -> None:
+    tree, config = tmp_path / "grüß", tmp_path / "l2sync.toml"
+    cluster = f'[cluster]\nname = "test"\ninterface = "eth0"\nkey_file = "{tmp_path}/key"\n'
+    config.write_text(f'{cluster}[node]\nstate_dir = "{tmp_path}/state"\n[[tree]]\nname = "www"\npath = "{tree}"\n')
+    environment = {**os.environ, "LC_ALL": "C", "PYTHONCOERCECLOCALE": "0", "PYTHONUTF8": "0"}
+    command = [sys.executable, "-m", "l2sync.cli", "check", "--config", str(config)]
+    done = subprocess.run(command, env=environment, capture_output=True, encoding="utf-8", check=False)
+    assert done.returncode == 1 and "Traceback" not in done.stderr
+    assert f"mkdir -p '{tree}'" in done.stderr
