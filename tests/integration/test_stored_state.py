@@ -17,6 +17,7 @@ import pytest
 
 from l2sync.gate.http.tokens import TokenFile
 from l2sync.testing.agents import PATIENCE_S, Agent, Cluster, wait
+from l2sync.testing.file_systems import KINDS, mounted
 
 from .test_earlier_version import unpack
 
@@ -214,3 +215,35 @@ def test_the_state_of_e8db0998_after_an_upgrade_and_a_downgrade(cluster: Make, t
     for output in (refused, checked):
         assert all(f"{path}: " in output for path in later) and output.count("has format 9") == len(later), output
     assert contents() == before
+
+
+def test_links_that_e8db0998_has_joined_across_a_snapshot_are_parted(tmp_path: Path) -> None:
+    old, names = unpack("e8db0998", tmp_path), ("live/a", "live/b", "snapshot/a", "snapshot/b")
+    (tmp_path / "hosts").mkdir()
+    (plain := tmp_path / "plain").mkdir()
+    with mounted("btrfs", tmp_path / "disk", tmp_path / "image", KINDS["btrfs"]) as disk:
+        (tree := disk / "tree").mkdir()
+        subprocess.run(["btrfs", "subvolume", "create", tree / "live"], check=True, capture_output=True)
+        (tree / "live/a").write_text("before")
+        os.link(tree / "live/a", tree / "live/b")
+        snapshot = ["btrfs", "subvolume", "snapshot", str(tree / "live"), str(tree / "snapshot")]
+        subprocess.run(snapshot, check=True, capture_output=True)
+        with Cluster(2, tmp_path / "hosts", [tree, plain]) as made:
+            for agent in made.agents:
+                agent.code = old
+            made.start()
+            made.flush()
+            assert [(plain / name).stat().st_nlink for name in names] == [4] * 4
+            for agent in made.agents:
+                assert agent.end() == 0
+                agent.code = None
+
+            made.start()
+            made.flush()
+            assert [(plain / name).stat().st_nlink for name in names] == [2] * 4, logs(made)
+            (plain / "live/a").write_text("after")
+            assert wait(lambda: (tree / "live/b").read_text() == "after"), logs(made)
+            made.flush()
+            for root in (tree, plain):
+                assert [(root / name).read_text() for name in names] == ["after", "after", "before", "before"]
+                assert (root / "live/a").samefile(root / "live/b") and not [*root.rglob("*.conflict-*")]
