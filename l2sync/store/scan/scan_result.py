@@ -36,6 +36,8 @@ class ScanResult:
     """Observed paths that were renamed, by their inodes. Of a renamed directory, only the directory is named."""
     transits: set[TreePath] = field(default_factory=set)
     """Transit directories that a crash has left, or that a snapshot has caught. They are to be removed."""
+    unmatched_links: set[int] = field(default_factory=set)
+    """Inode numbers of hard links whose other names are neither in this scan nor in the index."""
 
     def ctime(self, path: TreePath) -> int | None:
         """The ctime of an observed path, in ns since 1970; None for any other."""

@@ -10,6 +10,7 @@ from collections.abc import Iterable, Set
 from l2sync.modtree import Entry, Kind, Observation, TreePath, ancestors, name
 from l2sync.store.fs.fsync import make_durable
 from l2sync.store.fs.open_directories import Directories
+from l2sync.store.fs.stat import signed_inode
 from l2sync.store.fs.timestamp_granularity import flag_if_racy
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.history.copy_placement import place_all_copies, place_copies
@@ -112,6 +113,8 @@ class ScanSession:
             found, blind = scanner.some(paths), None
             if found.too_little:
                 return self.scan(beneath, None)
+            if names := self._unrecorded_names(found) - paths:
+                return self.scan(beneath, paths | names, attributes_only)
         self._report_gone(paths, found, beneath)
         if paths is not None:
             self._note_errors(paths, found)
@@ -157,11 +160,22 @@ class ScanSession:
         found, more = look.portion(beneath) if wanted else (ScanResult(), False)
         if found.too_little:
             return self.scan(beneath, None), False
+        if names := self._unrecorded_names(found) - paths:
+            return self.scan(beneath, paths | names, attributes_only), False
         self._report_gone(paths, found, beneath)
         self._note_errors(paths, found)
         self.open_files.scanned(paths, beneath)
         self._look = look if more else None
         return self._recorded(found, beneath), more
+
+    def _unrecorded_names(self, found: ScanResult) -> set[TreePath]:
+        """Paths that may be other names of a scan's hard links, and that were reported but are not in the index yet.
+
+        They must be scanned together with those: link(2) causes no event for the name that was there before.
+        """
+        if not (inodes := found.unmatched_links):
+            return set()
+        return {path for path, (sig, _) in self.seen.items() if sig and signed_inode(sig) in inodes}
 
     def begin(self) -> None:
         """End the scan that is under way. The next one covers the whole tree."""

@@ -350,3 +350,15 @@ def test_concurrent_changes_of_links_come_to_one_end(pair: Pair, seed: int) -> N
             b.scan()
         assert differences(a, b) == []
         assert a.store.scan(None) == b.store.scan(None) == []
+
+
+def test_a_link_to_a_file_that_is_reported_but_not_yet_recorded(pair: Pair) -> None:
+    a, b = pair
+    (a.root / "p").write_text("one")
+    first = a.store.scan([TreePath(b"p")])
+    os.link(a.root / "p", a.root / "q")
+    second = a.store.scan([TreePath(b"q")])
+    assert not b.receive(a, a.take(first)).failed
+    assert not b.receive(a, a.take(second)).failed
+    assert same(b.root, "p", "q")
+    together(a, b)
