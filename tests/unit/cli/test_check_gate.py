@@ -45,6 +45,7 @@ def follow(fault: Fault) -> None:
     ("content", "reason"),
     [("short", "16 letters"), ("# mine\n" + "a" * 32, "more than one line"), ("é" * 32, "not printable ASCII")],
 )
+@pytest.mark.system
 def test_check_and_gate_refuse_a_token_alike(
     tmp_path: Path, l2sync: Run, agent: FakeAgent, content: str, reason: str
 ) -> None:
@@ -79,6 +80,7 @@ def test_the_tls_file_at_fault_is_named(tmp_path: Path, key: str, wrong: str, re
     assert not faults(right)
 
 
+@pytest.mark.system
 def test_a_key_with_a_passphrase_is_refused_without_a_prompt(tmp_path: Path) -> None:
     settings = make_certificates(tmp_path)
     key, pem = Path(settings.key), serialization.Encoding.PEM
