@@ -11,8 +11,8 @@ import tempfile
 import time
 from pathlib import Path
 
-from l2sync.testing.agents import Agent, Cluster, wait
-from l2sync.testing.flood import KINDS, ON_THE_WIRE, WAYS
+from tests.rig.agents import Agent, Cluster, wait
+from tests.rig.flood import KINDS, ON_THE_WIRE, WAYS
 
 _PATIENCE = 600
 
@@ -71,7 +71,7 @@ def _small(chosen: argparse.Namespace) -> None:
         for way in chosen.ways or _of_kinds():
             quiet = _changes(cluster, f"quiet-{way}", chosen.changes)
             before = _offline(cluster)
-            command = [sys.executable, "-m", "l2sync.testing.flood", "eth0", way, str(mbit), str(chosen.size)]
+            command = [sys.executable, "-m", "tests.rig.flood", "eth0", way, str(mbit), str(chosen.size)]
             flood = stranger.host.popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
             assert flood.stdin is not None and flood.stdout is not None
             assert flood.stdout.readline().startswith("heard")
@@ -124,7 +124,7 @@ def _measure(way: str, junk: float, chosen: argparse.Namespace) -> None:
         cluster.lab.shape(chosen.rate)
         cluster.start()
         cluster.settle()
-        command = [sys.executable, "-m", "l2sync.testing.flood", "eth0", way, str(junk), str(chosen.size)]
+        command = [sys.executable, "-m", "tests.rig.flood", "eth0", way, str(junk), str(chosen.size)]
         flood = stranger.host.popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         alone = _rate(cluster, "alone", chosen.mib)
         before = max(map(_memory, cluster.agents))

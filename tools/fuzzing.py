@@ -16,8 +16,8 @@ from pathlib import Path
 import atheris
 
 with atheris.instrument_imports(include=["l2sync"]):
-    from l2sync.testing.fuzzing import frame_seeds, input_seeds
-    from l2sync.testing.fuzzing import frame_targets as targets
+    from tests.rig.fuzzing import frame_seeds, input_seeds
+    from tests.rig.fuzzing import frame_targets as targets
 
 CORPUS = Path(__file__).resolve().parent.parent / "tests" / "adversarial" / "corpus"
 _INNER = "L2SYNC_FUZZ_TARGET"

@@ -21,8 +21,8 @@ from urllib.parse import quote, urlencode
 import msgspec
 import trio
 
-from l2sync.testing.agents import Cluster
-from l2sync.testing.gates import PORT, Gate
+from tests.rig.agents import Cluster
+from tests.rig.gates import PORT, Gate
 
 _HEAD = "{} HTTP/1.1\r\nHost: 127.0.0.1:10000\r\n{}\r\n"
 _STATUS = _HEAD.format("GET /l2sync/v1/status", "").encode()

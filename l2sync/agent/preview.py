@@ -13,6 +13,8 @@ from pathlib import Path
 
 import msgspec
 
+from l2sync.client.blocking import Client
+from l2sync.client.errors import NoAgent
 from l2sync.modtree import Entry, name_id
 from l2sync.node.queries.merge_preview import Side, What, found_here, meet
 from l2sync.node.queries.survey_client import CannotSurvey
@@ -21,7 +23,6 @@ from l2sync.store import glance, index_place
 from .config.file import Config, TreeSection
 from .config.host_identity import options_on_host
 from .config.tree_settings import shared_options
-from .control.client import Client, NoAgent
 from .survey import visit
 
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from enum import Enum, auto
 
-MS = 1_000_000
+from l2sync.base.time_units import MS
 
 
 class Urgency(Enum):

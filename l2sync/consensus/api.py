@@ -17,10 +17,9 @@ from typing import Protocol, TypeAlias
 
 import msgspec
 
-from .messages import Entry, Envelope, Fault, Member, Snapshot, Staged
+from l2sync.base.time_units import MS
 
-MS = 1_000_000
-SECOND = 1_000_000_000
+from .messages import Entry, Envelope, Fault, Member, Snapshot, Staged
 
 
 @dataclass(frozen=True, slots=True)

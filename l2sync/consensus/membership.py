@@ -7,7 +7,8 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
-from .api import SECOND
+from l2sync.base.time_units import SECOND
+
 from .foreign import is_foreign
 from .messages import Accepted, AddMember, Fault, Member, RemoveMember, Snapshot, Start, Submit, Submitted
 from .shared_state import SharedState

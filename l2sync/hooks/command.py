@@ -13,7 +13,7 @@ import pwd
 import signal
 import sys
 
-from l2sync.gate.workloads.runner import Runner, boot_time
+from l2sync.process.guard import Runner, boot_time
 
 WAS_ENDED = 124
 """The exit status, as of timeout(1), if the command had to be ended."""

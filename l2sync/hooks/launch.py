@@ -17,7 +17,7 @@ from pathlib import Path
 import trio
 
 from l2sync.agent.config.hooks import HookSection
-from l2sync.gate.workloads.runner import descendants
+from l2sync.process.guard import descendants
 
 from .command import WAS_ENDED
 from .schedule import MOST_TEXT, Work

@@ -13,13 +13,13 @@ import trio
 from l2sync.agent.config.errors import ConfigError
 from l2sync.agent.config.file import Config
 from l2sync.agent.config.hooks import MOST_HOOKS, HookSection
-from l2sync.agent.control.client import NoAgent, RequestFailed
 from l2sync.agent.host.instance_lock import only_agent
 from l2sync.agent.host.malloc_tuning import tame_allocator
 from l2sync.agent.host.systemd import Notifier
 from l2sync.agent.log.logging import set_up_logs
-from l2sync.gate.agent_link import AgentLink
-from l2sync.gate.workloads.runner import adopt_orphans
+from l2sync.client.errors import AgentError
+from l2sync.client.trio_client import TrioClient
+from l2sync.process.guard import adopt_orphans
 from l2sync.schema.requests import HooksQuery
 from l2sync.schema.status import HookInfo
 from l2sync.schema.wording import count
@@ -64,7 +64,7 @@ class HookService:
     def __init__(self, config: Config, hooks: tuple[HookSection, ...], directory: Path, socket: Path) -> None:
         self._config, self._hooks = config, hooks
         self._launcher = Launcher(directory)
-        self._agent = AgentLink(socket, MOST_HOOKS + 1)
+        self._agent = TrioClient(socket, MOST_HOOKS + 1)
         self._states = HookStates(directory / _STATES)
         self._workers: dict[str, HookWorker] = {}
         self._changed = trio.Event()
@@ -169,7 +169,7 @@ class HookService:
         while True:
             try:
                 self._revision = await self._agent.ask(HooksQuery(hooks, fault, self._revision), str)
-            except (NoAgent, RequestFailed):
+            except AgentError:
                 await trio.sleep(_TELL_AGAIN_S)
             else:
                 signal.raise_signal(signal.SIGHUP)

@@ -10,13 +10,13 @@ import trio
 from msgspec.structs import replace
 
 from l2sync.agent.config.hooks import HookSection
-from l2sync.agent.control.client import NoAgent, RequestFailed
-from l2sync.gate.agent_link import AgentLink
-from l2sync.gate.workloads.engine import Output
+from l2sync.client.errors import AgentError
+from l2sync.client.trio_client import TrioClient
 from l2sync.modtree import TreePath
 from l2sync.schema.events import EventsTold, SubscribeQuery
 from l2sync.schema.status import HookInfo
 from l2sync.store import matcher
+from l2sync.workloads.engine import Output
 
 from .launch import Busy, Launcher, Outcome, last_line
 from .schedule import Schedule, Step
@@ -36,7 +36,7 @@ class HookWorker:
     """One hook. ``tell`` is called when ``info`` has changed."""
 
     def __init__(
-        self, hook: HookSection, agent: AgentLink, launcher: Launcher, states: HookStates, tell: Callable[[], None]
+        self, hook: HookSection, agent: TrioClient, launcher: Launcher, states: HookStates, tell: Callable[[], None]
     ) -> None:
         known = states.get(hook.name)
         self.hook = hook
@@ -94,7 +94,7 @@ class HookWorker:
         query = SubscribeQuery(self._schedule.fetched, kinds=hook.on, tree=hook.tree, wait_s=seconds, hook=hook.name)
         try:
             told = await self._agent.ask(query, EventsTold, seconds + _LATE_S)
-        except (NoAgent, RequestFailed) as error:
+        except AgentError as error:
             self._schedule.look_again()
             if self._trouble != str(error):
                 self._trouble = str(error)

@@ -10,6 +10,8 @@ from itertools import pairwise
 
 from construct import Array, Bytes, Const, Int8ub, Int16ub, Int32ub, Int64sb, Int64ub, Struct, this
 
+from l2sync.base.time_units import SECOND
+
 from .bounds import MOST_CHUNK, excess
 from .entry import CHUNK_RECORD, FILE, Entry, Kind, Observation
 from .paths import InvalidPath, TreePath, is_ordinary, tree_path
@@ -22,7 +24,6 @@ _DOT = struct.Struct(">QQ")
 _XATTR = struct.Struct(">HI")
 _LENGTHS = struct.Struct(">32xI")
 """The length in a chunk's record, without the hash."""
-_SECOND = 1_000_000_000
 NAMESPACES = (b"user.", b"trusted.", b"security.", b"system.posix_acl_access", b"system.posix_acl_default")
 """The names of an entry's extended attributes have to begin with one of these."""
 
@@ -99,7 +100,7 @@ def pack_entry(entry: Entry) -> bytes:
 
 
 def _pack(entry: Entry) -> bytes:
-    seconds, ns = divmod(entry.mtime_ns, _SECOND)
+    seconds, ns = divmod(entry.mtime_ns, SECOND)
     dots = entry.version.dots
     try:
         author = entry.author.encode()
@@ -175,12 +176,12 @@ def _unpack_small_file(data: bytes) -> Entry | None:
     if (start, upper, rdev, target, counts) != _SMALL_FILE_FIELDS or at + _SMALL_FILE_TAIL.size != len(data):
         return None
     path, dot = TreePath(data[_SMALL_FILE.size : path_end]), (replica, counter)
-    if not (mode <= 0o7777 and ns < _SECOND and 0 < size <= MOST_CHUNK and 0 < counter <= MOST_COUNT):
+    if not (mode <= 0o7777 and ns < SECOND and 0 < size <= MOST_CHUNK and 0 < counter <= MOST_COUNT):
         return None
     if _SMALL_FILE_TAIL.unpack_from(data, at) != (replica, counter, size) or not is_ordinary(path):
         return None
     entry = Entry(
-        path, FILE, mode, uid, gid, seconds * _SECOND + ns, size, b"", 0, (), b"", data[-CHUNK_RECORD:],
+        path, FILE, mode, uid, gid, seconds * SECOND + ns, size, b"", 0, (), b"", data[-CHUNK_RECORD:],
         VersionVector((dot,)), data[path_end:at].decode(), dot,
     )  # fmt: skip
     beside = entry.__dict__
@@ -193,7 +194,7 @@ def _unpack(data: bytes, offset: int) -> tuple[Entry, int]:
         version, kind, mode, uid, gid, seconds, ns, size, rdev, replica, counter,
         path_len, target_len, author_len, group_len, dots, xattrs, chunks,
     ) = CODED_HEAD.unpack_from(data, offset)  # fmt: skip
-    if version != FORMAT or ns >= _SECOND or kind not in _KINDS:
+    if version != FORMAT or ns >= SECOND or kind not in _KINDS:
         raise MalformedEntry("an entry of another format, or with a field beyond its bounds")
     at = offset + CODED_HEAD.size
     path = data[at : (at := at + path_len)]
@@ -215,7 +216,7 @@ def _unpack(data: bytes, offset: int) -> tuple[Entry, int]:
     if at > len(data):
         raise MalformedEntry("an entry that is cut off")
     entry = Entry(
-        TreePath(path), _KINDS[kind], mode, uid, gid, seconds * _SECOND + ns, size, target, rdev, tuple(attributes),
+        TreePath(path), _KINDS[kind], mode, uid, gid, seconds * SECOND + ns, size, target, rdev, tuple(attributes),
         group, packed, VersionVector(vector), author, (replica, counter),
     )  # fmt: skip
     # The bytes can be cached as they are, because each entry has only one packed form.

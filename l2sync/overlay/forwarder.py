@@ -23,13 +23,13 @@ from typing import NamedTuple, TypeAlias
 
 from l2sync.base.held_lock import HeldLock
 from l2sync.base.replay_window import ReplayWindow
+from l2sync.base.time_units import SECOND
 
 from .packets import EVERYWHERE, BadPacket, Crossing, Hearing, Hello, Reach, parse
 from .places import Places
 from .routes import Routes
 from .sealed_frame import NOBODY, SHORTEST, ends, has_crossed, mark_crossed
 
-SECOND = 1_000_000_000
 HELLO_EVERY = SECOND
 SILENT_AFTER = 3 * SECOND
 """A link without a packet for this long is not used."""

@@ -14,8 +14,8 @@ from collections import deque
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-MS = 1_000_000
-SECOND = 1_000_000_000
+from l2sync.base.time_units import MS, SECOND
+
 TARGET = 50 * MS
 """How long the link's own packets may wait in the path's queues."""
 LONGEST_WAIT = SECOND

@@ -8,6 +8,8 @@ from typing import Annotated, NamedTuple
 
 import msgspec
 
+from l2sync.base.time_units import SECOND
+
 from .queue_commands import (
     Delivery,
     Done,
@@ -25,7 +27,6 @@ from .queue_commands import (
 )
 from .queue_names import KnownNames, QueueNames
 
-SECOND = 1_000_000_000
 _NUMBERS = range(-(2**31), 2**31)
 """Of queues, senders and ids. No client can name others, so nobody could receive from such a queue."""
 _TIMES = range(2**40)

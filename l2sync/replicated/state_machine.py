@@ -10,6 +10,7 @@ from zlib import crc32
 import msgspec
 
 from l2sync.base.decoders import msgpack_decoder
+from l2sync.base.time_units import SECOND
 
 from .commands import (
     AcquireLock,
@@ -46,7 +47,6 @@ from .queue_commands import (
     ReturnMessage,
 )
 
-SECOND = 1_000_000_000
 MAX_SETTINGS = 65536
 
 

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from l2sync.base.time_units import MS
 from l2sync.modtree import TreePath
 
 from .ignore.ignore_file import Obeyed
 from .ignore.patterns import exact_patterns
-
-MS = 1_000_000
 
 
 @dataclass(frozen=True, slots=True)

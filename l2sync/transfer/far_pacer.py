@@ -11,10 +11,11 @@ from collections import deque
 from dataclasses import dataclass, field
 from statistics import median_low
 
+from l2sync.base.time_units import MS, SECOND
 from l2sync.frames import Repair
 
 from .feedback import report_interval
-from .pacer import MS, SECOND, Pacer
+from .pacer import Pacer
 
 QUEUE = 600 * MS
 """How long data is to wait for a wide link (ns). So a sender or receiver may be busy for a moment."""

@@ -11,7 +11,8 @@ from dataclasses import dataclass, field
 from math import exp, log
 from random import Random
 
-MS = 1_000_000
+from l2sync.base.time_units import MS
+
 SMALL = 8
 """In groups of up to this size each receiver reports for itself. So few can't overwhelm the sender."""
 _EVERY = 25 * MS

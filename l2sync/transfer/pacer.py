@@ -16,10 +16,9 @@ from statistics import median, median_low
 from typing import ClassVar
 
 from l2sync.base.bounded_dict import BoundedDict
+from l2sync.base.time_units import MS, SECOND
 from l2sync.frames import Repair
 
-MS = 1_000_000
-SECOND = 1_000_000_000
 _MIN_QUANTUM, _SAFE_QUANTUM, _MAX_QUANTUM = 4096, 64 << 10, 1536 << 10
 _QUANTUM_TIME, _BUCKET_TIME = 2 * MS, 5 * MS
 """Data is sent in quanta: the bytes of the first time (ns), or of the second as far as any switch's queue holds them.

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from l2sync.base.time_units import MS
 from l2sync.frames import Repair, SymbolSpan
 from l2sync.modtree import chunk_hash
 from l2sync.native import Buffer
@@ -14,7 +15,6 @@ from .chunk_table import ChunkTable, ranges_of
 from .fec import BadGeneration, restore, unpack_records
 from .feedback import MUST_REPORT, FeedbackSchedule
 
-MS = 1_000_000
 _REPORT_AGAIN = 250 * MS
 _FIRST_REPORT_BYTES, _REPORT_BYTES = 64 << 10, 768 << 10
 """A report is due after so many bytes. They double from the first, because a sender's rate grows only by reports."""

@@ -6,6 +6,7 @@ from collections import OrderedDict
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 
+from l2sync.base.time_units import MS
 from l2sync.frames import Repair, SymbolSpan
 from l2sync.native import Buffer
 
@@ -21,7 +22,6 @@ from .fec import (
     symbols_of,
 )
 
-MS = 1_000_000
 _MOST_OPEN = 96
 """The most generations from the oldest that a receiver lacks to the newest. Receivers keep a few more."""
 _MOST_CONTENT = 512 << 10

@@ -20,10 +20,10 @@ from l2sync.agent.host.state_file import later_format_fault
 from l2sync.agent.host.systemd import Notifier
 from l2sync.agent.log.logging import set_up_logs
 from l2sync.base.formats import LaterFormat
+from l2sync.compat.clusterconsensus.routes import UnknownCluster, consensus_routes
 from l2sync.consensus import Envelope
 from l2sync.consensus.foreign import is_foreign
 from l2sync.gate.http.server import build_app, open_sockets, serve
-from l2sync.gate.quorum.consensus_routes import UnknownCluster, consensus_routes
 from l2sync.quorum import log_store
 
 from .settings import WitnessSettings, load_witness_settings

@@ -8,7 +8,7 @@ from pathlib import Path
 from l2sync.agent.config.errors import ConfigError
 from l2sync.agent.config.table_reader import TableReader, read_text
 from l2sync.agent.config.toml_text import parse_toml
-from l2sync.gate.http.addresses import is_loopback
+from l2sync.base.addresses import is_loopback
 from l2sync.gate.http.settings import HttpSettings
 
 DEFAULT_FILE = Path("/etc/l2sync/witness.toml")

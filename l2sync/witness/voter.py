@@ -22,7 +22,7 @@ from l2sync.consensus import (
     Send,
 )
 from l2sync.consensus.foreign import refuse
-from l2sync.quorum.boot_clock import boot_time
+from l2sync.process.boot_clock import boot_time
 from l2sync.quorum.log_store import LogLost, LogStore
 from l2sync.replicated import ReplicatedState
 from l2sync.store import is_damage

@@ -22,7 +22,7 @@ from l2sync.frames import (
 from l2sync.frames.fragments import MORE
 from l2sync.modtree import Entry, pack_entry
 from l2sync.node import Node
-from l2sync.testing.world import KEY, Host, World
+from tests.rig.world import KEY, Host, World
 
 WWW = tree_tag("www")
 ROOM = 1500 - HEADER_SIZE - 16 - PREFIX_SIZE

@@ -10,7 +10,7 @@ from l2sync.cluster import BanList, BanRecord
 from l2sync.cluster.base.ban_list import MOST, MOST_BY, MOST_STRANGE
 from l2sync.frames import Ban, Kind
 from l2sync.node.api import BanRequest, ObeyBansRequest
-from l2sync.testing.world import MS, SECOND, Host, World
+from tests.rig.world import MS, SECOND, Host, World
 
 from .worlds import attacked, content, named, node, work_goes_on
 

@@ -9,8 +9,8 @@ import pytest
 
 from l2sync.frames import Keyring, Kind, pack_data, parse_data, parse_header
 from l2sync.modtree import Entry
-from l2sync.testing.simulated_segment import Rules
-from l2sync.testing.world import KEY, MS, SECOND, Host, World
+from tests.rig.simulated_segment import Rules
+from tests.rig.world import KEY, MS, SECOND, Host, World
 
 from .test_memory import part_of_chunk
 from .worlds import PRECIOUS, attacked, content, honest, node, work_goes_on

@@ -32,7 +32,7 @@ from l2sync.frames import (
 from l2sync.frames.fragments import MORE
 from l2sync.modtree import pack_entry
 from l2sync.node import Node
-from l2sync.testing.world import MS, SECOND, Host, World
+from tests.rig.world import MS, SECOND, Host, World
 
 from .byzantine import WWW, Byzantine, number
 from .sizes import held

@@ -10,7 +10,7 @@ from random import Random
 import pytest
 
 from l2sync.frames import HEADER_SIZE, Keyring, Kind, parse_header
-from l2sync.testing.world import KEY, SECOND, World
+from tests.rig.world import KEY, SECOND, World
 
 from .worlds import node
 

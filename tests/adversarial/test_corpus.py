@@ -5,7 +5,6 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-
 from l2sync.testing.fuzzing.frame_seeds import conversation, node_seeds, parser_seeds
 from l2sync.testing.fuzzing.frame_targets import TARGETS, Attack, packed_step, steps
 

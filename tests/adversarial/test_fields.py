@@ -9,8 +9,8 @@ import pytest
 from l2sync.frames import Codec, Form, Kind, LocalError, Updtree
 from l2sync.link import FrameTooLong
 from l2sync.modtree import pack_entry
-from l2sync.testing.frame_examples import MESSAGES, PAYLOADS
-from l2sync.testing.world import MS, SECOND
+from tests.rig.frame_examples import MESSAGES, PAYLOADS
+from tests.rig.world import MS, SECOND
 
 from .bodies import extreme_bodies, extreme_entries
 from .byzantine import WWW

@@ -9,7 +9,7 @@ import pytest
 
 from l2sync.frames import FROM_ANYBODY, MORE_FOLLOWS, NOID, UNHURRIED, Header, Keyring, Kind, parse_header
 from l2sync.link.ethernet.bpf import KIND_OFFSET
-from l2sync.testing.world import MS, SECOND, Host, World
+from tests.rig.world import MS, SECOND, Host, World
 
 from .test_strangers import recorded
 from .worlds import attacked, honest, node, work_goes_on

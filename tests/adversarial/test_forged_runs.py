@@ -7,7 +7,7 @@ from l2sync.frames import NOID, Keyring, Kind, pack_header
 from l2sync.native import gather
 from l2sync.node import frame_input
 from l2sync.overlay import Reach
-from l2sync.testing.world import KEY, SECOND, World
+from tests.rig.world import KEY, SECOND, World
 
 FRAMES = 256
 

@@ -7,7 +7,7 @@ from collections.abc import Callable
 import pytest
 
 from l2sync.frames import Kind, parse_header
-from l2sync.testing.world import MS, SECOND, Host, World
+from tests.rig.world import MS, SECOND, Host, World
 
 from .worlds import met, node, work_goes_on
 

@@ -6,8 +6,8 @@ from random import Random
 
 import pytest
 
-from l2sync.testing.simulated_segment import Rules
-from l2sync.testing.world import SECOND, World
+from tests.rig.simulated_segment import Rules
+from tests.rig.world import SECOND, World
 
 from .worlds import content, node
 

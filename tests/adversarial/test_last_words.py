@@ -6,7 +6,7 @@ from l2sync.frames import Ban, Decision, Entries, Kind, Lock, Purpose, Verdict, 
 from l2sync.modtree import Chunk, Entry, TreePath, pack_chunks, pack_entry
 from l2sync.modtree import Kind as EntryKind
 from l2sync.node.api import Prepared
-from l2sync.testing.world import MS, SECOND
+from tests.rig.world import MS, SECOND
 
 from .byzantine import WWW
 from .worlds import PRECIOUS, attacked, content, honest, node, work_goes_on

@@ -8,7 +8,7 @@ import pytest
 
 from l2sync.frames import NOID, Ack, Echo, Hello, Kind, Register
 from l2sync.node.api import BanRequest
-from l2sync.testing.world import MS, SECOND, World
+from tests.rig.world import MS, SECOND, World
 
 from .byzantine import Byzantine, number
 from .sizes import held

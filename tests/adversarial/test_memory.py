@@ -14,9 +14,9 @@ from l2sync.frames import NOID, Codec, Digests, Entries, Form, Kind, Piece, Updt
 from l2sync.modtree import CHUNK_RECORD, Entry, TreePath, pack_entry
 from l2sync.node import Node
 from l2sync.node.convergence import anti_entropy
-from l2sync.testing.world import MS, SECOND, World
 from l2sync.transfer import BatchReceiver, chunk_table, single
 from l2sync.transfer.fec import _HEAD, _RECORD, BadGeneration, unpack_records
+from tests.rig.world import MS, SECOND, World
 
 from .byzantine import WWW, Byzantine
 from .sizes import held

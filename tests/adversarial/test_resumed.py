@@ -7,7 +7,7 @@ from random import Random
 import pytest
 
 from l2sync.frames import parse_header
-from l2sync.testing.world import SECOND, Host, World
+from tests.rig.world import SECOND, Host, World
 
 from .test_copies import Place, place, serials, synced
 from .worlds import met, node, work_goes_on

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from l2sync.frames import Kind
-from l2sync.testing.world import SECOND
+from tests.rig.world import SECOND
 
 from .worlds import attacked, content, node
 

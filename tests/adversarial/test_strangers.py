@@ -7,7 +7,7 @@ from random import Random
 import pytest
 
 from l2sync.frames import Kind
-from l2sync.testing.world import MS, SECOND, Host, World
+from tests.rig.world import MS, SECOND, Host, World
 
 from .sizes import held
 from .worlds import content, node, work_goes_on

@@ -14,9 +14,9 @@ import pytest
 from l2sync.agent.config.file import TreeSection
 from l2sync.agent.node_runtime import open_tree
 from l2sync.store import Paused, TreeStore, is_damage
-from l2sync.testing.fuzzing import input_targets
-from l2sync.testing.fuzzing.input_seeds import SEEDS
-from l2sync.testing.fuzzing.input_targets import TARGETS
+from tests.rig.fuzzing import input_targets
+from tests.rig.fuzzing.input_seeds import SEEDS
+from tests.rig.fuzzing.input_targets import TARGETS
 
 _ROUNDS = {"control": 200, "config": 300, "key": 500, "ignore": 300, "index": 150}
 

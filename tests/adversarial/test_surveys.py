@@ -9,7 +9,7 @@ import pytest
 from l2sync.frames import NOID, Kind, Survey, tree_tag
 from l2sync.modtree import ModTree, TreePath, walk_after
 from l2sync.node.queries import survey
-from l2sync.testing.world import MS, SECOND, World
+from tests.rig.world import MS, SECOND, World
 from tests.simulation.test_preview import visitor, visits
 from tests.simulation.test_world import settled
 

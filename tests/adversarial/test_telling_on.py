@@ -38,7 +38,7 @@ from l2sync.modtree import (
 from l2sync.node.batches.batch_locks import lock_paths
 from l2sync.node.batches.batch_packing import pieces, tellable
 from l2sync.node.batches.merge_plan import make_plan
-from l2sync.testing.world import SECOND
+from tests.rig.world import SECOND
 
 from .worlds import PRECIOUS, attacked, content, honest, node, work_goes_on
 

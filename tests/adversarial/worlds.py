@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from l2sync.modtree import TreePath
 from l2sync.node import Node
-from l2sync.testing.world import SECOND, Host, World
+from tests.rig.world import SECOND, Host, World
 
 from .byzantine import Byzantine
 

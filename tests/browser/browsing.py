@@ -13,8 +13,8 @@ import pytest
 from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import Browser, Page, expect, sync_playwright
 
-from l2sync.testing.agents import wait
-from l2sync.testing.lab import Host
+from l2sync.cli.demo.lab import Host
+from tests.rig.agents import wait
 
 # What the browser would ask the internet for by itself.
 _QUIET = ["--disable-quic", "--disable-background-networking", "--disable-component-update", "--disable-sync"]

@@ -7,8 +7,8 @@ from collections.abc import Iterator
 import pytest
 from playwright.sync_api import Browser, Page
 
-from l2sync.testing.agents import Cluster
-from l2sync.testing.lab import Host, Lab
+from l2sync.cli.demo.lab import Host, Lab
+from tests.rig.agents import Cluster
 
 from .browsing import Gate, browser, watched_page
 from .scripted import ScriptedAgent

@@ -12,8 +12,8 @@ from pathlib import Path
 from msgspec.structs import replace
 from playwright.sync_api import Browser
 
+from l2sync.cli.demo.lab import Lab
 from l2sync.schema.status import Status
-from l2sync.testing.lab import Lab
 from tests.unit.cli.screens import HELD, status
 
 from .browsing import PAGE, Gate, browser, picture, watched_page

@@ -9,8 +9,8 @@ from collections.abc import Iterator
 import pytest
 from playwright.sync_api import Browser, Page, expect
 
-from l2sync.testing.agents import Agent, Cluster, wait
-from l2sync.testing.quorum.faults import found_quorum, run
+from tests.rig.agents import Agent, Cluster, wait
+from tests.rig.quorum.faults import found_quorum, run
 
 from .browsing import PAGE, Gate, browser, watched_page
 

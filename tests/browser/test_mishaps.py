@@ -24,7 +24,7 @@ from l2sync.schema.requests import (
     success,
 )
 from l2sync.schema.status import FailureInfo, RefusalInfo
-from l2sync.testing.agents import wait
+from tests.rig.agents import wait
 from tests.unit.cli import screens
 
 from .browsing import PAGE

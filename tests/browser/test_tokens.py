@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Page, expect
 
-from l2sync.testing.lab import Lab
+from l2sync.cli.demo.lab import Lab
 from tests.unit.cli import screens
 
 from .browsing import Gate, assert_usable_by_all, browser, watched_page

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from l2sync.testing.agents import Cluster
+from tests.rig.agents import Cluster
 
 _SOURCES = ("/usr/share/doc", "/usr/include", "/usr/share/perl", "/usr/lib/python3", "/usr/lib/gcc")
 WANTED = 10_000

@@ -7,7 +7,7 @@ import subprocess
 from contextlib import redirect_stderr, redirect_stdout
 
 from l2sync.cli.main import run
-from l2sync.testing.agents import Agent
+from tests.rig.agents import Agent
 
 
 def call(*words: str) -> subprocess.CompletedProcess[str]:

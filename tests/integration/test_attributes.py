@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from l2sync.store.fs.openat import RENAME_EXCHANGE, rename_beneath
-from l2sync.testing.agents import JUDGE, Cluster, wait
+from tests.rig.agents import JUDGE, Cluster, wait
 
 from . import edges
 

@@ -13,7 +13,7 @@ from random import Random
 
 import pytest
 
-from l2sync.testing.agents import Cluster, wait
+from tests.rig.agents import Cluster, wait
 
 pytestmark = [pytest.mark.root, pytest.mark.slow]
 Make = Callable[[int], Cluster]

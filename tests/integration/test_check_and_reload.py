@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from l2sync.testing.agents import Agent, Cluster, wait
+from tests.rig.agents import Agent, Cluster, wait
 
 pytestmark = pytest.mark.root
 Make = Callable[[int], Cluster]

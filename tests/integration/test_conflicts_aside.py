@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from l2sync.store import open_watcher
-from l2sync.testing.agents import Agent, Cluster, wait
+from tests.rig.agents import Agent, Cluster, wait
 
 pytestmark = [pytest.mark.root, pytest.mark.slow]
 ASIDE = 'conflicts = "aside"\n'

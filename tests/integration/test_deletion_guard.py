@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from l2sync.testing.agents import JUDGE, Agent, Cluster, times, wait
+from tests.rig.agents import JUDGE, Agent, Cluster, times, wait
 
 pytestmark = [pytest.mark.root, pytest.mark.slow]
 Make = Callable[[int], Cluster]

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from l2sync.testing.agents import PATIENCE_S, Agent, Cluster, wait
+from tests.rig.agents import PATIENCE_S, Agent, Cluster, wait
 
 pytestmark = [pytest.mark.root, pytest.mark.slow]
 

@@ -20,7 +20,7 @@ from pathlib import Path
 
 import pytest
 
-from l2sync.testing.agents import Agent, Cluster
+from tests.rig.agents import Agent, Cluster
 
 HERE = Path(__file__).parent
 ROOT = HERE.parents[1]

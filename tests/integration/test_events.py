@@ -12,9 +12,9 @@ from collections.abc import Callable
 import msgspec
 import pytest
 
-from l2sync.agent.control.client import Client
+from l2sync.client.blocking import Client
 from l2sync.schema.events import Event, EventsTold, SubscribeQuery
-from l2sync.testing.agents import Agent, Cluster, wait
+from tests.rig.agents import Agent, Cluster, wait
 
 pytestmark = [pytest.mark.root, pytest.mark.slow]
 Make = Callable[[int], Cluster]

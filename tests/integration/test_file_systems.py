@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from l2sync.testing.agents import Agent, Cluster, times, wait
-from l2sync.testing.file_systems import KINDS, fill, mounted
+from tests.rig.agents import Agent, Cluster, times, wait
+from tests.rig.file_systems import KINDS, fill, mounted
 
 pytestmark = [pytest.mark.root, pytest.mark.slow]
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from l2sync.testing.agents import Agent, Cluster, wait
+from tests.rig.agents import Agent, Cluster, wait
 
 pytestmark = [pytest.mark.root, pytest.mark.slow]
 Make = Callable[[int], Cluster]
@@ -30,7 +30,7 @@ def test_work_goes_on_under_a_flood_of_junk_from_spoofed_addresses(cluster: Make
     stranger = made.agents.pop()
     made.start()
     made.settle()
-    command = [sys.executable, "-m", "l2sync.testing.flood", "eth0", "mixed", "10", "1400"]
+    command = [sys.executable, "-m", "tests.rig.flood", "eth0", "mixed", "10", "1400"]
     flood = stranger.host.popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
     first = made.agents[0]
     aside = first.place / "aside"

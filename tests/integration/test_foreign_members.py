@@ -15,9 +15,9 @@ from typing import Any
 
 import pytest
 
-from l2sync.testing.agents import Agent, Cluster, wait
-from l2sync.testing.lab import Host
-from l2sync.testing.quorum.faults import add_at_url, found_quorum, quorum_info, run
+from l2sync.cli.demo.lab import Host
+from tests.rig.agents import Agent, Cluster, wait
+from tests.rig.quorum.faults import add_at_url, found_quorum, quorum_info, run
 
 from . import written_protocol
 from .in_process import poll

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from l2sync.testing.agents import Cluster
+from tests.rig.agents import Cluster
 
 pytestmark = [pytest.mark.root, pytest.mark.slow]
 Make = Callable[[int], Cluster]

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from l2sync.testing.agents import PATIENCE_S, Agent, Cluster
+from tests.rig.agents import PATIENCE_S, Agent, Cluster
 
 pytestmark = [pytest.mark.root, pytest.mark.slow]
 GIT = ["git", "-c", "user.name=A", "-c", "user.email=a@b", "-c", "init.defaultBranch=main", "-c", "safe.directory=*"]

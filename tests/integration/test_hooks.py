@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 
-from l2sync.testing.agents import Agent, Cluster, wait
+from tests.rig.agents import Agent, Cluster, wait
 
 pytestmark = [
     pytest.mark.root,

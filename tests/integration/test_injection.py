@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from l2sync.testing.agents import Agent, Cluster, wait
+from tests.rig.agents import Agent, Cluster, wait
 
 pytestmark = [pytest.mark.root, pytest.mark.slow]
 KILLS = ["renameat2:signal=KILL:when=3"]

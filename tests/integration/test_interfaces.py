@@ -9,8 +9,8 @@ from random import Random
 
 import pytest
 
-from l2sync.testing.agents import Agent, Cluster, wait
-from l2sync.testing.lab import Lab
+from l2sync.cli.demo.lab import Lab
+from tests.rig.agents import Agent, Cluster, wait
 
 pytestmark = [pytest.mark.root, pytest.mark.slow]
 SIZE = 48_000_000

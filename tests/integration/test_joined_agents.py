@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 
-from l2sync.testing import zookeeper
-from l2sync.testing.agents import wait
-from l2sync.testing.joined_agents import JoinedCluster, JoinedHost
+from tests.rig import zookeeper
+from tests.rig.agents import wait
+from tests.rig.joined_agents import JoinedCluster, JoinedHost
 
 from .in_process import poll
 

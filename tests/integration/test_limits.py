@@ -10,7 +10,7 @@ from collections.abc import Callable
 
 import pytest
 
-from l2sync.testing.agents import PATIENCE_S, Agent, Cluster, wait
+from tests.rig.agents import PATIENCE_S, Agent, Cluster, wait
 
 pytestmark = [pytest.mark.root, pytest.mark.slow]
 LONG = "x" * 100_000

@@ -11,9 +11,9 @@ from typing import Any
 
 import pytest
 
-from l2sync.testing.agents import Agent, Cluster, wait
-from l2sync.testing.lab import Host
-from l2sync.testing.quorum.faults import found_quorum, within_one_term
+from l2sync.cli.demo.lab import Host
+from tests.rig.agents import Agent, Cluster, wait
+from tests.rig.quorum.faults import found_quorum, within_one_term
 
 pytestmark = [pytest.mark.slow, pytest.mark.root]
 TOKEN = "0123456789abcdef0123456789abcdef"

@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from l2sync.cli.main import run
-from l2sync.testing.agents import Agent, Cluster, wait
-from l2sync.testing.quorum.faults import found_quorum
-from l2sync.testing.quorum.faults import run as command
+from tests.rig.agents import Agent, Cluster, wait
+from tests.rig.quorum.faults import found_quorum
+from tests.rig.quorum.faults import run as command
 
 from .in_process import poll
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from l2sync.testing.quorum.queue_faults import hand_out
+from tests.rig.quorum.queue_faults import hand_out
 
 pytestmark = [pytest.mark.root, pytest.mark.slow]
 

@@ -12,8 +12,8 @@ from typing import Any
 
 import pytest
 
-from l2sync.testing.agents import Agent, Cluster, wait
-from l2sync.testing.lab import Host
+from l2sync.cli.demo.lab import Host
+from tests.rig.agents import Agent, Cluster, wait
 
 from . import written_protocol
 from .in_process import call

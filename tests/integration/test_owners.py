@@ -11,7 +11,7 @@ import tarfile
 from collections.abc import Callable
 from pathlib import Path
 
-from l2sync.testing.agents import Agent, Cluster, wait
+from tests.rig.agents import Agent, Cluster, wait
 
 BY_NAME = 'owners = "name"\nkeep_versions_days = 1\n'
 EARLIER = next((Path(__file__).parent / "released").glob("e8db0998*"))

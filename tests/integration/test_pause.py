@@ -7,7 +7,7 @@ import shutil
 import time
 from collections.abc import Callable
 
-from l2sync.testing.agents import Agent, Cluster, wait
+from tests.rig.agents import Agent, Cluster, wait
 
 
 def tree_of(agent: Agent) -> dict:

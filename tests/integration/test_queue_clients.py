@@ -14,9 +14,9 @@ from typing import Any
 
 import pytest
 
-from l2sync.testing.agents import PATIENCE_S, Agent, Cluster, wait
-from l2sync.testing.gates import Gate
-from l2sync.testing.quorum.faults import await_members, environment, found_quorum, quorum_info, run
+from tests.rig.agents import PATIENCE_S, Agent, Cluster, wait
+from tests.rig.gates import Gate
+from tests.rig.quorum.faults import await_members, environment, found_quorum, quorum_info, run
 
 pytestmark = [pytest.mark.slow, pytest.mark.root]
 

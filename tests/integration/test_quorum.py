@@ -13,8 +13,8 @@ from subprocess import PIPE
 
 import pytest
 
-from l2sync.testing.agents import PATIENCE_S, Agent, Cluster, wait
-from l2sync.testing.quorum.faults import await_members, environment, found_quorum, full_disk, hold, run, small_disks
+from tests.rig.agents import PATIENCE_S, Agent, Cluster, wait
+from tests.rig.quorum.faults import await_members, environment, found_quorum, full_disk, hold, run, small_disks
 
 from .in_process import poll
 

@@ -6,8 +6,8 @@ import urllib.request
 
 import pytest
 
-from l2sync.testing.agents import wait
-from l2sync.testing.gates import Gate
+from tests.rig.agents import wait
+from tests.rig.gates import Gate
 
 pytestmark = [pytest.mark.root, pytest.mark.slow, pytest.mark.quick]
 HOOK = """

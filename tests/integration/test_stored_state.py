@@ -16,8 +16,8 @@ from typing import Any
 import pytest
 
 from l2sync.gate.http.tokens import TokenFile
-from l2sync.testing.agents import PATIENCE_S, Agent, Cluster, wait
-from l2sync.testing.file_systems import KINDS, mounted
+from tests.rig.agents import PATIENCE_S, Agent, Cluster, wait
+from tests.rig.file_systems import KINDS, mounted
 
 from .test_earlier_version import unpack
 

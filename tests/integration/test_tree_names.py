@@ -7,7 +7,7 @@ from collections.abc import Callable
 import pytest
 
 from l2sync.agent.host.key_file import write_key
-from l2sync.testing.agents import Agent, Cluster, wait
+from tests.rig.agents import Agent, Cluster, wait
 
 pytestmark = [pytest.mark.root, pytest.mark.slow]
 

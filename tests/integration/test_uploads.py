@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from l2sync.testing.agents import Cluster, wait
+from tests.rig.agents import Cluster, wait
 
 pytestmark = [pytest.mark.root, pytest.mark.slow]
 

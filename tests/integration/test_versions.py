@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from l2sync.testing.agents import Agent, Cluster, wait
+from tests.rig.agents import Agent, Cluster, wait
 
 pytestmark = [pytest.mark.root, pytest.mark.slow]
 MORE = 'keep_versions_days = 30\nkeep_versions_size = "1M"\n'

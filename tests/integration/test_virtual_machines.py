@@ -16,9 +16,10 @@ from pathlib import Path
 
 import pytest
 
-from l2sync.gate.workloads import domain, runner
-from l2sync.gate.workloads.runner import END_TIMES, boot_time
-from l2sync.testing.agents import wait
+from l2sync.process import guard as runner
+from l2sync.process.guard import END_TIMES, boot_time
+from l2sync.workloads import domain
+from tests.rig.agents import wait
 
 pytestmark = [pytest.mark.root, pytest.mark.slow]
 SECOND = 1_000_000_000

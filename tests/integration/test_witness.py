@@ -13,10 +13,10 @@ from typing import Any
 
 import pytest
 
-from l2sync.testing.agents import Agent, Cluster, wait
-from l2sync.testing.lab import Host
-from l2sync.testing.quorum.faults import environment, found_quorum, run, within_one_term
-from l2sync.testing.quorum.witnessed import add_witness, hold_with_witness, start_witness, witnessed_cluster
+from l2sync.cli.demo.lab import Host
+from tests.rig.agents import Agent, Cluster, wait
+from tests.rig.quorum.faults import environment, found_quorum, run, within_one_term
+from tests.rig.quorum.witnessed import add_witness, hold_with_witness, start_witness, witnessed_cluster
 
 from .in_process import poll
 

@@ -16,8 +16,8 @@ from typing import Any
 
 import pytest
 
-from l2sync.testing.agents import PATIENCE_S, Agent, Cluster, wait
-from l2sync.testing.quorum.faults import found_quorum, run
+from tests.rig.agents import PATIENCE_S, Agent, Cluster, wait
+from tests.rig.quorum.faults import found_quorum, run
 
 from . import shop
 from .in_process import poll

@@ -10,7 +10,7 @@ from l2sync import frames as fr
 from l2sync.frames import NOID, STREAMED, Header, Keyring, Kind, Reassembler
 from l2sync.modtree import unpack_entry
 from l2sync.node.api import Answer, Committed, Notify, Persist, Send, SendRun
-from l2sync.testing.world import MS, Host, World
+from tests.rig.world import MS, Host, World
 
 UPKEEP = frozenset({Kind.PING, Kind.ACK, Kind.ROLL, Kind.PROBE, Kind.PROBED, Kind.TALLY, Kind.REPAIR})
 """Kinds of frames that say that all is well; a script sees them when it asks for them."""

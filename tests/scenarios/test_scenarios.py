@@ -11,7 +11,7 @@ from l2sync.frames import Kind, Verdict, parse_header
 from l2sync.modtree import tree_path
 from l2sync.node.api import DecideRequest, LockRequest, Request, UnlockRequest
 from l2sync.node.safety.key_rotation import objections
-from l2sync.testing.world import KEY, MS, SECOND, Host, World
+from tests.rig.world import KEY, MS, SECOND, Host, World
 from tests.simulation.swarm.plants import planted
 
 from .narration import Narrator

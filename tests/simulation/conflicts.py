@@ -9,8 +9,8 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 
 from l2sync.modtree import Kind, TreePath, tree_path
-from l2sync.testing.simulated_disk import Node, SimDisk
-from l2sync.testing.world import SECOND, World
+from tests.rig.simulated_disk import Node, SimDisk
+from tests.rig.world import SECOND, World
 
 OLD = 1_000_000_000
 FILE, LINK, NEW = b"d/f", b"d/l", b"d/n"

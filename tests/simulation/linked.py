@@ -12,7 +12,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from l2sync.modtree import TreePath
-from l2sync.testing.world import SECOND, Host, World
+from tests.rig.world import SECOND, Host, World
 
 from .realdisk import RealDisk
 

@@ -19,9 +19,9 @@ from unittest.mock import patch
 from l2sync.frames import NOID, Header, Kind, Message
 from l2sync.frames.header import parse_header
 from l2sync.node.api import Send, SendRun
-from l2sync.testing.joined_segments import JoinedSegments, WideRules
-from l2sync.testing.simulated_segment import Rules
-from l2sync.testing.world import MS, SECOND, Host, World
+from tests.rig.joined_segments import JoinedSegments, WideRules
+from tests.rig.simulated_segment import Rules
+from tests.rig.world import MS, SECOND, Host, World
 
 FILE_SIZE = 100_000
 _TURN = 10 * MS

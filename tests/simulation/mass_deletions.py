@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from l2sync.frames import Verdict
 from l2sync.node.api import Answer, DecideRequest, FlushRequest
 from l2sync.schema.status import TreeInfo
-from l2sync.testing.world import SECOND, Host, World
+from tests.rig.world import SECOND, Host, World
 
 from .test_world import settled
 

@@ -7,7 +7,7 @@ import pytest
 from l2sync.modtree import tree as modtree
 from l2sync.node.convergence import anti_entropy
 from l2sync.node.tree import unsent_changes
-from l2sync.testing.world import Host, World
+from tests.rig.world import Host, World
 
 MS = 1_000_000
 SECOND = 1_000_000_000

@@ -11,9 +11,9 @@ import pytest
 from l2sync.frames import Feature
 from l2sync.modtree import Kind, TreePath
 from l2sync.node.api import Observed
-from l2sync.testing.simulated_disk import Node, SimDisk
-from l2sync.testing.simulated_segment import Rules
-from l2sync.testing.world import SECOND, Host, World
+from tests.rig.simulated_disk import Node, SimDisk
+from tests.rig.simulated_segment import Rules
+from tests.rig.world import SECOND, Host, World
 
 from .swarm.busy import make_busy
 from .swarm.plants import planted

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from l2sync.modtree import TreePath
-from l2sync.testing.world import SECOND, Host, World
+from tests.rig.world import SECOND, Host, World
 
 from .test_world import contents, settled
 

@@ -9,7 +9,7 @@ import pytest
 from l2sync.frames import Verdict
 from l2sync.modtree import TreePath
 from l2sync.node.api import Answer
-from l2sync.testing.world import SECOND
+from tests.rig.world import SECOND
 
 from .mass_deletions import FILES, alarms, decide, filled, flushed, lose, state, tree
 from .test_world import contents, settled

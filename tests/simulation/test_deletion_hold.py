@@ -6,7 +6,7 @@ import pytest
 
 from l2sync.frames import Verdict
 from l2sync.node.api import Answer, TreePaused
-from l2sync.testing.world import SECOND
+from tests.rig.world import SECOND
 
 from .mass_deletions import FILES, decide, filled, flushed, held, lose, state, tree
 from .test_world import contents, settled

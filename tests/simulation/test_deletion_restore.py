@@ -10,7 +10,7 @@ from l2sync.frames import Verdict
 from l2sync.modtree import TreePath
 from l2sync.node.api import Observed
 from l2sync.node.safety import deletion_restore
-from l2sync.testing.world import SECOND, World
+from tests.rig.world import SECOND, World
 
 from .mass_deletions import DAY, FILES, decide, filled, held, lose, state, tree
 from .test_world import contents, settled

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from l2sync.node.api import DismissRequest
-from l2sync.testing.world import SECOND, Host, World
+from tests.rig.world import SECOND, Host, World
 
 from .test_world import settled
 

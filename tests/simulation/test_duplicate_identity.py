@@ -7,7 +7,7 @@ from copy import deepcopy
 import pytest
 
 from l2sync.frames import Kind, parse_header
-from l2sync.testing.world import SECOND, Host, World
+from tests.rig.world import SECOND, Host, World
 
 from .test_world import contents, settled
 

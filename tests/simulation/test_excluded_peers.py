@@ -7,7 +7,7 @@ import pytest
 from l2sync.frames import Feature, TreeOption
 from l2sync.modtree import ROOT
 from l2sync.node.api import FlushRequest, LockRequest, TreePaused, TreeResumed, WhyRequest
-from l2sync.testing.world import MS, SECOND, World
+from tests.rig.world import MS, SECOND, World
 
 
 def started(*options: int) -> World:

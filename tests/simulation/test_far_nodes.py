@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from l2sync.testing.simulated_segment import Rules
-from l2sync.testing.world import MS, SECOND, World
+from tests.rig.simulated_segment import Rules
+from tests.rig.world import MS, SECOND, World
 
 
 def far_world() -> World:

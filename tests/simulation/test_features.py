@@ -1,7 +1,7 @@
 """Nodes announce their protocol features in pings."""
 
 from l2sync.frames import Feature
-from l2sync.testing.world import SECOND, World
+from tests.rig.world import SECOND, World
 
 
 def test_a_peer_supports_what_it_announces_while_it_is_online():

@@ -7,7 +7,7 @@ import pytest
 from l2sync.base.in_use import IN_USE
 from l2sync.modtree import TreePath
 from l2sync.schema.status import FailureInfo
-from l2sync.testing.world import Host, World
+from tests.rig.world import Host, World
 
 SECOND = 1_000_000_000
 FILE = TreePath(b"d/file")

@@ -7,8 +7,8 @@ from random import Random
 import pytest
 
 from l2sync.node.api import FlushRequest
-from l2sync.testing.simulated_segment import Rules
-from l2sync.testing.world import World
+from tests.rig.simulated_segment import Rules
+from tests.rig.world import World
 
 MS = 1_000_000
 SECOND = 1_000_000_000
@@ -48,7 +48,7 @@ def test_a_host_with_another_key_is_told_why_it_is_alone(monkeypatch: pytest.Mon
     here, there = world.hosts
     world.start(here)
     world.run(SECOND)
-    monkeypatch.setattr("l2sync.testing.world.KEY", bytes(32))
+    monkeypatch.setattr("tests.rig.world.KEY", bytes(32))
     world.start(there)
     world.run(10 * SECOND)
     for host in world.hosts:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from l2sync.modtree import tree_path
 from l2sync.node.api import FlushRequest, LockRequest, UnlockRequest
-from l2sync.testing.world import MS, SECOND, Host, World
+from tests.rig.world import MS, SECOND, Host, World
 
 from .test_world import contents, settled, started
 

@@ -10,7 +10,7 @@ import pytest
 from l2sync.frames import HANDED_ON
 from l2sync.modtree import tree_path
 from l2sync.node.api import LockRequest, UnlockRequest
-from l2sync.testing.world import MS, SECOND, Host, World
+from tests.rig.world import MS, SECOND, Host, World
 
 from .test_world import contents, settled
 

@@ -9,7 +9,7 @@ import pytest
 
 from l2sync.modtree import ROOT
 from l2sync.store import TreeOptions
-from l2sync.testing.world import SECOND, World
+from tests.rig.world import SECOND, World
 
 from .linked import LinkedWorld
 from .realdisk import RealDisk

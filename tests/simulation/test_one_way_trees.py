@@ -7,8 +7,8 @@ import pytest
 from l2sync.modtree import Kind, TreePath, tree_path
 from l2sync.node import api
 from l2sync.schema.status import Status
-from l2sync.testing.simulated_disk import Node as Thing
-from l2sync.testing.world import SECOND, Host, World
+from tests.rig.simulated_disk import Node as Thing
+from tests.rig.world import SECOND, Host, World
 
 from .test_world import contents, settled, started
 

@@ -9,8 +9,8 @@ import pytest
 
 from l2sync.modtree import Kind, tree_path
 from l2sync.node.api import LockRequest, UnlockRequest
-from l2sync.testing.simulated_segment import Rules
-from l2sync.testing.world import MS, SECOND, Host, World
+from tests.rig.simulated_segment import Rules
+from tests.rig.world import MS, SECOND, Host, World
 
 from .test_segments import Segments
 from .test_world import contents, settled, started

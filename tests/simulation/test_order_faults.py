@@ -11,8 +11,8 @@ from l2sync.modtree import tree_path
 from l2sync.node.api import ReadChunks, TreePaused
 from l2sync.node.base.context import Context
 from l2sync.node.tree import unsent_changes
-from l2sync.testing.simulated_segment import Rules
-from l2sync.testing.world import MS, SECOND, Host, World
+from tests.rig.simulated_segment import Rules
+from tests.rig.world import MS, SECOND, Host, World
 
 from .test_world import settled, started
 

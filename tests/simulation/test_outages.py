@@ -22,9 +22,9 @@ from l2sync.node.batches import (
 from l2sync.node.batches.merge_plan import MergePlan
 from l2sync.node.convergence import anti_entropy, local_changes
 from l2sync.node.tree import shared_tree
-from l2sync.testing import world as worlds
-from l2sync.testing.simulated_disk import SimDisk
-from l2sync.testing.world import SECOND, Host, World
+from tests.rig import world as worlds
+from tests.rig.simulated_disk import SimDisk
+from tests.rig.world import SECOND, Host, World
 
 from .mass_deletions import decide, filled
 from .test_world import settled

@@ -7,8 +7,8 @@ from random import Random
 import pytest
 
 from l2sync.frames import Keyring, Kind, parse_header
-from l2sync.testing.simulated_segment import Rules
-from l2sync.testing.world import KEY, MS, SECOND, Host, World
+from tests.rig.simulated_segment import Rules
+from tests.rig.world import KEY, MS, SECOND, Host, World
 
 from .test_world import contents, settled
 

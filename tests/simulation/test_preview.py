@@ -10,9 +10,9 @@ from l2sync.frames import Keyring, Outlook
 from l2sync.modtree import Entry
 from l2sync.node.queries.merge_preview import MergePreview, found_here, meet
 from l2sync.node.queries.survey_client import CannotSurvey, SurveyClient
-from l2sync.testing.simulated_disk import SimDisk
-from l2sync.testing.simulated_segment import Rules
-from l2sync.testing.world import KEY, MS, SECOND, World
+from tests.rig.simulated_disk import SimDisk
+from tests.rig.simulated_segment import Rules
+from tests.rig.world import KEY, MS, SECOND, World
 
 from .test_world import contents, settled
 

@@ -8,7 +8,7 @@ from random import Random
 import pytest
 
 from l2sync.modtree import tree_path
-from l2sync.testing.world import MS, SECOND, World
+from tests.rig.world import MS, SECOND, World
 
 from .test_world import contents, settled, started
 

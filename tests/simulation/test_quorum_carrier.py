@@ -8,7 +8,7 @@ from l2sync.consensus import Envelope, Member, Send
 from l2sync.consensus.messages import Message, Prepare, Start, Submit, Submitted
 from l2sync.frames import Kind
 from l2sync.node.api import QuorumMessage, QuorumPeerLost
-from l2sync.testing.world import SECOND, Host, World
+from tests.rig.world import SECOND, Host, World
 
 from .test_world import started
 

@@ -6,8 +6,8 @@ import pytest
 
 from l2sync.modtree import TreePath
 from l2sync.schema.status import RefusalInfo, Status
-from l2sync.testing.simulated_segment import Rules
-from l2sync.testing.world import Host, World
+from tests.rig.simulated_segment import Rules
+from tests.rig.world import Host, World
 
 MS = 1_000_000
 SECOND = 1_000 * MS

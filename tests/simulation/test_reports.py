@@ -7,7 +7,7 @@ from random import Random
 import pytest
 
 from l2sync.frames import Keyring, Kind, Repair, parse_header
-from l2sync.testing.world import KEY, MS, SECOND, World
+from tests.rig.world import KEY, MS, SECOND, World
 
 from .test_world import contents, settled
 

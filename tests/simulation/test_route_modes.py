@@ -10,8 +10,8 @@ from l2sync.cluster import FanOut
 from l2sync.frames import Chain, Kind, group_address, parse_header
 from l2sync.modtree import tree_path
 from l2sync.node.api import LockRequest
-from l2sync.testing.simulated_segment import Rules
-from l2sync.testing.world import SECOND, Host, World
+from tests.rig.simulated_segment import Rules
+from tests.rig.world import SECOND, Host, World
 
 from .test_world import contents, settled
 

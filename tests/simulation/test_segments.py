@@ -9,9 +9,9 @@ from random import Random
 import pytest
 
 from l2sync.overlay.sealed_frame import has_content
-from l2sync.testing.joined_segments import JoinedSegments, WideRules
-from l2sync.testing.simulated_segment import Rules
-from l2sync.testing.world import MS, SECOND, Host, World
+from tests.rig.joined_segments import JoinedSegments, WideRules
+from tests.rig.simulated_segment import Rules
+from tests.rig.world import MS, SECOND, Host, World
 
 
 class Segments(World):

@@ -8,8 +8,8 @@ import pytest
 
 from l2sync.modtree import TreePath
 from l2sync.node.api import LockRequest
-from l2sync.testing.simulated_segment import Rules
-from l2sync.testing.world import MS, SECOND, Host
+from tests.rig.simulated_segment import Rules
+from tests.rig.world import MS, SECOND, Host
 
 from .test_world import contents, started
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from l2sync.testing.world import MS, SECOND, World
+from tests.rig.world import MS, SECOND, World
 
 from .test_copy_cleanup import copies, in_conflict, world_of
 from .test_world import contents, settled

@@ -5,7 +5,7 @@ from __future__ import annotations
 from l2sync.modtree import TreePath
 from l2sync.node.api import FlushRequest
 from l2sync.schema.status import FailureInfo
-from l2sync.testing.world import SECOND, Host, World
+from tests.rig.world import SECOND, Host, World
 
 from .test_world import contents, settled, started
 

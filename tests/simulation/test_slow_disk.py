@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from l2sync.testing.world import World
+from tests.rig.world import World
 
 SECOND = 1_000_000_000
 

@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from l2sync.modtree import Entry, Kind, TreePath, VersionVector
 from l2sync.node.api import Commit
-from l2sync.testing.world import SECOND, Host, World
+from tests.rig.world import SECOND, Host, World
 
 from .test_world import contents, settled, started
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from l2sync.node import Node, api
-from l2sync.testing.world import MS, SECOND, Host, World
+from tests.rig.world import MS, SECOND, Host, World
 
 
 def started() -> World:

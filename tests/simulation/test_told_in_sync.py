@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from l2sync.node.api import FlushRequest, Observed, TreePaused, TreeResumed
-from l2sync.testing.world import MS, SECOND, Host, World
+from tests.rig.world import MS, SECOND, Host, World
 
 from .test_world import contents, started
 

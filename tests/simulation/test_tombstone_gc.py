@@ -5,7 +5,7 @@ from __future__ import annotations
 from l2sync.frames import Verdict
 from l2sync.modtree import TreePath
 from l2sync.schema.status import TreeInfo
-from l2sync.testing.world import SECOND, Host, World
+from tests.rig.world import SECOND, Host, World
 
 from .mass_deletions import decide
 from .test_world import contents, settled

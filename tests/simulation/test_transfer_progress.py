@@ -5,8 +5,8 @@ from __future__ import annotations
 from random import Random
 
 from l2sync.schema.status import ProgressInfo
-from l2sync.testing.simulated_segment import Rules
-from l2sync.testing.world import SECOND, Host, World
+from tests.rig.simulated_segment import Rules
+from tests.rig.world import SECOND, Host, World
 
 RATE = 2_500_000
 """Bytes per second of the segment."""

@@ -16,8 +16,8 @@ from l2sync.frames import Die, DieReason
 from l2sync.node.api import ContinueScan, Observed
 from l2sync.node.batches.incoming_state import COMMIT, CommitState
 from l2sync.node.batches.outgoing_batch import OfferState
-from l2sync.testing.simulated_segment import Rules
-from l2sync.testing.world import MS, SECOND, Host, World
+from tests.rig.simulated_segment import Rules
+from tests.rig.world import MS, SECOND, Host, World
 
 from .swarm.maker import make
 from .swarm.run import Row, run
@@ -25,7 +25,7 @@ from .swarm.run import Row, run
 ROWS = {
     (table.name, before.name, after.name)
     for table in Transitions.tables
-    if table.name != "Workload on a host"  # tests/unit/gate/workloads/test_instance.py looks after it
+    if table.name != "Workload on a host"  # tests/unit/workloads/test_instance.py looks after it
     for before, following in table.table.items()
     for after in following
 }

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from l2sync.modtree import Kind, tree_path
-from l2sync.testing.simulated_disk import Node as Thing
-from l2sync.testing.world import SECOND, Host, World
+from tests.rig.simulated_disk import Node as Thing
+from tests.rig.world import SECOND, Host, World
 
 from .test_single_faults import failing
 from .test_world import contents, settled, started

@@ -8,7 +8,7 @@ import pytest
 
 from l2sync.modtree import TreePath
 from l2sync.store import TreeOptions
-from l2sync.testing.world import SECOND
+from tests.rig.world import SECOND
 
 from .linked import LinkedWorld
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from l2sync.node import node
-from l2sync.testing.world import SECOND, World
+from tests.rig.world import SECOND, World
 
 
 def test_status_names_the_version_of_each_peer(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -7,7 +7,7 @@ from collections import Counter
 from l2sync.frames import HANDED_ON, MORE_FOLLOWS, UNHURRIED, Kind
 from l2sync.modtree import TreePath
 from l2sync.node.api import LockRequest, TreePaused
-from l2sync.testing.world import MS, SECOND, Host, World
+from tests.rig.world import MS, SECOND, Host, World
 
 FILE = b"\x07" * 100
 

@@ -6,7 +6,7 @@ from l2sync.frames import Kind, Query
 from l2sync.modtree import TreePath
 from l2sync.node.api import CancelRequest, LockRequest, WhyRequest
 from l2sync.schema.path_report import Explanation, NodeAccount
-from l2sync.testing.world import MS, SECOND, Host, World
+from tests.rig.world import MS, SECOND, Host, World
 
 from .test_world import settled, started
 

@@ -13,8 +13,8 @@ from l2sync.modtree import Entry, tree_path
 from l2sync.modtree import Kind as EntryKind
 from l2sync.node.api import Observed, Persist, Prepare
 from l2sync.node.batches import batch_composer, pointer_order
-from l2sync.testing.simulated_segment import Rules
-from l2sync.testing.world import MS, SECOND, Host, World
+from tests.rig.simulated_segment import Rules
+from tests.rig.world import MS, SECOND, Host, World
 
 
 def settled(world: World, seconds: int = 30) -> None:
@@ -464,7 +464,7 @@ def test_of_many_changes_the_last_batches_are_small(
     for path in paths:
         a.disk.write(path, path, 3)
     with monkeypatch.context() as patch:
-        patch.setattr("l2sync.testing.world.Observed", partial(Observed, more=more))
+        patch.setattr("tests.rig.world.Observed", partial(Observed, more=more))
         world.touch(a, *(tree_path(path) for path in paths))
         world.run(SECOND)
     settled(world)

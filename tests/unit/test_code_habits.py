@@ -7,7 +7,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
 PRIVATE = re.compile(r"""setattr\([^"'\n]+["']_[a-zA-Z]""")
-TESTS = re.compile(r"^\s*(from|import) tests\b")
+TESTS = re.compile(r"^\s*(from|import) tests\b(?!\.rig\b)")
 
 
 def lines_like(pattern: re.Pattern[str], folder: str) -> list[str]:
@@ -25,9 +25,9 @@ def test_no_test_replaces_a_private_name() -> None:
 
 
 def test_no_tool_needs_the_tests() -> None:
-    """What both need is in l2sync/testing. Only the generators print what the tests assert."""
+    """What both need is in tests/rig. Only the generators print what the tests assert."""
     others = [line for line in lines_like(TESTS, "tools") if not line.startswith("tools/generators/")]
-    assert others == lines_like(TESTS, "l2sync") == []
+    assert others == lines_like(re.compile(r"^\s*(from|import) tests\b"), "l2sync") == []
 
 
 def test_no_message_takes_an_exception_for_false() -> None:

@@ -8,16 +8,16 @@ from pathlib import Path
 import pytest
 from hypercorn.config import Config
 
-from l2sync.agent import text_file
 from l2sync.agent.config import file as config
 from l2sync.agent.config import toml_text
 from l2sync.agent.config.hooks import MOST_HOOKS
 from l2sync.agent.control import change_log, event_journal, queue_requests, request_threads, server, service
 from l2sync.cli.base.connection import PROBE_S
+from l2sync.client import fair_limiter as shared_turns
+from l2sync.client import trio_client as agent_link
 from l2sync.cluster import MAX_BANS_BY_ONE
 from l2sync.cluster.base.settings import ClusterSettings
 from l2sync.cluster.lock.lock_table import LockTable
-from l2sync.gate import agent_link, shared_turns
 from l2sync.gate.api import endpoint, routes
 from l2sync.gate.http import body_limit, client_stream, connections, failed_attempts
 from l2sync.modtree import bounds, paths
@@ -30,6 +30,7 @@ from l2sync.replicated.state_machine import MAX_SETTINGS, ReplicatedState
 from l2sync.schema import events
 from l2sync.schema.requests import MAX_LINE, MAX_PAUSE_DAYS
 from l2sync.store.ignore import ignore_file, nested_files, patterns
+from l2sync.system import text_file
 
 PAGE = Path(__file__).parents[2] / "docs" / "limits.md"
 UNITS = {"KiB": 1 << 10, "MiB": 1 << 20, "GiB": 1 << 30, "TiB": 1 << 40}

@@ -22,7 +22,7 @@ from benchmarks.peers import PEERS, Peer, set_up_builds
 from benchmarks.run import run, turns
 from benchmarks.scenarios import SCENARIOS
 from benchmarks.stage import WORKDIR_PREFIX, Bench
-from l2sync.testing.lab import LabError
+from l2sync.cli.demo.lab import LabError
 
 
 def main(arguments: Sequence[str] | None = None) -> int:

@@ -33,9 +33,9 @@ from typing import Any, Protocol
 from benchmarks import machine
 from benchmarks.meters import Metered
 from benchmarks.quorum import HOSTS, OfL2sync
-from l2sync.agent.control.client import Client
+from l2sync.cli.demo.lab import Lab, LabError
+from l2sync.client.blocking import Client
 from l2sync.schema.queues import MessageInfo, ReceiveMessageQuery, SendMessageQuery
-from l2sync.testing.lab import Lab, LabError
 
 _CLIENTS = 8
 _BYTES = 256

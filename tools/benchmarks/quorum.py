@@ -28,7 +28,9 @@ from pathlib import Path
 from typing import Any, Protocol
 
 from benchmarks import machine
-from l2sync.agent.control.client import Client, NoAgent, RequestFailed
+from l2sync.cli.demo.lab import Host, Lab
+from l2sync.client.blocking import Client
+from l2sync.client.errors import NoAgent, RequestFailed
 from l2sync.schema.quorum import (
     LeaseInfo,
     LeaseQuery,
@@ -39,8 +41,7 @@ from l2sync.schema.quorum import (
     ReleaseLeaseQuery,
     SetSettingQuery,
 )
-from l2sync.testing.agents import Agent, wait
-from l2sync.testing.lab import Host, Lab
+from tests.rig.agents import Agent, wait
 
 HOSTS = 3
 _ZOOKEEPER = Path("/usr/share/java/zookeeper.jar")

@@ -12,8 +12,8 @@ import pika
 from pika.adapters.blocking_connection import BlockingChannel
 from pika.exceptions import AMQPError
 
-from l2sync.testing.agents import wait
-from l2sync.testing.lab import Host, Lab
+from l2sync.cli.demo.lab import Host, Lab
+from tests.rig.agents import wait
 
 _QUEUE = "bench"
 _CONFIGURATION = """\

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import redis
 
-from l2sync.testing.agents import wait
-from l2sync.testing.lab import Lab
+from l2sync.cli.demo.lab import Lab
+from tests.rig.agents import wait
 
 _QUEUE, _GROUP = "bench", "receivers"
 _OPTIONS = [

@@ -23,8 +23,8 @@ from benchmarks.report import median
 from benchmarks.run import FAILURES, turns
 from benchmarks.scenarios.wide import DELAY_S, HOSTS, RATE, copy_wide
 from benchmarks.stage import WORKDIR_PREFIX, Bench
-from l2sync.testing.agents import wait
-from l2sync.testing.joined_agents import JoinedCluster
+from tests.rig.agents import wait
+from tests.rig.joined_agents import JoinedCluster
 
 _PEERS = "l2sync,rsync-ssh,syncthing"
 _PATIENCE_S = 900.0

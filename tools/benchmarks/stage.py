@@ -20,7 +20,7 @@ from benchmarks.peers import L2sync, Peer
 from benchmarks.peers.base import SENDER
 from benchmarks.reserve import Reserve, is_tmpfs
 from benchmarks.trees import Mark, difference, marks
-from l2sync.testing.lab import Host, Lab
+from l2sync.cli.demo.lab import Host, Lab
 
 WORKDIR_PREFIX = "l2sync-bench-"
 _START_PATIENCE = 60.0

@@ -11,9 +11,9 @@ from kazoo.client import KazooClient
 from kazoo.exceptions import KazooException, NoNodeError
 from kazoo.handlers.threading import KazooTimeoutError, SequentialThreadingHandler
 
-from l2sync.testing.agents import wait
-from l2sync.testing.lab import Host, Lab
-from l2sync.testing.zookeeper import ZookeeperServers
+from l2sync.cli.demo.lab import Host, Lab
+from tests.rig.agents import wait
+from tests.rig.zookeeper import ZookeeperServers
 
 _PATIENCE_S = 10.0
 

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from l2sync.gate.agent_link import AgentLink
+from l2sync.client.queue_receiver import QueueReceiver
+from l2sync.client.trio_client import TrioClient
 from l2sync.gate.api.operation import Operation
+from l2sync.gate.api.operations.queues import Queues
+from l2sync.gate.api.operations.workloads import Workloads
 from l2sync.gate.api.routes import Api
-from l2sync.gate.queues.operations import Queues
-from l2sync.gate.queues.receiving import Receiving
-from l2sync.gate.workloads.operations import Workloads
-from l2sync.gate.workloads.supervisor import Supervisor
+from l2sync.workloads.supervisor import Supervisor
 
 from . import notice
 
@@ -24,9 +24,9 @@ All paths are below `/l2sync/v1`. [HTTP API](../api.md) has the conventions, and
 def operations() -> list[Operation]:
     """All operations of a gate."""
     nowhere = Path("/nowhere")
-    link = AgentLink(nowhere)
+    link = TrioClient(nowhere)
     workloads = Workloads(link, Supervisor(link, {}))
-    return Api(nowhere, [workloads, Queues(link, Receiving(nowhere))]).operations()
+    return Api(nowhere, [workloads, Queues(link, QueueReceiver(nowhere))]).operations()
 
 
 def rows() -> str:

@@ -16,8 +16,8 @@ from msgspec import inspect as types
 
 from l2sync.agent.config.file import ClusterSection, FeedSection, LogSection, NodeSection, TreeSection
 from l2sync.agent.config.hooks import HookSection
+from l2sync.bridge.settings import OverlaySettings
 from l2sync.gate.http.settings import GateSettings
-from l2sync.gate.overlay.settings import OverlaySettings
 from l2sync.witness.settings import WitnessSettings
 
 from ._manual import man, markdown

@@ -9,7 +9,7 @@ from construct import BytesInteger, Const, Construct, FormatField, GreedyBytes, 
 
 from l2sync import frames
 from l2sync.frames import schema
-from l2sync.testing.frame_examples import CLUSTER, KEY, KEY_ID, SESSION, examples
+from tests.rig.frame_examples import CLUSTER, KEY, KEY_ID, SESSION, examples
 
 from . import notice
 

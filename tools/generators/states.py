@@ -6,9 +6,10 @@ import sys
 from typing import Any
 
 import l2sync.agent.node_runtime
-import l2sync.gate.workloads.instance  # noqa: F401  a table exists once its module is imported
+import l2sync.workloads.instance  # noqa: F401  a table exists once its module is imported
+from l2sync.base.time_units import MS
 from l2sync.base.transitions import Transitions
-from l2sync.base.wakeups import MS, Wake
+from l2sync.base.wakeups import Wake
 
 from . import notice
 

@@ -15,14 +15,14 @@ import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from l2sync.testing.agents import Cluster
-from l2sync.testing.lab import LabError
-from l2sync.testing.quorum.faults import hold, soak
-from l2sync.testing.quorum.queue_faults import soak_queues
-from l2sync.testing.quorum.witnessed import hold_with_witness
+from l2sync.cli.demo.lab import LabError
 from soaking.aborts import AbortWatch
 from soaking.field import field
 from soaking.rounds import Finding, Round
+from tests.rig.agents import Cluster
+from tests.rig.quorum.faults import hold, soak
+from tests.rig.quorum.queue_faults import soak_queues
+from tests.rig.quorum.witnessed import hold_with_witness
 
 _OPTIONS = "max_delete_percent = 100\nprivileged = true\n"
 """The users here delete at random, and give files any mode and owner. The deletion guard would hold the deletions, and

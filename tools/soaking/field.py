@@ -8,7 +8,7 @@ import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
-from l2sync.testing.file_systems import KINDS, mounted
+from tests.rig.file_systems import KINDS, mounted
 
 
 @contextlib.contextmanager

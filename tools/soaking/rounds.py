@@ -12,9 +12,9 @@ import time
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from l2sync.testing.agents import JUDGE, Agent, Cluster, times, wait
-from l2sync.testing.file_systems import MB, fill
 from soaking.aborts import AbortWatch
+from tests.rig.agents import JUDGE, Agent, Cluster, times, wait
+from tests.rig.file_systems import MB, fill
 
 _STRESSORS = [
     "dir --dir-dirs 48", "dirdeep --dirdeep-dirs 1 --dirdeep-inodes 40", "rename", "link", "symlink", "utime", "chmod",

@@ -11,8 +11,8 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from l2sync.agent.text_file import MissingFileError, TextFileError, read_text_file
 from l2sync.base.field_values import field_value
+from l2sync.system.text_file import MissingFileError, TextFileError, read_text_file
 
 from .errors import ConfigError, Fault
 from .home_paths import expand_home_in

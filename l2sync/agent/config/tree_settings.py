@@ -5,17 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TypedDict
 
+from l2sync.base.time_units import DAY, MS, SECOND
 from l2sync.base.values import parse_size
 from l2sync.frames import TreeOption
 from l2sync.modtree import TreePath
-from l2sync.node.api import SECOND
 from l2sync.node.safety.kept_deletions import KEPT_S
 from l2sync.store import TreeOptions, matcher
 
 from .file import TreeSection
-
-MS = 1_000_000
-DAY = 24 * 3600 * 1_000_000_000
 
 
 class Limits(TypedDict):

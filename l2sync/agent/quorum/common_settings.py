@@ -14,7 +14,9 @@ from l2sync.base.values import parse_rate
 from l2sync.consensus import Envelope, Fault, Quorum, Send
 from l2sync.consensus.messages import Submitted
 from l2sync.replicated import ListSettings, ReplicatedState, Setting, Settings, pack, result_of
-from l2sync.schema import foreign, group, segment_locks, workloads
+from l2sync.schema import batu_settings as group
+from l2sync.schema import dimint_settings as foreign
+from l2sync.schema import segment_locks, workloads
 
 PREFIX = "l2sync/"
 MAX_RATE = f"{PREFIX}max_rate"

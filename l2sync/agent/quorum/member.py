@@ -17,6 +17,7 @@ import trio
 
 from l2sync.agent.runtime.worker import Worker
 from l2sync.base.error_text import reason_of
+from l2sync.base.time_units import SECOND
 from l2sync.consensus import (
     Answer,
     DurableState,
@@ -30,7 +31,7 @@ from l2sync.consensus import (
     Send,
 )
 from l2sync.consensus.messages import Accept, Prepare, Start, Submit, Submitted
-from l2sync.quorum.boot_clock import boot_time
+from l2sync.process.boot_clock import boot_time
 from l2sync.quorum.log_store import LogLost, LogStore
 from l2sync.replicated import ReplicatedState, Setting, pack
 from l2sync.replicated.queue_commands import AskAgain
@@ -40,7 +41,6 @@ from .common_settings import CommonSettings
 from .reasons import why_no_majority
 from .waiting_receivers import WaitingReceivers
 
-SECOND = 1_000_000_000
 _TRIES = 4
 _MOST_HELD = 16 << 20
 _EACH = 1000

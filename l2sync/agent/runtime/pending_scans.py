@@ -11,12 +11,12 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from l2sync.base.display_path import display_path
+from l2sync.base.time_units import SECOND
 from l2sync.modtree import TreePath
 from l2sync.store import Debouncer
 
 from .unclosed_files import UnclosedFiles
 
-SECOND = 1_000_000_000
 FIRST_WAIT = 2 * SECOND
 _MOST_WAIT = 60 * SECOND
 _MANY = 16

@@ -10,13 +10,13 @@ import structlog
 import trio
 
 from l2sync.agent.host.coalesced_timers import CoalescedTimers
+from l2sync.base.time_units import SECOND
 from l2sync.base.wakeups import Wake
 from l2sync.modtree import TreePath
 from l2sync.store import Touched, Watcher
 
 from .tree_executor import TreeExecutor
 
-SECOND = 1_000_000_000
 HEALTH_S = 5.0
 PAUSED_S = 1.0
 """How often a paused tree is checked for whether the cause is gone (s)."""

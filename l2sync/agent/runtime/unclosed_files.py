@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 
 from l2sync.base.display_path import display_path
+from l2sync.base.time_units import SECOND
 from l2sync.modtree import TreePath, covers
 
-_SECOND = 1_000_000_000
 _MIN_POLL = 20_000_000
-_MAX_POLL = _SECOND
+_MAX_POLL = SECOND
 _MAX_NAMED = 3
 
 
@@ -55,7 +55,7 @@ class UnclosedFiles:
     def explain(self, top: TreePath, now: int) -> str | None:
         """What waits at or below a path, in words that follow "It is"; None if nothing does."""
         if (end := self._ends.get(top)) is not None:
-            left = max(0, -(-(end - now) // _SECOND))
+            left = max(0, -(-(end - now) // SECOND))
             return f"still open for writing, and is sent when it is closed, at the latest in {left} s (close_wait_s)"
         below = [path for path in self._ends if covers(top, path)]
         return f"incomplete; still open for writing: {_names(below)}" if below else None

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
-from l2sync.agent.control.client import Client
+from l2sync.client.blocking import Client
 from l2sync.schema.requests import StatusQuery
 from l2sync.schema.status import Status
 

@@ -12,10 +12,11 @@ from typing import TypeVar
 import click
 
 from l2sync.agent.config.default_paths import DEFAULT_CONFIG, DEFAULT_SOCKET
-from l2sync.agent.control.client import Client, NoAgent, RequestFailed, Unresponsive
-from l2sync.agent.text_file import TextFileError, read_text_file
+from l2sync.client.blocking import Client
+from l2sync.client.errors import AgentError, NoAgent, RequestFailed, Unresponsive
 from l2sync.schema.requests import Named, Query, Reply, StatusQuery
 from l2sync.schema.status import Status
+from l2sync.system.text_file import TextFileError, read_text_file
 
 from .exit_codes import Code, Failure
 from .output import say
@@ -70,7 +71,7 @@ def ask_patiently(client: Client, query: Query, hindrances: Callable[[Status], I
                 lines = list(hindrances(other.ask(StatusQuery(), Status)))
         except Unresponsive:
             raise
-        except (NoAgent, RequestFailed):
+        except AgentError:
             return
         say((f"l2sync: waiting: {line}" for line in lines or ["not all nodes have answered yet"]), err=True)
 

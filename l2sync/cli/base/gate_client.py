@@ -21,8 +21,8 @@ class GateClient:
 
     def __init__(self, config: Path) -> None:
         settings = load_gate_settings(config)
-        from l2sync.gate.http.addresses import is_loopback
-        from l2sync.gate.http.settings import SettingsError
+        from l2sync.base.addresses import is_loopback
+        from l2sync.system.settings import SettingsError
 
         self._url = settings.own_url()
         try:

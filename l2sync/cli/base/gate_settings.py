@@ -15,8 +15,8 @@ from l2sync.agent.config.toml_text import parse_toml
 from .exit_codes import Code, Failure
 
 if TYPE_CHECKING:
+    from l2sync.bridge.settings import OverlaySettings
     from l2sync.gate.http.settings import GateSettings
-    from l2sync.gate.overlay.settings import OverlaySettings
 
 _Section = TypeVar("_Section", "GateSettings", "OverlaySettings")
 
@@ -75,7 +75,7 @@ def read_gate_settings(file: Path) -> GateSettings:
 
 def read_overlay_settings(file: Path) -> OverlaySettings:
     """Read and check the section [overlay], as `read_gate_settings` does with its own. Raises ConfigError."""
-    from l2sync.gate.overlay.settings import OverlaySettings
+    from l2sync.bridge.settings import OverlaySettings
 
     return _read(file, "overlay", OverlaySettings)
 
@@ -124,7 +124,7 @@ def _overlay_faults(file: Path) -> Iterator[Fault]:
 
 def _file_faults(file: Path, section: str, *readers: Callable[[], object]) -> Iterator[Fault]:
     """The errors of ``readers``, the functions with which the gate reads files at its start."""
-    from l2sync.gate.http.settings import SettingsFileError
+    from l2sync.system.settings import SettingsFileError
 
     for read in readers:
         try:

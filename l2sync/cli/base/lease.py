@@ -6,13 +6,14 @@ import contextlib
 import time
 from abc import ABC, abstractmethod
 
-from l2sync.agent.control.client import Client, NoAgent, RequestFailed
+from l2sync.base.time_units import SECOND
+from l2sync.client.blocking import Client
+from l2sync.client.errors import AgentError, NoAgent, RequestFailed
 from l2sync.replicated import HeldLock
 from l2sync.schema.requests import Query
 
 from .exit_codes import Code, Failure
 
-SECOND = 1_000_000_000
 _GRACE = 5 * SECOND
 """A command has this time between SIGTERM and SIGKILL, but at most a third of the lease's time (ns)."""
 _AGAIN = SECOND // 2
@@ -142,7 +143,7 @@ class Lease(ABC):
 
     def release(self) -> None:
         """Release it, or withdraw the request. If that fails, it ends by itself."""
-        with contextlib.suppress(NoAgent, RequestFailed), self._reach() as client:
+        with contextlib.suppress(AgentError), self._reach() as client:
             client.request(self._end())
         if self._client is not None:
             self._client.close()

@@ -5,11 +5,12 @@ from __future__ import annotations
 import os
 import select
 
-from l2sync.agent.control.client import Client
+from l2sync.base.time_units import SECOND
+from l2sync.client.blocking import Client
 from l2sync.schema.quorum import LeaseInfo, LeaseQuery, ReleaseLeaseQuery, RenewLeaseQuery
 
 from .exit_codes import Code, Failure
-from .lease import SECOND, Lease, LeaseLost, boot_time
+from .lease import Lease, LeaseLost, boot_time
 from .output import say
 
 _SAY_AFTER = 3 * SECOND

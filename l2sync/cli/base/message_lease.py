@@ -6,7 +6,8 @@ import contextlib
 import secrets
 import time
 
-from l2sync.agent.control.client import Client, NoAgent, RequestFailed
+from l2sync.client.blocking import Client
+from l2sync.client.errors import AgentError, RequestFailed
 from l2sync.schema.queues import (
     FreeMessageQuery,
     LeaveQueueQuery,
@@ -52,7 +53,7 @@ def receive(client: Client, query: ReceiveMessageQuery) -> MessageInfo:
     try:
         return client.ask(query, MessageInfo)
     except KeyboardInterrupt:
-        with contextlib.suppress(NoAgent, RequestFailed), client.another() as other:
+        with contextlib.suppress(AgentError), client.another() as other:
             client.close()
             other.request(LeaveQueueQuery(query.queue, query.holder))
         raise
@@ -71,7 +72,7 @@ def free(client: Client, message: MessageInfo, ends_at: int) -> None:
             with client.another() as other:
                 other.request(FreeMessageQuery(message.token))
             return
-        except (NoAgent, RequestFailed) as error:
+        except AgentError as error:
             if isinstance(error, RequestFailed) and error.code == "failed":
                 if unsure:
                     return  # it was deleted before, and only the answer was lost

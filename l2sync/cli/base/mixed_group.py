@@ -11,7 +11,7 @@ import click
 import msgspec
 
 from l2sync.agent.config.default_paths import DEFAULT_CONFIG
-from l2sync.schema.mixed_group import GroupChange, GroupInfo
+from l2sync.compat.clusterconsensus.schema import GroupChange, GroupInfo
 
 from .gate_client import GateClient
 from .parameters import FILE

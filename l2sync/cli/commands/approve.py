@@ -7,13 +7,13 @@ from pathlib import Path
 
 import click
 
-from l2sync.agent.control.client import Client
 from l2sync.cli.base.agent_status import ask_status
 from l2sync.cli.base.connection import agent, named, socket_option
 from l2sync.cli.base.exit_codes import Code
 from l2sync.cli.base.output import on_terminal, say
 from l2sync.cli.base.parameters import Span
 from l2sync.cli.status.held import held_text
+from l2sync.client.blocking import Client
 from l2sync.schema.requests import DecideQuery
 from l2sync.schema.status import TreeInfo
 

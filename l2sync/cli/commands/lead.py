@@ -11,7 +11,6 @@ from typing import TypeVar
 
 import click
 
-from l2sync.agent.control.client import Client, NoAgent, RequestFailed
 from l2sync.cli.base.connection import agent, socket_option
 from l2sync.cli.base.exit_codes import Code, Failure
 from l2sync.cli.base.lease import Lease, LeaseLost
@@ -20,6 +19,8 @@ from l2sync.cli.base.output import say
 from l2sync.cli.base.parameters import Duration
 from l2sync.cli.base.process_group import Group
 from l2sync.cli.base.wrapped_command import Wrapper, run, wrapped
+from l2sync.client.blocking import Client
+from l2sync.client.errors import AgentError
 from l2sync.schema.quorum import LeaseQuery
 from l2sync.schema.requests import LockQuery, UnlockQuery
 
@@ -119,5 +120,5 @@ def _let_in(client: Client) -> None:
     """Release the lock of the nodes that are online, after what was changed under it is known to the agent."""
     try:
         client.request(UnlockQuery())
-    except (NoAgent, RequestFailed) as error:
+    except AgentError as error:
         say(f"l2sync: warning: other hosts may have changed the paths while the command ran: {error}", err=True)

@@ -9,12 +9,13 @@ from pathlib import Path
 import click
 from click.core import ParameterSource
 
-from l2sync.agent.control.client import Client, NoAgent, RequestFailed
 from l2sync.cli.base.connection import agent, ask_patiently, named, socket_option
 from l2sync.cli.base.output import say
 from l2sync.cli.base.parameters import Duration
 from l2sync.cli.base.process_group import Group
 from l2sync.cli.base.wrapped_command import Wrapper, run, wrapped
+from l2sync.client.blocking import Client
+from l2sync.client.errors import AgentError
 from l2sync.schema.quorum import LeaseQuery
 from l2sync.schema.requests import LockQuery, UnlockQuery
 from l2sync.schema.status import Status
@@ -137,6 +138,6 @@ def _holders(status: Status) -> list[str]:
 def _unlock(client: Client) -> None:
     try:
         client.request(UnlockQuery())
-    except (NoAgent, RequestFailed) as error:
+    except AgentError as error:
         # The command has run, and its own status is what counts. But its lock did not last to the end.
         say(f"l2sync: warning: the lock was lost while the command ran: {error}", err=True)

@@ -13,16 +13,18 @@ from pathlib import Path
 import click
 import msgspec
 
-from l2sync.agent.control.client import Client, NoAgent, RequestFailed
+from l2sync.base.time_units import SECOND
 from l2sync.cli.base.connection import agent, socket_option
 from l2sync.cli.base.console import console
 from l2sync.cli.base.exit_codes import Code, Failure
-from l2sync.cli.base.lease import SECOND, LeaseLost, boot_time
+from l2sync.cli.base.lease import LeaseLost, boot_time
 from l2sync.cli.base.message_lease import MessageLease, free, new_holder, receive
 from l2sync.cli.base.output import printable, say, say_exactly, say_json
 from l2sync.cli.base.parameters import Duration
 from l2sync.cli.base.wrapped_command import Wrapper, check_program, given_command, run
 from l2sync.cli.status.queues import render_queues
+from l2sync.client.blocking import Client
+from l2sync.client.errors import AgentError, RequestFailed
 from l2sync.schema.queues import (
     MAX_PAYLOAD,
     FreeMessageQuery,
@@ -172,7 +174,7 @@ def _print(client: Client, message: MessageInfo, as_json: bool) -> None:
         else:
             say_exactly(message.payload)
     except BaseException:
-        with contextlib.suppress(NoAgent, RequestFailed), client.another() as other:
+        with contextlib.suppress(AgentError), client.another() as other:
             other.request(ReturnMessageQuery(message.token))
         raise
     _free(client, message, boot_time() + _PATIENCE)
@@ -206,7 +208,7 @@ def _run(command: list[str], client: Client, message: MessageInfo, query: Receiv
 def _free(client: Client, message: MessageInfo, ends_at: int) -> None:
     try:
         free(client, message, ends_at)
-    except (NoAgent, RequestFailed) as error:
+    except AgentError as error:
         raise Failure(f"the work is done, but the message may be delivered again: {error}") from None
 
 
@@ -302,7 +304,7 @@ def names(name: str | None, number: int | None, delete: bool, socket: Path | Non
 def _warn_of_similar(client: Client, queue: QueueId) -> None:
     """Warn if this name is probably a typo. The command's work is done, so nothing here may fail it."""
     if isinstance(queue, str):
-        with contextlib.suppress(NoAgent, RequestFailed):
+        with contextlib.suppress(AgentError):
             _warn_of_names(client.ask(QueuesQuery(), QueuesInfo).queues, queue)
 
 

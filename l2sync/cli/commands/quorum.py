@@ -12,7 +12,7 @@ from l2sync.cli.base.connection import agent, socket_option
 from l2sync.cli.base.exit_codes import Code
 from l2sync.cli.base.mixed_group import GroupClient, group_options
 from l2sync.cli.base.output import printable, say, say_json
-from l2sync.schema.mixed_group import GroupInfo
+from l2sync.compat.clusterconsensus.schema import GroupInfo
 from l2sync.schema.quorum import MemberInfo, QuorumInfo, QuorumMemberQuery, QuorumStartQuery, QuorumStatusQuery
 
 _LESS = (

@@ -10,11 +10,11 @@ from typing import get_args
 import click
 import msgspec
 
-from l2sync.agent.control.client import Client
 from l2sync.cli.base.connection import agent, named, socket_option
 from l2sync.cli.base.exit_codes import Code
 from l2sync.cli.base.output import full_path, name_of, on_terminal, printable, say, say_json
 from l2sync.cli.base.parameters import choice
+from l2sync.client.blocking import Client
 from l2sync.schema.requests import ConflictCopy, ConflictsQuery, Keep, Resolved, ResolveQuery
 from l2sync.schema.shown import shown_result
 from l2sync.schema.wording import amount, count, date_time

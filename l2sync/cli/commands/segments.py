@@ -48,7 +48,7 @@ def _say_keys(socket: Path | None) -> None:
     from l2sync.cli.base.gate_settings import missing_package
 
     try:
-        from l2sync.gate.overlay.links.client_keys import client_keys
+        from l2sync.bridge.links.client_keys import client_keys
     except ModuleNotFoundError as error:
         raise missing_package(error) from None
     with agent(socket) as client:

@@ -24,12 +24,12 @@ from l2sync.cli.base.output import say, say_json
 from l2sync.cli.base.parameters import FILE, NumberRange, Size, choice
 from l2sync.cli.base.wrapped_command import Wrapper, given_command, wrapped
 from l2sync.cli.status.workloads import render_workloads
-from l2sync.gate.agent_link import AgentLink
-from l2sync.gate.workloads import runner
-from l2sync.gate.workloads.store import WorkloadStore
-from l2sync.gate.workloads.systemd_engine import StartOrder
-from l2sync.gate.workloads.view import list_workloads
+from l2sync.client.trio_client import TrioClient
+from l2sync.process import guard as runner
 from l2sync.schema.workloads import Workload, WorkloadInfo
+from l2sync.workloads.store import WorkloadStore
+from l2sync.workloads.systemd_engine import StartOrder
+from l2sync.workloads.view import list_workloads
 
 _T = TypeVar("_T")
 _WAIT_S = 30.0
@@ -181,12 +181,12 @@ def guard(ctx: click.Context) -> None:
 def _ask(socket: Path | None, act: Callable[[WorkloadStore], Awaitable[_T]]) -> _T:
     """Ask this host's agent. Raises Failure."""
     with agent(socket):
-        return trio.run(act, WorkloadStore(AgentLink(control_socket(socket))))
+        return trio.run(act, WorkloadStore(TrioClient(control_socket(socket))))
 
 
 def _look(socket: Path | None) -> list[WorkloadInfo]:
     with agent(socket):
-        return trio.run(list_workloads, AgentLink(control_socket(socket)), time.time())
+        return trio.run(list_workloads, TrioClient(control_socket(socket)), time.time())
 
 
 def _report(socket: Path | None, name: str, state: str, no_wait: bool, node: str = "") -> None:

@@ -15,8 +15,8 @@ import click
 from l2sync.cli.base.exit_codes import Failure
 from l2sync.cli.base.output import say
 from l2sync.cli.base.parameters import HomePath
-from l2sync.testing.lab import Lab, LabError, check_prerequisites, sweep
 
+from .lab import Lab, LabError, check_prerequisites, sweep
 from .one_segment import OneSegment
 from .play import PLACE
 
@@ -80,9 +80,8 @@ def demo(nodes: int, tree: Path, segments: int, keep: bool, remove: bool) -> Non
 
 def _play_joined(folder: Path, tree: Path, hosts: list[int], keep: bool) -> None:
     """Show segments with these numbers of hosts."""
-    from l2sync.testing.joined_lab import JoinedLab
-
     from .joined import DELAY_S, RATE, JoinedSegments
+    from .joined_lab import JoinedLab
 
     with JoinedLab(hosts, delay=DELAY_S, rate=RATE) as lab:
         JoinedSegments(lab, folder).play(tree)

@@ -7,15 +7,16 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from l2sync.agent.control.client import Client, NoAgent, RequestFailed
 from l2sync.agent.host.key_file import write_key
 from l2sync.cli.base.exit_codes import Failure
+from l2sync.client.blocking import Client
+from l2sync.client.errors import AgentError
 from l2sync.schema.overlay import SegmentsInfo, SegmentsQuery
 from l2sync.schema.quorum import QuorumStartQuery
 from l2sync.schema.shown_segments import shown_segments
 from l2sync.schema.wording import amount, count
-from l2sync.testing.joined_lab import JoinedLab
 
+from .joined_lab import JoinedLab
 from .nodes import POLL_S, DemoNode, build_nodes
 from .play import FIRST_S, LATER_S, Play
 
@@ -89,7 +90,7 @@ def _segments(node: DemoNode) -> SegmentsInfo | None:
     try:
         with Client(node.socket) as client:
             return client.ask(SegmentsQuery(), SegmentsInfo)
-    except (NoAgent, RequestFailed):
+    except AgentError:
         return None
 
 

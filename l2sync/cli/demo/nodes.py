@@ -13,11 +13,13 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from l2sync.agent.config.template import configuration_text
-from l2sync.agent.control.client import Client, NoAgent, RequestFailed
 from l2sync.cli.base.exit_codes import Failure
+from l2sync.client.blocking import Client
+from l2sync.client.errors import AgentError
 from l2sync.schema.requests import FlushQuery, StatusQuery
 from l2sync.schema.status import Status, TreeInfo
-from l2sync.testing.lab import Host
+
+from .lab import Host
 
 POLL_S = 0.1
 TREE = "demo"
@@ -91,7 +93,7 @@ class DemoNode:
         try:
             with Client(self.socket) as client:
                 return client.ask(StatusQuery(), Status)
-        except (NoAgent, RequestFailed):
+        except AgentError:
             return None
 
     def flush(self, seconds: float) -> None:
@@ -99,7 +101,7 @@ class DemoNode:
         try:
             with Client(self.socket) as client:
                 client.request(FlushQuery(TREE, seconds))
-        except (NoAgent, RequestFailed) as error:
+        except AgentError as error:
             raise Failure(f"{self.name}: {error}") from None
 
     def log_end(self) -> list[str]:

@@ -9,8 +9,8 @@ from pathlib import Path
 from l2sync.agent.host.key_file import write_key
 from l2sync.cli.base.exit_codes import Failure
 from l2sync.schema.wording import amount
-from l2sync.testing.lab import Lab
 
+from .lab import Lab
 from .nodes import build_nodes
 from .play import FIRST_S, LATER_S, Play
 

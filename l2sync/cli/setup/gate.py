@@ -36,9 +36,10 @@ def gate(config: Path, socket: Path | None) -> None:
     """
     load_gate_settings(config)
     try:  # no other command needs these packages
-        from l2sync.gate.gate import run_gate
-        from l2sync.gate.http.settings import GateSettings, SettingsError
-        from l2sync.gate.overlay.settings import OverlaySettings
+        from l2sync.bridge.settings import OverlaySettings
+        from l2sync.gate.http.settings import GateSettings
+        from l2sync.gate.wiring import run_gate
+        from l2sync.system.settings import SettingsError
 
         if find_spec("prometheus_client") is None:  # loaded with the first scrape only, which would be late to tell
             raise ModuleNotFoundError(name="prometheus_client")

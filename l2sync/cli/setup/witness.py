@@ -31,7 +31,7 @@ def witness(config: Path) -> None:
     """
     # Imported here, since no other command needs these packages.
     try:
-        from l2sync.gate.http.settings import SettingsError
+        from l2sync.system.settings import SettingsError
         from l2sync.witness.service import run_witness
     except ModuleNotFoundError as error:
         raise missing_package(error) from None

@@ -10,11 +10,11 @@ from typing import NoReturn
 
 import click
 
-from l2sync.agent.control.client import RequestFailed
 from l2sync.cli.base.agent_status import ask_status
 from l2sync.cli.base.connection import agent
 from l2sync.cli.base.exit_codes import Failure
 from l2sync.cli.base.output import say
+from l2sync.client.errors import RequestFailed
 from l2sync.schema.status import Status
 
 

@@ -13,12 +13,12 @@ from rich.live import Live
 from rich.segment import Segment
 from rich.style import Style
 
-from l2sync.agent.control.client import RequestFailed
 from l2sync.cli.base.agent_status import printable_status
 from l2sync.cli.base.connection import agent
 from l2sync.cli.base.console import console
 from l2sync.cli.base.exit_codes import Code, Failure
 from l2sync.cli.base.output import printable, say_json
+from l2sync.client.errors import RequestFailed
 from l2sync.schema.requests import StatusQuery
 from l2sync.schema.status import ProblemInfo, Status
 from l2sync.schema.wording import count

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Hashable
 from dataclasses import dataclass, field
 
-SECOND = 1_000_000_000
+from l2sync.base.time_units import SECOND
+
 _HALF_LIFE = 10 * SECOND
 """After this time (ns), the bytes that a session has completed count half in its favour."""
 

@@ -5,7 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from .settings import MS, ClusterSettings
+from l2sync.base.time_units import MS
+
+from .settings import ClusterSettings
 
 _MOST_RANGES = 64
 

@@ -4,10 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from l2sync.base.time_units import MS, SECOND
 from l2sync.base.wakeups import Wake
-
-MS = 1_000_000
-SECOND = 1_000_000_000
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 
-from .settings import MS
+from l2sync.base.time_units import MS
 
 _MIN_STALL = 100 * MS
 """A timer that is less late than this (ns) counts as on time."""

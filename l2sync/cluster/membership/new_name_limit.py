@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from l2sync.base.bounded_dict import BoundedDict
-from l2sync.cluster.base.settings import SECOND, ClusterSettings
+from l2sync.base.time_units import SECOND
+from l2sync.cluster.base.settings import ClusterSettings
 
 _MOST_ADDRESSES = 256
 

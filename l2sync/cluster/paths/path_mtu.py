@@ -11,11 +11,11 @@ from dataclasses import dataclass
 
 from l2sync.base.bounded_dict import BoundedDict
 from l2sync.base.deadlines import earliest
+from l2sync.base.time_units import MS, SECOND
 from l2sync.cluster.base.component import Component
 from l2sync.cluster.base.events import FrameSizeChanged
 from l2sync.cluster.base.peer import Peer
 from l2sync.cluster.base.route_modes import FanOut
-from l2sync.cluster.base.settings import MS, SECOND
 from l2sync.cluster.base.state import ClusterState
 from l2sync.frames import NOID, OVERHEAD, Asking, Header, Kind, Message, Ping, Probe, Probed, ProbePath, Tally
 

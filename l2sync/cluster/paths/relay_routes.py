@@ -14,11 +14,11 @@ from functools import reduce
 from itertools import islice
 from operator import xor
 
+from l2sync.base.time_units import MS, SECOND
 from l2sync.cluster.base.component import Component
 from l2sync.cluster.base.events import HearingChanged
 from l2sync.cluster.base.peer import Peer, PeerState
 from l2sync.cluster.base.route_modes import FanOut
-from l2sync.cluster.base.settings import MS, SECOND
 from l2sync.cluster.base.state import ClusterState
 from l2sync.frames import NOID, Header, Kind, Message, Ping
 

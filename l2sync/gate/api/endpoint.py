@@ -15,11 +15,11 @@ from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
-from l2sync.agent.control.client import NoAgent, RequestFailed
 from l2sync.base.decoders import json_decoder
 from l2sync.base.field_values import field_value
+from l2sync.client.errors import AgentError, RequestFailed
+from l2sync.client.fair_limiter import FairLimiter
 from l2sync.gate.http.roles import note
-from l2sync.gate.shared_turns import SharedTurns
 
 from .errors import Refused, json_response, refusal
 from .event_stream import EventStream
@@ -36,7 +36,7 @@ class Endpoints:
     """Makes the endpoints of operations. They share the limits."""
 
     def __init__(self) -> None:
-        self._large = SharedTurns(MAX_LARGE_REPLIES)
+        self._large = FairLimiter(MAX_LARGE_REPLIES)
 
     def endpoint(self, operation: Operation) -> Callable[[Request], Awaitable[Response]]:
         """An endpoint that carries out this operation. If the client disconnects meanwhile, it is cancelled."""
@@ -157,7 +157,7 @@ async def _act(operation: Operation, given: object) -> object:
     """Carry it out. Raises Refused."""
     try:
         return await operation.act(given)
-    except (NoAgent, RequestFailed) as error:
+    except AgentError as error:
         raise refusal(error) from None
     except UnicodeEncodeError:
         raise Refused(400, "bad_request", "only paths may have bytes that aren't UTF-8") from None

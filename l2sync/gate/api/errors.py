@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 from starlette.responses import Response
 
-from l2sync.agent.control.client import NoAgent, RequestFailed
+from l2sync.client.errors import AgentError, RequestFailed
 
 _STATUSES = {
     "bad_request": 409,  # its form is right, or it would not have come so far
@@ -45,7 +45,7 @@ class Refused(Exception):
         return json_response(self.as_json(), self.status)
 
 
-def refusal(error: NoAgent | RequestFailed) -> Refused:
+def refusal(error: AgentError) -> Refused:
     """The same error for a client of the API."""
     if isinstance(error, RequestFailed):
         return Refused(_STATUSES.get(error.code, 503), error.code, str(error))

@@ -13,8 +13,8 @@ from typing import NamedTuple
 import msgspec
 import trio
 
-from l2sync.agent.control.client import NoAgent, RequestFailed
-from l2sync.gate.agent_link import AgentLink
+from l2sync.client.errors import AgentError, RequestFailed
+from l2sync.client.trio_client import TrioClient
 from l2sync.schema.events import EventsTold, SubscribeQuery
 from l2sync.schema.requests import ChangesTold, LogQuery
 from l2sync.schema.shown import shown_change, shown_event
@@ -60,7 +60,7 @@ class Position(NamedTuple):
 class EventFeed:
     """The events of the last moments."""
 
-    def __init__(self, source: StatusSource, agent: AgentLink, poll_s: float = 0.5) -> None:
+    def __init__(self, source: StatusSource, agent: TrioClient, poll_s: float = 0.5) -> None:
         self._source, self._agent, self._poll_s = source, agent, poll_s
         self.listeners = 0
         self._wanted, self._waiting = trio.Event(), trio.lowlevel.ParkingLot()
@@ -132,7 +132,7 @@ class EventFeed:
             last = _LATEST if self._changes.last is None else self._changes.last
             told = await self._agent.ask(LogQuery(None, 0, last), ChangesTold, PATIENCE_S)
             happened = await self._ask_events()
-        except (NoAgent, RequestFailed, Refused) as error:
+        except (AgentError, Refused) as error:
             why = error if isinstance(error, Refused) else refusal(error)
             event = encode_event("unreachable", why.as_json())
             self._seen = None

@@ -12,7 +12,7 @@ import trio
 from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
-from l2sync.gate.shared_turns import caller_name, only_reads
+from l2sync.client.fair_limiter import caller_name, only_reads
 
 TellFunction: TypeAlias = Callable[[bytes], Awaitable[None]]
 """Sends some events. It waits while the client doesn't take them."""

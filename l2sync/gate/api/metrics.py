@@ -14,8 +14,8 @@ from prometheus_client.exposition import choose_encoder
 from starlette.requests import Request
 from starlette.responses import Response
 
-from l2sync.agent.control.client import NoAgent, RequestFailed
-from l2sync.gate.agent_link import AgentLink
+from l2sync.client.errors import AgentError, RequestFailed
+from l2sync.client.trio_client import TrioClient
 from l2sync.schema.events import EventKind
 from l2sync.schema.overlay import SegmentInfo, SegmentsInfo, SegmentsQuery
 from l2sync.schema.queues import QueueInfo
@@ -52,11 +52,11 @@ class Metrics:
             yield from _of_segments(self._segments.segments)
 
 
-async def scrape(request: Request, source: StatusSource, agent: AgentLink) -> Response:
+async def scrape(request: Request, source: StatusSource, agent: TrioClient) -> Response:
     """The answer to Prometheus, in the newest format that it accepts."""
     status, quorum, segments = None, None, None
     # An agent may answer the first question, but have no member of a quorum, or one segment only.
-    with contextlib.suppress(Refused, NoAgent, RequestFailed):
+    with contextlib.suppress(Refused, AgentError):
         status = (await source.take()).status
         with contextlib.suppress(RequestFailed):
             segments = await agent.ask(SegmentsQuery(), SegmentsInfo)

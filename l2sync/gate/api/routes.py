@@ -11,7 +11,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import BaseRoute, Route
 
-from l2sync.gate.agent_link import AgentLink
+from l2sync.client.trio_client import TrioClient
 from l2sync.gate.http.problems import problem
 from l2sync.gate.http.roles import Endpoint, Role, needs
 
@@ -41,9 +41,9 @@ class Api:
 
     def __init__(self, control_socket: Path, more: Iterable[object] = (), poll_s: float = 0.5) -> None:
         """``more``: objects with further operations. ``poll_s``: how often the agent is asked while anybody listens."""
-        self._agent, quick = AgentLink(control_socket), AgentLink(control_socket)
+        self._agent, quick = TrioClient(control_socket), TrioClient(control_socket)
         # Requests that may wait for long have connections of their own, so that they hold up no others.
-        flushes, polls, leases = (AgentLink(control_socket, MAX_WAITERS) for _ in range(3))
+        flushes, polls, leases = (TrioClient(control_socket, MAX_WAITERS) for _ in range(3))
         self._source = StatusSource(quick)
         agent, source = self._agent, self._source
         self.feed = EventFeed(source, quick, poll_s)
@@ -51,7 +51,7 @@ class Api:
             Cluster(agent, source),
             Trees(agent, flushes),
             Quorum(agent, polls),
-            Locks(leases, source, AgentLink(control_socket, MAX_LOCKS, max_wait_s=1)),
+            Locks(leases, source, TrioClient(control_socket, MAX_LOCKS, max_wait_s=1)),
             Events(self.feed, agent),
             *more,
         ]

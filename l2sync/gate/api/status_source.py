@@ -6,9 +6,9 @@ from typing import NamedTuple
 
 import msgspec
 
-from l2sync.agent.control.client import NoAgent, RequestFailed
-from l2sync.gate.agent_link import AgentLink
-from l2sync.gate.shared_answer import SharedAnswer
+from l2sync.client.errors import AgentError
+from l2sync.client.trio_client import TrioClient
+from l2sync.gate.single_flight import SingleFlight
 from l2sync.schema.requests import StatusQuery
 from l2sync.schema.status import Status
 
@@ -30,9 +30,9 @@ class Seen(NamedTuple):
 class StatusSource:
     """Asks for the status. Nobody gets one that is older than his request."""
 
-    def __init__(self, agent: AgentLink) -> None:
+    def __init__(self, agent: TrioClient) -> None:
         self._agent = agent
-        self._shared = SharedAnswer(self._ask, _PAUSE_S)
+        self._shared = SingleFlight(self._ask, _PAUSE_S)
 
     async def take(self, oldest_s: float = 0) -> Seen:
         """The status now, or one that is at most ``oldest_s`` old. Raises Refused."""
@@ -45,7 +45,7 @@ class StatusSource:
         try:
             reply = await self._agent.request(StatusQuery(), PATIENCE_S)
             return Seen(self._agent.decode(reply, Status), bytes(reply.data))
-        except (NoAgent, RequestFailed) as error:
+        except AgentError as error:
             return refusal(error)
 
 

@@ -15,7 +15,8 @@ from starlette.responses import Response
 from starlette.routing import BaseRoute, Match
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from .addresses import is_loopback, network_of, plain_address
+from l2sync.base.addresses import is_loopback, network_of, plain_address
+
 from .failed_attempts import FailedAttempts
 from .local_users import LocalUsers, user_name
 from .problems import problem

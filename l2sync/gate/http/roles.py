@@ -13,7 +13,7 @@ from starlette.exceptions import HTTPException
 from starlette.requests import Request
 from starlette.responses import Response
 
-from l2sync.gate.shared_turns import caller_name, only_reads
+from l2sync.client.fair_limiter import caller_name, only_reads
 
 from .problems import problem
 

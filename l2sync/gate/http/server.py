@@ -19,10 +19,11 @@ from starlette.requests import ClientDisconnect, Request
 from starlette.responses import PlainTextResponse, Response
 from starlette.routing import BaseRoute, Route
 
+from l2sync.system.listeners import Listeners
+
 from .auth import Authentication
 from .body_limit import BodyLimit
 from .connections import Connections
-from .listeners import Listeners
 from .local_users import LocalUsers
 from .roles import is_public
 from .settings import PRIVATE_CA_VERIFY_FLAGS, HttpSettings
@@ -62,7 +63,7 @@ def open_sockets(settings: HttpSettings) -> list[socket.socket]:
     """Listen at all addresses. Raises SettingsError if one is in use, or can't be used."""
     listeners = Listeners(())
     try:
-        return listeners.open(settings)
+        return listeners.open(settings.listen)
     finally:
         listeners.close()
 

@@ -11,12 +11,12 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from l2sync.agent.text_file import TextFileError, read_text_file
+from l2sync.base.addresses import is_ip, is_loopback
 from l2sync.base.text import plain_spaces
 from l2sync.consensus.foreign import is_url
 from l2sync.schema.workloads import Engine
+from l2sync.system.settings import SettingsError, SettingsFileError, read_named_file, split_address
 
-from .addresses import is_ip, is_loopback
 from .tokens import RoleName
 
 _LEAST_TOKEN = 16
@@ -29,26 +29,6 @@ PRIVATE_CA_VERIFY_FLAGS = ssl.VERIFY_X509_TRUSTED_FIRST
 
 From 3.13, the default adds VERIFY_X509_STRICT, which refuses a CA from plain `openssl req -x509`: it has no key usage.
 """
-
-
-class SettingsError(Exception):
-    """The service can't run with these settings. The text says what to set."""
-
-
-class SettingsFileError(SettingsError):
-    """The file that the setting ``key`` names can't be used. ``reason`` begins with its path."""
-
-    def __init__(self, key: str, file: str, reason: str, remedy: str) -> None:
-        self.key, self.reason, self.remedy = key, f"{file}: {reason}", remedy
-        super().__init__(f"{self.reason}; {remedy}")
-
-
-def read_named_file(key: str, file: str) -> str:
-    """The text of the file that the setting ``key`` names. Raises SettingsFileError."""
-    try:
-        return read_text_file(file).text
-    except TextFileError as error:
-        raise SettingsFileError(key, file, error.reason, error.remedy) from None
 
 
 class HttpSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -246,12 +226,3 @@ def _host_name(name: str) -> str:
         return urlsplit(name.strip() if "//" in name else f"//{name.strip()}").hostname or name.lower()
     except ValueError:
         return name.lower()
-
-
-def split_address(address: str) -> tuple[str, int]:
-    """Split an IP address and a port, such as 127.0.0.1:10000 or [::1]:10000. Raises SettingsError."""
-    host, _, port = address.rpartition(":")
-    host = host.removeprefix("[").removesuffix("]")
-    if not is_ip(host) or not port.isascii() or not port.isdecimal() or int(port) > 65535:
-        raise SettingsError(f"{address} is no IP address with a port")
-    return host, int(port)

@@ -10,7 +10,8 @@ from pathlib import Path
 
 import trio
 
-from .addresses import network_of
+from l2sync.base.addresses import network_of
+
 from .socket_table import SocketTable
 
 _ESTABLISHED = 1

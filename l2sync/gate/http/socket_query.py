@@ -6,7 +6,7 @@ import socket
 import struct
 from typing import NamedTuple, TypeAlias
 
-from .addresses import plain_address
+from l2sync.base.addresses import plain_address
 
 Address: TypeAlias = tuple[str, int]
 

@@ -12,7 +12,8 @@ from typing import TypeAlias
 
 import trio
 
-from .addresses import plain_address
+from l2sync.base.addresses import plain_address
+
 from .socket_query import ESTABLISHED, Address, Owner, ask_owner
 
 Ends: TypeAlias = tuple[Address, Address]

@@ -12,8 +12,8 @@ from typing import Annotated, Literal, TypeAlias
 import msgspec
 import structlog
 
-from l2sync.agent.text_file import MissingFileError, TextFileError, read_text_file
 from l2sync.base.formats import JsonFormat
+from l2sync.system.text_file import MissingFileError, TextFileError, read_text_file
 
 RoleName: TypeAlias = Literal["read", "operate", "admin"]
 _PREFIX = "l2sync_"

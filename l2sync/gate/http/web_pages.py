@@ -7,7 +7,7 @@ from urllib.parse import urlsplit
 
 from starlette.requests import HTTPConnection
 
-from .addresses import is_ip
+from l2sync.base.addresses import is_ip
 
 
 def is_of_another_site(connection: HTTPConnection) -> bool:

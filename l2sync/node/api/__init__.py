@@ -5,6 +5,8 @@ The driver (the agent, or a simulation) passes events to :class:`l2sync.node.Nod
 order in which it was asked for. Its results come back through ``disk_reported``.
 """
 
+from l2sync.base.time_units import MS, SECOND
+
 from .effects import (
     AcceptRoot,
     Answer,
@@ -68,7 +70,7 @@ from .requests import (
     WhyRequest,
 )
 from .scan_parts import ScanParts
-from .settings import MS, SECOND, BatchKey, Direction, Duty, KeptBack, NodeSettings, TreeSetup
+from .settings import BatchKey, Direction, Duty, KeptBack, NodeSettings, TreeSetup
 
 __all__ = [
     "MS",

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import Literal, NamedTuple, TypeAlias
 
+from l2sync.base.time_units import MS, SECOND
 from l2sync.frames import NO_OPTIONS, TreeOption
 from l2sync.modtree import ModTree, TreePath
 
@@ -14,9 +15,6 @@ BatchKey: TypeAlias = tuple[int, int]
 """The name of a batch in the whole cluster: the origin's session, and the batch's number in that session."""
 
 Direction: TypeAlias = Literal["both", "receive", "send"]
-
-MS = 1_000_000
-SECOND = 1_000_000_000
 
 
 class Duty(IntEnum):

@@ -8,9 +8,10 @@ from dataclasses import dataclass, field
 from enum import IntEnum, IntFlag
 from random import Random
 
+from l2sync.base.time_units import SECOND
 from l2sync.cluster import Cluster, LockEntry, Peer, PeerState, SelfState
 from l2sync.frames import ALL_FEATURES, Feature, Kind, LocalError, TreeNote, TreeState, features_in, note_in
-from l2sync.node.api import SECOND, Effect, NodeSettings, Notify
+from l2sync.node.api import Effect, NodeSettings, Notify
 from l2sync.node.tree.shared_tree import SharedTree
 
 _PATIENCE = 30 * SECOND

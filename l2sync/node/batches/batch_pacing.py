@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
 
+from l2sync.base.time_units import SECOND
 from l2sync.cluster import FanOut
-from l2sync.node.api import SECOND
 from l2sync.node.base.context import Context
 from l2sync.node.tree.unsent_changes import MAX_URGENT
 from l2sync.transfer import FarPacer, Pacer

@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable
 
+from l2sync.base.time_units import SECOND
 from l2sync.frames import Done, Feature, Kind, Stage
 from l2sync.modtree import Entry, TreePath
 from l2sync.modtree import Kind as EntryKind
-from l2sync.node.api import SECOND
 from l2sync.node.base.context import Context
 from l2sync.node.base.size_limited import portions
 

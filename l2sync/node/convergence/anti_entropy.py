@@ -12,11 +12,11 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 
 from l2sync.base.deadlines import earliest
+from l2sync.base.time_units import SECOND
 from l2sync.cluster import Event, PeerPinged
 from l2sync.frames import Ask, Digests, Kind, Piece, TreeState, pack_updtree
 from l2sync.modtree import ROOT, InvalidPath, ModTree, TreePath, tree_path
 from l2sync.modtree import Piece as TreePiece
-from l2sync.node.api import SECOND
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context, TreeFlag, TreeReadiness, readiness
 from l2sync.node.base.size_limited import portions

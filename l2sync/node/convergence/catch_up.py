@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
+from l2sync.base.time_units import SECOND
 from l2sync.cluster import Event, Peer, PeerOffline, PeerPinged
 from l2sync.frames import Compare, Compared, Feature, Kind, Outcome, Piece, pack_updtree
 from l2sync.modtree import ROOT, TreePath, tree_path
-from l2sync.node.api import SECOND
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context, TreeReadiness, readiness
 from l2sync.node.base.per_tree import PerTree

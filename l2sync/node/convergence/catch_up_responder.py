@@ -6,10 +6,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from itertools import islice
 
+from l2sync.base.time_units import SECOND
 from l2sync.cluster import Event, PeerOffline
 from l2sync.frames import Compare, Compared, Kind, Outcome, RemoteError, pack_updtree
 from l2sync.modtree import Differences, ModTree, TreePath, ancestors, child_path
-from l2sync.node.api import SECOND
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context
 from l2sync.node.base.per_tree import PerTree

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from l2sync.base.time_units import SECOND
 from l2sync.cluster import Event, PeerOffline
 from l2sync.frames import Ask, Feature, Kind, Waiting, pack_updtree
 from l2sync.modtree import TreePath, ancestors, tree_path
-from l2sync.node.api import SECOND, CheckWriters, Committed, DiskEvent, WritersChecked
+from l2sync.node.api import CheckWriters, Committed, DiskEvent, WritersChecked
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context, TreeFlag, TreeReadiness, readiness
 from l2sync.node.base.size_limited import portions

@@ -6,8 +6,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from l2sync.base.deadlines import earliest
+from l2sync.base.time_units import SECOND
 from l2sync.modtree import ROOT, Observation, finder, looks_new
-from l2sync.node.api import SECOND, ContinueScan, DiskEvent, Observed, Persist, Rescan, ScanParts
+from l2sync.node.api import ContinueScan, DiskEvent, Observed, Persist, Rescan, ScanParts
 from l2sync.node.api.scan_parts import SCAN_PARTS
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context, TreeReadiness, readiness

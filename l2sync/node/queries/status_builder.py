@@ -7,10 +7,10 @@ from itertools import islice
 
 from l2sync import __version__
 from l2sync.base.display_path import display_path
+from l2sync.base.time_units import SECOND
 from l2sync.cluster import Peer, PeerState
 from l2sync.frames import NOID, OVERHEAD, KnownKey
 from l2sync.modtree import ROOT, TreePath, covers
-from l2sync.node.api import SECOND
 from l2sync.node.base.context import Context, exclusion
 from l2sync.node.batches.incoming_batches import IncomingBatches
 from l2sync.node.batches.outgoing_batches import OutgoingBatches

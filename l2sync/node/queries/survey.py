@@ -16,11 +16,11 @@ from blake3 import blake3
 
 from l2sync.base.ban_order import ordered
 from l2sync.base.bounded_dict import BoundedDict
+from l2sync.base.time_units import MS, SECOND
 from l2sync.cluster import OutFrame
 from l2sync.frames import NOID, Kind, Message, Outline, Outlook, Survey, Surveyed
 from l2sync.modtree import ROOT, Entry, TreePath, VersionVector, tree_path, walk_after
 from l2sync.modtree import Kind as EntryKind
-from l2sync.node.api import MS
 from l2sync.node.base.component import Component, Sender
 from l2sync.node.base.context import Context
 from l2sync.node.tree.shared_tree import SharedTree
@@ -39,12 +39,11 @@ _MOST_WALKS = 4
 REST = 2000
 """ns for each entry of the tree between two answers that have to find their place in it. That is about five times what
 it takes to sort the names on the way, if all are in one directory."""
-_SECOND = 1_000_000_000
 
 
 def outline(entry: Entry) -> Outline:
     """An entry in short, as a survey sends it."""
-    seconds, fraction = divmod(entry.mtime_ns, _SECOND)
+    seconds, fraction = divmod(entry.mtime_ns, SECOND)
     told = b"".join(b"%d %d " % (len(name), len(value)) + name + value for name, value in entry.attributes)
     dots = entry.version.dots
     if len(dots) > _MOST_DOTS:
@@ -78,7 +77,7 @@ def from_outline(told: Outline) -> Entry:
         mode=told.mode,
         uid=told.uid,
         gid=told.gid,
-        mtime_ns=told.mtime_s * _SECOND + told.mtime_ns,
+        mtime_ns=told.mtime_s * SECOND + told.mtime_ns,
         size=told.size,
         target=told.content,
         xattrs=((b"", told.xattrs),),

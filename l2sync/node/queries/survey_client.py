@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections import Counter
 from dataclasses import dataclass, field
 
+from l2sync.base.time_units import MS, SECOND
 from l2sync.frames import (
     NO_OPTIONS,
     NOID,
@@ -25,7 +26,6 @@ from l2sync.frames import (
     tree_tag,
 )
 from l2sync.modtree import ROOT, Entry, InvalidPath, TreePath
-from l2sync.node.api import MS, SECOND
 
 from .survey import MOST_UNTOLD, from_outline
 

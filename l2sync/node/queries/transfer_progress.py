@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import deque
 from dataclasses import dataclass, field
 
-from l2sync.node.api import SECOND
+from l2sync.base.time_units import SECOND
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context
 from l2sync.node.batches.incoming_batches import IncomingBatches

@@ -12,11 +12,11 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from l2sync.base.deadlines import earliest
+from l2sync.base.time_units import SECOND
 from l2sync.cluster import Event, Peer, PeerOffline, PeerOnline, PeerPinged
 from l2sync.frames import Decision, Kind, Message, TreeState, Verdict
 from l2sync.modtree import Observation, Target
 from l2sync.node.api import (
-    SECOND,
     AcceptRoot,
     Answer,
     Committed,

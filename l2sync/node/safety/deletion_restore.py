@@ -11,10 +11,11 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 
 from l2sync.base.display_path import display_path
+from l2sync.base.time_units import SECOND
 from l2sync.cluster import Event, PeerOffline
 from l2sync.frames import Ask, Decision, Kind, Verdict, pack_updtree
 from l2sync.modtree import Entry, TreePath, ancestors
-from l2sync.node.api import SECOND, Answer, CancelRequest, Request
+from l2sync.node.api import Answer, CancelRequest, Request
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context, TreeFlag, TreeReadiness, readiness
 from l2sync.node.tree.shared_tree import SharedTree

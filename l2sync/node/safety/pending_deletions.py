@@ -10,8 +10,9 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Sequence
 
 from l2sync.base.deadlines import earliest
+from l2sync.base.time_units import SECOND
 from l2sync.modtree import MOVED, Entry, Kind, Observation, Target, TreePath, covers, only_time
-from l2sync.node.api import SECOND, Commit, Committed, KeptBack, Persist, RememberKept, ScanParts
+from l2sync.node.api import Commit, Committed, KeptBack, Persist, RememberKept, ScanParts
 from l2sync.node.base.context import Context
 from l2sync.node.base.per_tree import PerTree
 from l2sync.node.tree.deletion_guard import QUIET, Loss, Losses

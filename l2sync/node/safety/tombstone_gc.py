@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 
+from l2sync.base.time_units import DAY_S
 from l2sync.frames import Verdict
 from l2sync.modtree import ModTree, TreePath, ancestors
 from l2sync.node.api import DiskEvent, Forget, RecordInSync, SetAside, TreeResumed
@@ -17,7 +18,6 @@ from l2sync.node.base.per_tree import PerTree
 from l2sync.node.tree.shared_tree import SharedTree
 from l2sync.node.tree.stale_rejoin import StaleRejoin
 
-DAY = 86_400
 _EVERY = 3600
 """Seconds between two records of the time when a tree was last in sync."""
 _GAP = 600
@@ -67,13 +67,13 @@ class TombstoneGc(Component):
             days, memory = shared.setup.tombstone_days, self._memories[shared]
             self._note_exchange(shared, memory, wall)
             last_in_sync = memory.last_in_sync_s
-            if shared.stale_rejoin is None and last_in_sync is not None and wall - last_in_sync > days * DAY:
-                gone = (wall - last_in_sync) // DAY
+            if shared.stale_rejoin is None and last_in_sync is not None and wall - last_in_sync > days * DAY_S:
+                gone = (wall - last_in_sync) // DAY_S
                 away = f"this node was away for {gone} days, and deletions are remembered for {days}"
                 shared.stale_rejoin = StaleRejoin(away, lost=False)
                 self.ctx.notify("probation", "warning", tree=shared.name, reason=away)
             if shared.scanned and shared.paused is None and shared.stale_rejoin is None and wall >= memory.forget_at:
-                memory.forget_at = wall + DAY
+                memory.forget_at = wall + DAY_S
                 old = [path for path, at in shared.tree.tombstones() if self._is_old(at, days, 0)]
                 self._forget(shared, old)
 
@@ -143,7 +143,7 @@ class TombstoneGc(Component):
         return others.keys() <= rejoin.fellows and all(peer.pinged for peer in self.ctx.online())
 
     def _is_old(self, at: int | None, days: int, slack: int) -> bool:
-        return self.wall is not None and at is not None and at > 0 and self.wall - at > days * DAY - slack
+        return self.wall is not None and at is not None and at > 0 and self.wall - at > days * DAY_S - slack
 
     def _forget(self, shared: SharedTree, paths: list[TreePath]) -> None:
         if paths:

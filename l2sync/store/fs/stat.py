@@ -8,6 +8,7 @@ import struct
 from operator import attrgetter
 from typing import Protocol
 
+from l2sync.base.time_units import SECOND
 from l2sync.modtree import Entry, Kind, Observation, TreePath
 
 from .timestamp_range import TimestampRange
@@ -20,7 +21,6 @@ _RACY_BYTE = 36
 _RACY_BIT = 0x80
 """The flag of a racy signature: the top bit of the ctime's nanoseconds, which no status has."""
 _CHANGING = attrgetter("st_size", "st_mtime_ns", "st_ctime_ns", "st_mode", "st_uid", "st_gid")
-_SECOND = 1_000_000_000
 _KINDS = {
     stat.S_IFREG: Kind.FILE,
     stat.S_IFDIR: Kind.DIR,
@@ -70,10 +70,10 @@ def signature(status: os.stat_result) -> bytes:
     return _SIGNATURE.pack(
         0 if directory else status.st_ino,
         0 if directory else status.st_size,
-        mtime // _SECOND,  # 64 bits of ns would end in the year 2262
-        mtime % _SECOND,
-        ctime // _SECOND,
-        ctime % _SECOND,
+        mtime // SECOND,  # 64 bits of ns would end in the year 2262
+        mtime % SECOND,
+        ctime // SECOND,
+        ctime % SECOND,
         status.st_mode,
         status.st_uid,
         status.st_gid,
@@ -87,7 +87,7 @@ def as_racy(signed: bytes) -> bytes:
 
 def is_signature_of(signed: bytes, entry: Entry, inode: int) -> bool:
     """Whether a signature is that of this inode, as a regular file with exactly the entry's size and attributes."""
-    seconds, ns = divmod(entry.mtime_ns, _SECOND)
+    seconds, ns = divmod(entry.mtime_ns, SECOND)
     wanted = (inode, entry.size, seconds, ns, stat.S_IFREG | entry.mode, entry.uid, entry.gid)
     return bool(signed) and _WITHOUT_CTIME.unpack(signed) == wanted
 
@@ -107,7 +107,7 @@ def signed_mtime(signed: bytes) -> int | None:
     if not signed:
         return None
     seconds, ns = _SIGNATURE.unpack(signed)[2:4]
-    return int(seconds) * _SECOND + int(ns)
+    return int(seconds) * SECOND + int(ns)
 
 
 def signed_ctime(signed: bytes) -> int | None:
@@ -115,7 +115,7 @@ def signed_ctime(signed: bytes) -> int | None:
     if not signed:
         return None
     seconds, ns = _SIGNATURE.unpack(signed)[4:6]
-    return int(seconds) * _SECOND + (int(ns) & ~(_RACY_BIT << 24))
+    return int(seconds) * SECOND + (int(ns) & ~(_RACY_BIT << 24))
 
 
 def signed_inode(signed: bytes) -> int:

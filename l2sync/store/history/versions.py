@@ -33,7 +33,6 @@ from l2sync.store.index.index import Index
 from l2sync.store.private_area import STAGING_AREA as STAGING
 
 AREA = PRIVATE + b"/versions"
-DAY_NS = 24 * 3600 * 1_000_000_000
 _ID = re.compile(rb"(\d{8}-\d{6})\.(\d{9})-[A-Za-z0-9._-]{1,64}")
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _EACH = 1024

@@ -10,23 +10,23 @@ import os
 import time
 from collections.abc import Iterable
 
+from l2sync.base.time_units import SECOND
 from l2sync.modtree import Entry, TreePath
 from l2sync.store.fs.stat import signed_ctime, signed_inode
 
-_SECOND = 1_000_000_000
 LARGE = 64 << 20
 """Size (bytes) from which on reports are limited, and what a slow receiver is expected to copy in two seconds."""
 HASHED = 1 << 30
 """Bytes of one file that are hashed every two seconds at the most, not counting holes."""
 BULK = 1 << 20
 """Size (bytes) from which on a half-written file is worth holding back."""
-REST = _SECOND
+REST = SECOND
 """Time (ns) after the last write from which on a file is at rest."""
-MIN_PAUSE = _SECOND
+MIN_PAUSE = SECOND
 """Time (ns) between two reports of a busy file at the least."""
-PATIENCE = 3 * _SECOND // 2
+PATIENCE = 3 * SECOND // 2
 """Time (ns) for which a file must not change while it is read. After that it is taken as it is read."""
-WITHHELD = 10 * _SECOND
+WITHHELD = 10 * SECOND
 """Time (ns) for which an opened directory isn't reported while something in it can't be scanned."""
 
 
@@ -39,9 +39,9 @@ def too_soon(told: bytes, status: os.stat_result, under_way: bool) -> bool:
     if changed is None or signed_inode(told) != status.st_ino:
         return False
     since = status.st_ctime_ns - changed
-    pause = max(MIN_PAUSE, 2 * _SECOND * status.st_blocks * 512 // HASHED)
+    pause = max(MIN_PAUSE, 2 * SECOND * status.st_blocks * 512 // HASHED)
     if under_way:
-        pause = max(pause, 2 * _SECOND * status.st_size // LARGE)
+        pause = max(pause, 2 * SECOND * status.st_size // LARGE)
     return 0 <= since < pause and 0 <= time.time_ns() - status.st_ctime_ns < REST
 
 

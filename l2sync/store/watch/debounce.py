@@ -5,9 +5,9 @@ from __future__ import annotations
 import heapq
 from collections.abc import Iterable
 
+from l2sync.base.time_units import MS
 from l2sync.modtree import TreePath
 
-MS = 1_000_000
 _GRID = 10 * MS
 """Deadlines are rounded up to a multiple of this (ns), so that paths that change one after the other are scanned
 together.

@@ -12,9 +12,9 @@ import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from l2sync.testing.agents import PATIENCE_S, wait
-from l2sync.testing.lab import Lab
-from l2sync.testing.lab import sweep as lab_sweep
+from l2sync.cli.demo.lab import Lab
+from l2sync.cli.demo.lab import sweep as lab_sweep
+from tests.rig.agents import PATIENCE_S, wait
 
 INTERFACE = "host0"
 """What systemd-nspawn calls the machine's end of its cable."""

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from l2sync.testing.agents import wait
+from tests.rig.agents import wait
 
 from .machine import Room
 from .pages import ROOT

@@ -14,14 +14,14 @@ from typing import Any, BinaryIO
 import msgspec
 import trio
 
-from l2sync.gate.agent_link import AgentLink
-from l2sync.gate.overlay.coordinator.base import Coordinator, Place, View
-from l2sync.gate.overlay.coordinator.quorum import QuorumRegistry
-from l2sync.gate.overlay.coordinator.quorum_access import QuorumAccess
-from l2sync.gate.overlay.coordinator.registration import RegistryCoordinator
-from l2sync.gate.overlay.coordinator.zookeeper import ZookeeperRegistry
-from l2sync.gate.overlay.coordinator.zookeeper_client import Login
-from l2sync.gate.workloads.runner import boot_time
+from l2sync.bridge.coordinator.base import Coordinator, Place, View
+from l2sync.bridge.coordinator.quorum import QuorumRegistry
+from l2sync.bridge.coordinator.quorum_access import QuorumAccess
+from l2sync.bridge.coordinator.registration import RegistryCoordinator
+from l2sync.bridge.coordinator.zookeeper import ZookeeperRegistry
+from l2sync.bridge.coordinator.zookeeper_client import Login
+from l2sync.client.trio_client import TrioClient
+from l2sync.process.guard import boot_time
 
 _EVERY_S = 0.01
 
@@ -48,7 +48,9 @@ def _made(told: Told) -> Coordinator:
         login = Login(*told.how["login"]) if "login" in told.how else None
         root = told.how.get("root", "/dimint")
         return RegistryCoordinator(ZookeeperRegistry(tuple(told.how["servers"]), root, told.how["session_s"], login))
-    return RegistryCoordinator(QuorumRegistry(QuorumAccess(AgentLink(Path(told.how["socket"]))), told.how["session_s"]))
+    return RegistryCoordinator(
+        QuorumRegistry(QuorumAccess(TrioClient(Path(told.how["socket"]))), told.how["session_s"])
+    )
 
 
 async def _main(told: Told, output: BinaryIO) -> None:

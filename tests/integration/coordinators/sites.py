@@ -13,11 +13,11 @@ from typing import Any, Protocol
 
 import msgspec
 
-from l2sync.gate.overlay.coordinator.base import Place, Segment, View
-from l2sync.testing.agents import PATIENCE_S, Cluster, wait
-from l2sync.testing.lab import Host, Lab
-from l2sync.testing.quorum.faults import await_members, found_quorum
-from l2sync.testing.zookeeper import PORT, SHORT_RUN, ZookeeperServers
+from l2sync.bridge.coordinator.base import Place, Segment, View
+from l2sync.cli.demo.lab import Host, Lab
+from tests.rig.agents import PATIENCE_S, Cluster, wait
+from tests.rig.quorum.faults import await_members, found_quorum
+from tests.rig.zookeeper import PORT, SHORT_RUN, ZookeeperServers
 
 from .candidate import Line, Told
 

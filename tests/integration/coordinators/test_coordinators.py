@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from l2sync.testing.agents import wait
+from tests.rig.agents import wait
 
 from .sites import SHORT_SESSION_S, Hosts, QuorumSite, Site, ZookeeperSite
 

@@ -16,11 +16,11 @@ import zmq
 from kazoo.client import KazooClient
 from kazoo.exceptions import NoNodeError
 
-from l2sync.testing.agents import PATIENCE_S, wait
-from l2sync.testing.lab import Host
-from l2sync.testing.zookeeper import PORT
-from tests.unit.gate.overlay.overlord.site import overlords
-from tests.unit.gate.overlay.overlord.test_overlord import Node, gone
+from l2sync.cli.demo.lab import Host
+from tests.rig.agents import PATIENCE_S, wait
+from tests.rig.zookeeper import PORT
+from tests.unit.compat.dimint.site import overlords
+from tests.unit.compat.dimint.test_overlord import Node, gone
 
 from .sites import SHORT_SESSION_S, Candidate, Hosts, ZookeeperSite
 

@@ -6,7 +6,7 @@ from l2sync.consensus import Answer
 from l2sync.replicated import ReplicatedState, Result, pack, result_of
 from l2sync.replicated.message_queues import MessageQueues
 from l2sync.replicated.queue_commands import Delivery, FreeMessage, ReceiveMessage
-from l2sync.testing.quorum.queue_history import Holding, QueueHistory
+from tests.rig.quorum.queue_history import Holding, QueueHistory
 from tests.simulation.quorum.judge import Broken
 from tests.simulation.quorum.story import Story
 from tests.simulation.quorum.world import SECOND, Host

@@ -7,7 +7,7 @@ from random import Random
 
 import pytest
 
-from l2sync.testing.quorum.queue_history import Holding, QueueHistory, Sending
+from tests.rig.quorum.queue_history import Holding, QueueHistory, Sending
 
 pytestmark = pytest.mark.slow
 

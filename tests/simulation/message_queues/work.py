@@ -13,7 +13,7 @@ from l2sync.replicated.queue_commands import (
     ReceiveMessage,
     SendMessage,
 )
-from l2sync.testing.quorum.queue_history import Holding, QueueHistory, Sending
+from tests.rig.quorum.queue_history import Holding, QueueHistory, Sending
 from tests.simulation.quorum.users import User
 from tests.simulation.quorum.world import MS, SECOND, Host, World
 

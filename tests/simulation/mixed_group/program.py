@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter, deque
 from collections.abc import Callable
 
+from l2sync.compat.clusterconsensus.mixed_group import GroupReply, GroupRequest, KeyValues
 from l2sync.consensus.messages import (
     Accept,
     Accepted,
@@ -18,7 +19,6 @@ from l2sync.consensus.messages import (
     Start,
     Submitted,
 )
-from l2sync.consensus.mixed_group import GroupReply, GroupRequest, KeyValues
 from tests.simulation.quorum.original import OriginalMember
 
 from .world import Reply, World

@@ -8,9 +8,9 @@ from random import Random
 import pytest
 from msgspec.structs import replace
 
+from l2sync.compat.clusterconsensus.mixed_group import KeyValues, MixedGroup
+from l2sync.compat.clusterconsensus.mixed_group.key_values import addition
 from l2sync.consensus.messages import Accept, AddMember, Changes, Member, Start
-from l2sync.consensus.mixed_group import KeyValues, MixedGroup
-from l2sync.consensus.mixed_group.key_values import addition
 
 from .program import Program
 from .world import MS, SECOND, Host, Ours, World

@@ -7,8 +7,8 @@ from heapq import heappop, heappush
 from random import Random
 from typing import Any, Protocol, TypeAlias
 
+from l2sync.compat.clusterconsensus.mixed_group import Answer, Call, GroupReply, GroupRequest, KeyValues, MixedGroup
 from l2sync.consensus.messages import Fault, Promise, Submitted
-from l2sync.consensus.mixed_group import Answer, Call, GroupReply, GroupRequest, KeyValues, MixedGroup
 
 MS = 1_000_000
 SECOND = 1000 * MS

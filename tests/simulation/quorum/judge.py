@@ -9,8 +9,8 @@ from math import inf
 
 from l2sync.consensus import Ballot, Envelope, Member
 from l2sync.consensus.messages import AddMember, Entry, Promise, RemoveMember, Staged, Value
-from l2sync.testing.quorum.linearizable import Operation, linearizable
-from l2sync.testing.quorum.models import Cell, Lock, lock, setting
+from tests.rig.quorum.linearizable import Operation, linearizable
+from tests.rig.quorum.models import Cell, Lock, lock, setting
 
 
 class Broken(AssertionError):

@@ -6,8 +6,8 @@ from math import inf
 
 import pytest
 
-from l2sync.testing.quorum.linearizable import Operation, linearizable
-from l2sync.testing.quorum.models import Cell, Lock, lock, setting
+from tests.rig.quorum.linearizable import Operation, linearizable
+from tests.rig.quorum.models import Cell, Lock, lock, setting
 
 SET_A = Operation(0, 10, ("set", b"a"), (True, b"a", 1))
 

@@ -22,7 +22,7 @@ from l2sync.replicated import (
     pack,
     result_of,
 )
-from l2sync.testing.quorum.linearizable import Operation
+from tests.rig.quorum.linearizable import Operation
 
 from .judge import Hold
 from .world import MS, SECOND, Host, World

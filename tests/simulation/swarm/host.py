@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from l2sync.frames import Keyring
 from l2sync.modtree import ModTree, TreePath, parent
 from l2sync.node import Node, api
-from l2sync.testing.frame_filter import Ear
+from tests.rig.frame_filter import Ear
 
 from .applying import commit
 from .ledger import Thing, thing_of

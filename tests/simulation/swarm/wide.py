@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from l2sync.testing.joined_segments import JoinedSegments
+from tests.rig.joined_segments import JoinedSegments
 
 from .maker import Maker
 from .plan import Operation, Scenario, Wide

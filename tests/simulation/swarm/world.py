@@ -8,8 +8,8 @@ from dataclasses import replace
 from random import Random
 
 from l2sync.cluster import PeerState
-from l2sync.testing.joined_segments import JoinedSegments, WideRules
-from l2sync.testing.simulated_segment import Rules, SimulatedSegment
+from tests.rig.joined_segments import JoinedSegments, WideRules
+from tests.rig.simulated_segment import Rules, SimulatedSegment
 
 from .host import Host
 from .ledger import Ledger

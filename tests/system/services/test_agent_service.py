@@ -17,12 +17,13 @@ from typing import Any
 
 import pytest
 
-from l2sync.agent.control.client import Client, NoAgent, RequestFailed
 from l2sync.agent.host.key_file import write_key
 from l2sync.agent.host.systemd import Notifier
+from l2sync.cli.demo.lab import Host, Lab
+from l2sync.client.blocking import Client
+from l2sync.client.errors import NoAgent, RequestFailed
 from l2sync.schema.requests import ChangesTold, FlushQuery, LogQuery, ReloadQuery, StatusQuery, VersionsQuery
-from l2sync.testing.agents import PATIENCE_S, wait
-from l2sync.testing.lab import Host, Lab
+from tests.rig.agents import PATIENCE_S, wait
 
 pytestmark = [
     pytest.mark.root,

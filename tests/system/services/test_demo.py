@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from l2sync.native import DATA_PATH
-from l2sync.testing.agents import PATIENCE_S, wait
+from tests.rig.agents import PATIENCE_S, wait
 
 pytestmark = [
     pytest.mark.root,

@@ -16,14 +16,14 @@ import trio
 
 from l2sync.agent.runtime.segment_bridge import SegmentBridge
 from l2sync.base.wakeups import Wake
+from l2sync.cli.demo.lab import INTERFACE, Lab
 from l2sync.frames import NOID, UNHURRIED, Keyring, Kind, group_address, hand_on
 from l2sync.link import GateLink, PacketLink, SegmentTap
 from l2sync.overlay import Reach
 from l2sync.overlay.sealed_frame import mark_crossed
 from l2sync.overlay.segment_port import PortFrame, Want
-from l2sync.testing.agents import PATIENCE_S
-from l2sync.testing.frames_client import FramesClient
-from l2sync.testing.lab import INTERFACE, Lab
+from tests.rig.agents import PATIENCE_S
+from tests.rig.frames_client import FramesClient
 from tests.unit.agent.fakes import until
 
 pytestmark = [pytest.mark.root, pytest.mark.slow]

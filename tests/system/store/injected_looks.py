@@ -11,7 +11,7 @@ from pathlib import Path
 
 from l2sync.modtree import Observation, TreePath, chunk_hash
 from l2sync.store import Paused, TreeOptions
-from l2sync.testing.replica import Replica
+from tests.rig.replica import Replica
 
 from .injection import Call, Verdict, counted, look, make_new, make_old, trial
 

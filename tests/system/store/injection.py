@@ -32,7 +32,7 @@ from l2sync.modtree import Entry
 from l2sync.store import Paused, TreeOptions
 from l2sync.store.commit import new_files
 from l2sync.store.staging import staging
-from l2sync.testing.replica import Replica, chunk_table
+from tests.rig.replica import Replica, chunk_table
 
 ERRORS = ("ENOSPC", "EIO", "EDQUOT", "EROFS", "EMFILE")
 CALLS = "%file,%desc"

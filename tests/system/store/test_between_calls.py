@@ -20,7 +20,7 @@ from l2sync.store.fs import file_handle
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import RENAME_EXCHANGE, rename_beneath
 from l2sync.store.scan import file_reader, listing
-from l2sync.testing.replica import Replica
+from tests.rig.replica import Replica
 
 Pair = tuple[Replica, Replica]
 USER, OTHER = 12345, 23456

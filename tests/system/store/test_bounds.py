@@ -15,7 +15,7 @@ from l2sync.modtree import MAX_DEPTH, MAX_NAME, MOST_SIZE, TOO_LONG, TreePath, e
 from l2sync.store import TreeStore
 from l2sync.store.fs.openat import DIRECTORY
 from l2sync.store.scan import changed_paths
-from l2sync.testing.replica import Replica, differences
+from tests.rig.replica import Replica, differences
 
 pytestmark = pytest.mark.root
 KIB, MIB, GIB, TIB = 1 << 10, 1 << 20, 1 << 30, 1 << 40

@@ -13,9 +13,9 @@ from l2sync.modtree import TreePath
 from l2sync.store import TreeOptions
 from l2sync.store.fs.stat import signature
 from l2sync.store.fs.tree_root import Beneath
-from l2sync.testing.agents import wait
-from l2sync.testing.file_systems import mounted
-from l2sync.testing.replica import Replica, differences
+from tests.rig.agents import wait
+from tests.rig.file_systems import mounted
+from tests.rig.replica import Replica, differences
 
 pytestmark = [pytest.mark.root, pytest.mark.slow]
 Pair = tuple[Replica, Replica]

@@ -11,7 +11,7 @@ import pytest
 
 from l2sync.modtree import Kind, TreePath
 from l2sync.store import NotCrossed
-from l2sync.testing.replica import Replica, differences
+from tests.rig.replica import Replica, differences
 
 pytestmark = pytest.mark.root
 Make = Callable[..., Replica]

@@ -15,7 +15,7 @@ from l2sync.store import Watcher, open_watcher
 from l2sync.store.watch import choice, fanotify
 from l2sync.store.watch.fanotify import Event, Fanotify
 from l2sync.store.watch.fanotify_watcher import FileSystemWatcher
-from l2sync.testing.file_systems import KINDS, mounted
+from tests.rig.file_systems import KINDS, mounted
 
 pytestmark = pytest.mark.root
 

@@ -18,8 +18,8 @@ from l2sync.store import NotCrossed, Paused
 from l2sync.store.root import mounts
 from l2sync.store.watch.fanotify_watcher import FileSystemWatcher
 from l2sync.store.watch.inotify import InotifyWatcher
-from l2sync.testing.file_systems import mounted
-from l2sync.testing.replica import Replica
+from tests.rig.file_systems import mounted
+from tests.rig.replica import Replica
 
 pytestmark = [
     pytest.mark.root,

@@ -12,7 +12,7 @@ import pytest
 
 from l2sync.modtree import ROOT, TreePath
 from l2sync.store import Paused
-from l2sync.testing.replica import Replica, differences
+from tests.rig.replica import Replica, differences
 from tests.unit.store.root.test_root_identity import filled
 
 pytestmark = pytest.mark.root

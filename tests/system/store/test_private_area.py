@@ -21,7 +21,7 @@ from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.root import marker, root_identity
 from l2sync.store.root.root_identity import RootId
 from l2sync.store.staging import staging
-from l2sync.testing.replica import Replica
+from tests.rig.replica import Replica
 
 pytestmark = pytest.mark.root
 USER = 12345

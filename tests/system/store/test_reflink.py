@@ -13,8 +13,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from l2sync.store.fs.reflink import CloneRange, runs
-from l2sync.testing.file_systems import KINDS, mounted
-from l2sync.testing.replica import Replica, differences
+from tests.rig.file_systems import KINDS, mounted
+from tests.rig.replica import Replica, differences
 
 CHUNK = 128 << 10
 SIZE = 64 * CHUNK + 1000

@@ -19,8 +19,8 @@ from l2sync.store import TreeOptions
 from l2sync.store.commit import hidden_directories
 from l2sync.store.fs import transit
 from l2sync.store.staging import swap
-from l2sync.testing.file_systems import KINDS, mounted
-from l2sync.testing.replica import Replica, differences
+from tests.rig.file_systems import KINDS, mounted
+from tests.rig.replica import Replica, differences
 from tests.unit.store.commit.test_pointers import scan
 
 from .injection import look, make_new, make_old

@@ -16,7 +16,7 @@ from l2sync.store import Paused
 from l2sync.store.fs import open_directories, openat, tree_root
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import Swapped
-from l2sync.testing.replica import Replica
+from tests.rig.replica import Replica
 
 Pair = tuple[Replica, Replica]
 ALICE, BOB = 12345, 12346

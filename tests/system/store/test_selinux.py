@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from l2sync.store.fs import selinux
-from l2sync.testing.replica import Replica
+from tests.rig.replica import Replica
 from tests.unit.store.commit.test_pointers import scan
 
 pytestmark = [

@@ -13,7 +13,7 @@ import pytest
 
 from l2sync.modtree import TreePath
 from l2sync.store.staging import swap
-from l2sync.testing.replica import Replica
+from tests.rig.replica import Replica
 
 Pair = tuple[Replica, Replica]
 

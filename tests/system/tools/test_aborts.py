@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from l2sync.testing.file_systems import KINDS, mounted
+from tests.rig.file_systems import KINDS, mounted
 
 ROOT = Path(__file__).resolve().parents[3]
 sys.path.insert(0, str(ROOT / "tools"))

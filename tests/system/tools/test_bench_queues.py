@@ -16,7 +16,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[3] / "tools"))
 
 from benchmarks.queues import HOSTS, load
 
-from l2sync.testing.lab import Lab
+from l2sync.cli.demo.lab import Lab
 
 pytestmark = [pytest.mark.root, pytest.mark.slow]
 

@@ -16,9 +16,9 @@ from pathlib import Path
 
 import pytest
 
-from l2sync.testing.agents import PATIENCE_S, wait
-from l2sync.testing.joined_lab import JoinedLab
-from l2sync.testing.lab import Host
+from l2sync.cli.demo.joined_lab import JoinedLab
+from l2sync.cli.demo.lab import Host
+from tests.rig.agents import PATIENCE_S, wait
 
 pytestmark = [
     pytest.mark.root,
@@ -130,7 +130,7 @@ def test_frames_stay_on_their_segment() -> None:
 
 def test_nothing_is_left_when_the_program_is_killed() -> None:
     script = (
-        "import time; from l2sync.testing.joined_lab import JoinedLab\n"
+        "import time; from l2sync.cli.demo.joined_lab import JoinedLab\n"
         "with JoinedLab([1, 1]) as lab:\n"
         "    print(lab.segments[0].name, flush=True); time.sleep(60)\n"
     )

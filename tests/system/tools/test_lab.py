@@ -14,8 +14,8 @@ from pathlib import Path
 
 import pytest
 
-from l2sync.testing.agents import PATIENCE_S, wait
-from l2sync.testing.lab import INTERFACE, Host, Lab, LabError, command_output, sweep
+from l2sync.cli.demo.lab import INTERFACE, Host, Lab, LabError, command_output, sweep
+from tests.rig.agents import PATIENCE_S, wait
 
 pytestmark = [
     pytest.mark.root,
@@ -128,7 +128,7 @@ def is_running(pid: int) -> bool:
 
 CHILD = """
 import sys, time
-from l2sync.testing.lab import Lab
+from l2sync.cli.demo.lab import Lab
 with Lab(1) as lab:
     lab.hosts[0].popen(["sleep", "600"], stdout=-3)
     print(lab.name, flush=True)

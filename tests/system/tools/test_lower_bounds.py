@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from l2sync.testing.agents import Cluster, wait
-from l2sync.testing.gates import Gate
+from tests.rig.agents import Cluster, wait
+from tests.rig.gates import Gate
 from tests.unit.test_lock_files import ROOT, wanted
 
 pytestmark = [pytest.mark.root, pytest.mark.slow, pytest.mark.downloads]

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from l2sync.testing.agents import PATIENCE_S, wait
+from tests.rig.agents import PATIENCE_S, wait
 
 ROOT = Path(__file__).resolve().parents[3]
 BENCH = [sys.executable, str(ROOT / "tools/bench")]

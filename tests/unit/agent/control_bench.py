@@ -9,11 +9,11 @@ from typing import Any
 
 import trio
 
-from l2sync.agent.control.client import Client
 from l2sync.agent.control.server import ControlServer
 from l2sync.agent.control.service import ControlService
 from l2sync.agent.runtime.driver import Driver
 from l2sync.agent.runtime.pending_scans import PendingScans
+from l2sync.client.blocking import Client
 from l2sync.node import api
 
 from .fakes import FakeLink, FakeNode

@@ -9,8 +9,9 @@ from pathlib import Path
 import pytest
 import trio
 
-from l2sync.agent.control.client import Client, RequestFailed
 from l2sync.cli.base.connection import named
+from l2sync.client.blocking import Client
+from l2sync.client.errors import RequestFailed
 from l2sync.node import api
 from l2sync.schema.requests import (
     LockQuery,

@@ -10,8 +10,8 @@ import pytest
 from l2sync.agent.config.file import ClusterSection, FeedSection, LogSection, NodeSection, TreeSection
 from l2sync.agent.config.hooks import HookSection
 from l2sync.agent.config.template import configuration_text
+from l2sync.bridge.settings import OverlaySettings
 from l2sync.gate.http.settings import GateSettings
-from l2sync.gate.overlay.settings import OverlaySettings
 
 SECTIONS = {
     "[cluster]": ClusterSection,

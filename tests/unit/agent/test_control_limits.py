@@ -13,9 +13,10 @@ import trio
 from msgspec import inspect
 
 from l2sync.agent.control import server
-from l2sync.agent.control.client import Client, NoAgent, RequestFailed, Unresponsive
 from l2sync.agent.host.local_socket import listen
-from l2sync.gate.agent_link import AgentLink
+from l2sync.client.blocking import Client
+from l2sync.client.errors import NoAgent, RequestFailed, Unresponsive
+from l2sync.client.trio_client import TrioClient
 from l2sync.node import api
 from l2sync.schema.gate import GateQuery
 from l2sync.schema.overlay import OverlayQuery
@@ -28,7 +29,7 @@ async def assert_both_clients_fail(made: Any, query: Query, error: type[Exceptio
     with pytest.raises(error, match=text):
         await made.ask(query)
     with pytest.raises(error, match=text):
-        await AgentLink(made.path).request(query)
+        await TrioClient(made.path).request(query)
 
 
 async def test_a_request_may_have_exactly_the_limit(tmp_path: Path) -> None:

@@ -18,10 +18,11 @@ from trio.testing import wait_all_tasks_blocked
 
 from l2sync.agent.config.errors import ConfigError
 from l2sync.agent.control import server
-from l2sync.agent.control.client import Client, NoAgent, RequestFailed
 from l2sync.agent.control.server import ControlServer
 from l2sync.agent.runtime.worker import Worker
 from l2sync.cli.base.connection import named
+from l2sync.client.blocking import Client
+from l2sync.client.errors import NoAgent, RequestFailed
 from l2sync.node import api
 from l2sync.schema.gate import CarriedMessage, GateAnswerQuery
 from l2sync.schema.named import Named

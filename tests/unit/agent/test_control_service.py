@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 import trio
 
-from l2sync.agent.control.client import RequestFailed
 from l2sync.cli.base.connection import named
+from l2sync.client.errors import RequestFailed
 from l2sync.modtree import TreePath
 from l2sync.node import api
 from l2sync.schema.requests import (

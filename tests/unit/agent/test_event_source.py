@@ -13,11 +13,11 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 
 from l2sync.agent.control import event_source
-from l2sync.agent.control.client import RequestFailed
 from l2sync.agent.control.event_journal import EventJournal
 from l2sync.agent.control.event_source import EventSource
 from l2sync.agent.control.status_events import Look
 from l2sync.agent.host.coalesced_timers import CoalescedTimers
+from l2sync.client.errors import RequestFailed
 from l2sync.schema.events import Event, EventsTold, SubscribeQuery
 from l2sync.schema.status import Status, TreeInfo
 

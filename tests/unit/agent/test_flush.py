@@ -10,7 +10,8 @@ import pytest
 import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
 
-from l2sync.agent.control.client import Client, RequestFailed
+from l2sync.client.blocking import Client
+from l2sync.client.errors import RequestFailed
 from l2sync.node import api
 from l2sync.schema.requests import (
     FlushQuery,

@@ -9,8 +9,9 @@ import trio
 import trio.testing
 
 from l2sync.agent.control import server
-from l2sync.agent.control.client import Client, RequestFailed
 from l2sync.agent.control.hook_reports import HookReports
+from l2sync.client.blocking import Client
+from l2sync.client.errors import RequestFailed
 from l2sync.schema.requests import HooksQuery, StatusQuery
 from l2sync.schema.status import HookInfo, Status
 

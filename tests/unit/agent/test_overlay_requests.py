@@ -9,9 +9,9 @@ import trio
 import trio.testing
 from trio.testing import wait_all_tasks_blocked
 
-from l2sync.agent.control.client import RequestFailed
 from l2sync.agent.control.overlay_requests import OverlayRequests, secret_of
 from l2sync.agent.control.path_names import Refusal
+from l2sync.client.errors import RequestFailed
 from l2sync.schema.overlay import BridgeInfo, BridgeQuery, SegmentsInfo, SegmentsQuery, TellSegmentsQuery
 from l2sync.schema.requests import StatusQuery
 from l2sync.schema.status import Status

@@ -24,7 +24,7 @@ from l2sync.hooks.states import HookStates
 from l2sync.quorum.log_store import LogStore
 from l2sync.schema.events import Event
 from l2sync.store import DatabaseFormat, Paused, TreeOptions, is_damage
-from l2sync.testing.replica import Replica
+from tests.rig.replica import Replica
 
 LATER = b'{"l2sync/format": 2, "data": {}}\n'
 FIRST = DatabaseFormat("the list", ("CREATE TABLE IF NOT EXISTS item(name TEXT);",), ("item",))

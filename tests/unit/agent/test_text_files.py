@@ -17,11 +17,12 @@ from l2sync.agent.config.file import load_config
 from l2sync.agent.config.table_reader import MAX_FAULTS
 from l2sync.agent.config.toml_text import parse_toml
 from l2sync.agent.host.key_file import read_keys
-from l2sync.agent.text_file import MAX_BYTES, TextFileError, read_text_file
-from l2sync.gate.http.settings import HttpSettings, SettingsError
-from l2sync.gate.overlay.settings import OverlaySettings
+from l2sync.bridge.settings import OverlaySettings
+from l2sync.gate.http.settings import HttpSettings
 from l2sync.store.ignore.ignore_file import IgnoreFile
 from l2sync.store.ignore.patterns import read_patterns
+from l2sync.system.settings import SettingsError
+from l2sync.system.text_file import MAX_BYTES, TextFileError, read_text_file
 
 CONFIG = """\
 # Zürich's "web" [
@@ -106,7 +107,7 @@ def test_an_ignore_file_keeps_the_bytes_of_names_and_its_last_valid_patterns(tmp
 
 @pytest.mark.parametrize("read", [load_config, read_keys, token, password, tls])
 def test_devices_silent_pipes_and_huge_files_are_refused(tmp_path, read, monkeypatch) -> None:
-    monkeypatch.setattr("l2sync.agent.text_file.PIPE_TIMEOUT_S", 0.01)
+    monkeypatch.setattr("l2sync.system.text_file.PIPE_TIMEOUT_S", 0.01)
     os.mkfifo(tmp_path / "fifo")
     with pytest.raises((ConfigError, SettingsError), match="it is a pipe that its writer has not closed"):
         read(tmp_path / "fifo")

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 import l2sync.agent.node_runtime
-import l2sync.gate.workloads.instance  # noqa: F401  every table of the program exists once its module is imported
+import l2sync.workloads.instance  # noqa: F401  every table of the program exists once its module is imported
 from l2sync.base.transitions import Transitions, UnlistedTransition, observed
 
 TABLES = {table.name: table for table in Transitions.tables}

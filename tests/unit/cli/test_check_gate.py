@@ -17,7 +17,7 @@ from l2sync.agent.config.errors import Fault
 from l2sync.agent.config.file import load_config
 from l2sync.cli.base.gate_settings import gate_faults, read_gate_settings
 from l2sync.cli.setup.gate_service import gate_service_faults
-from l2sync.testing.agents import wait
+from tests.rig.agents import wait
 from tests.unit.gate.http.test_server import make_certificates
 
 from .conftest import FakeAgent

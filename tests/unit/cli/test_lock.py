@@ -59,7 +59,7 @@ def test_a_lock_not_to_be_had_in_time_runs_nothing(agent: FakeAgent, l2sync: Run
 
 @pytest.mark.slow
 def test_who_waits_for_long_is_told_for_whom(agent: FakeAgent, l2sync: Run, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("l2sync.agent.control.client._LONG_S", 0.05)
+    monkeypatch.setattr("l2sync.client.blocking._LONG_S", 0.05)
     status_asked = threading.Semaphore(0)
 
     def late(query: Query) -> Reply:

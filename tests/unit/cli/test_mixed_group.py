@@ -11,7 +11,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from l2sync.schema.mixed_group import GroupInfo
+from l2sync.compat.clusterconsensus.schema import GroupInfo
 
 Run = Callable[..., tuple[int, str, str]]
 UNKNOWN = b'{"code": "unknown_group", "text": "no such group"}'

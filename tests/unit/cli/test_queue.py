@@ -26,7 +26,7 @@ from l2sync.schema.queues import (
 )
 from l2sync.schema.requests import Query, Reply, failure, success
 from tests.unit.agent.fakes import until
-from tests.unit.gate.queues.agent import QueueAgent
+from tests.unit.compat.aizumi.agent import QueueAgent
 
 from .conftest import FakeAgent
 

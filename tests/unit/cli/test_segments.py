@@ -8,7 +8,7 @@ from collections.abc import Callable
 import pytest
 from msgspec.structs import replace
 
-from l2sync.gate.overlay.links.client_keys import client_keys
+from l2sync.bridge.links.client_keys import client_keys
 from l2sync.schema.overlay import (
     BridgeInfo,
     OverlaySecret,

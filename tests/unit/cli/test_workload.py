@@ -8,11 +8,11 @@ from collections.abc import Callable
 import pytest
 from msgspec.structs import replace
 
-from l2sync.agent.control.client import RequestFailed
 from l2sync.cli.base.exit_codes import Code
+from l2sync.client.errors import RequestFailed
 from l2sync.schema.requests import Query, Reply, failure, success
 from l2sync.schema.workloads import Run
-from tests.unit.gate.workloads.quorum_settings import QuorumSettings
+from tests.unit.workloads.quorum_settings import QuorumSettings
 
 from .conftest import FakeAgent
 

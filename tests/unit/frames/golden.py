@@ -6,7 +6,7 @@ python -m tests.unit.frames.golden
 import json
 from pathlib import Path
 
-from l2sync.testing.frame_examples import CLUSTER, KEY, SESSION, examples
+from tests.rig.frame_examples import CLUSTER, KEY, SESSION, examples
 
 FILE = Path(__file__).with_name("golden.json")
 

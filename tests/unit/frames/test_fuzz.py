@@ -8,7 +8,7 @@ import zstandard
 
 from l2sync import frames
 from l2sync.frames import Keyring, Kind, RemoteError
-from l2sync.testing.frame_examples import CLUSTER, KEY, KEY_ID, SESSION, Example, examples
+from tests.rig.frame_examples import CLUSTER, KEY, KEY_ID, SESSION, Example, examples
 
 ROUNDS = 100_000
 

@@ -3,7 +3,7 @@
 import pytest
 
 from l2sync import frames
-from l2sync.testing.frame_examples import CLUSTER, KEY, KEY_ID, PAYLOADS, SESSION, examples
+from tests.rig.frame_examples import CLUSTER, KEY, KEY_ID, PAYLOADS, SESSION, examples
 
 from . import golden
 

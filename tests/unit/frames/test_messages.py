@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 from l2sync import frames
 from l2sync.frames import Kind, LocalError, RemoteError
 from l2sync.frames.schema import GARBAGE, Message
-from l2sync.testing.frame_examples import MESSAGES, PAYLOADS
+from tests.rig.frame_examples import MESSAGES, PAYLOADS
 
 from . import strategies
 

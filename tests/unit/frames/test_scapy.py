@@ -12,7 +12,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from l2sync import frames
-from l2sync.testing.frame_examples import CLUSTER, KEY, KEY_ID, SESSION, examples
+from tests.rig.frame_examples import CLUSTER, KEY, KEY_ID, SESSION, examples
 
 from .strategies import unsigned
 

@@ -9,11 +9,11 @@ import httpx2
 import pytest
 from starlette.routing import Route
 
-from l2sync.gate.agent_link import AgentLink
-from l2sync.gate.gate import Gate
+from l2sync.client.trio_client import TrioClient
 from l2sync.gate.http.settings import GateSettings
 from l2sync.gate.http.tokens import new_token, write_tokens
-from l2sync.gate.workloads.supervisor import Supervisor
+from l2sync.gate.wiring import Gate
+from l2sync.workloads.supervisor import Supervisor
 
 PUBLIC = ("/", "/healthz", "/readyz")
 """Routes for everybody, with the page's files. They show no data."""
@@ -31,7 +31,7 @@ class Caller:
             self.headers = {"Authorization": f"Bearer {text}"}
         agent = place / "no agent"
         settings = GateSettings(tokens=str(place / "tokens"), groups=("shop",))
-        self.app = Gate(settings, agent, Supervisor(AgentLink(agent), {})).app
+        self.app = Gate(settings, agent, Supervisor(TrioClient(agent), {})).app
 
     def paths(self) -> Iterator[str]:
         """A path for each route."""

@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from l2sync.testing.agents import PATIENCE_S, wait
 from tests.own_user import own_name
+from tests.rig.agents import PATIENCE_S, wait
 
 from .journal import JournalAgent
 

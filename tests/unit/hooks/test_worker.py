@@ -7,7 +7,7 @@ from pathlib import Path
 import trio
 
 from l2sync.agent.config.hooks import HookSection
-from l2sync.gate.agent_link import AgentLink
+from l2sync.client.trio_client import TrioClient
 from l2sync.hooks.launch import Launcher
 from l2sync.hooks.states import HookState, HookStates
 from l2sync.hooks.worker import HookWorker
@@ -25,7 +25,7 @@ async def test_a_new_hook_is_ready_only_when_its_position_is_durable(tmp_path: P
         worker.close()
 
     hook = HookSection(("true",), name="new")
-    worker = HookWorker(hook, AgentLink(agent.path), Launcher(tmp_path), HookStates(file), tell)
+    worker = HookWorker(hook, TrioClient(agent.path), Launcher(tmp_path), HookStates(file), tell)
     with trio.fail_after(60):
         await worker.run()
     agent.stop()

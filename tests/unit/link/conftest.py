@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from l2sync.testing.lab import Lab
+from l2sync.cli.demo.lab import Lab
 
 from .harness import Bench, PacketBench, SimulatedBench, wait_for_carrier
 

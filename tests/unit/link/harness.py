@@ -8,10 +8,10 @@ from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from random import Random
 
+from l2sync.cli.demo.lab import INTERFACE, Host, Lab
 from l2sync.link import Link, LinkDown, PacketLink, Received
-from l2sync.testing.agents import wait
-from l2sync.testing.lab import INTERFACE, Host, Lab
-from l2sync.testing.simulated_segment import Rules, SimulatedLink, SimulatedSegment
+from tests.rig.agents import wait
+from tests.rig.simulated_segment import Rules, SimulatedLink, SimulatedSegment
 
 ETHERTYPE = 0x88B5
 TAG = b"\x01\x02\x03\x04"

@@ -7,9 +7,9 @@ from collections.abc import Iterator
 
 import pytest
 
+from l2sync.cli.demo.lab import Host, Lab, ip
 from l2sync.cli.setup.host_checks import likely_interfaces
 from l2sync.link.ethernet.interfaces import interface_names, port_fault, read_interface
-from l2sync.testing.lab import Host, Lab, ip
 
 pytestmark = [pytest.mark.root, pytest.mark.slow]
 FAULT = ("eth0 is a port of the bridge br-lan, which takes its frames", 'set interface = "br-lan"')

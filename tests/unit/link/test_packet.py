@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
+from l2sync.cli.demo.lab import INTERFACE
 from l2sync.link import LinkDown, PacketLink
 from l2sync.link.ethernet.bpf import Port, Sieve, accepts, assemble, instructions
-from l2sync.testing.agents import wait
-from l2sync.testing.lab import INTERFACE
+from tests.rig.agents import wait
 
 from .harness import ETHERTYPE, TAG, PacketBench, is_down, payload, reopen, wait_for_carrier
 from .machine import run

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from l2sync.link import FrameTooLong, LinkDown
-from l2sync.testing.simulated_segment import Delivery, Rules, SimulatedSegment
+from tests.rig.simulated_segment import Delivery, Rules, SimulatedSegment
 
 from .harness import payload
 

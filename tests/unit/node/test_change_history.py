@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from l2sync.modtree import Entry, TreePath
 from l2sync.node.tree.change_history import Change, Pairs, changes
-from l2sync.testing.world import SECOND, Host, World
+from tests.rig.world import SECOND, Host, World
 
 
 def listened(world: World) -> dict[str, list[tuple[Change, bool]]]:

@@ -13,7 +13,7 @@ from l2sync.node.base.component import Component, Sender
 from l2sync.node.dispatch import receivers
 from l2sync.node.node import Node
 from l2sync.node.tree.shared_tree import InitialScan
-from l2sync.testing.world import SECOND, World
+from tests.rig.world import SECOND, World
 
 OPENED = {Kind.DATA, Kind.PART}
 """Frames that the node itself opens, since it passes on what is in them."""

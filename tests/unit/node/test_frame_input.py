@@ -9,7 +9,7 @@ import pytest
 from l2sync.frames import HEADER_SIZE, NOID, OVERHEAD, Keyring, Kind, SymbolSpan, pack_data
 from l2sync.native import FrameRun
 from l2sync.node.api import Store
-from l2sync.testing.world import KEY, SECOND, Host, World
+from tests.rig.world import KEY, SECOND, Host, World
 
 BATCH = 9
 PAYLOAD = bytes(100)

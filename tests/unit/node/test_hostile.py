@@ -9,9 +9,9 @@ import pytest
 from l2sync.frames import NOID, STREAMED, Entries, Keyring, Kind, pack_prefix, pack_updtree
 from l2sync.modtree import pack_entry
 from l2sync.node import Node
-from l2sync.testing.frame_examples import MESSAGES, PAYLOADS
-from l2sync.testing.fuzzing.frame_seeds import synced
-from l2sync.testing.world import KEY, MS, SECOND, World
+from tests.rig.frame_examples import MESSAGES, PAYLOADS
+from tests.rig.fuzzing.frame_seeds import synced
+from tests.rig.world import KEY, MS, SECOND, World
 
 
 def known(world: World) -> list[object]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from l2sync.base.wakeups import Wake
-from l2sync.testing.world import SECOND, World
+from tests.rig.world import SECOND, World
 
 
 def test_a_small_change_puts_off_other_work_for_a_limited_time() -> None:

@@ -15,7 +15,7 @@ from l2sync.frames import (
     parse_header,
     parse_prefix,
 )
-from l2sync.testing.world import KEY, SECOND, Host, World
+from tests.rig.world import KEY, SECOND, Host, World
 
 
 class Wire:

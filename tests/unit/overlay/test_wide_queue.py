@@ -9,7 +9,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from l2sync.overlay.wide_queue import LONGEST_WAIT, MOST_WAITING, MS, SECOND, TARGET, WideQueue
+from l2sync.base.time_units import MS, SECOND
+from l2sync.overlay.wide_queue import LONGEST_WAIT, MOST_WAITING, TARGET, WideQueue
 
 CLOCKS_DIFFER = 12345 * SECOND
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from l2sync.store import TreeOptions
-from l2sync.testing.replica import Replica
+from tests.rig.replica import Replica
 
 
 @pytest.fixture

@@ -14,7 +14,7 @@ import pytest
 
 from l2sync.store.commit import precondition
 from l2sync.store.fs.openat import RENAME_EXCHANGE, rename_beneath
-from l2sync.testing.replica import Replica
+from tests.rig.replica import Replica
 
 Pair = tuple[Replica, Replica]
 USER = 12345

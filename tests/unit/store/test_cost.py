@@ -11,8 +11,8 @@ import pytest
 from l2sync.modtree import Entry, TreePath
 from l2sync.store.scan import incremental_scan, scanner
 from l2sync.store.watch.inotify import InotifyWatcher
-from l2sync.testing.replica import Replica
 from tests.call_count import count_calls
+from tests.rig.replica import Replica
 
 Make = Callable[..., Replica]
 

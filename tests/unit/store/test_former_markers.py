@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from l2sync.testing.replica import Replica
+from tests.rig.replica import Replica
 
 Pair = tuple[Replica, Replica]
 

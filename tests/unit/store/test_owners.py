@@ -14,7 +14,7 @@ import pytest
 from l2sync.modtree import OWNER_NAMES, lingering, moved_aside, owner_text
 from l2sync.store import TreeOptions
 from l2sync.store.owners import accounts
-from l2sync.testing.replica import Replica
+from tests.rig.replica import Replica
 
 pytestmark = pytest.mark.root
 BY_NAME = TreeOptions(owners_by_name=True)

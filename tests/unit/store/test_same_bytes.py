@@ -13,7 +13,7 @@ import pytest
 
 from l2sync.modtree import CONTENT_NAME, Entry, TreePath, chunk_hash, merge, with_name
 from l2sync.store.fs import chunker
-from l2sync.testing.replica import Replica
+from tests.rig.replica import Replica
 
 FILE = TreePath(b"f")
 SIZE = 2 << 20

@@ -7,10 +7,10 @@ from dataclasses import dataclass, field
 
 import pytest
 
+from l2sync.base.time_units import MS, SECOND
 from l2sync.frames import Repair
 from l2sync.overlay.wide_queue import LONGEST_WAIT
 from l2sync.transfer import FarPacer, PacerSettings
-from l2sync.transfer.pacer import MS, SECOND
 
 FRAME = 5000
 STEP = 20 * MS

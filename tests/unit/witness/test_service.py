@@ -6,9 +6,9 @@ from pathlib import Path
 
 import httpx2
 
+from l2sync.compat.clusterconsensus.codec import read_answer, write_request
 from l2sync.consensus import Envelope, Fault, Member
 from l2sync.consensus.messages import Accept, Accepted, Prepare, Promise, Start
-from l2sync.gate.quorum.consensus_http import read_answer, write_request
 from l2sync.witness.service import Witness
 from l2sync.witness.settings import WitnessSettings
 

@@ -17,7 +17,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[3]))
 
 from l2sync.modtree import TreePath
 from l2sync.store import TreeOptions
-from l2sync.testing.replica import Replica
+from tests.rig.replica import Replica
 
 T = TypeVar("T")
 CHANGES = {

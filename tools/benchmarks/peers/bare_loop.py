@@ -10,7 +10,7 @@ from pathlib import Path
 from benchmarks.meters import Metered
 from benchmarks.peers.base import Peer, Unable
 from benchmarks.trees import BIG_FILE, Mark, Strictness
-from l2sync.testing.lab import Host
+from l2sync.cli.demo.lab import Host
 
 _SOURCE = Path(__file__).with_suffix(".c")
 _HEADER = Path("/usr/include/openssl/evp.h")

@@ -14,8 +14,8 @@ from typing import Any, ClassVar
 
 from benchmarks.meters import Metered
 from benchmarks.trees import Mark, Strictness, wait_for
-from l2sync.testing.joined_lab import JoinedLab
-from l2sync.testing.lab import Host, Lab
+from l2sync.cli.demo.joined_lab import JoinedLab
+from l2sync.cli.demo.lab import Host, Lab
 
 SENDER, RECEIVER = "sender", "receiver"
 COPYING = frozenset({"big", "tree", "edits", "delta", "rename", "slow", "loss", "receivers", "fair", "cp", "wide"})

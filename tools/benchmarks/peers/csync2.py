@@ -9,7 +9,7 @@ from pathlib import Path
 
 from benchmarks.peers.base import Watcher, wait_for_port
 from benchmarks.trees import Strictness
-from l2sync.testing.lab import Host
+from l2sync.cli.demo.lab import Host
 
 _PORT = 30865
 _TRIGGER = Path(__file__).with_name("trigger.py")

@@ -15,9 +15,10 @@ from benchmarks.builds import Build
 from benchmarks.meters import Metered
 from benchmarks.peers.base import Unable, Watcher
 from benchmarks.trees import Mark
-from l2sync.agent.control.client import Client, NoAgent, RequestFailed
+from l2sync.cli.demo.lab import Host, Lab
+from l2sync.client.blocking import Client
+from l2sync.client.errors import NoAgent, RequestFailed
 from l2sync.schema.requests import FlushQuery, StatusQuery
-from l2sync.testing.lab import Host, Lab
 
 _CONFIGURATION = """\
 [cluster]

@@ -8,7 +8,7 @@ from pathlib import Path
 from benchmarks.meters import Metered
 from benchmarks.peers.base import COPYING, Peer, wait_for_port
 from benchmarks.trees import Mark
-from l2sync.testing.lab import Host
+from l2sync.cli.demo.lab import Host
 
 OPTIONS = ("-aHAX", "--delete")
 _PORT = 873

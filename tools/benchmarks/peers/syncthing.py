@@ -9,7 +9,7 @@ from xml.sax.saxutils import quoteattr
 
 from benchmarks.peers.base import Unable, Watcher
 from benchmarks.trees import Strictness
-from l2sync.testing.lab import Host
+from l2sync.cli.demo.lab import Host
 
 _KEY = "bench"
 _OPTIONS = {

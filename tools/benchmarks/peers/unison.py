@@ -8,7 +8,7 @@ from pathlib import Path
 
 from benchmarks.peers.base import COPYING, Peer, wait_for_port
 from benchmarks.trees import Mark, Strictness
-from l2sync.testing.lab import Host
+from l2sync.cli.demo.lab import Host
 
 _PORT = 7777
 _PREFERENCES = ("-batch", "-auto", "-times", "-owner", "-group", "-numericids", "-perms", "-1", "-confirmbigdel=false")

@@ -20,7 +20,7 @@ _REQUEST = 1
 
 def _crowd(bench: Bench, kind: type[Peer]) -> Iterator[Result]:
     try:
-        from l2sync.testing.world import World
+        from tests.rig.world import World
     except ImportError as error:
         raise Unable(f"the simulated world is part of the tests, which are not here: {error}") from error
     nodes = bench.sizes.nodes

@@ -15,9 +15,9 @@ from benchmarks.scenarios.base import Scenario, move_into
 from benchmarks.scenarios.copies import space_of_tree
 from benchmarks.stage import Bench, compare_trees
 from benchmarks.trees import make_tree, marks
-from l2sync.testing.joined_agents import PORT
-from l2sync.testing.joined_lab import JoinedLab
-from l2sync.testing.lab import Host
+from l2sync.cli.demo.joined_lab import JoinedLab
+from l2sync.cli.demo.lab import Host
+from tests.rig.joined_agents import PORT
 
 HOSTS = (4, 3, 3)
 DELAY_S = 0.02

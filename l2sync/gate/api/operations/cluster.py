@@ -6,8 +6,8 @@ from typing import Annotated, cast
 
 import msgspec
 
-from l2sync.agent.control.client import RequestFailed
-from l2sync.gate.agent_link import AgentLink
+from l2sync.client.errors import RequestFailed
+from l2sync.client.trio_client import TrioClient
 from l2sync.gate.api.errors import Refused
 from l2sync.gate.api.operation import Nothing, operation
 from l2sync.gate.api.status_source import StatusSource
@@ -36,7 +36,7 @@ class ToUnban(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 class Cluster:
     """The operations. ``agent`` is asked, and ``source`` for the status."""
 
-    def __init__(self, agent: AgentLink, source: StatusSource) -> None:
+    def __init__(self, agent: TrioClient, source: StatusSource) -> None:
         self._agent, self._source = agent, source
 
     @operation("GET", "/status", Role.READ)

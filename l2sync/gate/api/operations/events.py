@@ -6,7 +6,7 @@ from typing import Annotated, get_args
 
 import msgspec
 
-from l2sync.gate.agent_link import AgentLink
+from l2sync.client.trio_client import TrioClient
 from l2sync.gate.api.event_feed import EventFeed, Position
 from l2sync.gate.api.event_stream import EventStream, TellFunction
 from l2sync.gate.api.operation import operation
@@ -49,7 +49,7 @@ class Journal(msgspec.Struct, frozen=True):
 class Events:
     """The operations. ``feed`` must run."""
 
-    def __init__(self, feed: EventFeed, agent: AgentLink) -> None:
+    def __init__(self, feed: EventFeed, agent: TrioClient) -> None:
         self._feed, self._agent = feed, agent
 
     @operation("GET", "/journal", Role.READ, large=True)

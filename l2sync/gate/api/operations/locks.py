@@ -13,8 +13,8 @@ from typing import Annotated
 import msgspec
 import trio
 
-from l2sync.agent.control.client import NoAgent, RequestFailed
-from l2sync.gate.agent_link import AgentConnection, AgentLink
+from l2sync.client.errors import AgentError
+from l2sync.client.trio_client import AgentConnection, TrioClient
 from l2sync.gate.api.errors import Refused, refusal
 from l2sync.gate.api.event_feed import KEEP_ALIVE, KEEP_ALIVE_S
 from l2sync.gate.api.event_stream import EventStream, TellFunction
@@ -83,7 +83,7 @@ class Lease(msgspec.Struct, frozen=True):
 class Locks:
     """The operations. ``agent`` is asked, and ``source`` for the status. Each lock on paths keeps a ``held`` link."""
 
-    def __init__(self, agent: AgentLink, source: StatusSource, held: AgentLink) -> None:
+    def __init__(self, agent: TrioClient, source: StatusSource, held: TrioClient) -> None:
         self._agent, self._source, self._held = agent, source, held
 
     @operation("GET", "/locks", Role.READ)
@@ -108,7 +108,7 @@ class Locks:
                     held = True
                     await tell(encode_event("held", b"{}"))
                     await _hold(connection, tell)
-            except (NoAgent, RequestFailed) as error:
+            except AgentError as error:
                 if not held:
                     event = encode_event("refused", refusal(error).as_json())
             await tell(event)

@@ -6,7 +6,7 @@ from typing import Annotated
 
 import msgspec
 
-from l2sync.gate.agent_link import AgentLink
+from l2sync.client.trio_client import TrioClient
 from l2sync.gate.api.errors import Refused
 from l2sync.gate.api.operation import Nothing, operation
 from l2sync.gate.http.roles import Role
@@ -91,7 +91,7 @@ class ShownSettings(msgspec.Struct, frozen=True):
 class Quorum:
     """The operations. ``agent`` is asked, and ``polls`` to wait for a change."""
 
-    def __init__(self, agent: AgentLink, polls: AgentLink) -> None:
+    def __init__(self, agent: TrioClient, polls: TrioClient) -> None:
         self._agent, self._polls = agent, polls
 
     @operation("GET", "/quorum", Role.READ)

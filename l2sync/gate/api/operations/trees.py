@@ -7,7 +7,7 @@ from typing import Annotated
 import msgspec
 
 from l2sync.base.display_path import display_path
-from l2sync.gate.agent_link import AgentLink
+from l2sync.client.trio_client import TrioClient
 from l2sync.gate.api.errors import Refused
 from l2sync.gate.api.operation import operation
 from l2sync.gate.http.roles import Role
@@ -151,7 +151,7 @@ class ShownRestored(msgspec.Struct, frozen=True):
 class Trees:
     """The operations. ``agent`` is asked, and ``flushes`` for a flush."""
 
-    def __init__(self, agent: AgentLink, flushes: AgentLink) -> None:
+    def __init__(self, agent: TrioClient, flushes: TrioClient) -> None:
         self._agent, self._flushes = agent, flushes
 
     @operation("GET", "/conflicts", Role.READ, large=True)

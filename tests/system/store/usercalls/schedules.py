@@ -20,7 +20,7 @@ from l2sync.store import CannotRestore, Paused, TreeOptions
 from l2sync.store.commit import new_files
 from l2sync.store.fs.stat import signature
 from l2sync.store.staging import staging
-from l2sync.testing.replica import Replica, chunk_table
+from tests.rig.replica import Replica, chunk_table
 
 from .between import CHMOD, HOLD, HUNTS, LINK, MOVE, SWAP, SYMLINK, TOUCH, Act, Habit, Hunt, acting, killed
 from .world import THIRD, USER, Seen, after, before, build, put_away, readable, survey

@@ -17,13 +17,13 @@ from starlette.responses import Response
 from starlette.routing import Route
 from structlog.testing import capture_logs
 
+from l2sync.client.fair_limiter import caller_name
 from l2sync.gate.api.event_stream import EventStream, TellFunction
 from l2sync.gate.http import body_limit
 from l2sync.gate.http.local_users import user_name
 from l2sync.gate.http.roles import Role, needs
 from l2sync.gate.http.server import build_app, open_sockets, serve
 from l2sync.gate.http.settings import HttpSettings
-from l2sync.gate.shared_turns import caller_name
 from tests.unit.agent.fakes import until
 from tests.unit.gate.http.test_server import make_certificates, new_client
 

@@ -10,7 +10,7 @@ from l2sync.gate.api.status_source import StatusSource
 from l2sync.node import api
 from tests.unit.agent.control_bench import grant
 from tests.unit.agent.fakes import until
-from tests.unit.gate.workloads.quorum_settings import QuorumSettings
+from tests.unit.workloads.quorum_settings import QuorumSettings
 
 from .bench import gate
 from .test_events import Listener

@@ -9,9 +9,10 @@ from typing import Any, get_args
 import msgspec
 import pytest
 
+from l2sync.compat.aizumi import broker
 from l2sync.gate.api.operations import cluster, events, locks, quorum, trees
+from l2sync.gate.api.operations import queues as operations
 from l2sync.gate.api.operations.places import Place
-from l2sync.gate.queues import broker, operations
 from l2sync.node import api
 from l2sync.schema.events import EventKind
 from l2sync.schema.gate import GateQuery

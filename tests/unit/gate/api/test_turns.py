@@ -8,11 +8,11 @@ from pathlib import Path
 import pytest
 import trio
 
-from l2sync.agent.control.client import RequestFailed
-from l2sync.gate.agent_link import MAX_CONNECTIONS
+from l2sync.client.errors import RequestFailed
+from l2sync.client.fair_limiter import MAX_WAIT_S, FairLimiter, caller_name
+from l2sync.client.trio_client import MAX_CONNECTIONS
 from l2sync.gate.api.routes import MAX_LOCKS
 from l2sync.gate.http.tokens import new_token, write_tokens
-from l2sync.gate.shared_turns import MAX_WAIT_S, SharedTurns, caller_name
 from l2sync.node import api
 from tests.unit.agent.fakes import until
 
@@ -20,7 +20,7 @@ from .bench import gate
 
 
 async def test_who_reads_large_answers_slowly_keeps_nobody_else_waiting(autojump_clock: object) -> None:
-    turns, served = SharedTurns(2, max_wait_s=600), list[str]()
+    turns, served = FairLimiter(2, max_wait_s=600), list[str]()
 
     async def read(name: str, wait_s: float) -> None:
         caller_name.set(name)
@@ -62,7 +62,7 @@ async def test_who_asks_for_what_takes_long_keeps_nobody_else_waiting(tmp_path: 
 
 
 async def test_a_caller_waits_for_a_turn_for_a_limited_time_and_the_service_for_any(autojump_clock: object) -> None:
-    turns = SharedTurns(1)
+    turns = FairLimiter(1)
 
     async def hold() -> None:
         async with turns.take():

@@ -18,8 +18,8 @@ from starlette.responses import Response
 from starlette.routing import Route
 from structlog.testing import capture_logs
 
+from l2sync.base.addresses import network_of
 from l2sync.gate.http import client_stream
-from l2sync.gate.http.addresses import network_of
 from l2sync.gate.http.client_stream import ClientStream
 from l2sync.gate.http.roles import Role, needs
 from l2sync.gate.http.server import build_app, open_sockets, serve

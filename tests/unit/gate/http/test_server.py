@@ -22,12 +22,12 @@ from starlette.responses import PlainTextResponse, Response
 from starlette.routing import Route
 from structlog.testing import capture_logs
 
+from l2sync.compat.clusterconsensus.codec import write_request
+from l2sync.compat.clusterconsensus.routes import consensus_routes
 from l2sync.consensus.messages import Accept, Accepted, Envelope, Member
 from l2sync.gate.http.roles import Role, needs
 from l2sync.gate.http.server import build_app, open_sockets, serve
 from l2sync.gate.http.settings import HttpSettings
-from l2sync.gate.quorum.consensus_http import write_request
-from l2sync.gate.quorum.consensus_routes import consensus_routes
 
 US = Member("web1", 7)
 BODY = write_request(Envelope(7, US, Accept(2, 3))).body

@@ -8,7 +8,8 @@ import pytest
 
 from l2sync.consensus.foreign import is_url
 from l2sync.gate.http.server import open_sockets
-from l2sync.gate.http.settings import GateSettings, HttpSettings, SettingsError
+from l2sync.gate.http.settings import GateSettings, HttpSettings
+from l2sync.system.settings import SettingsError
 
 
 @pytest.mark.parametrize(

@@ -10,7 +10,7 @@ import pytest
 
 from l2sync.modtree import TreePath
 from l2sync.store.commit import applier
-from l2sync.testing.replica import Replica
+from tests.rig.replica import Replica
 from tests.unit.store.exchanges import USER, Crash, Pair, after_the_look, amid_the_commit, exchange, looks, private
 
 pytestmark = pytest.mark.root

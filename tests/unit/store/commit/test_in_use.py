@@ -16,7 +16,7 @@ from l2sync.base.in_use import IN_USE
 from l2sync.modtree import TreePath
 from l2sync.store import CannotResolve
 from l2sync.store.staging import swap
-from l2sync.testing.replica import Replica, differences
+from tests.rig.replica import Replica, differences
 from tests.unit.store.exchanges import Pair
 
 FILE = TreePath(b"d/file")

@@ -13,7 +13,7 @@ from l2sync.modtree import TreePath
 from l2sync.store.commit import applier, new_files
 from l2sync.store.fs.stat import signature
 from l2sync.store.staging import staging
-from l2sync.testing.replica import Replica, chunk_table, differences
+from tests.rig.replica import Replica, chunk_table, differences
 from tests.unit.store.exchanges import exchange
 
 Pair = tuple[Replica, Replica]

@@ -31,7 +31,7 @@ from l2sync.store.fs.openat import DIRECTORY
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.index.index import Index
 from l2sync.store.scan.missing_set import MissingSet
-from l2sync.testing.replica import Replica
+from tests.rig.replica import Replica
 
 
 def entry(path: bytes, chunks: list[Chunk] | None = None, kind: Kind = Kind.FILE) -> Entry:

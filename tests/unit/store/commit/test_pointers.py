@@ -16,7 +16,7 @@ from l2sync.modtree import MOVED, Entry, TreePath, covers
 from l2sync.modtree.entry import POINTER_STRIDE
 from l2sync.store.commit import hidden_directories, new_files
 from l2sync.store.staging import swap
-from l2sync.testing.replica import Replica, differences
+from tests.rig.replica import Replica, differences
 from tests.unit.store.exchanges import Crash, Pair, exchange
 
 FILES = 20

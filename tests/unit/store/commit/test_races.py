@@ -16,7 +16,7 @@ from l2sync.modtree import Kind, Target, TreePath, is_conflict_copy, original_pa
 from l2sync.store.commit import content_sources
 from l2sync.store.history import quarantine
 from l2sync.store.staging import swap as placing
-from l2sync.testing.replica import Replica, differences
+from tests.rig.replica import Replica, differences
 
 Pair = tuple[Replica, Replica]
 

@@ -17,7 +17,7 @@ from l2sync.modtree import Kind, TreePath
 from l2sync.store import Paused
 from l2sync.store.index.index import Index
 from l2sync.store.staging import swap
-from l2sync.testing.replica import Replica, differences
+from tests.rig.replica import Replica, differences
 
 Pair = tuple[Replica, Replica]
 

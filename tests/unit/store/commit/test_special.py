@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from l2sync.modtree import Kind, TreePath
-from l2sync.testing.replica import Replica, differences
+from tests.rig.replica import Replica, differences
 
 pytestmark = pytest.mark.root
 Pair = tuple[Replica, Replica]

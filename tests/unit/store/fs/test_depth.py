@@ -12,7 +12,7 @@ import pytest
 from l2sync.modtree import MAX_DEPTH, MAX_NAME, TOO_LONG, TreePath
 from l2sync.store.commit import applier
 from l2sync.store.watch.inotify import InotifyWatcher
-from l2sync.testing.replica import Replica
+from tests.rig.replica import Replica
 
 DAY = 24 * 3600 * 10**9
 

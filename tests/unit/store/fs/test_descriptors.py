@@ -13,7 +13,7 @@ from l2sync.store.fs import open_directories
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import Swapped
 from l2sync.store.fs.tree_root import Beneath
-from l2sync.testing.replica import Replica
+from tests.rig.replica import Replica
 from tests.unit.store.exchanges import exchange
 
 Pair = tuple[Replica, Replica]

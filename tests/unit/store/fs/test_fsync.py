@@ -15,7 +15,7 @@ from l2sync.store.commit import applier
 from l2sync.store.fs.fsync import FEW, sync_directories
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.tree_root import Beneath
-from l2sync.testing.replica import Replica
+from tests.rig.replica import Replica
 
 Pair = tuple[Replica, Replica]
 ALL = "the whole file system"

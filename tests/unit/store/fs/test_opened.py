@@ -17,7 +17,7 @@ import pytest
 from l2sync.modtree import Entry, TreePath
 from l2sync.store.fs.chunker import Unsettled
 from l2sync.store.scan import file_hasher, scanner
-from l2sync.testing.replica import Replica, differences
+from tests.rig.replica import Replica, differences
 
 USER = 12345
 SECRETS = ("d/secret", "d/sub/secret", "d/sub/deep/secret")

@@ -14,7 +14,7 @@ from l2sync.modtree import CHUNK_RECORD, PIECE, Chunk, TreePath, chunk_hash, is_
 from l2sync.store.fs.chunker import Cutter, equal_lengths
 from l2sync.store.fs.sparse import write_all
 from l2sync.store.scan import rewrite_limit
-from l2sync.testing.replica import Replica, differences
+from tests.rig.replica import Replica, differences
 
 Pair = tuple[Replica, Replica]
 MB = 1 << 20

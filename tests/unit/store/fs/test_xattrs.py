@@ -11,7 +11,7 @@ import pytest
 
 from l2sync.modtree import Entry, Kind, TreePath
 from l2sync.store.fs.xattrs import ACCESS_ACL, CAPABILITY, Xattrs
-from l2sync.testing.replica import Replica, differences
+from tests.rig.replica import Replica, differences
 
 Pair = tuple[Replica, Replica]
 NET_BIND = bytes.fromhex("0100000200040000000000000000000000000000")

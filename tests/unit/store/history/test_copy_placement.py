@@ -19,7 +19,7 @@ from l2sync.node.tree.conflict_copies import conflicts_in
 from l2sync.schema.named import Named
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.staging.swap import put_back
-from l2sync.testing.replica import Replica, differences
+from tests.rig.replica import Replica, differences
 
 Make = Callable[..., Replica]
 SITE = TreePath(b"sites/site")

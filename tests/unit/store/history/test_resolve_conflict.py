@@ -13,7 +13,7 @@ from l2sync.modtree import Entry, TreePath, name
 from l2sync.store import CannotResolve
 from l2sync.store.history import resolve_conflict
 from l2sync.store.staging.swap import set_aside
-from l2sync.testing.replica import Replica
+from tests.rig.replica import Replica
 
 FILE = TreePath(b"d/notes.txt")
 ONE = TreePath(b"d/notes.conflict-web2-20260101-000000.txt")

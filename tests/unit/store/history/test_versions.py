@@ -16,13 +16,14 @@ import pytest
 
 from l2sync.agent.control.kept_versions import kept_versions
 from l2sync.agent.runtime.tree_executor import TreeExecutor
+from l2sync.base.time_units import DAY
 from l2sync.modtree import TreePath
 from l2sync.store.fs.openat import RENAME_EXCHANGE, rename_beneath
 from l2sync.store.history import versions
 from l2sync.store.history.restore import CannotRestore
-from l2sync.store.history.versions import DAY_NS, Kept
+from l2sync.store.history.versions import Kept
 from l2sync.store.staging import swap
-from l2sync.testing.replica import Replica, differences
+from tests.rig.replica import Replica, differences
 
 Pair = tuple[Replica, Replica]
 Make = Callable[..., Replica]
@@ -31,7 +32,7 @@ Make = Callable[..., Replica]
 @pytest.fixture
 def keeping(replica: Make) -> Pair:
     """A, and B, which keeps what A replaces."""
-    a, b = replica("a"), replica("b", keep_versions_ns=DAY_NS, keep_versions_bytes=1 << 20)
+    a, b = replica("a"), replica("b", keep_versions_ns=DAY, keep_versions_bytes=1 << 20)
     b.scan()
     (a.root / "d").mkdir()
     (a.root / "d" / "f").write_text("first")
@@ -239,7 +240,7 @@ def test_what_has_expired_goes_with_its_directories(keeping: Pair, monkeypatch: 
     a, b = keeping
     change(a, "d/f", "second")
     b.mirror(a)
-    later = time.time_ns() + DAY_NS + 10**9
+    later = time.time_ns() + DAY + 10**9
     monkeypatch.setattr(time, "time_ns", lambda: later)
     b.scan()
     assert kept(b) == [] and os.listdir(b.root / ".l2sync" / "versions") == []

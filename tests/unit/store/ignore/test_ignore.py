@@ -14,7 +14,7 @@ import pytest
 from l2sync.modtree import TreePath
 from l2sync.store.ignore.patterns import LONGEST_LINE, MOST_LINES, parse, read_patterns
 from l2sync.store.ignore.rule_set import Rules
-from l2sync.testing.replica import Replica
+from tests.rig.replica import Replica
 
 Make = Callable[..., Replica]
 IGNORE = ".l2syncignore"

@@ -10,7 +10,7 @@ import pytest
 
 from l2sync.modtree import TreePath
 from l2sync.store import TreeOptions
-from l2sync.testing.replica import Replica
+from tests.rig.replica import Replica
 
 from .test_ignore import a_secret_and_others, put, seen
 

@@ -14,7 +14,7 @@ from l2sync.store.commit import expendable
 from l2sync.store.ignore import matcher, nested_files
 from l2sync.store.ignore.matcher import IgnoreMatcher
 from l2sync.store.ignore.patterns import read_patterns
-from l2sync.testing.replica import Replica
+from tests.rig.replica import Replica
 
 Make = Callable[..., Replica]
 IGNORE = "d/.l2syncignore"

@@ -13,7 +13,7 @@ from l2sync.agent.config.file import TreeSection
 from l2sync.agent.node_runtime import open_tree
 from l2sync.modtree import MAX_DEPTH, Entry, Kind, TreePath, VersionVector, fault, pack_entry
 from l2sync.store import Paused
-from l2sync.testing.replica import Replica
+from tests.rig.replica import Replica
 
 Pair = tuple[Replica, Replica]
 TOO_DEEP = TreePath(b"/".join([b"d"] * (MAX_DEPTH + 1)))

@@ -15,7 +15,7 @@ from l2sync.store import Paused
 from l2sync.store.commit.directories import CommitDirectories
 from l2sync.store.commit.touched_directories import TouchedDirectories
 from l2sync.store.index.index import Index
-from l2sync.testing.replica import Replica, differences
+from tests.rig.replica import Replica, differences
 
 Pair = tuple[Replica, Replica]
 Cut = Callable[[pytest.MonkeyPatch], None]

@@ -12,7 +12,7 @@ import pytest
 
 from l2sync.modtree import TreePath
 from l2sync.store import CannotRestore, CommitResult
-from l2sync.testing.replica import Replica
+from tests.rig.replica import Replica
 
 pytestmark = pytest.mark.root
 Pair = tuple[Replica, Replica]

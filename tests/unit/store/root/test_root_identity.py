@@ -11,7 +11,7 @@ import pytest
 from l2sync.modtree import ModTree, TreePath
 from l2sync.store import Paused
 from l2sync.store.root import root_guard
-from l2sync.testing.replica import Replica
+from tests.rig.replica import Replica
 
 Make = Callable[..., Replica]
 

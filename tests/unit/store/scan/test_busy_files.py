@@ -13,7 +13,7 @@ import pytest
 
 from l2sync.modtree import Entry, TreePath
 from l2sync.store.scan import busy_files, file_hasher, rewrite_limit
-from l2sync.testing.replica import Replica, chunk_table
+from tests.rig.replica import Replica, chunk_table
 
 from .test_growing import meanwhile
 

@@ -11,7 +11,7 @@ import pytest
 from l2sync.modtree import TreePath, covers
 from l2sync.store.scan.file_reader import FileReader
 from l2sync.store.scan.scanner import Scanner
-from l2sync.testing.replica import Replica
+from tests.rig.replica import Replica
 from tests.unit.store.exchanges import USER, exchange, private
 
 pytestmark = pytest.mark.root

@@ -9,7 +9,7 @@ import pytest
 
 from l2sync.modtree import Kind, TreePath
 from l2sync.store.scan.explain import Seen
-from l2sync.testing.replica import Replica
+from tests.rig.replica import Replica
 
 Pair = tuple[Replica, Replica]
 

@@ -12,7 +12,7 @@ import pytest
 
 from l2sync.modtree import TreePath
 from l2sync.store.scan import rewrite_limit
-from l2sync.testing.replica import Replica, chunk_table
+from tests.rig.replica import Replica, chunk_table
 
 LOG = TreePath(b"log")
 LINE = b"a line\n"

@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 from l2sync.modtree import ModTree, TreePath
 from l2sync.node.batches.merge_plan import is_news, make_plan
 from l2sync.store.scan.hard_links import Name, labels
-from l2sync.testing.replica import Replica, differences
+from tests.rig.replica import Replica, differences
 
 Pair = tuple[Replica, Replica]
 

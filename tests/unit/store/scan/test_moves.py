@@ -11,7 +11,7 @@ import pytest
 
 from l2sync.store import open_watcher
 from l2sync.store.fs.openat import RENAME_EXCHANGE, rename_beneath
-from l2sync.testing.replica import Replica, differences
+from tests.rig.replica import Replica, differences
 
 pytestmark = pytest.mark.root
 Pair = tuple[Replica, Replica]

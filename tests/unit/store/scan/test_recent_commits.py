@@ -15,7 +15,7 @@ from l2sync.store.fs.stat import signature
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.index.index import Index
 from l2sync.store.scan.recent_commits import RecentCommits
-from l2sync.testing.replica import Replica
+from tests.rig.replica import Replica
 
 Pair = tuple[Replica, Replica]
 PLACED = [b"", b"new", b"new/deep", b"new/deep/f", b"new/e", b"new/g", b"new/link", b"old", b"old/h"]

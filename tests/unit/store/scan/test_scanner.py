@@ -19,7 +19,7 @@ from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.fs.xattrs import Xattrs
 from l2sync.store.index.index import Index, Row
 from l2sync.store.scan import file_hasher, incremental_scan
-from l2sync.testing.replica import Replica
+from tests.rig.replica import Replica
 
 
 def path(text: str) -> TreePath:

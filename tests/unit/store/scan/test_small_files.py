@@ -9,7 +9,7 @@ import pytest
 
 from l2sync.modtree import SHORTEST_CHUNK, Entry, Kind, chunk_hash
 from l2sync.store.scan import small_files
-from l2sync.testing.replica import Replica
+from tests.rig.replica import Replica
 
 
 @pytest.fixture

@@ -10,7 +10,7 @@ import pytest
 
 from l2sync.modtree import TreePath
 from l2sync.store.staging import deferred_free
-from l2sync.testing.replica import Replica, differences
+from tests.rig.replica import Replica, differences
 
 Make = Callable[..., Replica]
 Pair = tuple[Replica, Replica]

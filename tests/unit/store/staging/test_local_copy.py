@@ -16,7 +16,7 @@ from hypothesis import strategies as st
 from l2sync.store.fs.reflink import CloneRange
 from l2sync.store.staging import local_copy
 from l2sync.store.staging.local_copy import windows
-from l2sync.testing.replica import Replica, differences
+from tests.rig.replica import Replica, differences
 
 Pair = tuple[Replica, Replica]
 CHUNK = 128 << 10

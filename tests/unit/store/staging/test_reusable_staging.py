@@ -10,7 +10,7 @@ import pytest
 
 from l2sync.modtree import Entry
 from l2sync.store import Paused
-from l2sync.testing.replica import Replica, chunk_table, differences
+from tests.rig.replica import Replica, chunk_table, differences
 
 Pair = tuple[Replica, Replica]
 SIZE = 1_000_000

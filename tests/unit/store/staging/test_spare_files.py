@@ -11,7 +11,7 @@ import pytest
 
 from l2sync.modtree import TreePath
 from l2sync.store.staging import deferred_free, prepare, spare_files
-from l2sync.testing.replica import Replica, chunk_table
+from tests.rig.replica import Replica, chunk_table
 
 CHUNK = 128 << 10
 SIZE = 6 * CHUNK

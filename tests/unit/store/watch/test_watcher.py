@@ -16,7 +16,7 @@ from inotify_simple import INotify
 from l2sync.store import Touched, Watcher
 from l2sync.store.watch.fanotify_watcher import FileSystemWatcher
 from l2sync.store.watch.inotify import InotifyWatcher
-from l2sync.testing.replica import Replica
+from tests.rig.replica import Replica
 
 Way = Callable[..., Watcher]
 

@@ -1,0 +1,52 @@
+"""Makes the coordinator that the settings name."""
+
+from __future__ import annotations
+
+import sys
+from importlib.util import find_spec
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from l2sync.bridge.settings import OverlaySettings
+from l2sync.client.trio_client import TrioClient
+from l2sync.system.settings import SettingsError
+
+from .base import Coordinator
+from .quorum import QuorumRegistry
+from .quorum_access import COORDINATE, ForOthers, Overlords, QuorumAccess
+from .registration import RegistryCoordinator
+
+if TYPE_CHECKING:
+    from .zookeeper_client import Login
+
+__all__ = ["COORDINATE", "ForOthers", "make_coordinator"]
+
+
+def make_coordinator(settings: OverlaySettings, control_socket: Path, overlords: Overlords | None) -> Coordinator:
+    """The coordinator of this host. Raises SettingsError if the settings can't work.
+
+    ``overlords``: the links to other hosts, by which it may reach the quorum. Those hosts need ``ForOthers(…).answer``
+    as their answerer of requests of the kind `COORDINATE`.
+    """
+    if settings.coordinator == "zookeeper":
+        # An agent does without these libraries, and so do most gates.
+        from .zookeeper import ZookeeperRegistry
+
+        clients = settings.foreign_clients
+        root, session_s = settings.zookeeper_root, settings.session_s
+        return RegistryCoordinator(ZookeeperRegistry(settings.zookeeper, root, session_s, _login(settings), clients))
+    # A link of its own, because locks must be renewed in time, whatever clients do.
+    access = QuorumAccess(TrioClient(control_socket), overlords)
+    return RegistryCoordinator(QuorumRegistry(access, settings.session_s))
+
+
+def _login(settings: OverlaySettings) -> Login | None:
+    """How to log in to ZooKeeper; None: without a user."""
+    from .zookeeper_client import Login
+
+    if not settings.zookeeper_user:
+        return None
+    if settings.zookeeper_sasl and find_spec("puresasl") is None:
+        install = f"{sys.executable} -m pip install --require-hashes --no-build-isolation -r requirements-sasl.lock"
+        raise SettingsError(f"zookeeper_sasl needs the Python package pure-sasl; in l2sync's source, run: {install}")
+    return Login(settings.zookeeper_user, settings.password(), settings.zookeeper_sasl)

@@ -1,0 +1,1 @@
+"""The protocols of four other programs, one subpackage each. Only wiring and the command import them."""

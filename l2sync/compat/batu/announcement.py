@@ -1,0 +1,30 @@
+"""Tells the other hosts the address of this host's gate. Agents know each other by their names only."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+import trio
+
+from l2sync.client.errors import AgentError
+from l2sync.client.trio_client import TrioClient
+from l2sync.schema.requests import StatusQuery
+from l2sync.schema.status import Status
+from l2sync.system.own_address import own_address
+
+from .hosts import HostStore
+
+_AGAIN_S = 30
+_HOLDS_S = 600
+"""The address is read again after this time, because it may have changed."""
+
+
+async def tell_address(agent: TrioClient, listen: Iterable[str]) -> None:
+    """Keep the setting with this node's address right. ``listen``: the IP addresses at which the gate listens."""
+    hosts = HostStore(agent)
+    while True:
+        try:
+            await hosts.set_address((await agent.ask(StatusQuery(), Status)).node.name, own_address(listen))
+            await trio.sleep(_HOLDS_S)
+        except AgentError:  # there may be no quorum yet
+            await trio.sleep(_AGAIN_S)

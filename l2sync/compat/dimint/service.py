@@ -1,0 +1,93 @@
+"""Runs the overlord, and opens its sockets as the settings say."""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Callable, Sequence
+from pathlib import Path
+
+import structlog
+import trio
+
+from l2sync.base.addresses import is_loopback
+from l2sync.bridge.coordinator.base import View
+from l2sync.bridge.links.base import Caller
+from l2sync.bridge.settings import OverlaySettings
+from l2sync.client.trio_client import TrioClient
+from l2sync.system.listeners import Listeners
+from l2sync.system.own_address import own_address
+from l2sync.system.settings import SettingsError
+
+from .overlord import Overlord
+from .roles import address
+
+_LOOKS = 5
+"""How often each node is looked for within a session's time."""
+_AGAIN_S = 5
+_FOR_CLIENTS = 8
+"""The most connections to the agent for requests of clients."""
+
+
+class OverlordService:
+    """``view``: what the coordinator knows now."""
+
+    def __init__(self, settings: OverlaySettings, control_socket: Path, view: Callable[[], View]) -> None:
+        self._settings, self._view = settings, view
+        self._agent, self._own_agent = TrioClient(control_socket, _FOR_CLIENTS), TrioClient(control_socket)
+        self._overlord = self._make()
+        self._scope = trio.CancelScope()
+        self._for_clients, self._for_nodes = Listeners(()), Listeners(())
+        self._log = structlog.get_logger()
+
+    def _make(self) -> Overlord:
+        look_s = self._settings.session_s / _LOOKS
+        return Overlord(self._agent, self._view, self._settings.zookeeper, look_s=look_s, own_agent=self._own_agent)
+
+    def change(self, settings: OverlaySettings) -> None:
+        """Take other settings. Connections of foreign programs end, and are made again by them."""
+        self._settings = settings
+        self._overlord = self._make()
+        self._scope.cancel()
+
+    async def answer(self, message: bytes, caller: Caller) -> bytes:
+        """Answer a JSON message of a program that has a key of the cluster."""
+        return await self._overlord.answer(message, caller)
+
+    async def run(self) -> None:
+        """Answer foreign programs until cancelled. No error ends it."""
+        while True:
+            with trio.CancelScope() as self._scope:
+                try:
+                    async with trio.open_nursery() as nursery:
+                        nursery.start_soon(self._serve_clients, self._settings.foreign_clients)
+                        nursery.start_soon(self._serve_nodes, self._settings.foreign_nodes)
+                        await trio.sleep_forever()
+                except* Exception as errors:
+                    self._log.error("overlord_failed", reason=repr(errors), again_s=_AGAIN_S, exc_info=errors)
+                await trio.sleep(_AGAIN_S)
+
+    async def _serve_clients(self, addresses: Sequence[str]) -> None:
+        sockets = await self._open(self._for_clients, addresses, "clients")
+        places = [one.getsockname()[:2] for one in sockets]
+        here = [address(host, port) for host, port in places if is_loopback(host)]
+        reached = [address(own, port) for host, port in places if (own := own_address([host]))]
+        await self._overlord.serve_clients(sockets, reached, here)
+
+    async def _serve_nodes(self, addresses: Sequence[str]) -> None:
+        await self._overlord.serve_nodes(await self._open(self._for_nodes, addresses, "nodes"))
+
+    async def _open(self, listeners: Listeners, addresses: Sequence[str], whom: str) -> list[socket.socket]:
+        """Open the sockets. If that fails, the gate goes on, and it is tried again."""
+        if not addresses:
+            listeners.close()
+            return []
+        told = ""
+        while True:
+            try:
+                return listeners.open(tuple(addresses))
+            except SettingsError as error:
+                if str(error) != told:
+                    told = str(error)
+                    remedy = f"set foreign_{whom} under [overlay] to another address, or to []"
+                    self._log.warning("no_foreign", whom=whom, reason=told, remedy=remedy)
+                await trio.sleep(_AGAIN_S)

@@ -1,0 +1,114 @@
+"""The operations of the API on workloads."""
+
+from __future__ import annotations
+
+import time
+from typing import Annotated
+
+import msgspec
+
+from l2sync.client.trio_client import TrioClient
+from l2sync.gate.api.errors import Refused
+from l2sync.gate.api.operation import Nothing, operation
+from l2sync.gate.http.roles import Role
+from l2sync.schema.workloads import Engine, Name, Unit, Workload, WorkloadInfo
+from l2sync.workloads.store import WorkloadStore
+from l2sync.workloads.supervisor import Supervisor
+from l2sync.workloads.view import list_workloads
+
+_Host = Annotated[str, msgspec.Meta(max_length=255)]
+
+
+class ToDeclare(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """A new workload. The fields are those of a declaration."""
+
+    name: Name
+    command: Annotated[tuple[str, ...], msgspec.Meta(max_length=1024)] = ()
+    engine: Engine = "process"
+    unit: Unit = ""
+    tree: _Host = ""
+    host: _Host = ""
+    cpu: Annotated[float, msgspec.Meta(ge=0, le=1024)] = 0
+    memory: Annotated[int, msgspec.Meta(ge=0, le=2**50)] = 0
+    stopped: bool = False
+
+
+class Named(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """A workload, by its name."""
+
+    name: str
+
+
+class ToStart(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """``force``: the host may start it from its tree as it is. What the workload wrote last may be missing there."""
+
+    name: str
+    host: _Host = ""
+    force: bool = False
+
+
+class ToMove(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """A workload, and the host that is to run it."""
+
+    name: str
+    host: Annotated[str, msgspec.Meta(min_length=1, max_length=255)]
+
+
+class WorkloadLog(msgspec.Struct, frozen=True):
+    """What a workload has written last on this host. ``continued_on``: the other host on which it has run since."""
+
+    text: str
+    continued_on: str = ""
+
+
+class Workloads:
+    """The operations. ``supervisor`` runs what this host runs."""
+
+    def __init__(self, agent: TrioClient, supervisor: Supervisor) -> None:
+        self._agent, self._store, self._supervisor = agent, WorkloadStore(agent), supervisor
+
+    @operation("GET", "/workloads", Role.READ)
+    async def workloads(self, given: Nothing) -> list[WorkloadInfo]:
+        """List all workloads: where each runs, and if it doesn't, why."""
+        return await list_workloads(self._agent, time.time())
+
+    @operation("POST", "/workloads", Role.ADMIN)
+    async def declare(self, given: ToDeclare) -> Workload:
+        """Declare a workload. One host starts it, unless it is to be stopped."""
+        fields = {one: getattr(given, one) for one in ToDeclare.__struct_fields__ if one != "stopped"}
+        return await self._store.add(Workload(**fields, wanted="stopped" if given.stopped else "running"))
+
+    @operation("DELETE", "/workloads/{name}", Role.ADMIN)
+    async def remove(self, given: Named) -> None:
+        """Remove a workload. The host that runs it ends it."""
+        await self._store.remove(given.name)
+
+    @operation("POST", "/workloads/{name}/start", Role.OPERATE)
+    async def start(self, given: ToStart) -> Workload:
+        """Have a workload run."""
+        return await self._store.start(given.name, given.host, given.force)
+
+    @operation("POST", "/workloads/{name}/stop", Role.OPERATE)
+    async def stop(self, given: Named) -> Workload:
+        """Have a workload end, and stay so."""
+        return await self._store.stop(given.name)
+
+    @operation("POST", "/workloads/{name}/restart", Role.OPERATE)
+    async def restart(self, given: Named) -> Workload:
+        """Have a workload end, and start anew."""
+        return await self._store.restart(given.name)
+
+    @operation("POST", "/workloads/{name}/move", Role.OPERATE)
+    async def move(self, given: ToMove) -> Workload:
+        """Have a workload end, and start on another host."""
+        return await self._store.move(given.name, given.host)
+
+    @operation("GET", "/workloads/{name}/logs", Role.OPERATE)
+    async def logs(self, given: Named) -> WorkloadLog:
+        """Show what a workload has written last on this host, up to 256 KiB."""
+        if (text := self._supervisor.output(given.name)) is not None:
+            return WorkloadLog(text, self._supervisor.other_host(given.name))
+        await self._store.get(given.name)
+        host = (await self._store.last_run(given.name)).host
+        where = f"it has run last on {host}, so ask there" if host else "it has not run yet"
+        raise Refused(404, "not_here", f"{given.name} has written nothing on this host: {where}")

@@ -1,1 +1,0 @@
-"""This host's member of groups whose master may be another program. It runs in the gate, and keeps nothing."""

@@ -1,1 +1,0 @@
-"""Carries frames between this host's agent and the gates of other segments."""

@@ -1,0 +1,1 @@
+"""Process supervision: the boot clock, the deadline guard, and the descendants of a process."""

@@ -1,0 +1,1 @@
+"""What several services need of the operating system: text files, listening sockets, this host's address."""

@@ -1,0 +1,165 @@
+"""What runs workloads: the interface of all engines, and the one that runs a command as a child of the gate."""
+
+from __future__ import annotations
+
+import contextlib
+import math
+import os
+import signal
+import subprocess
+import sys
+import uuid
+from collections import deque
+from typing import Protocol
+
+import trio
+
+from l2sync.process import guard as runner
+from l2sync.process.guard import END_TIMES, boot_time, with_environment
+from l2sync.schema.workloads import Workload
+
+from .usage import Meter, Usage
+
+_MOST_OUTPUT = 256 << 10
+_READ = 16 << 10
+_KILL_AGAIN_S = 0.05
+_LOOK_S = 0.2
+_LATE = 250_000_000
+"""A runner that has not killed its command so long after the time for it (ns) does not work: it is killed."""
+
+
+class Output:
+    """The last 256 KiB that a workload has written on this host."""
+
+    def __init__(self) -> None:
+        self._parts: deque[bytes] = deque()
+        self._size = 0
+
+    def add(self, part: bytes) -> None:
+        """Add what was written, and forget the oldest parts."""
+        self._parts.append(part)
+        self._size += len(part)
+        while self._size - len(self._parts[0]) >= _MOST_OUTPUT:
+            self._size -= len(self._parts.popleft())
+
+    def __bool__(self) -> bool:
+        return self._size > 0
+
+    def text(self) -> str:
+        """All of it."""
+        return b"".join(self._parts)[-_MOST_OUTPUT:].decode(errors="backslashreplace")
+
+
+class Running(Protocol):
+    """A workload that runs. It ends by itself at the times that it was told last, whatever happens to the gate."""
+
+    def end_at(self, terminate_at: int, kill_at: int) -> None:
+        """Set when it has to end (`boot_time`)."""
+
+    async def wait(self) -> str:
+        """Wait until nothing of it is left; returns how it has ended, for people."""
+
+    async def measure(self) -> Usage | None:
+        """What it has used since the last measurement; None: unknown."""
+
+
+class NotStarted:
+    """A workload that could not be started."""
+
+    def __init__(self, reason: str) -> None:
+        self._reason = reason
+
+    def end_at(self, terminate_at: int, kill_at: int) -> None:
+        """Nothing runs."""
+
+    async def wait(self) -> str:
+        return self._reason
+
+    async def measure(self) -> Usage | None:
+        return None
+
+
+class WorkloadEngine(Protocol):
+    """One way to run workloads."""
+
+    async def start(self, workload: Workload, token: int, directory: str, output: Output) -> Running:
+        """Start a workload in this directory. If it can't run, it ends at once, and its output says why."""
+
+
+class ProcessEngine:
+    """Runs commands with the gate's own rights, each under a `runner`."""
+
+    async def start(self, workload: Workload, token: int, directory: str, output: Output) -> Running:
+        """Start the command in this directory. If it can't run, it ends at once, and its output says why."""
+        limits = [str(workload.memory), str(math.ceil(workload.cpu))]
+        command = [sys.executable, "-I", runner.__file__, *limits, directory, *workload.command]
+        run_id = uuid.uuid4().hex  # unlike the token, no process of another cluster on this host has it
+        environment = os.environ | {"L2SYNC_TOKEN": str(token), "L2SYNC_WORKLOAD": workload.name, "L2SYNC_RUN": run_id}
+        theirs, ours = os.pipe2(os.O_CLOEXEC)
+        try:
+            process = await trio.lowlevel.open_process(
+                command,
+                stdin=theirs,
+                stdout=subprocess.PIPE,
+                stderr=subprocess.STDOUT,
+                env=environment,
+                start_new_session=True,
+            )
+        except OSError as error:
+            os.close(ours)
+            return NotStarted(f"its command can't be started: {error.strerror}")
+        except BaseException:
+            os.close(ours)
+            raise
+        finally:
+            os.close(theirs)
+        os.set_blocking(ours, False)  # a runner that was stopped by a signal does not read
+        return _RunningProcess(process, ours, output, f"L2SYNC_RUN={run_id}".encode())
+
+
+class _RunningProcess:
+    """``mark``: an entry of its environment, by which its processes are found if its runner is killed."""
+
+    def __init__(self, process: trio.Process, times: int, output: Output, mark: bytes) -> None:
+        self._process, self._times, self._output, self._mark = process, times, output, mark
+        self._meter = Meter()
+        self._kill_at: int | None = None
+
+    def end_at(self, terminate_at: int, kill_at: int) -> None:
+        self._kill_at = kill_at
+        with contextlib.suppress(OSError):  # it has ended
+            os.write(self._times, END_TIMES.pack(terminate_at, kill_at))
+
+    async def wait(self) -> str:
+        try:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(self._read)
+                status = await self._wait_for_runner()
+                while status < 0 and (left := with_environment(self._mark)):
+                    for pid in left:  # the runner was killed, so nobody else ends them
+                        with contextlib.suppress(ProcessLookupError):
+                            os.kill(pid, signal.SIGKILL)
+                    await trio.sleep(_KILL_AGAIN_S)
+        finally:
+            os.close(self._times)  # so that the runner ends it, if we don't wait any longer
+        if status < 0:
+            return f"its runner was ended by signal {-status}"
+        if status > 128:
+            return f"it was ended by signal {status - 128}"
+        return f"it has ended with status {status}"
+
+    async def _wait_for_runner(self) -> int:
+        while True:
+            with trio.move_on_after(_LOOK_S):
+                return await self._process.wait()
+            if self._kill_at is not None and boot_time() > self._kill_at + _LATE:
+                self._process.kill()
+
+    async def _read(self) -> None:
+        assert self._process.stdout is not None
+        async with self._process.stdout as stream:
+            while part := await stream.receive_some(_READ):
+                self._output.add(bytes(part))
+
+    async def measure(self) -> Usage | None:
+        return self._meter.measure(runner.descendants(self._process.pid))

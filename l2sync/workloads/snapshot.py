@@ -1,0 +1,106 @@
+"""What a host knows of all workloads at one time, as its agent tells it."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable
+from dataclasses import dataclass, field, replace
+
+from l2sync.client.errors import RequestFailed
+from l2sync.client.trio_client import TrioClient
+from l2sync.process.guard import boot_time
+from l2sync.schema.quorum import LeaseInfo, QuorumInfo, QuorumStatusQuery, SettingInfo, SettingsInfo, SettingsQuery
+from l2sync.schema.requests import StatusQuery
+from l2sync.schema.status import Status, TreeInfo
+from l2sync.schema.workloads import DECLARED, LAST_RUN, LOCK, Engine, Run, Workload
+
+from .placement import IN_SYNC, Situation, heir
+from .store import declared, last_run
+
+_BOTH = "l2sync/"
+"""Begins the names of all settings that matter here."""
+_LOCKED = f"name {LOCK}"
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterSnapshot:
+    """One look. Settings were read before locks, and locks before trees, unless other hosts run everything."""
+
+    seen_at: int = 0
+    """A time before locks and trees were asked for (`boot_time`)."""
+    revision: int | None = None
+    """Of the settings; None: they were never read."""
+    declared: dict[str, Workload] = field(default_factory=dict)
+    runs: dict[str, tuple[Run, int]] = field(default_factory=dict)
+    """The last run of each workload, and the version of its setting."""
+    holders: dict[str, str] = field(default_factory=dict)
+    """Who has the lock of each workload."""
+    status: Status = field(default_factory=Status)
+
+    def situation(self, name: str, engines: frozenset[Engine]) -> Situation:
+        """What concerns one workload."""
+        told, host = self.declared.get(name), self.status.node.name
+        run, version = self.runs.get(name, (Run(), 0))
+        online = [peer for peer in self.status.peers if peer.state == "online"]
+        return Situation(
+            host=host,
+            declared=told,
+            run=run,
+            version=version,
+            holder=self.holders.get(name, ""),
+            engines=engines,
+            online=frozenset({host, *(peer.name for peer in online)}),
+            tree_state=self.tree_state(told.tree) if told else None,
+            equal=frozenset(peer.name for peer in online if told and told.tree in peer.trees_in_sync),
+            load=Counter(run.host for run, _ in self.runs.values() if not run.ended_at),
+            seen_at=self.seen_at,
+        )
+
+    def tree(self, name: str) -> TreeInfo | None:
+        """A tree of this host."""
+        return next((tree for tree in self.status.trees if tree.name == name), None)
+
+    def tree_state(self, name: str) -> str | None:
+        """The state of a tree; None: this host has no such tree."""
+        tree = self.tree(name)
+        if tree is not None and self.status.node.id is None:
+            return "this host has not joined the others yet"
+        if tree is not None and tree.state == "partial":
+            return IN_SYNC  # a host that is excluded from the tree counts as one that is offline
+        return None if tree is None else tree.state
+
+
+async def look(agent: TrioClient, before: ClusterSnapshot, wait_s: float) -> ClusterSnapshot:
+    """Look again: when a setting has changed, or after this time. Raises RequestFailed, NoAgent."""
+    settings = await agent.ask(SettingsQuery(_BOTH, before.revision, wait_s), SettingsInfo)
+    told = {one.name: one for one in filter(None, map(declared, _with(settings, DECLARED)))}
+    runs = {
+        (name := one.name.removeprefix(LAST_RUN)): (last_run(one, told.get(name)), one.version)
+        for one in _with(settings, LAST_RUN)
+    }
+    seen_at = boot_time()
+    if not told:
+        return ClusterSnapshot(seen_at, settings.revision, told, runs)
+    quorum = await agent.ask(QuorumStatusQuery(), QuorumInfo)
+    if quorum.locks is None:
+        raise RequestFailed("no_majority", quorum.problem)
+    holders, host = _holders(quorum.locks), before.status.node.name
+    called = any(heir(one, runs.get(name, (Run(), 0))[0]) == host for name, one in told.items())
+    if host and not called and host not in holders.values() and told.keys() <= holders.keys():
+        # Other hosts run everything, so this one only has to notice when they no longer do.
+        return replace(before, revision=settings.revision, declared=told, runs=runs, holders=holders)
+    status = await agent.ask(StatusQuery(), Status)
+    return ClusterSnapshot(seen_at, settings.revision, told, runs, holders, status)
+
+
+def _with(settings: SettingsInfo, prefix: str) -> list[SettingInfo]:
+    return [one for one in settings.settings if one.name.startswith(prefix)]
+
+
+def _holders(locks: Iterable[LeaseInfo]) -> dict[str, str]:
+    return {
+        resource.removeprefix(_LOCKED): lock.holder.partition(" (")[0]
+        for lock in locks
+        for resource in lock.resources
+        if lock.held and resource.startswith(_LOCKED)
+    }

@@ -1,0 +1,202 @@
+"""The declarations of workloads, which are settings of the quorum."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Callable
+
+import msgspec
+from msgspec.structs import replace
+
+from l2sync.client.errors import RequestFailed
+from l2sync.client.trio_client import TrioClient
+from l2sync.schema.quorum import (
+    GetSettingQuery,
+    QuorumInfo,
+    QuorumStatusQuery,
+    SetSettingQuery,
+    SettingInfo,
+    SettingsInfo,
+    SettingsQuery,
+)
+from l2sync.schema.requests import StatusQuery
+from l2sync.schema.status import Status
+from l2sync.schema.workloads import (
+    DECLARED,
+    LAST_RUN,
+    LOCK,
+    Run,
+    Workload,
+    decode_run,
+    decode_workload,
+    objection,
+    unit_of,
+)
+
+from .placement import outdated
+
+_ATTEMPTS = 20
+
+
+class WorkloadStore:
+    """Reads and changes declarations, through this host's agent.
+
+    Every method raises NoAgent if no agent answers, and RequestFailed. Its code is ``exists``, ``not_found``,
+    ``bad_request`` (the text says what is wrong), ``no_majority``, or one of the agent's.
+    """
+
+    def __init__(self, agent: TrioClient) -> None:
+        self._agent = agent
+
+    async def all(self) -> dict[str, Workload]:
+        """All declarations by name, in the order in which they were added."""
+        found = await self._agent.ask(SettingsQuery(DECLARED), SettingsInfo)
+        told = filter(None, map(declared, found.settings))
+        return {one.name: one for one in sorted(told, key=lambda one: one.number)}
+
+    async def get(self, name: str) -> Workload:
+        """One declaration. Code ``not_found``: there is none of this name."""
+        return (await self._read(name))[0]
+
+    async def last_run(self, name: str) -> Run:
+        """The last run of a workload. Its host is empty if it has never run."""
+        setting = await self._agent.ask(GetSettingQuery(LAST_RUN + name), SettingInfo)
+        return last_run(setting) if setting.version else Run()
+
+    async def add(self, workload: Workload) -> Workload:
+        """Declare a workload; returns it with its number. Code ``exists``: its name is taken."""
+        now = time.time()
+        new = _checked(replace(workload, number=0, created_at=now, updated_at=now))
+        await self._refuse_shared(new)
+        try:
+            return await self._write(new, 0)
+        except RequestFailed as error:
+            if error.code != "changed":
+                raise
+            raise RequestFailed("exists", f"there is a workload {new.name} already") from None
+
+    async def change(self, name: str, change: Callable[[Workload], Workload]) -> Workload:
+        """Replace a declaration by what ``change`` makes of it. It is called again if somebody else was faster.
+
+        Name, number and the time of creation stay as they are.
+        """
+        for _ in range(_ATTEMPTS):
+            before, version = await self._read(name)
+            kept = {"name": name, "number": before.number, "created_at": before.created_at}
+            new = _checked(replace(change(before), **kept, updated_at=time.time()))
+            if _runs(new) != _runs(before):
+                await self._refuse_shared(new)
+            try:
+                return await self._write(new, version)
+            except RequestFailed as error:
+                if error.code != "changed":
+                    raise
+        raise RequestFailed("failed", f"{name} is changed by others all the time; try again")
+
+    async def start(self, name: str, host: str = "", force: bool = False) -> Workload:
+        """Have it run, on this host if one is named and it isn't running.
+
+        ``force``: that host may start it from its tree as it is. What the workload wrote last may be missing there.
+        """
+
+        def change(one: Workload) -> Workload:
+            anew = force or (one.wanted == "stopped" and host != "")  # others let the host of a new generation go first
+            generation = one.generation + anew
+            return replace(one, wanted="running", host=host or one.host, forced=force, generation=generation)
+
+        return await self.change(name, change)
+
+    async def stop(self, name: str) -> Workload:
+        """Have it end, and stay so."""
+        return await self.change(name, lambda one: replace(one, wanted="stopped"))
+
+    async def restart(self, name: str) -> Workload:
+        """Have it end, and start anew on the same host, if that can."""
+        run = await self.last_run(name)
+
+        def change(one: Workload) -> Workload:
+            host = one.host and (run.host or one.host)  # the host that was named may have failed since
+            return replace(one, wanted="running", host=host, generation=one.generation + 1)
+
+        return await self.change(name, change)
+
+    async def move(self, name: str, host: str) -> Workload:
+        """Have it end, and start on this host. Refused if that is away, or may lack what the workload has written."""
+        told, run = await self.get(name), await self.last_run(name)
+        status = await self._agent.ask(StatusQuery(), Status)
+        if host not in {status.node.name, *(peer.name for peer in status.peers if peer.state == "online")}:
+            raise RequestFailed("failed", f"no node {host} is online: see l2sync status")
+        if reason := outdated(run, told, host):
+            raise RequestFailed("failed", reason)
+
+        def change(one: Workload) -> Workload:
+            return replace(one, wanted="running", host=host, forced=False, generation=one.generation + 1)
+
+        return await self.change(name, change)
+
+    async def remove(self, name: str) -> None:
+        """Remove a declaration. The host that runs the workload stops it."""
+        _, version = await self._read(name)
+        await self._agent.ask(SetSettingQuery(DECLARED + name, None, version), SettingInfo)
+        with contextlib.suppress(RequestFailed):
+            run = await self._agent.ask(GetSettingQuery(LAST_RUN + name), SettingInfo)
+            # While it runs, or ends, its host has the lock, and deletes this afterwards.
+            if run.version and not await self._is_locked(name):
+                await self._agent.ask(SetSettingQuery(LAST_RUN + name, None, run.version), SettingInfo)
+
+    async def _refuse_shared(self, workload: Workload) -> None:
+        """Refuse a second workload with the same machine or unit: two hosts would run it at once."""
+        for other in (await self.all()).values() if workload.engine != "process" else ():
+            if other.name != workload.name and _runs(other) == _runs(workload):
+                raise RequestFailed("failed", f"{unit_of(workload)} is what the workload {other.name} runs already")
+
+    async def _is_locked(self, name: str) -> bool:
+        locks = (await self._agent.ask(QuorumStatusQuery(), QuorumInfo)).locks
+        return locks is None or any(f"name {LOCK}{name}" in one.resources for one in locks)
+
+    async def _read(self, name: str) -> tuple[Workload, int]:
+        setting = await self._agent.ask(GetSettingQuery(DECLARED + name), SettingInfo)
+        found = declared(setting)
+        if found is None:
+            raise RequestFailed("not_found", f"there is no workload {name}: see l2sync workload list")
+        return found, setting.version
+
+    async def _write(self, workload: Workload, version: int) -> Workload:
+        query = SetSettingQuery(DECLARED + workload.name, msgspec.json.encode(workload), version)
+        done = await self._agent.ask(query, SettingInfo)
+        return replace(workload, number=workload.number or done.version)
+
+
+def declared(setting: SettingInfo) -> Workload | None:
+    """The declaration in a setting; None if there is none that this version understands.
+
+    Versions are never used twice. So the first version of a setting is the workload's number, and each change keeps it.
+    """
+    try:
+        told = decode_workload(setting.value)
+    except msgspec.DecodeError:
+        return None
+    return replace(told, number=told.number or setting.version)
+
+
+def _runs(workload: Workload) -> tuple[str, str]:
+    return workload.engine, unit_of(workload) if workload.engine != "process" else ""
+
+
+def last_run(setting: SettingInfo, workload: Workload | None = None) -> Run:
+    """The last run in a setting. If this version does not understand it, no host is known to have what was written."""
+    try:
+        return decode_run(setting.value)
+    except msgspec.DecodeError:
+        return Run(host="?", tree=workload.tree if workload else "", replicas=("?",))
+
+
+def _checked(workload: Workload) -> Workload:
+    """The workload, if it can be one. Raises RequestFailed."""
+    if reason := objection(workload):
+        raise RequestFailed("bad_request", reason)
+    try:
+        return decode_workload(msgspec.json.encode(workload))
+    except msgspec.DecodeError as error:
+        raise RequestFailed("bad_request", str(error)) from None

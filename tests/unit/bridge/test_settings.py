@@ -1,0 +1,47 @@
+"""The settings of the links to other segments."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from l2sync.agent.config.template import configuration_text
+from l2sync.bridge.settings import OverlaySettings
+from l2sync.cli.base.gate_settings import gate_faults, read_overlay_settings
+
+
+@pytest.mark.parametrize(
+    ("settings", "key", "reason"),
+    [
+        (OverlaySettings(listen=("web1:5557",)), "listen", "web1:5557 is no IP address with a port"),
+        (OverlaySettings(overlords=("10.0.0.1",)), "overlords", "no IP address with a port"),
+        (OverlaySettings(coordinator="zookeeper"), "zookeeper", "the coordinator needs it"),
+        (OverlaySettings(zookeeper_root="dimint"), "zookeeper_root", "no path"),
+        (OverlaySettings(zookeeper_user="u"), "zookeeper_password_file", "it is missing"),
+        (OverlaySettings(max_rate="50"), "max_rate", "'50' is not a rate"),
+    ],
+)
+def test_what_can_not_work_is_told_with_its_key(settings: OverlaySettings, key: str, reason: str) -> None:
+    ((found, told),) = settings.faults()
+    assert found == key and reason in told
+
+
+def test_every_commented_key_is_right_as_it_stands(tmp_path: Path) -> None:
+    """Given what `l2sync init` writes, when all keys of the section are in force, then they are understood."""
+    head, _, rest = configuration_text("c", "/k", "eth0", None, [("t", "/t")]).partition("[overlay]\n")
+    section, _, tail = rest.partition("\n[[tree]]")
+    lines = [line[1:] if line.startswith("#") and " = " in line else line for line in section.splitlines()]
+    file = tmp_path / "c"
+    file.write_text(f"{head}[overlay]\n" + "\n".join(lines) + f"\n[[tree]]{tail}")
+    assert read_overlay_settings(file).most_rate() == 6_250_000
+
+
+def test_a_fault_is_a_warning_because_the_agent_runs_all_the_same(tmp_path: Path) -> None:
+    file = tmp_path / "c"
+    file.write_text('[overlay]\nsession_s = 1\nlisten = ["web1"]\n')
+    (session,) = gate_faults(file)
+    assert session.key == "overlay.session_s" and not session.fatal
+    file.write_text('[overlay]\nlisten = ["web1"]\n')
+    (listen,) = gate_faults(file)
+    assert "10.0.1.5:5557" in listen.remedy

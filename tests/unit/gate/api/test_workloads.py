@@ -1,0 +1,59 @@
+"""Workloads over the API."""
+
+from __future__ import annotations
+
+import pytest
+
+from l2sync.gate.api.errors import Refused
+from l2sync.gate.api.operation import Nothing
+from l2sync.gate.api.operations.workloads import Named, ToDeclare, ToMove, ToStart, Workloads
+from l2sync.schema.workloads import Run
+from l2sync.workloads.supervisor import Supervisor
+from tests.unit.workloads.quorum_settings import QuorumSettings
+
+
+@pytest.fixture
+def link() -> QuorumSettings:
+    return QuorumSettings()
+
+
+@pytest.fixture
+def workloads(link: QuorumSettings) -> Workloads:
+    return Workloads(link, Supervisor(link, {}))
+
+
+async def test_a_workload_is_declared_and_shown_as_it_runs(link: QuorumSettings, workloads: Workloads) -> None:
+    await workloads.declare(ToDeclare("shop", command=("serve",), tree="www", memory=1 << 30))
+    link.run_on("web2", cpu_used=1.5)
+    (told,) = await workloads.workloads(Nothing())
+    assert (told.workload.name, told.workload.memory, told.state, told.host) == ("shop", 1 << 30, "running", "web2")
+    assert (told.cpu_used, told.in_sync, told.replicas) == (1.5, True, ("web1", "web2"))
+
+
+async def test_what_callers_order_is_written_into_the_declaration(link: QuorumSettings, workloads: Workloads) -> None:
+    await workloads.declare(ToDeclare("shop", command=("serve",), stopped=True))
+    assert (await workloads.start(ToStart("shop"))).wanted == "running"
+    moved = await workloads.move(ToMove("shop", "web2"))
+    assert (moved.host, moved.generation) == ("web2", 1)
+    assert (await workloads.restart(Named("shop"))).generation == 2
+    assert (await workloads.stop(Named("shop"))).wanted == "stopped"
+    await workloads.remove(Named("shop"))
+    assert await workloads.workloads(Nothing()) == []
+
+
+async def test_the_log_is_on_the_host_that_has_it(link: QuorumSettings, workloads: Workloads) -> None:
+    await workloads.declare(ToDeclare("shop", command=("serve",)))
+    link.record(Run(host="web2"))
+    with pytest.raises(Refused, match="it has run last on web2, so ask there") as refused:
+        await workloads.logs(Named("shop"))
+    assert refused.value.status == 404
+
+
+async def test_a_workload_that_no_host_has_started_says_what_that_takes(
+    link: QuorumSettings, workloads: Workloads, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("time.time", lambda: 0.0)
+    await workloads.declare(ToDeclare("shop", command=("serve",), tree="nope"))
+    monkeypatch.setattr("time.time", lambda: 60.0)
+    (told,) = await workloads.workloads(Nothing())
+    assert "takes the tree nope, which web1 has not, and l2sync gate with" in told.why

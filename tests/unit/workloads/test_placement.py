@@ -1,0 +1,71 @@
+"""Which host may run a workload, and which goes first."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+from msgspec.structs import replace as change
+
+from l2sync.schema.workloads import Run, Workload
+from l2sync.workloads.placement import Situation, obstacle, rank
+
+SHOP = Workload(name="shop", command=("serve",), tree="www")
+HERE = Situation(
+    "web1",
+    declared=SHOP,
+    engines=frozenset({"process"}),
+    online=frozenset({"web1", "web2", "web3"}),
+    tree_state="in sync",
+    equal=frozenset({"web2", "web3"}),
+)
+LAST = Run(host="web2", token=1, tree="www", replicas=("web2", "web3"))
+
+
+def test_a_host_that_has_the_tree_may_run_it() -> None:
+    assert obstacle(HERE) == ""
+
+
+@pytest.mark.parametrize(
+    ("situation", "told"),
+    [
+        (replace(HERE, engines=frozenset()), "does not run workloads of the engine process"),
+        (replace(HERE, tree_state=None), "has no tree www"),
+        (replace(HERE, tree_state="syncing"), "not in sync: syncing"),
+        (replace(HERE, run=LAST), "may lack what it wrote last, which is on web2, web3"),
+    ],
+)
+def test_a_host_that_may_not_run_it_says_why(situation: Situation, told: str) -> None:
+    assert told in obstacle(situation)
+
+
+def test_an_administrator_can_force_one_start() -> None:
+    forced = change(SHOP, host="web1", forced=True, generation=1)
+    situation = replace(HERE, declared=forced, run=LAST, tree_state="syncing")
+    assert obstacle(situation) == ""
+    assert obstacle(replace(situation, host="web4")) != ""
+    assert obstacle(replace(situation, run=change(LAST, generation=1))) != "", "it has been started since"
+
+
+def order(**changes: object) -> list[str]:
+    """The hosts in the order in which they would start it."""
+    found = replace(HERE, **changes)
+    return sorted(found.online, key=lambda host: rank(replace(found, host=host)))
+
+
+def test_the_named_host_goes_first_and_a_failed_one_last() -> None:
+    failed = change(LAST, replicas=("web1", "web2", "web3"))
+    assert order(run=failed)[-1] == "web2"
+    assert order(run=change(failed, ended_at=1.0))[0] == "web2", "it was ended in order, and stays if it can"
+    assert order(declared=change(SHOP, host="web3"), run=failed)[0] == "web3"
+
+
+def test_a_host_that_has_given_the_command_up_goes_last_until_somebody_changes_it() -> None:
+    given_up = change(LAST, replicas=("web1", "web2", "web3"), ended_at=1.0, problem="it has ended with status 127")
+    named = change(SHOP, host="web2")
+    assert order(declared=named, run=given_up)[-1] == "web2"
+    assert order(declared=change(named, generation=1), run=given_up)[0] == "web2"
+
+
+def test_the_host_that_runs_least_goes_first() -> None:
+    assert order(load={"web1": 2, "web2": 1}) == ["web3", "web2", "web1"]
