@@ -1,4 +1,4 @@
-"""The master of one instance: it has one entry after the other decided, and answers questions."""
+"""The leader of one ballot: phase 2 of Paxos for one slot after the other, and reads."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from .shared_state import SharedState
 
 
 class Master:
-    """It exists from a won election until a later instance is heard of.
+    """The leader. It exists from a won election until a higher ballot is heard of.
 
     Changes that arrive while a value is proposed are gathered into the next value, so they cost one write on each disk
     (group commit). A question is answered after a majority has confirmed the master since it arrived. No clock is
@@ -22,7 +22,8 @@ class Master:
 
     def __init__(self, shared: SharedState, found: Value | None, now: int) -> None:
         self._shared = shared
-        self.instance = shared.acceptor.instance
+        self.ballot = shared.acceptor.instance
+        """The ballot number. Messages call it ``instance``."""
         self.round = 0
         """The number of the last message to all members."""
         self._here: tuple[str, ...] = ()
@@ -198,12 +199,12 @@ class Master:
         log = self._shared.log
         lacks = member in log.members and member not in self._accepted and self.round in self._carrying
         value = self._value if lacks else None
-        told = Accept(self.instance, log.decided + 1, value, chosen, self.round, self._here)
+        told = Accept(self.ballot, log.decided + 1, value, chosen, self.round, self._here)
         self._shared.send(member.address, told)
 
     def answered(self, sender: Member, told: Accepted, now: int) -> None:
         """Take a member's answer to accept or start. The caller has checked that it names no later instance."""
-        if told.instance != self.instance:
+        if told.instance != self.ballot:
             return
         self._membership.versions[sender] = told.version
         self._membership.go_on(sender, told, self.round, now)

@@ -273,7 +273,7 @@ class Quorum:
         """Draw the consequences of a call: elections won or lost, requests to send, results to report."""
         shared = self.shared
         if self.mastership and (shared.acceptor.instance, shared.acceptor.master) != (
-            self.mastership.instance,
+            self.mastership.ballot,
             shared.me,
         ):
             self._step_down(now)  # we have voted for another, or heard one, whatever we answered
