@@ -11,7 +11,7 @@ from l2sync.client.errors import AgentError
 from l2sync.client.trio_client import TrioClient
 from l2sync.overlay import Role
 from l2sync.overlay.segment_port import PortFrame
-from l2sync.process.guard import boot_time
+from l2sync.process.boot_clock import boot_time
 from l2sync.schema.overlay import BridgeInfo, SegmentsInfo, TellSegmentsQuery
 from l2sync.system.settings import SettingsError
 

@@ -2,8 +2,6 @@
 
 It ends the command in time, also if `l2sync hooks` is killed, whose end closes standard input. It belongs to root, so
 the hook's user can neither stop nor change it.
-
-    python -m l2sync.hooks.command SECONDS USER PATHS LOCK COMMAND...
 """
 
 from __future__ import annotations
@@ -11,9 +9,9 @@ from __future__ import annotations
 import os
 import pwd
 import signal
-import sys
 
-from l2sync.process.guard import Runner, boot_time
+from l2sync.process.boot_clock import boot_time
+from l2sync.process.guard import Runner
 
 WAS_ENDED = 124
 """The exit status, as of timeout(1), if the command had to be ended."""
@@ -59,7 +57,3 @@ def main(seconds: str, user: str, paths: str, lock: str, *command: str) -> int:
     end = boot_time() + int(float(seconds) * 1e9)
     status = runner.guard(list(command), end, end + _PATIENCE)
     return WAS_ENDED if runner.was_ended else status
-
-
-if __name__ == "__main__":
-    sys.exit(main(*sys.argv[1:]))

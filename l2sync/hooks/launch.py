@@ -7,7 +7,6 @@ import fcntl
 import os
 import signal
 import subprocess
-import sys
 import time
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
@@ -17,7 +16,8 @@ from pathlib import Path
 import trio
 
 from l2sync.agent.config.hooks import HookSection
-from l2sync.process.guard import descendants
+from l2sync.process.descendants import descendants
+from l2sync.process.entry_point import command_line
 
 from .command import WAS_ENDED
 from .schedule import MOST_TEXT, Work
@@ -83,7 +83,7 @@ class Launcher:
             self._starting += 1
             try:
                 process = await trio.lowlevel.open_process(
-                    [sys.executable, "-I", "-m", "l2sync.hooks.command", *words],
+                    command_line("l2sync.hooks.command", *words),
                     stdin=subprocess.PIPE,
                     stdout=subprocess.PIPE,
                     stderr=subprocess.STDOUT,

@@ -19,7 +19,7 @@ from l2sync.agent.host.systemd import Notifier
 from l2sync.agent.log.logging import set_up_logs
 from l2sync.client.errors import AgentError
 from l2sync.client.trio_client import TrioClient
-from l2sync.process.guard import adopt_orphans
+from l2sync.process.descendants import adopt_orphans
 from l2sync.schema.requests import HooksQuery
 from l2sync.schema.status import HookInfo
 from l2sync.schema.wording import count

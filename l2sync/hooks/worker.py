@@ -13,10 +13,10 @@ from l2sync.agent.config.hooks import HookSection
 from l2sync.client.errors import AgentError
 from l2sync.client.trio_client import TrioClient
 from l2sync.modtree import TreePath
+from l2sync.process.output import Output
 from l2sync.schema.events import EventsTold, SubscribeQuery
 from l2sync.schema.status import HookInfo
 from l2sync.store import matcher
-from l2sync.workloads.engine import Output
 
 from .launch import Busy, Launcher, Outcome, last_line
 from .schedule import Schedule, Step

@@ -1,4 +1,4 @@
-"""The clock of a quorum's members."""
+"""The clock of leases and their deadlines: CLOCK_BOOTTIME."""
 
 from __future__ import annotations
 

@@ -3,8 +3,6 @@
 It is a process of its own, and needs nothing but Python's library. On standard input it is told when the command has to
 end: when the quorum's lock could belong to another host. So the command also ends if the gate is killed or stopped. It
 begins when the first such time is known.
-
-    python runner.py MEMORY PROCESSORS DIRECTORY COMMAND...
 """
 
 from __future__ import annotations
@@ -18,13 +16,15 @@ import select
 import signal
 import struct
 import sys
-import time
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from .boot_clock import boot_time
+from .descendants import adopt_orphans, descendants
+
 END_TIMES = struct.Struct("=QQ")
 """When to terminate, and when to kill the command: `boot_time`, in ns."""
-_PR_SET_PDEATHSIG, _PR_SET_CHILD_SUBREAPER, _PR_SET_NO_NEW_PRIVS = 1, 36, 38
+_PR_SET_PDEATHSIG, _PR_SET_NO_NEW_PRIVS = 1, 38
 _PATIENCE = 5_000_000_000
 """The time between SIGTERM and SIGKILL (ns) if nobody has told when to kill."""
 _LOOK_S = 0.2
@@ -32,39 +32,6 @@ _LOOK_S = 0.2
 _KILL_AGAIN_S = 0.02
 _LOOKS = 100
 """How often to look for children that multiply, before the next look at all processes."""
-
-
-def boot_time() -> int:
-    """The time (ns) of a clock that goes on while the host is suspended."""
-    return time.clock_gettime_ns(time.CLOCK_BOOTTIME)
-
-
-def descendants(ancestor: int) -> list[int]:
-    """The processes that this one has started, directly or not."""
-    children: dict[int, list[int]] = {}
-    for entry in filter(str.isdigit, os.listdir("/proc")):
-        with contextlib.suppress(OSError), open(f"/proc/{entry}/stat", "rb") as file:
-            parent = int(file.read().rpartition(b")")[2].split()[1])
-            children.setdefault(parent, []).append(int(entry))
-    found = list(children.get(ancestor, ()))
-    for pid in found:  # it grows meanwhile
-        found += children.get(pid, ())
-    return found
-
-
-def with_environment(entry: bytes) -> list[int]:
-    """The processes of this user that have this entry, such as ``NAME=value``, in their environment."""
-    found = []
-    for pid in filter(str.isdigit, os.listdir("/proc")):
-        with contextlib.suppress(OSError), open(f"/proc/{pid}/environ", "rb") as file:
-            if entry in file.read().split(b"\0"):
-                found.append(int(pid))
-    return found
-
-
-def adopt_orphans(wanted: bool = True) -> None:
-    """Become the parent of all descendants whose parent ends."""
-    ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, int(wanted), 0, 0, 0)
 
 
 class _Times(NamedTuple):
@@ -238,7 +205,3 @@ def main(memory: str, processors: str, directory: str, *command: str) -> int:
 
 def _reason(error: BaseException, command: str) -> str:
     return f"{getattr(error, 'filename', None) or command}: {getattr(error, 'strerror', None) or error}"
-
-
-if __name__ == "__main__":
-    sys.exit(main(*sys.argv[1:]))

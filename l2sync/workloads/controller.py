@@ -15,12 +15,13 @@ import trio
 from l2sync.base.time_units import SECOND
 from l2sync.client.errors import AgentError
 from l2sync.client.trio_client import TrioClient
-from l2sync.process.guard import boot_time
+from l2sync.process.boot_clock import boot_time
+from l2sync.process.output import Output
 from l2sync.schema.quorum import GetSettingQuery, SetSettingQuery, SettingInfo
 from l2sync.schema.requests import FlushQuery
 from l2sync.schema.workloads import DECLARED, LAST_RUN, Engine, Workload
 
-from .engine import Output, Running, WorkloadEngine
+from .engine import Running, WorkloadEngine
 from .instance import Instance, Phase, Step
 from .lease import Lease
 from .placement import Situation

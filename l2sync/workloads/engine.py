@@ -7,47 +7,26 @@ import math
 import os
 import signal
 import subprocess
-import sys
 import uuid
-from collections import deque
 from typing import Protocol
 
 import trio
 
-from l2sync.process import guard as runner
-from l2sync.process.guard import END_TIMES, boot_time, with_environment
+from l2sync.process import guard
+from l2sync.process.boot_clock import boot_time
+from l2sync.process.descendants import descendants, with_environment
+from l2sync.process.entry_point import command_line
+from l2sync.process.guard import END_TIMES
+from l2sync.process.output import Output
 from l2sync.schema.workloads import Workload
 
 from .usage import Meter, Usage
 
-_MOST_OUTPUT = 256 << 10
 _READ = 16 << 10
 _KILL_AGAIN_S = 0.05
 _LOOK_S = 0.2
 _LATE = 250_000_000
 """A runner that has not killed its command so long after the time for it (ns) does not work: it is killed."""
-
-
-class Output:
-    """The last 256 KiB that a workload has written on this host."""
-
-    def __init__(self) -> None:
-        self._parts: deque[bytes] = deque()
-        self._size = 0
-
-    def add(self, part: bytes) -> None:
-        """Add what was written, and forget the oldest parts."""
-        self._parts.append(part)
-        self._size += len(part)
-        while self._size - len(self._parts[0]) >= _MOST_OUTPUT:
-            self._size -= len(self._parts.popleft())
-
-    def __bool__(self) -> bool:
-        return self._size > 0
-
-    def text(self) -> str:
-        """All of it."""
-        return b"".join(self._parts)[-_MOST_OUTPUT:].decode(errors="backslashreplace")
 
 
 class Running(Protocol):
@@ -92,7 +71,7 @@ class ProcessEngine:
     async def start(self, workload: Workload, token: int, directory: str, output: Output) -> Running:
         """Start the command in this directory. If it can't run, it ends at once, and its output says why."""
         limits = [str(workload.memory), str(math.ceil(workload.cpu))]
-        command = [sys.executable, "-I", runner.__file__, *limits, directory, *workload.command]
+        command = command_line(guard.__name__, *limits, directory, *workload.command)
         run_id = uuid.uuid4().hex  # unlike the token, no process of another cluster on this host has it
         environment = os.environ | {"L2SYNC_TOKEN": str(token), "L2SYNC_WORKLOAD": workload.name, "L2SYNC_RUN": run_id}
         theirs, ours = os.pipe2(os.O_CLOEXEC)
@@ -162,4 +141,4 @@ class _RunningProcess:
                 self._output.add(bytes(part))
 
     async def measure(self) -> Usage | None:
-        return self._meter.measure(runner.descendants(self._process.pid))
+        return self._meter.measure(descendants(self._process.pid))

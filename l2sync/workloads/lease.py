@@ -11,7 +11,7 @@ from l2sync.base.held_lock import HeldLock
 from l2sync.base.time_units import SECOND
 from l2sync.client.errors import AgentError
 from l2sync.client.trio_client import TrioClient
-from l2sync.process.guard import boot_time
+from l2sync.process.boot_clock import boot_time
 from l2sync.schema.quorum import LeaseInfo, LeaseQuery, ReleaseLeaseQuery, RenewLeaseQuery
 from l2sync.schema.workloads import LOCK
 

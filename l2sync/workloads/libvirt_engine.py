@@ -11,10 +11,11 @@ import time
 import trio
 from msgspec.structs import replace
 
+from l2sync.process.output import Output
 from l2sync.schema.workloads import Workload, unit_of
 
 from . import domain
-from .engine import Output, ProcessEngine, Running
+from .engine import ProcessEngine, Running
 from .usage import Usage
 
 _URI = "qemu:///system"

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 
 from l2sync.client.errors import RequestFailed
 from l2sync.client.trio_client import TrioClient
-from l2sync.process.guard import boot_time
+from l2sync.process.boot_clock import boot_time
 from l2sync.schema.quorum import LeaseInfo, QuorumInfo, QuorumStatusQuery, SettingInfo, SettingsInfo, SettingsQuery
 from l2sync.schema.requests import StatusQuery
 from l2sync.schema.status import Status, TreeInfo

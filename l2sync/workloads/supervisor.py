@@ -9,10 +9,11 @@ import trio
 
 from l2sync.client.errors import AgentError
 from l2sync.client.trio_client import TrioClient
+from l2sync.process.output import Output
 from l2sync.schema.workloads import Engine, Run
 
 from .controller import WorkloadController
-from .engine import Output, WorkloadEngine
+from .engine import WorkloadEngine
 from .snapshot import ClusterSnapshot, look
 
 _LOOK_S = 1.0

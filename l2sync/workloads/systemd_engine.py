@@ -16,9 +16,10 @@ import msgspec
 import trio
 
 from l2sync.process.guard import END_TIMES
+from l2sync.process.output import Output
 from l2sync.schema.workloads import UNIT, Workload, unit_of
 
-from .engine import NotStarted, Output, Running
+from .engine import NotStarted, Running
 from .usage import Usage
 
 _PLACE = Path("/run/l2sync-gate")

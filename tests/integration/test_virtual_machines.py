@@ -16,8 +16,10 @@ from pathlib import Path
 
 import pytest
 
-from l2sync.process import guard as runner
-from l2sync.process.guard import END_TIMES, boot_time
+from l2sync.process import guard
+from l2sync.process.boot_clock import boot_time
+from l2sync.process.descendants import descendants
+from l2sync.process.guard import END_TIMES
 from l2sync.workloads import domain
 from tests.rig.agents import wait
 
@@ -38,8 +40,8 @@ class Libvirt:
         self.user = ["setpriv", f"--reuid={user.pw_uid}", f"--regid={user.pw_gid}", "--clear-groups"]
         self.environment = {**os.environ, "HOME": str(place), "XDG_RUNTIME_DIR": str(place)}
         self.environment |= {"XDG_CONFIG_HOME": str(place), "XDG_CACHE_HOME": str(place)}
-        for file in (domain.__file__, runner.__file__):  # the user may not read the checkout
-            shutil.copy(file, place)
+        shutil.copy(domain.__file__, place)  # the user may not read the checkout
+        shutil.copytree(Path(guard.__file__).parent, place / "l2sync/process")
         (place / "shop.xml").write_text(MACHINE)
         os.chown(place, user.pw_uid, user.pw_gid)
         place.chmod(0o700)
@@ -56,7 +58,16 @@ class Libvirt:
 
     def start(self) -> subprocess.Popen[bytes]:
         """Start the machine as the gate does."""
-        words = [sys.executable, "-I", self.place / "runner.py", "0", "0", "/"]
+        words = [
+            sys.executable,
+            "-I",
+            "-S",
+            self.place / "l2sync/process/entry_point.py",
+            guard.__name__,
+            "0",
+            "0",
+            "/",
+        ]
         words += [sys.executable, "-I", self.place / "domain.py", URI, "shop"]
         process = subprocess.Popen([*self.user, *words], stdin=subprocess.PIPE, env=self.environment)
         self.tell(process, 300, 300)
@@ -116,7 +127,7 @@ def test_a_machine_has_time_to_shut_down(libvirt: Libvirt) -> None:
 
 def test_a_machine_is_off_when_everything_that_guards_it_is_killed(libvirt: Libvirt) -> None:
     process = libvirt.start()
-    for pid in (process.pid, *runner.descendants(process.pid)):
+    for pid in (process.pid, *descendants(process.pid)):
         with suppress(ProcessLookupError):  # a virsh that only asked for the state
             os.kill(pid, signal.SIGKILL)
     process.wait(60)

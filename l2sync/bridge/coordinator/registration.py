@@ -11,7 +11,7 @@ import trio
 
 from l2sync.base.held_lock import HeldLock
 from l2sync.base.time_units import SECOND
-from l2sync.process.guard import boot_time
+from l2sync.process.boot_clock import boot_time
 
 from .base import Place, View
 from .registry import Candidate, Found, Registry, Unavailable, extended, segments_of, with_own

@@ -27,7 +27,7 @@ from kazoo.exceptions import BadVersionError, NoNodeError
 from l2sync.base.decoders import json_decoder
 from l2sync.base.time_units import SECOND
 from l2sync.compat.dimint.zookeeper_listing import Listing
-from l2sync.process.guard import boot_time
+from l2sync.process.boot_clock import boot_time
 from l2sync.schema.segment_locks import names_of, objection_to
 
 from .base import Place

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import contextlib
-import time
 from abc import ABC, abstractmethod
 
 from l2sync.base.time_units import SECOND
 from l2sync.client.blocking import Client
 from l2sync.client.errors import AgentError, NoAgent, RequestFailed
+from l2sync.process.boot_clock import boot_time
 from l2sync.replicated import HeldLock
 from l2sync.schema.requests import Query
 
@@ -18,11 +18,6 @@ _GRACE = 5 * SECOND
 """A command has this time between SIGTERM and SIGKILL, but at most a third of the lease's time (ns)."""
 _AGAIN = SECOND // 2
 """A renewal that has failed is repeated after this time (ns)."""
-
-
-def boot_time() -> int:
-    """The time (ns) of a clock that goes on while the host is suspended (decision 91)."""
-    return time.clock_gettime_ns(time.CLOCK_BOOTTIME)
 
 
 class LeaseLost(Failure):

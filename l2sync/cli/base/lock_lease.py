@@ -7,10 +7,11 @@ import select
 
 from l2sync.base.time_units import SECOND
 from l2sync.client.blocking import Client
+from l2sync.process.boot_clock import boot_time
 from l2sync.schema.quorum import LeaseInfo, LeaseQuery, ReleaseLeaseQuery, RenewLeaseQuery
 
 from .exit_codes import Code, Failure
-from .lease import Lease, LeaseLost, boot_time
+from .lease import Lease, LeaseLost
 from .output import say
 
 _SAY_AFTER = 3 * SECOND

@@ -8,6 +8,7 @@ import time
 
 from l2sync.client.blocking import Client
 from l2sync.client.errors import AgentError, RequestFailed
+from l2sync.process.boot_clock import boot_time
 from l2sync.schema.queues import (
     FreeMessageQuery,
     LeaveQueueQuery,
@@ -17,7 +18,7 @@ from l2sync.schema.queues import (
     ReturnMessageQuery,
 )
 
-from .lease import Lease, boot_time
+from .lease import Lease
 
 _AGAIN_S = 0.5
 

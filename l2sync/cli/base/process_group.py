@@ -13,7 +13,9 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from types import FrameType
 
-from .lease import Lease, boot_time
+from l2sync.process.boot_clock import boot_time
+
+from .lease import Lease
 from .output import say
 
 _PR_SET_PDEATHSIG, _PR_SET_CHILD_SUBREAPER = 1, 36

@@ -17,7 +17,7 @@ from l2sync.base.time_units import SECOND
 from l2sync.cli.base.connection import agent, socket_option
 from l2sync.cli.base.console import console
 from l2sync.cli.base.exit_codes import Code, Failure
-from l2sync.cli.base.lease import LeaseLost, boot_time
+from l2sync.cli.base.lease import LeaseLost
 from l2sync.cli.base.message_lease import MessageLease, free, new_holder, receive
 from l2sync.cli.base.output import printable, say, say_exactly, say_json
 from l2sync.cli.base.parameters import Duration
@@ -25,6 +25,7 @@ from l2sync.cli.base.wrapped_command import Wrapper, check_program, given_comman
 from l2sync.cli.status.queues import render_queues
 from l2sync.client.blocking import Client
 from l2sync.client.errors import AgentError, RequestFailed
+from l2sync.process.boot_clock import boot_time
 from l2sync.schema.queues import (
     MAX_PAYLOAD,
     FreeMessageQuery,

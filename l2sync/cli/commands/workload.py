@@ -25,7 +25,7 @@ from l2sync.cli.base.parameters import FILE, NumberRange, Size, choice
 from l2sync.cli.base.wrapped_command import Wrapper, given_command, wrapped
 from l2sync.cli.status.workloads import render_workloads
 from l2sync.client.trio_client import TrioClient
-from l2sync.process import guard as runner
+from l2sync.process.entry_point import command_line
 from l2sync.schema.workloads import Workload, WorkloadInfo
 from l2sync.workloads.store import WorkloadStore
 from l2sync.workloads.systemd_engine import StartOrder
@@ -166,7 +166,7 @@ def logs(name: str, config: Path) -> None:
 def guard(ctx: click.Context) -> None:
     """Run COMMAND until the gate says that it has to end. The unit l2sync-workload@ does this."""
     line = b""
-    # What follows the line is for the runner, so no byte more may be read.
+    # What follows the line is for the guard, so no byte more may be read.
     while not line.endswith(b"\n") and len(line) < _MAX_ORDER and (byte := os.read(0, 1)):
         line += byte
     try:
@@ -174,7 +174,7 @@ def guard(ctx: click.Context) -> None:
     except msgspec.DecodeError:
         raise Failure("the gate has not told what to run: only the gate can start this unit") from None
     os.environ |= {"L2SYNC_TOKEN": str(order.token), "L2SYNC_WORKLOAD": order.name}
-    words = [sys.executable, "-I", runner.__file__, "0", "0", order.directory, *wrapped(ctx)]
+    words = command_line("l2sync.process.guard", "0", "0", order.directory, *wrapped(ctx))
     os.execv(sys.executable, words)
 
 

@@ -21,7 +21,7 @@ from l2sync.bridge.coordinator.registration import RegistryCoordinator
 from l2sync.bridge.coordinator.zookeeper import ZookeeperRegistry
 from l2sync.bridge.coordinator.zookeeper_client import Login
 from l2sync.client.trio_client import TrioClient
-from l2sync.process.guard import boot_time
+from l2sync.process.boot_clock import boot_time
 
 _EVERY_S = 0.01
 

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from l2sync.cli.base import process_group
-from l2sync.cli.base.lease import boot_time
+from l2sync.process.boot_clock import boot_time
 from l2sync.schema.quorum import (
     GetSettingQuery,
     LeaseInfo,

@@ -18,7 +18,7 @@ from l2sync.agent.config.hooks import HookSection
 from l2sync.hooks import launch
 from l2sync.hooks.launch import Busy, Launcher, Outcome
 from l2sync.hooks.schedule import Schedule, Work
-from l2sync.process.guard import adopt_orphans, descendants, with_environment
+from l2sync.process.descendants import adopt_orphans, descendants, with_environment
 from l2sync.schema.events import Event, EventsTold
 from tests.own_user import own_name
 from tests.rig.agents import wait

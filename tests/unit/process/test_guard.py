@@ -6,15 +6,16 @@ import contextlib
 import os
 import signal
 import subprocess
-import sys
 import time
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from l2sync.process import guard as runner
-from l2sync.process.guard import END_TIMES, boot_time
+from l2sync.process import guard
+from l2sync.process.boot_clock import boot_time
+from l2sync.process.entry_point import command_line
+from l2sync.process.guard import END_TIMES
 from tests.rig.agents import wait
 
 pytestmark = pytest.mark.slow
@@ -27,7 +28,7 @@ DETACHED = "setsid sh -c \"trap '' TERM; echo \\$\\$ >{0}; while :; do sleep 0.0
 
 @contextlib.contextmanager
 def running(script: str, memory: int = 0, processors: int = 0, place: str = "/") -> Iterator[subprocess.Popen[bytes]]:
-    words = [sys.executable, "-I", runner.__file__, str(memory), str(processors), place, "sh", "-c", script]
+    words = command_line(guard.__name__, str(memory), str(processors), place, "sh", "-c", script)
     with subprocess.Popen(
         words, bufsize=0, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT
     ) as process:
@@ -140,14 +141,14 @@ def test_a_command_has_the_limits_of_its_workload() -> None:
 @pytest.mark.parametrize(("place", "told"), [("/", "no-such-program: No such file"), ("/none", "/none: No such file")])
 def test_it_says_why_a_command_cannot_run(monkeypatch: pytest.MonkeyPatch, place: str, told: str) -> None:
     monkeypatch.setenv("PATH", os.defpath)  # a directory in PATH that the user may not search gives EACCES
-    words = [sys.executable, "-I", runner.__file__, "0", "0", place, "no-such-program"]
+    words = command_line(guard.__name__, "0", "0", place, "no-such-program")
     done = subprocess.run(words, input=END_TIMES.pack(2**62, 2**62), capture_output=True, check=False)
     assert done.returncode == 127 and told in done.stderr.decode()
 
 
 def test_nothing_begins_when_the_lock_has_ended_already(tmp_path: Path) -> None:
     for times in (b"", END_TIMES.pack(1, 1)):
-        words = [sys.executable, "-I", runner.__file__, "0", "0", "/", "touch", str(tmp_path / "x")]
+        words = command_line(guard.__name__, "0", "0", "/", "touch", str(tmp_path / "x"))
         assert subprocess.run(words, input=times, check=False).returncode == 0
         assert not (tmp_path / "x").exists()
 

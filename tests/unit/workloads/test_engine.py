@@ -10,9 +10,11 @@ from pathlib import Path
 import pytest
 import trio
 
-from l2sync.process.guard import boot_time, with_environment
+from l2sync.process.boot_clock import boot_time
+from l2sync.process.descendants import with_environment
+from l2sync.process.output import Output
 from l2sync.schema.workloads import Workload
-from l2sync.workloads.engine import Output, ProcessEngine
+from l2sync.workloads.engine import ProcessEngine
 from tests.unit.agent.fakes import until
 
 pytestmark = pytest.mark.slow

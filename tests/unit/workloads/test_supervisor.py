@@ -12,7 +12,7 @@ import trio
 from msgspec.structs import replace
 
 from l2sync.gate.api.operations.workloads import Named, WorkloadLog, Workloads
-from l2sync.process.guard import boot_time
+from l2sync.process.boot_clock import boot_time
 from l2sync.replicated import SetSetting, pack
 from l2sync.schema.quorum import LeaseInfo, LeaseQuery
 from l2sync.schema.requests import FlushQuery
