@@ -10,10 +10,11 @@ import trio
 
 from l2sync.client.errors import AgentError
 from l2sync.client.trio_client import TrioClient
-from l2sync.compat.dimint.service import OverlordService
 from l2sync.schema.overlay import BridgeInfo, BridgeQuery
 
 from .coordinator.base import View
+from .coordinator.listing import ListingFactory
+from .links import JsonHandler
 from .session import Joined
 from .settings import OverlaySettings
 
@@ -24,11 +25,14 @@ _AGAIN_S = 1.0
 class Overlay:
     """Runs as long as the gate does, whatever else of its settings changes."""
 
-    def __init__(self, settings: OverlaySettings, control_socket: Path) -> None:
+    def __init__(
+        self, settings: OverlaySettings, control_socket: Path, handle_json: JsonHandler, make_listing: ListingFactory
+    ) -> None:
+        """``handle_json`` answers the JSON messages that arrive at the encrypted listeners."""
         self._settings, self._control_socket = settings, control_socket
         self._agent = TrioClient(control_socket)
         self._joined: Joined | None = None
-        self._overlord = OverlordService(settings, control_socket, self._view)
+        self._handle_json, self._make_listing = handle_json, make_listing
         self._scope = trio.CancelScope()
         self._log = structlog.get_logger()
 
@@ -37,19 +41,14 @@ class Overlay:
         if settings == self._settings:
             return
         self._settings = settings
-        self._overlord.change(settings)
         self._scope.cancel()
 
-    def _view(self) -> View:
+    def view(self) -> View:
+        """The coordinator's latest view; empty while this host is not in the overlay."""
         return View() if self._joined is None else self._joined.view
 
     async def run(self) -> None:
-        """Join segments, and answer programs of another system, until cancelled. No error ends it."""
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._overlord.run)
-            await self._join()
-
-    async def _join(self) -> None:
+        """Join segments until cancelled. No error ends it."""
         info = await self._ask("")
         while True:
             if not info.segment or not info.secrets:
@@ -69,8 +68,8 @@ class Overlay:
     async def _stay(self, info: BridgeInfo) -> None:
         """An error here must not end the gate."""
         try:
-            self._joined = Joined(info, self._settings, self._control_socket)
-            self._joined.links.answer_json = self._overlord.answer
+            self._joined = Joined(info, self._settings, self._control_socket, self._make_listing)
+            self._joined.links.answer_json = self._handle_json
             await self._joined.run()
         except* Exception as errors:
             first = errors.exceptions[0]

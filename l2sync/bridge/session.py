@@ -19,6 +19,7 @@ from .agent_port import AgentPort
 from .bridge import Bridge
 from .coordinator.base import Place, View
 from .coordinator.choice import COORDINATE, ForOthers, make_coordinator
+from .coordinator.listing import ListingFactory
 from .links import Links
 from .neighbours import wanted
 from .news import log_changes
@@ -35,12 +36,14 @@ _PATIENCE_S = 1.0
 class Joined:
     """One stay in the overlay, under one name and on one segment."""
 
-    def __init__(self, info: BridgeInfo, settings: OverlaySettings, control_socket: Path) -> None:
+    def __init__(
+        self, info: BridgeInfo, settings: OverlaySettings, control_socket: Path, make_listing: ListingFactory
+    ) -> None:
         self.links = Links(info, settings)
         self.view = View()
         self._info, self._settings = info, settings
         self._agent = TrioClient(control_socket)
-        self._control_socket = control_socket
+        self._control_socket, self._make_listing = control_socket, make_listing
         self._port = AgentPort(Path(info.socket), self._taken)
         self._bridge: Bridge | None = None
         self._news = trio.Event()
@@ -90,7 +93,7 @@ class Joined:
             while not self._port.is_up:
                 await self._port.changed.wait()
             try:
-                coordinator = make_coordinator(self._settings, self._control_socket, self.links)
+                coordinator = make_coordinator(self._settings, self._control_socket, self.links, self._make_listing)
             except SettingsError as error:
                 report(View(problem=str(error)))
                 await trio.sleep(_TELL_S)

@@ -17,6 +17,7 @@ import trio
 from msgspec.structs import replace
 
 from l2sync.base.addresses import is_loopback
+from l2sync.bridge.coordinator.base import View
 from l2sync.bridge.service import Overlay
 from l2sync.bridge.settings import OverlaySettings
 from l2sync.client.queue_receiver import QueueReceiver
@@ -29,6 +30,7 @@ from l2sync.compat.clusterconsensus.group_host import GroupHost
 from l2sync.compat.clusterconsensus.group_routes import answer_function, command_routes
 from l2sync.compat.clusterconsensus.routes import consensus_routes
 from l2sync.compat.clusterconsensus.transport import HttpTransport
+from l2sync.compat.dimint.service import OverlordService, make_listing
 from l2sync.system.listeners import Listeners, given_sockets
 from l2sync.system.settings import SettingsError
 from l2sync.workloads.engines import offered
@@ -58,6 +60,7 @@ async def _run(load: Load, control_socket: Path) -> None:
     async with trio.open_nursery() as nursery:
         nursery.start_soon(server.supervisor.run)
         nursery.start_soon(server.overlay.run)
+        nursery.start_soon(server.overlord.run)
         await server.run()
         await server.supervisor.close()
         nursery.cancel_scope.cancel()
@@ -73,7 +76,8 @@ class _Server:
         self._log = structlog.get_logger()
         self._listeners, self._broker_listeners = Listeners(given_sockets()), Listeners(())
         self.settings, overlay = load()
-        self.overlay = Overlay(overlay, control_socket)
+        self.overlord = OverlordService(overlay, control_socket, self._view)
+        self.overlay = Overlay(overlay, control_socket, self.overlord.answer, make_listing)
         # It has a link of its own, because the locks of workloads must be renewed in time, whatever clients do.
         self.supervisor = Supervisor(TrioClient(control_socket), offered(self.settings.workloads))
         self._versions = _file_versions(self.settings)
@@ -97,11 +101,15 @@ class _Server:
                     nursery.cancel_scope.cancel()
                 self.supervisor.offer(offered(self.settings.workloads))
 
+    def _view(self) -> View:
+        return self.overlay.view()
+
     def _reload(self) -> bool:
         """Load the settings again; returns whether they or their files have changed. Wrong ones change nothing."""
         try:
             settings, overlay = self._load()
             self.overlay.change(overlay)
+            self.overlord.change(overlay)
             versions = _file_versions(settings)
             if (settings, versions) == (self.settings, self._versions):
                 return False

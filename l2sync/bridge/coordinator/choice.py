@@ -12,6 +12,7 @@ from l2sync.client.trio_client import TrioClient
 from l2sync.system.settings import SettingsError
 
 from .base import Coordinator
+from .listing import ListingFactory
 from .quorum import QuorumRegistry
 from .quorum_access import COORDINATE, ForOthers, Overlords, QuorumAccess
 from .registration import RegistryCoordinator
@@ -22,7 +23,9 @@ if TYPE_CHECKING:
 __all__ = ["COORDINATE", "ForOthers", "make_coordinator"]
 
 
-def make_coordinator(settings: OverlaySettings, control_socket: Path, overlords: Overlords | None) -> Coordinator:
+def make_coordinator(
+    settings: OverlaySettings, control_socket: Path, overlords: Overlords | None, make_listing: ListingFactory
+) -> Coordinator:
     """The coordinator of this host. Raises SettingsError if the settings can't work.
 
     ``overlords``: the links to other hosts, by which it may reach the quorum. Those hosts need ``ForOthers(…).answer``
@@ -32,9 +35,11 @@ def make_coordinator(settings: OverlaySettings, control_socket: Path, overlords:
         # An agent does without these libraries, and so do most gates.
         from .zookeeper import ZookeeperRegistry
 
-        clients = settings.foreign_clients
         root, session_s = settings.zookeeper_root, settings.session_s
-        return RegistryCoordinator(ZookeeperRegistry(settings.zookeeper, root, session_s, _login(settings), clients))
+        registry = ZookeeperRegistry(
+            settings.zookeeper, root, session_s, lambda client: make_listing(client, settings), _login(settings)
+        )
+        return RegistryCoordinator(registry)
     # A link of its own, because locks must be renewed in time, whatever clients do.
     access = QuorumAccess(TrioClient(control_socket), overlords)
     return RegistryCoordinator(QuorumRegistry(access, settings.session_s))

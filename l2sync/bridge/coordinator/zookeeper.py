@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import json
 import secrets
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from typing import Any
@@ -26,11 +26,11 @@ from kazoo.exceptions import BadVersionError, NoNodeError
 
 from l2sync.base.decoders import json_decoder
 from l2sync.base.time_units import SECOND
-from l2sync.compat.dimint.zookeeper_listing import Listing
 from l2sync.process.boot_clock import boot_time
 from l2sync.schema.segment_locks import names_of, objection_to
 
 from .base import Place
+from .listing import Listing
 from .registry import Candidate, Found, Unavailable
 from .zookeeper_client import Login, ZookeeperClient, wake
 
@@ -92,7 +92,7 @@ class _Children:
 class ZookeeperRegistry:
     """See `Registry`. ``session_s``: another host takes over within this time.
 
-    ``clients``: where clients of the existing system reach this host.
+    ``make_listing`` is given the ZooKeeper session, and returns what else this host publishes in it.
     """
 
     host_s = 10
@@ -103,12 +103,12 @@ class ZookeeperRegistry:
         hosts: tuple[str, ...],
         root: str,
         session_s: int,
+        make_listing: Callable[[ZookeeperClient], Listing],
         login: Login | None = None,
-        clients: tuple[str, ...] = (),
     ) -> None:
         # ZooKeeper notices the end of a session up to two seconds late, and then the lock's own time has to pass.
         self._client = ZookeeperClient(hosts, max(2, session_s - self.bridge_s - 2), login)
-        self._listing = Listing(self._client, root, clients)
+        self._listing = make_listing(self._client)
         self._here: Place | None = None
         self._root = f"{root}/l2sync"
         self._hosts, self._queue = _Children(f"{self._root}/hosts"), _Children(f"{self._root}/bridges")
@@ -138,7 +138,7 @@ class ZookeeperRegistry:
             except (BadVersionError, NoNodeError):
                 raise Unavailable("somebody has changed the list of segments at the same time") from None
         if self._here is not None:
-            await self._listing.show(self._here, any(entry.held for entry in self._entries.values()))
+            await self._listing.publish(self._here, any(entry.held for entry in self._entries.values()))
         candidates, seen = [], set[str]()
         for name in queue:
             if (told := _candidate(name)) is not None:

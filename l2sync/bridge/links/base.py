@@ -29,6 +29,10 @@ class Caller(NamedTuple):
     """Whether it has a key of the cluster."""
 
 
+JsonHandler: TypeAlias = Callable[[bytes, Caller], Awaitable[bytes]]
+"""Returns the reply to a JSON message."""
+
+
 class Host(NamedTuple):
     """A host at the other end of a link, as it has introduced itself. Only the cluster's hosts get so far.
 

@@ -5,12 +5,14 @@ from __future__ import annotations
 import socket
 from collections.abc import Callable, Sequence
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import structlog
 import trio
 
 from l2sync.base.addresses import is_loopback
 from l2sync.bridge.coordinator.base import View
+from l2sync.bridge.coordinator.listing import Listing
 from l2sync.bridge.links.base import Caller
 from l2sync.bridge.settings import OverlaySettings
 from l2sync.client.trio_client import TrioClient
@@ -21,11 +23,21 @@ from l2sync.system.settings import SettingsError
 from .overlord import Overlord
 from .roles import address
 
+if TYPE_CHECKING:
+    from l2sync.bridge.coordinator.zookeeper_client import ZookeeperClient
+
 _LOOKS = 5
 """How often each node is looked for within a session's time."""
 _AGAIN_S = 5
 _FOR_CLIENTS = 8
 """The most connections to the agent for requests of clients."""
+
+
+def make_listing(client: ZookeeperClient, settings: OverlaySettings) -> Listing:
+    """The znodes that show this host to DiMint programs."""
+    from .zookeeper_listing import ZookeeperListing  # most gates never need kazoo
+
+    return ZookeeperListing(client, settings.zookeeper_root, settings.foreign_clients)
 
 
 class OverlordService:
@@ -45,6 +57,8 @@ class OverlordService:
 
     def change(self, settings: OverlaySettings) -> None:
         """Take other settings. Connections of foreign programs end, and are made again by them."""
+        if settings == self._settings:
+            return
         self._settings = settings
         self._overlord = self._make()
         self._scope.cancel()

@@ -30,7 +30,7 @@ _OURS = "l2sync"
 """The field that only our entries have. Other programs ignore it."""
 
 
-class Listing:
+class ZookeeperListing:
     """``root``: the path below which the existing system keeps everything. ``clients``: where its clients reach us."""
 
     def __init__(self, client: ZookeeperClient, root: str, clients: Sequence[str] = ()) -> None:
@@ -39,7 +39,7 @@ class Listing:
         self._due = -math.inf
         self._started = time.time()
 
-    async def show(self, here: Place, is_bridge: bool) -> None:
+    async def publish(self, here: Place, is_bridge: bool) -> None:
         """Make the entries right, if they may have become wrong. Never raises."""
         wanted = dict(self._entries(here, is_bridge))
         if wanted.keys() == self._shown.keys() and trio.current_time() < self._due:

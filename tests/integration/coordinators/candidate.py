@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import signal
 import sys
+from functools import partial
 from pathlib import Path
 from typing import Any, BinaryIO
 
@@ -21,6 +22,7 @@ from l2sync.bridge.coordinator.registration import RegistryCoordinator
 from l2sync.bridge.coordinator.zookeeper import ZookeeperRegistry
 from l2sync.bridge.coordinator.zookeeper_client import Login
 from l2sync.client.trio_client import TrioClient
+from l2sync.compat.dimint.zookeeper_listing import ZookeeperListing
 from l2sync.process.boot_clock import boot_time
 
 _EVERY_S = 0.01
@@ -47,7 +49,8 @@ def _made(told: Told) -> Coordinator:
     if told.kind == "zookeeper":
         login = Login(*told.how["login"]) if "login" in told.how else None
         root = told.how.get("root", "/dimint")
-        return RegistryCoordinator(ZookeeperRegistry(tuple(told.how["servers"]), root, told.how["session_s"], login))
+        servers, listing = tuple(told.how["servers"]), partial(ZookeeperListing, root=root)
+        return RegistryCoordinator(ZookeeperRegistry(servers, root, told.how["session_s"], listing, login))
     return RegistryCoordinator(
         QuorumRegistry(QuorumAccess(TrioClient(Path(told.how["socket"]))), told.how["session_s"])
     )

@@ -16,7 +16,7 @@ import pytest
 from kazoo.exceptions import NodeExistsError
 
 from l2sync.bridge.coordinator.base import Place
-from l2sync.compat.dimint.zookeeper_listing import Listing
+from l2sync.compat.dimint.zookeeper_listing import ZookeeperListing
 
 STEPS = map(json.loads, (Path(__file__).parent / "data/zookeeper.jsonl").read_text().splitlines())
 TREES = {f"{one['case']}-{one['step']}": one["tree"] for one in STEPS}
@@ -52,7 +52,7 @@ class Recorded:
 async def added_to(tree: dict[str, Any], clients: str = "10.0.1.5:5556") -> dict[str, Any]:
     """What a bridge adds. It must change nothing else."""
     zookeeper = Recorded(tree)
-    await Listing(zookeeper, "/dimint", [clients]).show(HERE, is_bridge=True)
+    await ZookeeperListing(zookeeper, "/dimint", [clients]).publish(HERE, is_bridge=True)
     assert {path: zookeeper.tree.pop(path) for path in tree} == tree
     return {path: value for path, value in zookeeper.tree.items() if value}
 
