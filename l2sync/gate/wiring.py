@@ -1,4 +1,4 @@
-"""The gate as a service: one HTTP app, and the courier beside it."""
+"""The gate process: it wires the HTTP server, the API, the compat protocols, the workloads and the bridge together."""
 
 from __future__ import annotations
 
@@ -24,10 +24,10 @@ from l2sync.client.queue_receiver import QueueReceiver
 from l2sync.client.trio_client import TrioClient
 from l2sync.compat.aizumi.broker import Broker
 from l2sync.compat.aizumi.routes import broker_routes
-from l2sync.compat.batu.announcement import tell_address
-from l2sync.compat.batu.routes import management_routes
+from l2sync.compat.batu.announcement import announce_address
+from l2sync.compat.batu.routes import batu_routes
 from l2sync.compat.clusterconsensus.group_host import GroupHost
-from l2sync.compat.clusterconsensus.group_routes import answer_function, command_routes
+from l2sync.compat.clusterconsensus.group_routes import command_routes, group_handler
 from l2sync.compat.clusterconsensus.routes import consensus_routes
 from l2sync.compat.clusterconsensus.transport import HttpTransport
 from l2sync.compat.dimint.service import OverlordService, make_listing
@@ -145,27 +145,27 @@ def _file_versions(settings: GateSettings) -> dict[str, tuple[int, int]]:
 
 
 class Gate:
-    """All parts of the gate, for one state of the settings."""
+    """The HTTP apps and background tasks for one version of the settings. A reload builds a new one."""
 
     def __init__(self, settings: GateSettings, control_socket: Path, supervisor: Supervisor) -> None:
         self._settings = settings
-        courier = HttpTransport(TrioClient(control_socket), settings)
+        transport = HttpTransport(TrioClient(control_socket), settings)
         groups = {name: GroupHost(name, settings) for name in settings.groups}
-        members = {name: answer_function(host) for name, host in groups.items()}
-        receiving = QueueReceiver(control_socket)
-        queues = Queues(TrioClient(control_socket), receiving)
+        group_handlers = {name: group_handler(host) for name, host in groups.items()}
+        receiver = QueueReceiver(control_socket)
+        queues = Queues(TrioClient(control_socket), receiver)
         api = Api(control_socket, [Workloads(TrioClient(control_socket), supervisor), queues])
         routes = [
-            *consensus_routes(courier.answer, members),
+            *consensus_routes(transport.handle_request, group_handlers),
             *command_routes(groups),
             *api.routes(),
-            *management_routes(TrioClient(control_socket), settings.allow_commands),
+            *batu_routes(TrioClient(control_socket), settings.allow_commands),
             *page_routes(),
         ]
-        self._tell_address = partial(tell_address, TrioClient(control_socket))
-        self._tasks = [courier.run, api.run, receiving.run, *(host.run for host in groups.values())]
+        self._announce_address = partial(announce_address, TrioClient(control_socket))
+        self._tasks = [transport.run, api.run, receiver.run, *(host.run for host in groups.values())]
         self.app = build_app(routes, settings, control_socket)
-        broker = Broker(TrioClient(control_socket), receiving)
+        broker = Broker(TrioClient(control_socket), receiver)
         self.broker_app = build_app(broker_routes(broker), settings, control_socket)
 
     async def run(
@@ -176,20 +176,22 @@ class Gate:
         task_status: trio.TaskStatus[list[str]] = trio.TASK_STATUS_IGNORED,
     ) -> None:
         """Run until cancelled. ``task_status`` gets the URLs."""
-        hosts = [one.getsockname()[0] for one in sockets]
-        files = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
+        hosts = [listener.getsockname()[0] for listener in sockets]
+        max_files = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
         async with trio.open_nursery() as nursery:
-            urls: list[str] = await nursery.start(serve, self.app, self._settings, sockets, min(MOST, files // 2))
-            most = min(MOST, files // 4) // max(1, len(broker_sockets))
-            for one in broker_sockets:
-                urls += await nursery.start(serve, self.broker_app, self._broker_settings(one), [one], most)
+            urls: list[str] = await nursery.start(serve, self.app, self._settings, sockets, min(MOST, max_files // 2))
+            max_connections = min(MOST, max_files // 4) // max(1, len(broker_sockets))
+            for listener in broker_sockets:
+                urls += await nursery.start(
+                    serve, self.broker_app, self._broker_settings(listener), [listener], max_connections
+                )
             for task in self._tasks:
                 nursery.start_soon(task)
-            nursery.start_soon(self._tell_address, hosts)
+            nursery.start_soon(self._announce_address, hosts)
             task_status.started(urls)
 
     def _broker_settings(self, listener: socket.socket) -> GateSettings:
-        """Clients on this host can't speak TLS. The gate knows them by the kernel."""
+        """The settings for an aizumi listener: no TLS on loopback, where the kernel identifies the client."""
         if is_loopback(listener.getsockname()[0]):
             return replace(self._settings, certificate="", key="", ca="")
         return self._settings

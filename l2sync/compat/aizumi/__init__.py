@@ -1,1 +1,1 @@
-"""Message queues over HTTP: the operations of our API, and the protocol of an existing message broker."""
+"""The HTTP protocol of aizumi, a message broker, on top of l2sync's queues (docs/compat/aizumi.md)."""

@@ -24,9 +24,9 @@ from l2sync.schema.queues import (
     SendMessageQuery,
 )
 
-BROKER = 5000
+BROKER_ADDRESS = 5000
 """The broker's own address."""
-_ANSWERS = {
+_REPLY_TYPES = {
     "MSG_SEND_REQ": "MSG_SEND_ACK",
     "MSG_RECV_REQ": "MSG_RECV_ACK",
     "MSG_FREE_REQ": "MSG_FREE_ACK",
@@ -34,15 +34,15 @@ _ANSWERS = {
     "MSG_STAT_REQ": "MSG_STAT_RES",
     "MSG_GBYE_REQ": "MSG_GBYE_ACK",
 }
-_UNFIT = ("MSG_PUSH_REQ", "MSG_PUSH_ACK", *_ANSWERS.values())
+_UNSUPPORTED_TYPES = ("MSG_PUSH_REQ", "MSG_PUSH_ACK", *_REPLY_TYPES.values())
 """Types that exist, and that no client may send."""
-Answer: TypeAlias = dict[str, object]
+Reply: TypeAlias = dict[str, object]
 
 
 class Request(msgspec.Struct, frozen=True):
-    """A request. ``saddr`` is the sender's address, and ``id`` the number that he has given the message.
+    """A request. ``saddr`` is the sender's address, and ``id`` the number that it has given the message.
 
-    ``wait_ms``: how long to wait if there is no message. The existing broker does not have it.
+    ``wait_ms``: how long to wait if there is no message. An extension that aizumi lacks.
     """
 
     msg_type: str
@@ -53,65 +53,67 @@ class Request(msgspec.Struct, frozen=True):
     wait_ms: Annotated[int, msgspec.Meta(ge=0, le=60_000)] = 0
 
 
-_request = json_decoder(Request)
+_decode_request = json_decoder(Request)
 
 
-class Refusal(Exception):
-    """A request can't be met. The code is that of the answer."""
+class BrokerError(Exception):
+    """A rejected request. ``code`` is the reply's status code."""
 
     def __init__(self, code: int, text: str) -> None:
         super().__init__(text)
         self.code = code
 
-    def answer(self) -> Answer:
-        """What the client gets. The existing broker has the same answer, but for the text."""
-        return {**answer("MSG_SEND_REQ", code=self.code), "text": str(self)}
+    def reply(self) -> Reply:
+        """The error reply. aizumi sends the same, without ``text``."""
+        return {**make_reply("MSG_SEND_REQ", code=self.code), "text": str(self)}
 
 
-def answer(kind: str, source: int = 0, to: int = 0, number: int = 0, payload: str = "", code: int = 200) -> Answer:
-    """An answer. All fields are always there."""
+def make_reply(
+    kind: str, source: int = 0, destination: int = 0, number: int = 0, payload: str = "", code: int = 200
+) -> Reply:
+    """Build a reply. All fields are always present."""
     status = HTTPStatus(code).phrase
     return {
         "code": code,
         "status": status,
         "msg_type": kind,
         "saddr": source,
-        "daddr": to,
+        "daddr": destination,
         "id": number,
         "payload": payload,
     }
 
 
-def read_request(body: bytes) -> Request:
-    """Raises Refusal if it is none."""
+def decode_request(body: bytes) -> Request:
+    """Decode a request body. Raises BrokerError."""
     try:
-        request = _request(body)
+        request = _decode_request(body)
     except (msgspec.DecodeError, ValueError) as error:
-        raise Refusal(400, f"this is no request: {error}") from None
-    if request.msg_type not in (*_ANSWERS, *_UNFIT):
-        raise Refusal(400, f"msg_type: {request.msg_type[:40]!r} is none of {', '.join(_ANSWERS)}")
+        raise BrokerError(400, f"this is no request: {error}") from None
+    if request.msg_type not in (*_REPLY_TYPES, *_UNSUPPORTED_TYPES):
+        raise BrokerError(400, f"msg_type: {request.msg_type[:40]!r} is none of {', '.join(_REPLY_TYPES)}")
     return request
 
 
 class Broker:
-    """Answers requests. The queue of an address is the one with that number."""
+    """Handles aizumi requests. Each address maps to the queue with that number."""
 
-    def __init__(self, agent: TrioClient, receiving: QueueReceiver) -> None:
-        self._agent, self._receiving = agent, receiving
+    def __init__(self, agent: TrioClient, receiver: QueueReceiver) -> None:
+        self._agent, self._receiver = agent, receiver
 
-    async def act(self, request: Request) -> Answer:
-        """Do what is asked. Raises Refusal."""
-        if request.msg_type in _UNFIT:
-            raise Refusal(400, f"{request.msg_type} is not supported: send one of {', '.join(_ANSWERS)}")
+    async def handle(self, request: Request) -> Reply:
+        """Execute a request. Raises BrokerError."""
+        if request.msg_type in _UNSUPPORTED_TYPES:
+            raise BrokerError(400, f"{request.msg_type} is not supported: send one of {', '.join(_REPLY_TYPES)}")
         try:
-            return await self._act(request)
+            return await self._dispatch(request)
         except NoAgent as error:
-            raise Refusal(500, str(error)) from None
+            raise BrokerError(500, str(error)) from None
         except RequestFailed as error:
             missing = error.code == "failed" and request.msg_type == "MSG_FREE_REQ"
-            raise Refusal(404 if missing else 500, str(error)) from None
+            raise BrokerError(404 if missing else 500, str(error)) from None
 
-    async def _act(self, request: Request) -> Answer:
+    async def _dispatch(self, request: Request) -> Reply:
         payload = ""
         match request.msg_type:
             case "MSG_SEND_REQ":
@@ -120,40 +122,40 @@ class Broker:
                 return await self._receive(request)
             case "MSG_FREE_REQ":
                 if request.id is None:
-                    raise Refusal(400, "id is missing: it says which message is done")
+                    raise BrokerError(400, "id is missing: it says which message is done")
                 await self._agent.request(FreeMessageByIdQuery(request.saddr, _holder(request), request.id))
             case "MSG_GBYE_REQ":
                 await self._agent.request(LeaveQueueQuery(request.saddr, _holder(request)))
             case kind:
                 # A greeting too is answered only by a broker that can do something for the client.
-                found = await self._agent.ask(QueuesQuery(), QueuesInfo)
-                payload = _statistics(found) if kind == "MSG_STAT_REQ" else ""
-        return answer(_ANSWERS[request.msg_type], BROKER, request.saddr, request.id or 0, payload)
+                info = await self._agent.ask(QueuesQuery(), QueuesInfo)
+                payload = _statistics(info) if kind == "MSG_STAT_REQ" else ""
+        return make_reply(_REPLY_TYPES[request.msg_type], BROKER_ADDRESS, request.saddr, request.id or 0, payload)
 
     async def _send(self, request: Request) -> None:
         if request.payload is None:
-            raise Refusal(400, "payload is missing")
+            raise BrokerError(400, "payload is missing")
         payload = request.payload.encode()
         if len(payload) > MAX_PAYLOAD:
-            raise Refusal(413, f"payload: a message has {MAX_PAYLOAD} bytes at the most")
+            raise BrokerError(413, f"payload: a message has {MAX_PAYLOAD} bytes at the most")
         await self._agent.request(SendMessageQuery(request.daddr, payload, request.saddr, request.id or 0))
 
-    async def _receive(self, request: Request) -> Answer:
+    async def _receive(self, request: Request) -> Reply:
         query = ReceiveMessageQuery(request.saddr, _holder(request), wait_s=request.wait_ms / 1000)
-        found = await self._receiving.receive(query)
-        if not found.token:
-            return answer("MSG_SEND_REQ", code=404)
-        text = found.payload.decode(errors="replace")
-        told = answer("MSG_RECV_ACK", found.sender, request.saddr, found.id, text)
-        exact = text.encode() == found.payload
-        return told if exact else {**told, "payload_base64": base64.b64encode(found.payload).decode()}
+        message = await self._receiver.receive(query)
+        if not message.token:
+            return make_reply("MSG_SEND_REQ", code=404)
+        text = message.payload.decode(errors="replace")
+        reply = make_reply("MSG_RECV_ACK", message.sender, request.saddr, message.id, text)
+        exact = text.encode() == message.payload
+        return reply if exact else {**reply, "payload_base64": base64.b64encode(message.payload).decode()}
 
 
 def _holder(request: Request) -> str:
-    """An address is the same client at all gates, so that it can go on at another one."""
+    """The holder name of a client. It is the same at all gates, so that the client can fail over."""
     return f"address {request.saddr}"
 
 
-def _statistics(found: QueuesInfo) -> str:
-    sizes = [one.waiting + one.held for one in found.queues]
+def _statistics(info: QueuesInfo) -> str:
+    sizes = [queue.waiting + queue.held for queue in info.queues]
     return json.dumps({"messages": sum(sizes), "queues": len(sizes), "fullest": max(sizes, default=0)})

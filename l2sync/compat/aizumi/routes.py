@@ -1,4 +1,4 @@
-"""The only route of the message broker. It has a listener of its own."""
+"""aizumi's only HTTP route. It is served on a listener of its own."""
 
 from __future__ import annotations
 
@@ -11,23 +11,23 @@ from l2sync.gate.api.endpoint import unless_gone
 from l2sync.gate.api.errors import json_response
 from l2sync.gate.http.roles import Role, needs
 
-from .broker import Broker, Refusal, read_request
+from .broker import Broker, BrokerError, decode_request
 
 
 def broker_routes(broker: Broker) -> list[Route]:
-    """``POST /``. The HTTP status is 200 for whatever is a request, and its answer has a code of its own."""
+    """``POST /``. Every well-formed request gets the HTTP status 200; the reply carries its own code."""
 
     async def respond(request: Request) -> Response:
         try:
-            asked = read_request(await _body(request))
-        except Refusal as error:
-            return json_response(error.answer(), error.code)
+            decoded = decode_request(await _body(request))
+        except BrokerError as error:
+            return json_response(error.reply(), error.code)
 
         async def work() -> Response:
             try:
-                return json_response(await broker.act(asked))
-            except Refusal as error:
-                return json_response(error.answer())
+                return json_response(await broker.handle(decoded))
+            except BrokerError as error:
+                return json_response(error.reply())
 
         try:
             return await unless_gone(request, work)
@@ -38,12 +38,12 @@ def broker_routes(broker: Broker) -> list[Route]:
 
 
 async def _body(request: Request) -> bytes:
-    """Raises Refusal. A page of another site can send other types without asking, so only JSON is taken."""
+    """Read the body. Raises BrokerError unless it is JSON: a cross-site page can send other types without preflight."""
     kind = request.headers.get("content-type", "").partition(";")[0].strip().lower()
     if kind != "application/json":
-        raise Refusal(400, "send the request with Content-Type: application/json")
+        raise BrokerError(400, "send the request with Content-Type: application/json")
     try:
         # Not `request.body()`, which would keep it in memory for as long as the client waits for a message.
         return b"".join([part async for part in request.stream()])
     except HTTPException as error:  # it is too long
-        raise Refusal(error.status_code, error.detail.strip()) from None
+        raise BrokerError(error.status_code, error.detail.strip()) from None

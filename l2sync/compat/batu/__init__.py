@@ -1,1 +1,4 @@
-"""The HTTP API of an existing server that manages VMs: the group of hosts, and workloads as its VMs."""
+"""The HTTP API of batu, a VM management server (docs/compat/batu.md).
+
+batu's group is the cluster, its master is the quorum's master, and its VMs are workloads.
+"""

@@ -1,4 +1,4 @@
-"""Tells the other hosts the address of this host's gate. Agents know each other by their names only."""
+"""Publishes this gate's IP address in a quorum setting. batu clients need addresses, and agents know only names."""
 
 from __future__ import annotations
 
@@ -14,17 +14,17 @@ from l2sync.system.own_address import own_address
 
 from .hosts import HostStore
 
-_AGAIN_S = 30
-_HOLDS_S = 600
+_RETRY_DELAY_S = 30
+_REFRESH_INTERVAL_S = 600
 """The address is read again after this time, because it may have changed."""
 
 
-async def tell_address(agent: TrioClient, listen: Iterable[str]) -> None:
+async def announce_address(agent: TrioClient, listen: Iterable[str]) -> None:
     """Keep the setting with this node's address right. ``listen``: the IP addresses at which the gate listens."""
     hosts = HostStore(agent)
     while True:
         try:
             await hosts.set_address((await agent.ask(StatusQuery(), Status)).node.name, own_address(listen))
-            await trio.sleep(_HOLDS_S)
+            await trio.sleep(_REFRESH_INTERVAL_S)
         except AgentError:  # there may be no quorum yet
-            await trio.sleep(_AGAIN_S)
+            await trio.sleep(_RETRY_DELAY_S)

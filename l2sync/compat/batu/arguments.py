@@ -1,4 +1,4 @@
-"""Reads what clients of the management API send: a JSON text in a field of a form or of a JSON body."""
+"""Request parsing for the batu API, whose arguments are JSON text in a field of a form or of a JSON body."""
 
 from __future__ import annotations
 
@@ -14,10 +14,10 @@ from starlette.requests import Request
 
 from l2sync.base.decoders import json_decoder
 
-MOST_BYTES = 100 << 10
-"""The most bytes in a body, as in the existing server."""
-_MOST_FIELDS = 1000
-_LONGEST_COMMAND = 4096
+MAX_BODY_BYTES = 100 << 10
+"""Size limit of a request body, as in batu."""
+_MAX_FIELDS = 1000
+_MAX_COMMAND_LENGTH = 4096
 """The time for splitting a command grows with the square of its length."""
 _ENCODINGS = ("utf-8", "utf8", "us-ascii")
 _ENTRY = re.compile(r"([^\[]+)\[([^\[\]]+)\]")
@@ -25,8 +25,8 @@ _ENTRY = re.compile(r"([^\[]+)\[([^\[\]]+)\]")
 _json = json_decoder(Any)
 
 
-class Refusal(Exception):
-    """The request can't be fulfilled. The text, for people, says why."""
+class BatuError(Exception):
+    """An error response of the batu API: a message for users, and an HTTP status."""
 
     def __init__(self, text: str, status: int = 400) -> None:
         super().__init__(text)
@@ -35,21 +35,21 @@ class Refusal(Exception):
 
 async def read_fields(request: Request) -> Mapping[str, Any]:
     """The fields of a body: a form, or a JSON object. Other bodies have none. Raises Refusal."""
-    kind = Message()
-    kind["Content-Type"] = request.headers.get("content-type", "").encode("ascii", "replace").decode()
+    content_type = Message()
+    content_type["Content-Type"] = request.headers.get("content-type", "").encode("ascii", "replace").decode()
     body = await request.body()
-    if len(body) > MOST_BYTES:
-        raise Refusal(f"the body has more than {MOST_BYTES >> 10} KiB", 413)
+    if len(body) > MAX_BODY_BYTES:
+        raise BatuError(f"the body has more than {MAX_BODY_BYTES >> 10} KiB", 413)
     if not body.strip():
         return {}
-    encoding = str(kind.get_param("charset", "utf-8")).lower()
-    packed = request.headers.get("content-encoding", "identity").lower()
-    if encoding not in _ENCODINGS or packed != "identity":
-        raise Refusal("send the body as UTF-8, and not compressed", 415)
-    match kind.get_content_type():
+    encoding = str(content_type.get_param("charset", "utf-8")).lower()
+    compression = request.headers.get("content-encoding", "identity").lower()
+    if encoding not in _ENCODINGS or compression != "identity":
+        raise BatuError("send the body as UTF-8, and not compressed", 415)
+    match content_type.get_content_type():
         case "application/json":
-            told = _decode(body, "the body")
-            return told if isinstance(told, dict) else {}
+            parsed = _decode(body, "the body")
+            return parsed if isinstance(parsed, dict) else {}
         case "application/x-www-form-urlencoded":
             return read_form(body.decode(errors="replace"))
     return {}
@@ -61,9 +61,9 @@ def read_form(text: str) -> dict[str, Any]:
     Of two fields with one name, the last counts.
     """
     try:
-        pairs = parse_qsl(text, keep_blank_values=True, max_num_fields=_MOST_FIELDS)
+        pairs = parse_qsl(text, keep_blank_values=True, max_num_fields=_MAX_FIELDS)
     except ValueError:
-        raise Refusal(f"there are more than {_MOST_FIELDS} fields") from None
+        raise BatuError(f"there are more than {_MAX_FIELDS} fields") from None
     fields: dict[str, Any] = {}
     for name, value in pairs:
         entry = _ENTRY.fullmatch(name)
@@ -75,7 +75,7 @@ def read_form(text: str) -> dict[str, Any]:
 
 
 def read_json(value: Any) -> Any:
-    """What a field holds: a JSON text, or an object already. Raises Refusal."""
+    """Decode a field that holds JSON text or an already decoded value. Raises BatuError."""
     return _decode(value.encode(errors="replace"), '"data"') if isinstance(value, str) else value
 
 
@@ -83,14 +83,14 @@ def _decode(text: bytes, what: str) -> Any:
     try:
         return _json(text)
     except (msgspec.DecodeError, UnicodeDecodeError):
-        raise Refusal(f"{what} is not JSON") from None
+        raise BatuError(f"{what} is not JSON") from None
 
 
 def split_command(text: str) -> list[str]:
     """The words of a command line, as a shell would read them. Raises Refusal."""
-    if len(text) > _LONGEST_COMMAND:
-        raise Refusal(f"a command has at most {_LONGEST_COMMAND} characters")
+    if len(text) > _MAX_COMMAND_LENGTH:
+        raise BatuError(f"a command has at most {_MAX_COMMAND_LENGTH} characters")
     try:
         return shlex.split(text)
     except ValueError as error:
-        raise Refusal(f"{text}: {error}") from None
+        raise BatuError(f"{text}: {error}") from None

@@ -1,4 +1,4 @@
-"""What hosts have said of themselves, and the hosts that have registered. Both are settings of the quorum."""
+"""Storage of batu's host records in quorum settings: addresses, descriptions and registered hosts."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from l2sync.client.trio_client import TrioClient
 from l2sync.schema.batu_settings import ADDRESS, DESCRIPTION, HOST, RegisteredHost, decode_description, decode_host
 from l2sync.schema.quorum import GetSettingQuery, SetSettingQuery, SettingInfo, SettingsInfo, SettingsQuery
 
-_ATTEMPTS = 20
+_MAX_ATTEMPTS = 20
 
 
 class KnownHosts(msgspec.Struct, frozen=True):
-    """What is known of hosts. ``registered`` is by address, first one first; the others are by the names of nodes."""
+    """All host records. ``registered`` is keyed by address, oldest first; the others by node name."""
 
     addresses: dict[str, str] = {}
     described: dict[str, dict[str, Any]] = {}
@@ -26,24 +26,24 @@ class KnownHosts(msgspec.Struct, frozen=True):
 
 
 class HostStore:
-    """Reads and changes these settings through this host's agent. All methods raise RequestFailed and NoAgent."""
+    """Reads and writes host records through the local agent. All methods raise RequestFailed and NoAgent."""
 
     def __init__(self, agent: TrioClient) -> None:
         self._agent = agent
 
     async def all(self) -> KnownHosts:
-        """All of them. Settings that this version does not understand are left out."""
-        addresses, described, registered = [await self._below(prefix) for prefix in (ADDRESS, DESCRIPTION, HOST)]
-        hosts = sorted(((name, host) for name, one in registered.items() if (host := _host(one))), key=_number)
+        """All host records. Settings that this version can't decode are skipped."""
+        addresses, described, registered = [await self._with_prefix(prefix) for prefix in (ADDRESS, DESCRIPTION, HOST)]
+        hosts = sorted(((name, host) for name, setting in registered.items() if (host := _host(setting))), key=_number)
         return KnownHosts(
-            {name: _text(one) or name for name, one in addresses.items()},
-            {name: _object(one) for name, one in described.items()},
+            {name: _text(setting) or name for name, setting in addresses.items()},
+            {name: _description(setting) for name, setting in described.items()},
             dict(hosts),
         )
 
-    async def _below(self, prefix: str) -> dict[str, SettingInfo]:
+    async def _with_prefix(self, prefix: str) -> dict[str, SettingInfo]:
         found = await self._agent.ask(SettingsQuery(prefix), SettingsInfo)
-        return {one.name.removeprefix(prefix): one for one in found.settings}
+        return {setting.name.removeprefix(prefix): setting for setting in found.settings}
 
     async def address(self, member: str) -> str:
         """The address of a node, or of a member of the quorum at a URL. A node without one is called by its name."""
@@ -58,11 +58,11 @@ class HostStore:
             await self._agent.ask(SetSettingQuery(ADDRESS + node, value), SettingInfo)
 
     async def description(self, node: str) -> dict[str, Any]:
-        """What a node says of itself."""
-        return _object(await self._agent.ask(GetSettingQuery(DESCRIPTION + node), SettingInfo))
+        """A node's description."""
+        return _description(await self._agent.ask(GetSettingQuery(DESCRIPTION + node), SettingInfo))
 
     async def describe(self, node: str, text: str) -> None:
-        """Replace what a node says of itself by this JSON text. Code ``failed``: it is no object."""
+        """Replace a node's description by this JSON text. Code ``failed``: it is not an object."""
         await self._agent.ask(SetSettingQuery(DESCRIPTION + node, text.encode()), SettingInfo)
 
     async def is_registered(self, address: str) -> bool:
@@ -70,7 +70,7 @@ class HostStore:
 
     async def register(self, address: str, config: str | None) -> None:
         """Register a host. If it is registered already, only its ``config`` changes; None: not even that."""
-        for _ in range(_ATTEMPTS):
+        for _ in range(_MAX_ATTEMPTS):
             before = await self._agent.ask(GetSettingQuery(HOST + address), SettingInfo)
             now = time.time_ns() // 1_000_000
             host = _host(before) or RegisteredHost(now, now)
@@ -104,7 +104,7 @@ def _number(host: tuple[str, RegisteredHost]) -> int:
     return host[1].number
 
 
-def _object(setting: SettingInfo) -> dict[str, Any]:
+def _description(setting: SettingInfo) -> dict[str, Any]:
     try:
         return decode_description(setting.value)
     except msgspec.DecodeError:

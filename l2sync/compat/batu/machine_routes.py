@@ -1,4 +1,4 @@
-"""The routes about VMs, which are workloads."""
+"""batu's VM routes, ``/common/vm/*``."""
 
 from __future__ import annotations
 
@@ -9,16 +9,16 @@ from starlette.requests import Request
 
 from l2sync.gate.http.roles import Role, note
 
-from .answers import OK, ManagementRoute
-from .arguments import Refusal, read_fields, read_form, read_json
+from .arguments import BatuError, read_fields, read_form, read_json
 from .extra_commands import ExtraCommands
-from .machine_store import ACTIONS, MachineStore, action_of
+from .machine_store import ACTIONS, MachineStore, parse_action
+from .responses import OK, BatuRoute
 
 
-def machine_routes(machines: MachineStore, commands: ExtraCommands) -> list[ManagementRoute]:
-    """All of them. ``commands``: what clients may run beside the actions on VMs."""
+def machine_routes(machines: MachineStore, commands: ExtraCommands) -> list[BatuRoute]:
+    """The VM routes. ``commands``: what clients may run besides the VM actions."""
 
-    async def everything(request: Request) -> Any:
+    async def list_all(request: Request) -> Any:
         return await machines.all()
 
     async def add(request: Request) -> Any:
@@ -40,17 +40,17 @@ def machine_routes(machines: MachineStore, commands: ExtraCommands) -> list[Mana
         command = await _command(request)
         if await commands.run(command):
             return OK
-        if (asked := action_of(command)) is None:
+        if (action := parse_action(command)) is None:
             known = f"this host runs no commands but {', '.join(ACTIONS)} with the id of a VM"
-            raise Refusal(f"{known}, and those that allow_commands names; {command!r} is none", 403)
-        await machines.control(*asked)
+            raise BatuError(f"{known}, and those that allow_commands names; {command!r} is none", 403)
+        await machines.control(*action)
         return OK
 
     async def restore(request: Request) -> Any:
-        told = await _data(request)
-        to, source = (told.get("to"), told.get("from")) if isinstance(told, dict) else (told, None)
+        data = await _data(request)
+        to, source = (data.get("to"), data.get("from")) if isinstance(data, dict) else (data, None)
         if source not in (None, to):
-            raise Refusal("files of one VM are not copied to another: leave out 'from'", 403)
+            raise BatuError("files of one VM are not copied to another: leave out 'from'", 403)
         await machines.control("restore", _required({"to": to}, "to"))
         return OK
 
@@ -58,38 +58,38 @@ def machine_routes(machines: MachineStore, commands: ExtraCommands) -> list[Mana
         return await machines.stats(_required(read_form(request.url.query), "vm_id"))
 
     return [
-        ManagementRoute("GET", "/common/vm/list", Role.READ, everything),
-        ManagementRoute("GET", "/common/vm/stats", Role.READ, stats),
-        ManagementRoute("POST", "/common/vm/add", Role.ADMIN, add),
-        ManagementRoute("POST", "/common/vm/update", Role.ADMIN, update),
-        ManagementRoute("POST", "/common/vm/delete", Role.ADMIN, delete),
-        ManagementRoute("POST", "/common/vm/control", Role.OPERATE, control),
-        ManagementRoute("POST", "/common/vm/restore", Role.OPERATE, restore),
+        BatuRoute("GET", "/common/vm/list", Role.READ, list_all),
+        BatuRoute("GET", "/common/vm/stats", Role.READ, stats),
+        BatuRoute("POST", "/common/vm/add", Role.ADMIN, add),
+        BatuRoute("POST", "/common/vm/update", Role.ADMIN, update),
+        BatuRoute("POST", "/common/vm/delete", Role.ADMIN, delete),
+        BatuRoute("POST", "/common/vm/control", Role.OPERATE, control),
+        BatuRoute("POST", "/common/vm/restore", Role.OPERATE, restore),
     ]
 
 
 def _required(fields: Mapping[str, Any], name: str) -> Any:
     """The field's value. Raises Refusal if it is missing or empty, in words that clients know."""
     if not fields.get(name):
-        raise Refusal(f'Parameter "{name}" require')
+        raise BatuError(f'Parameter "{name}" require')
     return fields[name]
 
 
 async def _data(request: Request) -> Any:
-    told = read_json(_required(await read_fields(request), "data"))
-    note(request, {"name": told.get("nickname"), **told} if isinstance(told, dict) else {"id": told})
-    return told
+    data = read_json(_required(await read_fields(request), "data"))
+    note(request, {"name": data.get("nickname"), **data} if isinstance(data, dict) else {"id": data})
+    return data
 
 
 async def _command(request: Request) -> str:
-    """The command line. As it is written, ``data`` is the command itself; as the server has it, an object with it."""
+    """The command line of a request. In batu's specification ``data`` is the command; its server wants an object."""
     data = _required(await read_fields(request), "data")
     try:
-        told = read_json(data)
-    except Refusal:
-        told = data
-    command = told.get("command") if isinstance(told, dict) else told
+        parsed = read_json(data)
+    except BatuError:
+        parsed = data
+    command = parsed.get("command") if isinstance(parsed, dict) else parsed
     if not command or not isinstance(command, str):
-        raise Refusal('"data.command" is not found')
+        raise BatuError('"data.command" is not found')
     note(request, {"command": command})
     return command

@@ -1,4 +1,4 @@
-"""Workloads as the VMs of the management API: the names, units and forms that its clients know."""
+"""Conversion between workloads and batu's VM records."""
 
 from __future__ import annotations
 
@@ -10,26 +10,26 @@ from msgspec.structs import replace
 
 from l2sync.schema.workloads import UNIT, Workload, WorkloadInfo
 
-from .answers import timestamp
-from .arguments import Refusal, split_command
+from .arguments import BatuError, split_command
+from .responses import timestamp
 
 _GIB = 1 << 30
 _TEXTS = ("nickname", "start_command")
 _CORES = ("cpu_core", "cpu_physical_core")
 _NUMBERS = (*_CORES, "cpu_virtual_core", "main_memory", "disk_memory")
-_MOST = 1_000_000
+_MAX_NUMBER = 1_000_000
 
 
-def machine_of(workload: Workload) -> dict[str, Any]:
-    """A workload as a VM. It has the fields of all versions of the API, in GiB and processors."""
-    cores, extra = _short(workload.cpu), workload.extra
+def to_machine(workload: Workload) -> dict[str, Any]:
+    """A workload as a VM record, with the fields of all batu versions. Units are GiB and CPUs."""
+    cores, extra = _int_if_whole(workload.cpu), workload.extra
     return {
         "id": workload.number,
         "nickname": extra.get("nickname", workload.name),
         "cpu_core": cores,
         "cpu_physical_core": cores,
         "cpu_virtual_core": extra.get("cpu_virtual_core", cores),
-        "main_memory": _short(workload.memory / _GIB),
+        "main_memory": _int_if_whole(workload.memory / _GIB),
         "disk_memory": extra.get("disk_memory", 0),
         "start_command": _command_of(workload),
         "createdAt": timestamp(int(workload.created_at * 1000)),
@@ -37,8 +37,8 @@ def machine_of(workload: Workload) -> dict[str, Any]:
     }
 
 
-def stats_of(info: WorkloadInfo) -> dict[str, Any]:
-    """What a VM does now, and what it uses: processors, and memory in GiB. None: it is not known here."""
+def to_stats(info: WorkloadInfo) -> dict[str, Any]:
+    """A VM's state and resource usage, in CPUs and GiB. None: unknown on this host."""
     memory = info.memory_used
     return {
         "id": info.workload.number,
@@ -54,19 +54,18 @@ def stats_of(info: WorkloadInfo) -> dict[str, Any]:
     }
 
 
-def workload_of(told: Any, name: str, tree: str) -> Workload:
-    """What a client declares. ``name`` and ``tree`` hold if it names none. Raises Refusal.
-
-    It runs only once it is started.
+def to_workload(data: Any, name: str, tree: str) -> Workload:
+    """The workload, initially stopped, for a client's VM record. ``name`` and ``tree`` are defaults. Raises
+    BatuError.
     """
-    fields = _checked(told)
-    texts = {one: str(fields[one]) for one in _TEXTS}
-    numbers = {one: _number(one, fields[one]) for one in _NUMBERS if fields.get(one)}
+    fields = _required_fields(data)
+    texts = {key: str(fields[key]) for key in _TEXTS}
+    numbers = {key: _number(key, fields[key]) for key in _NUMBERS if fields.get(key)}
     cores = numbers.get("cpu_core") or numbers["cpu_physical_core"]
     extra: dict[str, int | float | str] = {"nickname": texts["nickname"], "disk_memory": numbers["disk_memory"]}
     if "cpu_virtual_core" in numbers:
         extra["cpu_virtual_core"] = numbers["cpu_virtual_core"]
-    described = Workload(
+    workload = Workload(
         name=name,
         tree=str(fields.get("tree", tree)),
         wanted="stopped",
@@ -74,30 +73,30 @@ def workload_of(told: Any, name: str, tree: str) -> Workload:
         memory=int(numbers["main_memory"] * _GIB),
         extra=extra,
     )
-    return _with_command(described, texts["start_command"])
+    return _with_command(workload, texts["start_command"])
 
 
-def _checked(told: Any) -> Mapping[str, Any]:
+def _required_fields(data: Any) -> Mapping[str, Any]:
     """The fields, if all are there that a VM needs. Raises Refusal."""
-    fields = told if isinstance(told, dict) else {}
+    fields = data if isinstance(data, dict) else {}
     filled = all(map(fields.get, ("main_memory", "disk_memory"))) and any(map(fields.get, _CORES))
-    if not filled or not all(isinstance(fields.get(one) or None, str | int | float) for one in _TEXTS):
-        raise Refusal("not fill data field")
+    if not filled or not all(isinstance(fields.get(key) or None, str | int | float) for key in _TEXTS):
+        raise BatuError("not fill data field")
     return fields
 
 
 def _number(name: str, value: Any) -> int | float:
-    """A positive number, or a text that has one. Raises Refusal."""
+    """Parse a positive number, which may be given as a string. Raises BatuError."""
     try:
         number = float(value)
     except (TypeError, ValueError, OverflowError):
         number = 0
-    if not 0 < number <= _MOST:
-        raise Refusal(f"{name} is no number from 1 to {_MOST}")
-    return _short(number)
+    if not 0 < number <= _MAX_NUMBER:
+        raise BatuError(f"{name} is no number from 1 to {_MAX_NUMBER}")
+    return _int_if_whole(number)
 
 
-def _short(number: float) -> int | float:
+def _int_if_whole(number: float) -> int | float:
     """The number as an integer if it is one, because clients compare it with what they have sent."""
     return int(number) if number == int(number) else number
 

@@ -1,4 +1,4 @@
-"""What a foreign member needs besides the messages of the protocol, so that it follows a master of ours."""
+"""Workarounds that make a clusterconsensus process follow an l2sync master."""
 
 from __future__ import annotations
 
@@ -10,39 +10,39 @@ from l2sync.consensus.messages import Accept, Accepted, Envelope, Fault, Prepare
 _SEQUENCE = re.compile(r"Sequence \d+ less than current \((\d{1,18})\)")
 
 Post = Callable[[Envelope], Awaitable[tuple[Envelope, str]]]
-"""Posts a request; returns the answer, and the text of its error."""
+"""Posts a request; returns the reply and its error text."""
 
 
 class ForeignMember:
-    """Posts requests to the program at one URL."""
+    """Proxy for the clusterconsensus process at one URL. It inserts the extra requests that this needs."""
 
     def __init__(self) -> None:
         self._prepared = 0
-        """The last instance for which the program was asked to vote."""
+        """The last instance for which it was sent a `Prepare`."""
 
-    async def ask(self, asked: Envelope, post: Post) -> Envelope:
-        """Post a request; returns the answer."""
-        message = asked.message
+    async def request(self, envelope: Envelope, post: Post) -> Envelope:
+        """Post a request; returns the reply."""
+        message = envelope.message
         if isinstance(message, Accept) and message.instance != self._prepared:
-            # The program notes a master only when it is asked to vote. If it follows one that it has not noted, it ends
-            # at its next own submit. It may have been away during the election.
-            await post(asked._replace(message=Prepare(message.instance)))
+            # clusterconsensus learns the master only from a prepare, and may have missed the election. If it follows
+            # an unknown master, it crashes at its next own submit.
+            await post(envelope._replace(message=Prepare(message.instance)))
             self._prepared = message.instance
-        answered, _ = await post(asked)
-        if isinstance(message, Start) and _fault(answered) is Fault.STATE:
-            await self._end_candidacy(asked, message.instance, post)
-            answered, _ = await post(asked)
-        return answered
+        reply, _ = await post(envelope)
+        if isinstance(message, Start) and _fault(reply) is Fault.STATE:
+            await self._end_candidacy(envelope, message.instance, post)
+            reply, _ = await post(envelope)
+        return reply
 
-    async def _end_candidacy(self, asked: Envelope, instance: int, post: Post) -> None:
-        """Make the program a follower. While it stands for election, or has voted, it takes no snapshot.
+    async def _end_candidacy(self, envelope: Envelope, instance: int, post: Post) -> None:
+        """Make the member a follower: it rejects snapshots while it is a candidate or has voted.
 
-        An accept ends that, but only with the program's own sequence, which it tells in its refusal.
+        An accept ends that state, but only with the member's own sequence, which its rejection reveals.
         """
-        answered, reason = await post(asked._replace(message=Accept(instance, 0)))
-        if _fault(answered) is Fault.DENIED and (found := _SEQUENCE.search(reason)):
-            await post(asked._replace(message=Accept(instance, int(found[1]))))
+        reply, reason = await post(envelope._replace(message=Accept(instance, 0)))
+        if _fault(reply) is Fault.DENIED and (match := _SEQUENCE.search(reason)):
+            await post(envelope._replace(message=Accept(instance, int(match[1]))))
 
 
-def _fault(answered: Envelope) -> Fault:
-    return answered.message.fault if isinstance(answered.message, Accepted) else Fault.NONE
+def _fault(reply: Envelope) -> Fault:
+    return reply.message.fault if isinstance(reply.message, Accepted) else Fault.NONE

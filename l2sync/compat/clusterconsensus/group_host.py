@@ -1,4 +1,4 @@
-"""Runs this host's member of one group: its timers, its requests to the others, and the requests that wait."""
+"""The I/O driver of `MixedGroup`: timers, outgoing HTTP requests, and callers that await replies."""
 
 from __future__ import annotations
 
@@ -17,38 +17,38 @@ from l2sync.base.time_units import SECOND
 from l2sync.consensus.messages import Fault, Submitted
 from l2sync.gate.http.settings import GateSettings
 
-from .codec import BadAnswer
-from .group_messages import read_group_answer, write_group_request
-from .mixed_group import Call, GroupReply, GroupRequest, KeyValues, MixedGroup
+from .codec import BadReply
+from .group_messages import decode_group_reply, encode_group_request
+from .mixed_group import GroupReply, GroupRequest, KeyValues, MixedGroup, SendRequest
 from .schema import GroupInfo
-from .transport import Unreachable, exchange
+from .transport import Unreachable, http_post
 
 _TIMEOUT_S = 3.0
-_CHANGE_S = 5
-"""How long a change of this host's users may take (s)."""
-_MOST_WAITING = 256
-_MOST_PROBLEMS = 64
+_SUBMIT_TIMEOUT_S = 5
+"""Timeout of a change from a user of this host."""
+_MAX_PENDING = 256
+_MAX_PROBLEMS = 64
 
 
 class GroupHost:
-    """One member. It sends requests only to URLs that the settings name, whatever a master tells it."""
+    """Runs this host's member of one mixed group. It contacts only configured URLs, whatever a master sends it."""
 
     def __init__(self, name: str, settings: GateSettings) -> None:
         self.name = name
         self._settings = settings
         self._token = settings.token()
         self._events: list[Callable[[MixedGroup, int], None]] = []
-        """What the member has yet to be told."""
+        """Inputs that the state machine has not got yet."""
         self._waiting: dict[int, Callable[[GroupReply | None], None]] = {}
         self._number = 0
         self._wake = trio.Event()
-        self._problems: BoundedDict[str, str] = BoundedDict(_MOST_PROBLEMS)
+        self._problems: BoundedDict[str, str] = BoundedDict(_MAX_PROBLEMS)
         self._master = ""
         self._log = structlog.get_logger()
-        self._begin()
+        self._reset()
 
-    def _begin(self) -> None:
-        """Begin without any state. The master adds this host again."""
+    def _reset(self) -> None:
+        """Start with an empty state. The master adds this host again."""
         self._state = KeyValues()
         self._machine = MixedGroup(self.name, self._state, Random(), self._now())
 
@@ -57,35 +57,37 @@ class GroupHost:
 
     # --- requests --------------------------------------------------------------------------------
 
-    async def answer(self, sender: str, request: GroupRequest) -> GroupReply | None:
-        """Answer another member's request; None: there are too many, or an error has ended it."""
-        return await self._ask(lambda number, machine, now: machine.take(number, sender, request, now))
+    async def handle_request(self, sender: str, request: GroupRequest) -> GroupReply | None:
+        """Reply to another member's request; None: too many are pending, or the member has failed."""
+        return await self._request(lambda number, machine, now: machine.handle_request(number, sender, request, now))
 
     async def change(self, change: bytes) -> Fault:
-        """Have a change made for a user of this host."""
-        reply = await self._ask(lambda number, machine, now: machine.submit(number, (change,), now, _CHANGE_S * SECOND))
+        """Submit a change for a user of this host."""
+        reply = await self._request(
+            lambda number, machine, now: machine.submit(number, (change,), now, _SUBMIT_TIMEOUT_S * SECOND)
+        )
         return reply.fault if isinstance(reply, Submitted) else Fault.MAJORITY
 
-    async def _ask(self, ask: Callable[[int, MixedGroup, int], None]) -> GroupReply | None:
-        if len(self._waiting) >= _MOST_WAITING:
+    async def _request(self, submit: Callable[[int, MixedGroup, int], None]) -> GroupReply | None:
+        if len(self._waiting) >= _MAX_PENDING:
             return None
         self._number += 1
         number, answered = self._number, trio.Event()
         replies: list[GroupReply | None] = []
 
-        def take(reply: GroupReply | None) -> None:
+        def resolve(reply: GroupReply | None) -> None:
             replies.append(reply)
             answered.set()
 
-        self._waiting[number] = take
+        self._waiting[number] = resolve
         try:
-            self._tell(partial(ask, number))
+            self._enqueue(partial(submit, number))
             await answered.wait()
         finally:
             self._waiting.pop(number, None)
         return replies[0]
 
-    def _tell(self, event: Callable[[MixedGroup, int], None]) -> None:
+    def _enqueue(self, event: Callable[[MixedGroup, int], None]) -> None:
         self._events.append(event)
         self._wake.set()
 
@@ -114,30 +116,30 @@ class GroupHost:
     # --- the loop --------------------------------------------------------------------------------
 
     async def run(self) -> None:
-        """Drive the member until cancelled. An error in it ends its state only."""
+        """Drive the member until cancelled. An error in it only resets its state."""
         client = httpx2.AsyncClient(verify=self._settings.client_tls(), timeout=_TIMEOUT_S, trust_env=False)
         async with client, trio.open_nursery() as nursery:
             while True:
                 self._wake = trio.Event()
                 try:
-                    calls = self._turn()
+                    calls = self._step()
                 except Exception as error:
                     self._log.error("group_failed", group=self.name, reason=str(error), exc_info=error)
-                    self._begin()
-                    for take in list(self._waiting.values()):
-                        take(None)
+                    self._reset()
+                    for resolve in list(self._waiting.values()):
+                        resolve(None)
                     continue
                 for call in calls:
                     nursery.start_soon(self._call, client, self._machine, call)
-                self._note_master()
+                self._log_master_change()
                 deadline = self._machine.next_deadline()
-                rest = float("inf") if deadline is None else max(0.0, (deadline - self._now()) / SECOND)
-                with trio.move_on_after(rest):
+                timeout_s = float("inf") if deadline is None else max(0.0, (deadline - self._now()) / SECOND)
+                with trio.move_on_after(timeout_s):
                     await self._wake.wait()
                 await trio.lowlevel.checkpoint()
 
-    def _turn(self) -> list[Call]:
-        """Tell the member what has happened, and answer requests; returns its own requests."""
+    def _step(self) -> list[SendRequest]:
+        """Feed the queued inputs to the state machine and deliver its replies; returns its outgoing requests."""
         events, self._events = self._events, []
         for event in events:
             event(self._machine, self._now())
@@ -146,13 +148,13 @@ class GroupHost:
             self._machine.handle_timer(self._now())
         calls = []
         for effect in self._machine.take_effects():
-            if isinstance(effect, Call):
+            if isinstance(effect, SendRequest):
                 calls.append(effect)
-            elif take := self._waiting.get(effect.number):
-                take(effect.reply)
+            elif resolve := self._waiting.get(effect.number):
+                resolve(effect.reply)
         return calls
 
-    def _note_master(self) -> None:
+    def _log_master_change(self) -> None:
         status = self._machine.status()
         if status.master != self._master:
             self._master = status.master
@@ -161,23 +163,23 @@ class GroupHost:
             else:
                 self._log.warning("group_no_master", group=self.name)
 
-    async def _call(self, client: httpx2.AsyncClient, machine: MixedGroup, call: Call) -> None:
-        told: GroupReply | None = None
+    async def _call(self, client: httpx2.AsyncClient, machine: MixedGroup, call: SendRequest) -> None:
+        reply: GroupReply | None = None
         try:
             with trio.fail_after(_TIMEOUT_S):
-                told = await self.post(client, call.address, call.request)
+                reply = await self.post(client, call.address, call.request)
             self._problems.pop(call.address, None)
-        except (Unreachable, BadAnswer) as error:
+        except (Unreachable, BadReply) as error:
             self._problems[call.address] = str(error)
         except trio.TooSlowError:
             self._problems[call.address] = f"it has not answered for {_TIMEOUT_S:.0f} s"
         except (httpx2.HTTPError, httpx2.InvalidURL) as error:
             self._problems[call.address] = f"it can't be reached: {reason_of(error)}"
         if machine is self._machine:
-            self._tell(lambda machine, now: machine.answered(call.number, told, now))
+            self._enqueue(lambda machine, now: machine.handle_reply(call.number, reply, now))
 
     async def post(self, client: httpx2.AsyncClient, url: str, request: GroupRequest) -> GroupReply:
-        """Post a request to a member. Raises Unreachable, BadAnswer and the errors of the client."""
+        """Post a request to a member. Raises Unreachable, BadReply and httpx errors."""
         headers = {"Content-Type": "application/json", "Accept-Encoding": "identity"}
         if url in self._settings.members.values():
             if objection := self._settings.objection(url):
@@ -186,10 +188,10 @@ class GroupHost:
                 headers["Authorization"] = f"Bearer {self._token}"
         elif url not in self._settings.foreign:
             raise Unreachable("[gate] does not name it: add it to foreign, or to members if it is l2sync")
-        verb, body = write_group_request(self.address, request)
-        place = f"{url}/_clusterc/{quote(self.name, safe='')}/{verb}"
-        status, answer = await exchange(client, place, body, headers)
-        return read_group_answer(request, url, status, answer)
+        verb, body = encode_group_request(self.address, request)
+        endpoint = f"{url}/_clusterc/{quote(self.name, safe='')}/{verb}"
+        status, content = await http_post(client, endpoint, body, headers)
+        return decode_group_reply(request, url, status, content)
 
 
 def _text(data: bytes) -> str:

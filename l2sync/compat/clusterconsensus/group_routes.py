@@ -1,4 +1,4 @@
-"""HTTP for groups whose master may be another program: the written protocol, and what the `l2sync` commands use."""
+"""HTTP handlers for mixed groups: the clusterconsensus protocol, and the routes that the CLI uses."""
 
 from __future__ import annotations
 
@@ -17,40 +17,40 @@ from l2sync.gate.http.roles import Role, needs
 
 from .codec import BadRequest
 from .group_host import GroupHost
-from .group_messages import read_group_request, write_group_answer
+from .group_messages import decode_group_request, encode_group_reply
 from .mixed_group.key_values import addition, removal
-from .routes import GroupFunction, may_say
+from .routes import GroupHandler, may_send
 from .schema import GroupChange
 
-_change = json_decoder(GroupChange)
+_decode_change = json_decoder(GroupChange)
 _REASONS = {
     Fault.STATE: "no master has added this host to the group yet",
     Fault.MAJORITY: "no master has made the change in time; it may have been made all the same",
 }
 
 
-def answer_function(host: GroupHost) -> GroupFunction:
-    """What answers the messages of other members."""
+def group_handler(host: GroupHost) -> GroupHandler:
+    """The handler of other members' requests to this group."""
 
-    async def answer(caller: Caller, verb: str, body: bytes) -> Response | None:
-        asked = read_group_request(verb, body)
-        if asked is None:
+    async def handle(caller: Caller, verb: str, body: bytes) -> Response | None:
+        request = decode_group_request(verb, body)
+        if request is None:
             return None
-        if isinstance(asked, Changes):
-            reply = await host.answer("", asked)
-        elif not may_say(caller, asked):
+        if isinstance(request, Changes):
+            reply = await host.handle_request("", request)
+        elif not may_send(caller, request):
             return PlainTextResponse("this host may not speak for that member\n", 403)
         else:
-            assert isinstance(asked.message, Prepare | Accept | Start)
-            # The program names itself only as a candidate, and with its state.
+            assert isinstance(request.message, Prepare | Accept | Start)
+            # clusterconsensus names the sender only in prepare and start.
             alone = caller.addresses[0] if len(caller.addresses) == 1 else ""
-            reply = await host.answer(asked.sender.address or alone, asked.message)
+            reply = await host.handle_request(request.sender.address or alone, request.message)
         if reply is None:
             raise BadRequest("ERR_CALL", "there are too many requests")
-        status, told = write_group_answer(host.address, reply)
-        return Response(told, status, media_type="application/json")
+        status, content = encode_group_reply(host.address, reply)
+        return Response(content, status, media_type="application/json")
 
-    return answer
+    return handle
 
 
 def command_routes(groups: Mapping[str, GroupHost]) -> list[Route]:
@@ -65,12 +65,12 @@ def command_routes(groups: Mapping[str, GroupHost]) -> list[Route]:
         if host is None:
             return _unknown()
         try:
-            told = _change(await request.body())
-            key = told.key.encode()
-            wanted = removal(key) if told.value is None else addition(key, told.value.encode())
+            body = _decode_change(await request.body())
+            key = body.key.encode()
+            encoded = removal(key) if body.value is None else addition(key, body.value.encode())
         except ValueError as error:
             return problem(400, "bad_request", str(error))
-        fault = await host.change(wanted)
+        fault = await host.change(encoded)
         return problem(503, "not_changed", _REASONS.get(fault, str(fault))) if fault else Response(status_code=204)
 
     path = "/l2sync/groups/{name}"

@@ -1,7 +1,4 @@
-"""The JSON of a quorum's messages, as the program that speaks the written protocol reads it.
-
-It reads names in any case, takes the last of two, and takes null for a missing field.
-"""
+"""The JSON objects of the clusterconsensus protocol, and a parser that is as lenient as its Go implementation."""
 
 from __future__ import annotations
 
@@ -15,33 +12,33 @@ import msgspec
 
 from l2sync.consensus.messages import AddMember, Changes, Entry, Member, RemoveMember, Snapshot, Staged, Value, Wish
 
-MOST = (1 << 62) - 1
-"""The largest instance, and the largest sequence, that a member of ours accepts."""
-_MOST_PARTS = 1 << 17
-"""The most lists, objects and commas in a message. Each takes far more memory than its letter. Long is only base64."""
-_MOST_BEYOND_ASCII = 1 << 20
-"""The most bytes of a message with other letters than ASCII: one of them makes each letter take four bytes."""
-_LONGEST_ADDRESS = 8192
-"""The most letters in a member's address. It may be logged."""
+MAX_NUMBER = (1 << 62) - 1
+"""The largest instance or sequence that l2sync accepts."""
+_MAX_JSON_ITEMS = 1 << 17
+"""Limit on the brackets and commas in a message: each item costs far more memory than its text."""
+_MAX_NON_ASCII_BYTES = 1 << 20
+"""Size limit of a message that is not ASCII: one such character can make Python store four bytes for each."""
+_MAX_ADDRESS_LENGTH = 8192
+"""Length limit of a member's address, which may be logged."""
 _SPELLINGS = {"seq": "sequence", "chg": "changes", "snap": "snapshot", "acceptedinstance": "accepted"}
-"""Names in the written protocol, and those in the program."""
+"""Maps the specification's field names to the implementation's."""
 _BASE64 = re.compile(r"[A-Za-z0-9+/]*={0,2}")
 
-_Written = Annotated[int, msgspec.Meta(ge=0)]
-"""A number of the written protocol. It may be larger than `MOST`."""
-_Number = Annotated[int, msgspec.Meta(ge=0, le=MOST)]
+_WireNumber = Annotated[int, msgspec.Meta(ge=0)]
+"""A number as clusterconsensus sends it. It may exceed `MAX_NUMBER`."""
+_Number = Annotated[int, msgspec.Meta(ge=0, le=MAX_NUMBER)]
 _Identity = Annotated[int, msgspec.Meta(ge=0, le=(1 << 63) - 1)]
 _T = TypeVar("_T")
 
 
 class AddressFields(msgspec.Struct, frozen=True):
-    """A member."""
+    """A member's address and incarnation."""
 
-    addr: Annotated[str, msgspec.Meta(max_length=_LONGEST_ADDRESS)] = ""
+    addr: Annotated[str, msgspec.Meta(max_length=_MAX_ADDRESS_LENGTH)] = ""
     incarnation: _Identity = 0
 
     def member(self) -> Member:
-        return Member(clean(self.addr), self.incarnation)
+        return Member(strip_surrogates(self.addr), self.incarnation)
 
 
 class EntryFields(msgspec.Struct, frozen=True):
@@ -65,11 +62,11 @@ class EntryFields(msgspec.Struct, frozen=True):
             return AddMember(self.add.member())
         if self.remove:
             return RemoveMember(self.remove.member().address, self.rejoins)
-        return Changes(tuple(map(from_text, self.changes)))
+        return Changes(tuple(map(from_base64, self.changes)))
 
 
 class StateFields(msgspec.Struct, frozen=True):
-    """The whole state, in a witness's answer to a candidate that lacks it."""
+    """A snapshot, in a witness's reply to a candidate that lacks it."""
 
     sequence: _Number
     participants: tuple[AddressFields, ...]
@@ -78,16 +75,16 @@ class StateFields(msgspec.Struct, frozen=True):
     removal: _Number = 0
 
     def state(self) -> Snapshot:
-        members = tuple(one.member() for one in self.participants)
-        awaited = tuple(map(clean, self.awaited))
-        return Snapshot(self.sequence, members, awaited, self.removal, from_text(self.snapshot))
+        members = tuple(item.member() for item in self.participants)
+        awaited = tuple(map(strip_surrogates, self.awaited))
+        return Snapshot(self.sequence, members, awaited, self.removal, from_base64(self.snapshot))
 
 
 class RequestFields(msgspec.Struct, frozen=True):
     """All fields of all requests. The names are in lower case."""
 
-    instance: _Written = 0
-    sequence: _Written = 0
+    instance: _WireNumber = 0
+    sequence: _WireNumber = 0
     changes: tuple[str, ...] = ()
     mem: AddressFields = AddressFields()
     master: AddressFields = AddressFields()
@@ -113,16 +110,16 @@ class RequestFields(msgspec.Struct, frozen=True):
 
 
 class ErrorFields(msgspec.Struct, frozen=True):
-    """Why a request was refused."""
+    """The error object of a reply."""
 
     code: str = ""
     err: str = ""
 
 
-class AnswerFields(msgspec.Struct, frozen=True):
-    """All fields of all answers. The names are in lower case."""
+class ReplyFields(msgspec.Struct, frozen=True):
+    """All fields of all replies. The names are in lower case."""
 
-    accepted: bool | _Written | None = None
+    accepted: bool | _WireNumber | None = None
     fail: bool = True
     err: ErrorFields = ErrorFields()
     group: _Identity = 0
@@ -145,50 +142,52 @@ class AnswerFields(msgspec.Struct, frozen=True):
 
 
 def decode(body: bytes, kind: type[_T]) -> _T:
-    """Decode an object as the program does. Raises ValueError.
+    """Decode a JSON object as clusterconsensus does. Raises ValueError.
 
-    It reads names in any case, takes the last of two, and takes null for a missing field.
+    Names are case-insensitive, the last duplicate wins, and null counts as a missing field.
     """
-    if sum(map(body.count, (b"[", b"{", b","))) > _MOST_PARTS or (
-        len(body) > _MOST_BEYOND_ASCII and not body.isascii()
+    if sum(map(body.count, (b"[", b"{", b","))) > _MAX_JSON_ITEMS or (
+        len(body) > _MAX_NON_ASCII_BYTES and not body.isascii()
     ):
         raise ValueError("it has too many parts")
     try:
-        told = json.loads(body.decode(errors="replace"), object_pairs_hook=_lower_case, parse_constant=_refuse)
-        return msgspec.convert({} if told is None else told, kind)
+        parsed = json.loads(
+            body.decode(errors="replace"), object_pairs_hook=_lower_case, parse_constant=_reject_constant
+        )
+        return msgspec.convert({} if parsed is None else parsed, kind)
     except (msgspec.MsgspecError, RecursionError) as error:
         raise ValueError(str(error)) from None
 
 
 def _lower_case(pairs: Iterable[tuple[str, object]]) -> dict[str, object]:
-    found = {name.lower(): value for name, value in pairs if value is not None}
-    for written, coded in _SPELLINGS.items():
-        if written in found:
-            found.setdefault(coded, found[written])
-    return found
+    fields = {name.lower(): value for name, value in pairs if value is not None}
+    for specified, implemented in _SPELLINGS.items():
+        if specified in fields:
+            fields.setdefault(implemented, fields[specified])
+    return fields
 
 
-def _refuse(constant: str) -> None:
+def _reject_constant(constant: str) -> None:
     raise ValueError(f"{constant} is no JSON")
 
 
-def clean(text: str) -> str:
-    """The text without halves of surrogate pairs, which can't be encoded."""
+def strip_surrogates(text: str) -> str:
+    """Replace lone surrogates, which can't be encoded."""
     return text.encode(errors="replace").decode()
 
 
-def text(data: bytes) -> str:
+def to_base64(data: bytes) -> str:
     """Encode bytes as base64."""
     return base64.b64encode(data).decode()
 
 
-def texts(changes: Iterable[bytes]) -> list[str]:
+def to_base64_list(changes: Iterable[bytes]) -> list[str]:
     """Encode each of the changes as base64."""
-    return [text(change) for change in changes]
+    return [to_base64(change) for change in changes]
 
 
-def from_text(text: str) -> bytes:
-    """Decode base64 as the program does: padding is needed, and line breaks are ignored. Raises ValueError."""
+def from_base64(text: str) -> bytes:
+    """Decode base64 as clusterconsensus does: padding is needed, and line breaks are ignored. Raises ValueError."""
     text = text.replace("\n", "").replace("\r", "")
     if len(text) % 4 or not _BASE64.fullmatch(text):
         raise ValueError("illegal base64 data")

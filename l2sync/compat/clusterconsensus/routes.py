@@ -1,4 +1,4 @@
-"""The route of the quorum's messages: `POST /_clusterc/<cluster>/<verb>`."""
+"""The HTTP route of the clusterconsensus protocol: `POST /_clusterc/<cluster>/<verb>`."""
 
 from __future__ import annotations
 
@@ -13,61 +13,61 @@ from l2sync.consensus.foreign import is_foreign
 from l2sync.consensus.messages import Envelope
 from l2sync.gate.http.auth import Caller
 
-from .codec import VERBS, BadRequest, read_request, write_answer
+from .codec import VERBS, BadRequest, decode_request, encode_reply
 
 _METHODS = ("GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS")
 
-AnswerFunction: TypeAlias = Callable[[str, Envelope], Awaitable[Envelope | None]]
-"""Passes a request to the member of the cluster with this name, and returns the member's answer.
+QuorumHandler: TypeAlias = Callable[[str, Envelope], Awaitable[Envelope | None]]
+"""Passes a request to the local member of the named cluster, and returns its reply.
 
 None: there was none in time. Raises UnknownCluster.
 """
 
-GroupFunction: TypeAlias = Callable[[Caller, str, bytes], Awaitable[Response | None]]
-"""Answers a request to a group whose master may be another program. It gets the caller, the verb and the body.
+GroupHandler: TypeAlias = Callable[[Caller, str, bytes], Awaitable[Response | None]]
+"""Handles a request to a mixed group, given the caller, the verb and the body.
 
-None: the request is for a quorum of ours with the same name. Raises BadRequest.
+None: the request is for an l2sync quorum with the same name. Raises BadRequest.
 """
 
 
 class UnknownCluster(Exception):
-    """There is no member of this cluster here."""
+    """This host has no member of the named cluster."""
 
 
-def consensus_routes(answer: AnswerFunction, groups: Mapping[str, GroupFunction] | None = None) -> list[Route]:
-    """The routes for a member behind ``answer``, and for groups by their names.
+def consensus_routes(handle_quorum: QuorumHandler, groups: Mapping[str, GroupHandler] | None = None) -> list[Route]:
+    """The routes for the local quorum member, and for mixed groups by name.
 
-    The statuses are those of the program (docs/compat/clusterconsensus.md).
+    The HTTP statuses are those of clusterconsensus (docs/compat/clusterconsensus.md).
     """
 
-    async def take(request: Request) -> Response:
+    async def endpoint(request: Request) -> Response:
         if not request.state.caller.is_host:
             return PlainTextResponse("only hosts may send this\n", 403)
         cluster, _, verb = request.path_params["place"].rpartition("/")
         if request.method != "POST" or verb not in VERBS:
             return Response(status_code=400)
-        return await reply(request.state.caller, cluster, verb, await request.body())
+        return await dispatch(request.state.caller, cluster, verb, await request.body())
 
-    async def reply(caller: Caller, cluster: str, verb: str, body: bytes) -> Response:
+    async def dispatch(caller: Caller, cluster: str, verb: str, body: bytes) -> Response:
         try:
             if groups and cluster in groups and (response := await groups[cluster](caller, verb, body)):
                 return response
-            envelope = read_request(verb, body)
-            if not may_say(caller, envelope):
+            envelope = decode_request(verb, body)
+            if not may_send(caller, envelope):
                 return PlainTextResponse("this host may not speak for that member\n", 403)
-            answered = await answer(cluster, envelope)
+            reply = await handle_quorum(cluster, envelope)
         except BadRequest as error:
             return _json(error.body, error.status)
         except UnknownCluster:
             return PlainTextResponse("404 page not found\n", 404)
-        if answered is None:
+        if reply is None:
             return _json(BadRequest("ERR_CALL", "the member has not answered in time").body, 500)
-        return _json(write_answer(answered), 200)
+        return _json(encode_reply(reply), 200)
 
-    return [Route("/_clusterc/{place:path}", take, methods=list(_METHODS))]
+    return [Route("/_clusterc/{place:path}", endpoint, methods=list(_METHODS))]
 
 
-def may_say(caller: Caller, envelope: Envelope) -> bool:
+def may_send(caller: Caller, envelope: Envelope) -> bool:
     """Whether the caller may send this. A foreign member speaks for itself only."""
     if caller.trusted:
         return True

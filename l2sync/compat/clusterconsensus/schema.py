@@ -1,4 +1,4 @@
-"""What `l2sync` asks the gate about groups whose master may be another program: ``/l2sync/groups/<name>``, as JSON."""
+"""The JSON bodies of ``/l2sync/groups/<name>``, by which the CLI reads and changes a mixed group."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import msgspec
 
 
 class GroupInfo(msgspec.Struct, frozen=True):
-    """The answer to GET: the group as this host sees it, and its settings."""
+    """The response to GET: the group as this host sees it, and its settings."""
 
     name: str
     role: str

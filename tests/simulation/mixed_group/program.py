@@ -1,4 +1,4 @@
-"""The other program as a whole: it follows masters, stands for election, and is master. Faults included."""
+"""A model of a clusterconsensus process as follower, candidate and master, with its bugs."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _FAILURES = 3
 
 
 class Program(OriginalMember):
-    """A host with the program.
+    """A host with clusterconsensus.
 
     Faults beside those of `OriginalMember`: half of the others are a majority. The refusal of a member without state is
     a vote. A candidate that hears of a later instance waits for ever. A new master drops what it has accepted. A state
@@ -72,17 +72,17 @@ class Program(OriginalMember):
                 self.state.apply(change)
 
     def install(self, snapshot: bytes) -> None:
-        told = KeyValues()
-        told.install(snapshot)
-        self.state.values |= told.values
+        response = KeyValues()
+        response.install(snapshot)
+        self.state.values |= response.values
 
-    def take(self, sender: str, request: GroupRequest, reply: Reply) -> None:
+    def handle_request(self, sender: str, request: GroupRequest, reply: Reply) -> None:
         """Answer another member."""
         if isinstance(request, Prepare):
             accepted = self.vote(sender, request)
             reply(Promise(request.instance, accepted, fault=Fault.NONE if accepted else Fault.STATE))
         elif isinstance(request, Changes):
-            self._take_changes(request, lambda fault: reply(Submitted(0, 0, fault=fault)))
+            self._handle_submit(request, lambda fault: reply(Submitted(0, 0, fault=fault)))
         else:
             fault = self.accept(request) if isinstance(request, Accept) else self.start(sender, request)
             newest = self.instance if fault is Fault.DENIED else 0
@@ -95,14 +95,14 @@ class Program(OriginalMember):
         self.members = [self.address, *others]
         self.role, self.instance, self.sequence, self.masters = "master", 1, 1, {1: self.address}
         for address in others:
-            self.world.call(self, address, self._state_for(address), lambda told: None)
+            self.world.call(self, address, self._state_for(address), lambda response: None)
 
     def _state_for(self, address: str) -> Start:
         members = tuple(map(Member, self.members))
         snapshot = self.state.snapshot()
         return Start(self.instance, self.sequence, "cluster1", Member(address), members, snapshot)
 
-    def _take_changes(self, changes: Changes, done: Done) -> None:
+    def _handle_submit(self, changes: Changes, done: Done) -> None:
         if self.role != "master":
             done(Fault.STATE)
         elif not changes.changes:
@@ -130,27 +130,27 @@ class Program(OriginalMember):
             done(fault)
             self._propose()
 
-        def answered(address: str, told: GroupReply | None) -> None:
+        def answered(address: str, response: GroupReply | None) -> None:
             nonlocal votes, open_calls
-            accepted = isinstance(told, Accepted) and told.accepted
+            accepted = isinstance(response, Accepted) and response.accepted
             self._refused[address] = 0 if accepted else self._refused[address] + 1
             if self._refused[address] == _FAILURES:
                 self._refused[address] = 0
-                self.world.call(self, address, self._state_for(address), lambda told: again(address, told))
+                self.world.call(self, address, self._state_for(address), lambda response: again(address, response))
                 return
             votes += accepted
             open_calls -= 1
             if votes >= needed or not open_calls:
                 end(Fault.NONE if votes >= needed else Fault.MAJORITY)
 
-        def again(address: str, told: GroupReply | None) -> None:
+        def again(address: str, response: GroupReply | None) -> None:
             # If another member has accepted it meanwhile, it is sent under the next number.
             retry = Accept(self.instance, self.sequence + 1, changes)
-            self.world.call(self, address, retry, lambda told: answered(address, told))
+            self.world.call(self, address, retry, lambda response: answered(address, response))
 
         for address in self.others:
             accept = Accept(self.instance, sequence, changes)
-            self.world.call(self, address, accept, lambda told, address=address: answered(address, told))
+            self.world.call(self, address, accept, lambda response, address=address: answered(address, response))
         if not needed:
             end(Fault.NONE)
 
@@ -167,8 +167,8 @@ class Program(OriginalMember):
             self.ended_in.add(self.instance)
             return
 
-        def answered(told: GroupReply | None) -> None:
-            if isinstance(told, Submitted) and not told.fault:
+        def answered(response: GroupReply | None) -> None:
+            if isinstance(response, Submitted) and not response.fault:
                 self._failures = 0
                 done(True)
                 return
@@ -191,20 +191,20 @@ class Program(OriginalMember):
                 self.role, self.instance, self.sequence = "master", instance, 0
                 self.masters[instance] = self.address
                 self.staged.clear()
-                self._take_changes(changes, lambda fault: done(not fault))
+                self._handle_submit(changes, lambda fault: done(not fault))
             elif rest:
                 address, *after = rest
-                self.world.call(self, address, Prepare(instance), lambda told: voted(told, after))
+                self.world.call(self, address, Prepare(instance), lambda response: voted(response, after))
             else:
                 self.role = "participant"
                 done(False)
 
-        def voted(told: GroupReply | None, rest: list[str]) -> None:
+        def voted(response: GroupReply | None, rest: list[str]) -> None:
             nonlocal votes
-            if isinstance(told, Promise) and told.accepted > instance:
+            if isinstance(response, Promise) and response.accepted > instance:
                 done(False)
                 return
-            votes += told is not None
+            votes += response is not None
             ask(rest)
 
         ask(self.others)

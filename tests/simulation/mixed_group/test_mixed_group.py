@@ -1,4 +1,4 @@
-"""Groups of hosts of ours and of the other program, through the crashes of their masters."""
+"""Groups of hosts of ours and of clusterconsensus, through the crashes of their masters."""
 
 from __future__ import annotations
 
@@ -216,14 +216,14 @@ def test_a_program_goes_on_when_all_of_ours_begin_anew() -> None:
 
 def test_two_changes_under_one_number_are_both_made() -> None:
     """Given a program that is asked twice at once, then it answers both, and ours has both."""
-    told = KeyValues()
-    group = MixedGroup("cluster1", told, Random(1), 0)
+    values = KeyValues()
+    group = MixedGroup("cluster1", values, Random(1), 0)
     master, me = Member("http://theirs"), Member("http://ours")
-    group.take(1, master.address, Start(1, 1, "cluster1", me, (master, me), b""), 1)
+    group.handle_request(1, master.address, Start(1, 1, "cluster1", me, (master, me), b""), 1)
     for number, key in enumerate((b"a", b"b"), 2):
-        group.take(number, "", Accept(1, 2, Changes((addition(key, b""),))), number)
-    group.take(4, "", Accept(1, 3), 4)
-    assert told.values == {b"a": b"", b"b": b""}
+        group.handle_request(number, "", Accept(1, 2, Changes((addition(key, b""),))), number)
+    group.handle_request(4, "", Accept(1, 3), 4)
+    assert values.values == {b"a": b"", b"b": b""}
 
 
 def test_a_master_can_not_add_members_without_end() -> None:
@@ -231,25 +231,25 @@ def test_a_master_can_not_add_members_without_end() -> None:
     group = MixedGroup("cluster1", KeyValues(), Random(1), 0)
     master, me = Member("http://theirs"), Member("http://ours")
     many = tuple(Member(f"http://{number}") for number in range(100_000))
-    group.take(1, master.address, Start(1, 1, "cluster1", me, (master, me, *many), b""), 1)
+    group.handle_request(1, master.address, Start(1, 1, "cluster1", me, (master, me, *many), b""), 1)
     assert not group.status().members
-    group.take(2, master.address, Start(1, 1, "cluster1", me, (master, me), b""), 2)
+    group.handle_request(2, master.address, Start(1, 1, "cluster1", me, (master, me), b""), 2)
     for number, member in enumerate(many[:1000], 2):
-        group.take(number, master.address, Accept(1, number, AddMember(member)), number)
+        group.handle_request(number, master.address, Accept(1, number, AddMember(member)), number)
     assert len(group.status().members) <= 100
 
 
 def test_a_second_master_in_one_instance_is_refused() -> None:
     """Members of theirs vote twice, and a program that was replaced may still send what it has begun to send."""
-    told = KeyValues()
-    group = MixedGroup("cluster1", told, Random(1), 0)
+    values = KeyValues()
+    group = MixedGroup("cluster1", values, Random(1), 0)
     first, second, me = Member("http://first"), Member("http://second"), Member("http://ours")
     state = Start(1, 1, "cluster1", me, (first, second, me), "a\u00d7\u00d7".encode())
-    group.take(1, first.address, state, 1)
-    group.take(2, second.address, replace(state, sequence=2, snapshot=b""), 2)
+    group.handle_request(1, first.address, state, 1)
+    group.handle_request(2, second.address, replace(state, sequence=2, snapshot=b""), 2)
     for master, place, key in ((first, 2, b"b"), (second, 3, b"c"), (first, 3, b"d")):
-        group.take(place, master.address, Accept(1, place, Changes((addition(key, b""),))), place)
-    assert told.values == {b"a": b"", b"b": b""}
+        group.handle_request(place, master.address, Accept(1, place, Changes((addition(key, b""),))), place)
+    assert values.values == {b"a": b"", b"b": b""}
 
 
 @pytest.mark.parametrize(("theirs", "ours"), [(2, 1), (1, 2), (4, 1), (2, 3)])

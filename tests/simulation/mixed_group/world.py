@@ -1,4 +1,4 @@
-"""A group of hosts of ours and of the other program, in simulated time. Each request has one answer, or none."""
+"""A group of hosts of ours and of clusterconsensus, in simulated time. Each request has one answer, or none."""
 
 from __future__ import annotations
 
@@ -7,7 +7,14 @@ from heapq import heappop, heappush
 from random import Random
 from typing import Any, Protocol, TypeAlias
 
-from l2sync.compat.clusterconsensus.mixed_group import Answer, Call, GroupReply, GroupRequest, KeyValues, MixedGroup
+from l2sync.compat.clusterconsensus.mixed_group import (
+    GroupReply,
+    GroupRequest,
+    KeyValues,
+    MixedGroup,
+    SendReply,
+    SendRequest,
+)
 from l2sync.consensus.messages import Fault, Promise, Submitted
 
 MS = 1_000_000
@@ -28,7 +35,7 @@ class Host(Protocol):
     @property
     def is_master(self) -> bool: ...
 
-    def take(self, sender: str, request: GroupRequest, reply: Reply) -> None: ...
+    def handle_request(self, sender: str, request: GroupRequest, reply: Reply) -> None: ...
 
     def submit(self, change: bytes, done: Callable[[bool], None]) -> None: ...
 
@@ -82,7 +89,7 @@ class World:
             if {caller.address, address} & self.cut:
                 return
             if host.up:
-                host.take(caller.address, request, back)
+                host.handle_request(caller.address, request, back)
             else:
                 back(None)
 
@@ -120,28 +127,28 @@ class Ours:
         """Whether it takes itself for the master."""
         return self.up and self.group.status().role == "master"
 
-    def take(self, sender: str, request: GroupRequest, reply: Reply) -> None:
-        def note(told: GroupReply | None) -> None:
-            if isinstance(told, Promise) and not told.fault:
-                self.votes.setdefault(told.accepted, set()).add(sender)
-            reply(told)
+    def handle_request(self, sender: str, request: GroupRequest, reply: Reply) -> None:
+        def note(response: GroupReply | None) -> None:
+            if isinstance(response, Promise) and not response.fault:
+                self.votes.setdefault(response.accepted, set()).add(sender)
+            reply(response)
 
         self._number += 1
         self._replies[self._number] = note
-        self.group.take(self._number, sender, request, self.world.now)
+        self.group.handle_request(self._number, sender, request, self.world.now)
         self._act()
 
     def submit(self, change: bytes, done: Callable[[bool], None]) -> None:
         """Have a change made for a user."""
         self._number += 1
-        self._replies[self._number] = lambda told: done(isinstance(told, Submitted) and not told.fault)
+        self._replies[self._number] = lambda response: done(isinstance(response, Submitted) and not response.fault)
         self.group.submit(self._number, (change,), self.world.now, 5 * SECOND)
         self._act()
 
     def _act(self) -> None:
         life = self.life
         for effect in self.group.take_effects():
-            if isinstance(effect, Answer):
+            if isinstance(effect, SendReply):
                 self._replies.pop(effect.number)(effect.reply)
             else:
                 self._call(life, effect)
@@ -152,10 +159,10 @@ class Ours:
         if deadline is not None:
             self.world.at(deadline, self._woken, life)
 
-    def _call(self, life: int, call: Call) -> None:
-        def answered(told: GroupReply | None) -> None:
+    def _call(self, life: int, call: SendRequest) -> None:
+        def answered(response: GroupReply | None) -> None:
             if life == self.life and self.up:
-                self.group.answered(call.number, told, self.world.now)
+                self.group.handle_reply(call.number, response, self.world.now)
                 self._act()
 
         self.world.call(self, call.address, call.request, answered)

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import httpx2
 
-from l2sync.compat.clusterconsensus.codec import read_answer, write_request
+from l2sync.compat.clusterconsensus.codec import decode_reply, encode_request
 from l2sync.consensus import Envelope, Fault, Member
 from l2sync.consensus.messages import Accept, Accepted, Prepare, Promise, Start
 from l2sync.witness.service import Witness
@@ -17,11 +17,11 @@ URL = "http://witness:10000"
 
 
 async def say(witness: Witness, envelope: Envelope, cluster: str = "web") -> Envelope:
-    verb, body = write_request(envelope)
+    verb, body = encode_request(envelope)
     transport = httpx2.ASGITransport(witness.app, client=("127.0.0.1", 40000))
     async with httpx2.AsyncClient(transport=transport, base_url="http://127.0.0.1:10000") as client:
         answer = await client.post(f"/_clusterc/{cluster}/{verb}", content=body)
-    return read_answer(envelope, URL, answer.status_code, answer.content)
+    return decode_reply(envelope, URL, answer.status_code, answer.content)
 
 
 async def test_a_witness_joins_and_votes_over_http(tmp_path: Path) -> None:

@@ -1,15 +1,14 @@
-"""A member of a group whose master may be another program, without I/O. See `MixedGroup` and `api`.
+"""Membership in a mixed group, without I/O. See `MixedGroup` and `api`.
 
-Such a group promises less than a quorum of ours, so this shares nothing with `Quorum` but the form of the messages.
+A mixed group is a clusterconsensus group with l2sync hosts in it; either kind of member may be master. It guarantees
+less than an l2sync quorum, so it shares only the message types with `Quorum`.
 """
 
-from .api import Answer, Call, GroupEffect, GroupReply, GroupRequest, GroupSettings, GroupStatus
+from .api import GroupEffect, GroupReply, GroupRequest, GroupSettings, GroupStatus, SendReply, SendRequest
 from .group import MixedGroup
 from .key_values import KeyValues
 
 __all__ = [
-    "Answer",
-    "Call",
     "GroupEffect",
     "GroupReply",
     "GroupRequest",
@@ -17,4 +16,6 @@ __all__ = [
     "GroupStatus",
     "KeyValues",
     "MixedGroup",
+    "SendReply",
+    "SendRequest",
 ]

@@ -1,7 +1,7 @@
 """The interface of `MixedGroup`: its requests, effects and settings.
 
-Members ask each other, and each request has one answer, as over HTTP. Addresses are URLs. `Changes` alone are a
-submit. Without any change, they are a ping: only a master says yes to it.
+Each request between members has one reply, as over HTTP. Addresses are URLs. `Changes` alone are a
+submit. Without any change, they are a ping: only a master accepts it.
 """
 
 from __future__ import annotations
@@ -18,20 +18,20 @@ GroupReply: TypeAlias = Promise | Accepted | Submitted
 
 @dataclass(frozen=True, slots=True)
 class GroupSettings:
-    """Times (ns) and bounds of a member."""
+    """A member's timeouts (ns) and limits."""
 
     ping_interval: int = SECOND
-    """The interval at which the master is asked whether it is one, and at which a master of ours confirms itself."""
+    """The interval between a follower's pings, and between an l2sync master's heartbeats."""
     retry_interval: int = SECOND // 4
-    """The interval at which a request that had no answer is sent again."""
+    """The delay before an unanswered request is retried."""
     failures: int = 3
     """After so many failed requests in a row, the master counts as gone."""
     lease: int = 5 * SECOND
-    """A master of ours that has not heard a majority for this long steps down."""
-    patience: int = 5 * SECOND // 2
-    """How long another member's change waits for a majority. The other program gives up after 3 s."""
-    behind_patience: int = 30 * SECOND
-    """A member that has missed changes stands for election only after this time without a master."""
+    """An l2sync master steps down after this long without a majority."""
+    submit_timeout: int = 5 * SECOND // 2
+    """How long another member's change waits for a majority. clusterconsensus gives up after 3 s."""
+    catch_up_timeout: int = 30 * SECOND
+    """A member that has missed changes becomes a candidate only after this long without a master."""
     log_entries: int = 256
     """The entries that a master keeps for slower members. A member that lacks older ones gets the whole state."""
     log_bytes: int = 4 << 20
@@ -41,8 +41,8 @@ class GroupSettings:
 
 
 @dataclass(frozen=True, slots=True)
-class Call:
-    """Post this to a member, and pass the answer to `MixedGroup.answered`, or None if there is none within 3 s."""
+class SendRequest:
+    """Effect: post a request, and pass the reply to `MixedGroup.handle_reply`, or None after 3 s without one."""
 
     number: int
     address: str
@@ -50,21 +50,21 @@ class Call:
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
-    """The answer to a request that was passed to `take` or `submit` with this number."""
+class SendReply:
+    """Effect: reply to the request that `handle_request` or `submit` got with this number."""
 
     number: int
     reply: GroupReply
 
 
-GroupEffect: TypeAlias = Call | Answer
+GroupEffect: TypeAlias = SendRequest | SendReply
 
 
 class GroupState(Protocol):
-    """The state that the changes drive. Other programs send them, so they may have any form."""
+    """The replicated state machine. Changes come from other programs, so they may be malformed."""
 
     def apply(self, change: bytes) -> None:
-        """Make a change. If this raises, the member must not be used any more."""
+        """Apply a change. If this raises, the member must not be used any more."""
 
     def snapshot(self) -> bytes:
         """The whole state."""
@@ -73,7 +73,7 @@ class GroupState(Protocol):
         """Replace the whole state. Raises ValueError if it can't be decoded. Then nothing is replaced."""
 
     def removals(self) -> tuple[bytes, ...]:
-        """Changes that remove what was removed lately. Made twice, they do nothing the second time."""
+        """Idempotent changes that repeat the recent deletions."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,4 +1,4 @@
-"""The state of the program that is known to use the written protocol: a map of texts.
+"""The state machine of clusterconsensus's example application: a string map.
 
 Its changes are ``ADD*key*value`` and ``RM*key*``, and its snapshot is ``key*value*`` for each key. The separator, here
 an asterisk, is U+00D7, the multiplication sign.
@@ -9,40 +9,40 @@ from __future__ import annotations
 from l2sync.base.bounded_dict import BoundedDict
 
 _SEPARATOR = "\u00d7".encode()
-_MOST_REMOVED = 1000
-MOST_BYTES = 16 << 20
-"""The most bytes of all keys and values. A larger state would not fit into one request."""
-MOST_KEYS = 1 << 17
-"""The most keys. Each takes far more memory than its bytes."""
-_TOO_LARGE = f"the group has more than {MOST_KEYS} keys, or {MOST_BYTES >> 20} MiB"
+_MAX_TOMBSTONES = 1000
+MAX_BYTES = 16 << 20
+"""Limit on the total size of keys and values. A larger snapshot would not fit into one request."""
+MAX_KEYS = 1 << 17
+"""Limit on the number of keys. Each costs far more memory than its bytes."""
+_TOO_LARGE = f"the group has more than {MAX_KEYS} keys, or {MAX_BYTES >> 20} MiB"
 
 
 class TooLarge(Exception):
-    """The state has more keys or bytes than it may have. The member can't go on."""
+    """The state exceeds `MAX_KEYS` or `MAX_BYTES`. The member can't continue."""
 
 
 class KeyValues:
-    """The map. Changes in another form are ignored. Raises TooLarge."""
+    """The replicated map, a `GroupState`. Malformed changes are ignored. Raises TooLarge."""
 
     def __init__(self) -> None:
         self.values: dict[bytes, bytes] = {}
-        self._removed: BoundedDict[bytes, None] = BoundedDict(_MOST_REMOVED)
+        self._tombstones: BoundedDict[bytes, None] = BoundedDict(_MAX_TOMBSTONES)
         self._bytes = 0
 
     def apply(self, change: bytes) -> None:
         match change.split(_SEPARATOR):
             case [b"ADD", key, value, *_]:
-                self._take_out(key)
+                self._discard(key)
                 self.values[key] = value
                 self._bytes += len(key) + len(value)
-                self._removed.pop(key, None)
-                if self._bytes > MOST_BYTES or len(self.values) > MOST_KEYS:
+                self._tombstones.pop(key, None)
+                if self._bytes > MAX_BYTES or len(self.values) > MAX_KEYS:
                     raise TooLarge(_TOO_LARGE)
             case [b"RM", key, *_]:
-                self._take_out(key)
-                self._removed[key] = None
+                self._discard(key)
+                self._tombstones[key] = None
 
-    def _take_out(self, key: bytes) -> None:
+    def _discard(self, key: bytes) -> None:
         if (value := self.values.pop(key, None)) is not None:
             self._bytes -= len(key) + len(value)
 
@@ -50,27 +50,27 @@ class KeyValues:
         return b"".join(part + _SEPARATOR for key in sorted(self.values) for part in (key, self.values[key]))
 
     def install(self, snapshot: bytes) -> None:
-        if snapshot.count(_SEPARATOR) > 2 * MOST_KEYS:
+        if snapshot.count(_SEPARATOR) > 2 * MAX_KEYS:
             raise ValueError(_TOO_LARGE)
         *parts, rest = snapshot.split(_SEPARATOR)
         if rest or len(parts) % 2:
             raise ValueError("this is no list of keys and values")
         values = dict(zip(parts[::2], parts[1::2], strict=True))
         size = sum(len(key) + len(value) for key, value in values.items())
-        if size > MOST_BYTES:
+        if size > MAX_BYTES:
             raise ValueError(_TOO_LARGE)
         for key in self.values.keys() - values.keys():
-            self._removed[key] = None
+            self._tombstones[key] = None
         for key in values:
-            self._removed.pop(key, None)
+            self._tombstones.pop(key, None)
         self.values, self._bytes = values, size
 
     def removals(self) -> tuple[bytes, ...]:
-        return tuple(map(removal, self._removed))
+        return tuple(map(removal, self._tombstones))
 
 
 def addition(key: bytes, value: bytes) -> bytes:
-    """The change that sets a key. Raises ValueError if the program could not tell them apart."""
+    """The change that sets a key. Raises ValueError if key or value contains the separator."""
     return _SEPARATOR.join((b"ADD", _checked(key), _checked(value)))
 
 

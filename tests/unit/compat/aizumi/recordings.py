@@ -1,4 +1,4 @@
-"""What an existing message broker is known to answer.
+"""What aizumi is known to answer.
 
 Each line of `data/message_broker.jsonl` is a case: requests in order, with their answers if they are known. They are
 from its written page, from its code, and from its test scripts. The broker itself could not be run.
@@ -23,4 +23,6 @@ class Exchange(NamedTuple):
 def load() -> dict[str, list[Exchange]]:
     """All cases by name."""
     lines = map(json.loads, _FILE.read_text().splitlines())
-    return {told["case"]: [Exchange(one["body"], one.get("answer")) for one in told["exchanges"]] for told in lines}
+    return {
+        parsed["case"]: [Exchange(one["body"], one.get("answer")) for one in parsed["exchanges"]] for parsed in lines
+    }

@@ -39,38 +39,38 @@ async def test_a_message_is_there_until_its_receiver_frees_it(bench: BrokerBench
     assert bench.agent.queues.queues() == []
 
 
-async def test_who_frees_what_he_does_not_have_is_told(bench: BrokerBench) -> None:
+async def test_freeing_a_message_that_is_not_held_is_an_error(bench: BrokerBench) -> None:
     await bench.ask("SEND", 1, 100, id=7, payload="one")
     await bench.ask("RECV")
     for address, number in ((101, 7), (100, 8)):
-        told = await bench.ask("FREE", address, id=number)
-        assert (told["code"], told["status"]) == (404, "Not Found") and "not held" in told["text"]
+        reply = await bench.ask("FREE", address, id=number)
+        assert (reply["code"], reply["status"]) == (404, "Not Found") and "not held" in reply["text"]
 
 
 async def test_statistics_are_a_text_with_json(bench: BrokerBench) -> None:
     for queue in (100, 100, 101):
         await bench.ask("SEND", 1, queue, payload="x")
-    told = await bench.ask("STAT")
-    assert told["msg_type"] == "MSG_STAT_RES"
-    assert json.loads(told["payload"]) == {"messages": 3, "queues": 2, "fullest": 2}
+    reply = await bench.ask("STAT")
+    assert reply["msg_type"] == "MSG_STAT_RES"
+    assert json.loads(reply["payload"]) == {"messages": 3, "queues": 2, "fullest": 2}
 
 
 async def test_bytes_that_are_no_text_can_be_received(bench: BrokerBench) -> None:
     await bench.call("send", queue=100, payload_base64="AP8=")
-    told = await bench.ask("RECV")
-    assert (told["payload"], told["payload_base64"]) == ("\0\ufffd", "AP8=")
+    reply = await bench.ask("RECV")
+    assert (reply["payload"], reply["payload_base64"]) == ("\0\ufffd", "AP8=")
 
 
 @pytest.mark.parametrize("kind", ["MSG_PUSH_REQ", "MSG_PUSH_ACK", "MSG_SEND_ACK", "MSG_STAT_RES", "MSG_GBYE_ACK"])
 async def test_answers_and_pushes_are_refused_and_end_nothing(bench: BrokerBench, kind: str) -> None:
-    told = (await bench.client.post("/", json={"msg_type": kind, "saddr": 1, "daddr": 5000})).json()
-    assert told == NOTHING | {"code": 400, "status": "Bad Request", "text": told["text"]}
-    assert told["text"].startswith(f"{kind} is not supported: send one of MSG_SEND_REQ")
+    reply = (await bench.client.post("/", json={"msg_type": kind, "saddr": 1, "daddr": 5000})).json()
+    assert reply == NOTHING | {"code": 400, "status": "Bad Request", "text": reply["text"]}
+    assert reply["text"].startswith(f"{kind} is not supported: send one of MSG_SEND_REQ")
     assert (await bench.ask("HELO"))["code"] == 200
 
 
 @pytest.mark.parametrize(
-    ("body", "status", "told"),
+    ("body", "status", "reason"),
     [
         (b"", 400, "this is no request"),
         (b"[]", 400, "Expected `object`"),
@@ -84,9 +84,9 @@ async def test_answers_and_pushes_are_refused_and_end_nothing(bench: BrokerBench
         (b" " * (3 << 20), 413, "too large"),
     ],
 )
-async def test_a_wrong_request_is_told_what_is_wrong(bench: BrokerBench, body: bytes, status: int, told: str) -> None:
+async def test_a_wrong_request_gets_the_reason(bench: BrokerBench, body: bytes, status: int, reason: str) -> None:
     answer = await bench.client.post("/", content=body, headers=JSON)
-    assert answer.status_code == status and told in answer.json()["text"]
+    assert answer.status_code == status and reason in answer.json()["text"]
     assert answer.json()["code"] == (400 if status == 200 else status)
 
 
@@ -96,10 +96,10 @@ async def test_a_message_has_64_kib_at_the_most(bench: BrokerBench) -> None:
     assert (await bench.ask("SEND", 1, 100, payload="\0" * (MAX_PAYLOAD + 1)))["code"] == 413
 
 
-async def test_what_the_agent_refuses_is_told(bench: BrokerBench) -> None:
+async def test_what_the_agent_refuses_is_reported(bench: BrokerBench) -> None:
     bench.agent.failure = RequestFailed("failed", "the queue is full")
-    told = await bench.ask("SEND", 1, 100, payload="x")
-    assert (told["code"], told["text"]) == (500, "the queue is full")
+    reply = await bench.ask("SEND", 1, 100, payload="x")
+    assert (reply["code"], reply["text"]) == (500, "the queue is full")
 
 
 async def test_a_page_of_another_site_can_send_nothing(bench: BrokerBench) -> None:

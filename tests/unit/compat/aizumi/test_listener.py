@@ -45,7 +45,7 @@ async def test_neither_has_the_routes_of_the_other(tmp_path: Path) -> None:
 
 
 async def test_clients_on_this_host_need_no_tls(tmp_path: Path) -> None:
-    """The existing ones can't speak it."""
+    """aizumi's clients can't speak it."""
     hosts = make_certificates(tmp_path)
     files = {"certificate": hosts.certificate, "key": hosts.key, "ca": hosts.ca}
     settings = GateSettings(listen=("127.0.0.1:0",), broker=("127.0.0.1:0", "0.0.0.0:0"), **files)
@@ -55,6 +55,6 @@ async def test_clients_on_this_host_need_no_tls(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("broker", [("8080",), ("localhost:8080",)])
-def test_a_wrong_address_is_told(broker: tuple[str, ...]) -> None:
+def test_a_wrong_address_is_reported(broker: tuple[str, ...]) -> None:
     ((key, told),) = GateSettings(broker=broker).faults()
     assert key == "broker" and f"{broker[0]} is no IP address with a port" in told

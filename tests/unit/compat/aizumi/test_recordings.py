@@ -1,4 +1,4 @@
-"""Clients of the existing broker get the answers that they know, but for differences that are made on purpose."""
+"""Clients of aizumi get the answers that they know, but for differences that are made on purpose."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""An agent's answers to the management API, with the settings of a real quorum."""
+"""An agent's answers to the batu API, with the settings of a real quorum."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Clients of the management API, at addresses of their own."""
+"""Clients of the batu API, at addresses of their own."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a server with the management API has answered, as it was recorded at four of its versions.
+"""What batu has answered, as it was recorded at four of its versions.
 
 Each line of `data/vm_management.jsonl` is a case: the server's configuration, and exchanges in order. The date of the
 version begins the case's name. Answers that were HTML pages are left out. IPv4 addresses are in their usual form; the
@@ -38,12 +38,14 @@ class Case(NamedTuple):
 def load() -> dict[str, Case]:
     """All cases by name."""
     lines = map(json.loads, _FILE.read_text().splitlines())
-    return {told["case"]: Case(told["host"], [_exchange(one) for one in told["exchanges"]]) for told in lines}
+    return {parsed["case"]: Case(parsed["host"], [_exchange(one) for one in parsed["exchanges"]]) for parsed in lines}
 
 
-def _exchange(told: dict[str, Any]) -> Exchange:
-    client, headers, body = told.get("from", "10.83.0.11"), told.get("headers", {}), told.get("body", "")
-    return Exchange(client, told["method"], told["path"], headers, body.encode(), told["status"], told["answer"])
+def _exchange(parsed: dict[str, Any]) -> Exchange:
+    client, headers, body = parsed.get("from", "10.83.0.11"), parsed.get("headers", {}), parsed.get("body", "")
+    return Exchange(
+        client, parsed["method"], parsed["path"], headers, body.encode(), parsed["status"], parsed["answer"]
+    )
 
 
 def includes(ours: Any, theirs: Any) -> bool:

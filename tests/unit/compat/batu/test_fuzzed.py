@@ -1,4 +1,4 @@
-"""Whatever a client sends, the management API has no fault of its own, and says in JSON what is wrong."""
+"""Whatever a client sends, the batu API has no fault of its own, and says in JSON what is wrong."""
 
 from __future__ import annotations
 
@@ -9,15 +9,13 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from l2sync.compat.batu.routes import management_routes
+from l2sync.compat.batu.routes import batu_routes
 from l2sync.schema.status import NodeInfo, Status, TreeInfo
 
 from .agent import FakeAgent
 from .clients import Site
 
-ROUTES = [
-    (method, route.path) for route in management_routes(FakeAgent()) for method in (route.methods or set()) - {"HEAD"}
-]
+ROUTES = [(method, route.path) for route in batu_routes(FakeAgent()) for method in (route.methods or set()) - {"HEAD"}]
 GOOD = {
     "id": 1,
     "nickname": "vm",
@@ -64,7 +62,7 @@ HEADERS = st.sampled_from(
 def site() -> Site:
     agent = FakeAgent()
     agent.status = Status(NodeInfo(1, "web1"), trees=(TreeInfo("www"),))
-    return Site(management_routes(agent))
+    return Site(batu_routes(agent))
 
 
 @pytest.mark.system

@@ -1,4 +1,4 @@
-"""The management API about hosts: the group has the nodes of the cluster, and hosts that have registered."""
+"""The batu API about hosts: the group has the nodes of the cluster, and hosts that have registered."""
 
 from __future__ import annotations
 

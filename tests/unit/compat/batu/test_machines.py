@@ -1,4 +1,4 @@
-"""The management API about VMs: each is a workload, and what clients say of it holds for that."""
+"""The batu API about VMs: each is a workload, and what clients say of it holds for that."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ import trio
 from msgspec.structs import replace
 
 from l2sync.client.errors import RequestFailed
-from l2sync.compat.batu.arguments import MOST_BYTES, Refusal
+from l2sync.compat.batu.arguments import MAX_BODY_BYTES, BatuError
 from l2sync.compat.batu.extra_commands import ExtraCommands
-from l2sync.compat.batu.routes import management_routes
+from l2sync.compat.batu.routes import batu_routes
 from l2sync.gate.http.roles import Role
 from l2sync.schema.quorum import QuorumInfo
 from l2sync.schema.requests import RestoreQuery
@@ -40,7 +40,7 @@ def agent() -> FakeAgent:
 
 @pytest.fixture
 def site(agent: FakeAgent) -> Site:
-    return Site(management_routes(agent, (BACKUP, BROKEN, "/no/such/program")))
+    return Site(batu_routes(agent, (BACKUP, BROKEN, "/no/such/program")))
 
 
 async def post(site: Site, path: str, data: Any) -> tuple[int, str]:
@@ -124,8 +124,8 @@ async def test_an_update_changes_what_was_declared_and_nothing_else(site: Site, 
     store = WorkloadStore(agent)
     await post(site, "/common/vm/add", VM)
     before = await store.change("win10", lambda one: replace(one, wanted="running", host="web2", forced=True))
-    told = VM | {"id": before.number, "nickname": "renamed", "cpu_core": 4}
-    assert await post(site, "/common/vm/update", told) == (200, "ok")
+    data = VM | {"id": before.number, "nickname": "renamed", "cpu_core": 4}
+    assert await post(site, "/common/vm/update", data) == (200, "ok")
     (after,) = await declared(agent)
     assert after == replace(before, cpu=4, extra=before.extra | {"nickname": "renamed"}, updated_at=after.updated_at)
 
@@ -162,7 +162,7 @@ async def test_a_long_request_costs_little(site: Site) -> None:
     for path, data in (("control", "start " + "x" * 5000), ("add", VM | {"start_command": "x" * 5000})):
         status, message = await post(site, f"/common/vm/{path}", data)
         assert status == 400 and "4096" in message
-    assert (await post(site, "/common/vm/add", "x" * (MOST_BYTES + 1)))[0] == 413
+    assert (await post(site, "/common/vm/add", "x" * (MAX_BODY_BYTES + 1)))[0] == 413
 
 
 async def test_a_command_that_fails_says_why(site: Site) -> None:
@@ -178,9 +178,9 @@ async def test_a_long_command_goes_on_and_runs_once(tmp_path: Path) -> None:
     """Given a command that runs until the other end of its pipe is closed."""
     os.mkfifo(tmp_path / "pipe")
     command = f"cat {tmp_path}/pipe"
-    commands = ExtraCommands((command,), patience_s=0.01)
+    commands = ExtraCommands((command,), timeout_s=0.01)
     assert await commands.run(command)
-    with pytest.raises(Refusal, match="it still runs"):
+    with pytest.raises(BatuError, match="it still runs"):
         await commands.run(command)
     async with await trio.open_file(tmp_path / "pipe", "w"):
         pass

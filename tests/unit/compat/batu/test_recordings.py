@@ -1,4 +1,4 @@
-"""Clients of the existing server get the answers that they know, but for differences that are made on purpose.
+"""Clients of batu get the answers that they know, but for differences that are made on purpose.
 
 The texts of refusals are for people. Only their statuses have to be the same.
 """
@@ -10,7 +10,7 @@ import json
 import httpx2
 import pytest
 
-from l2sync.compat.batu.routes import management_routes
+from l2sync.compat.batu.routes import batu_routes
 from l2sync.schema.batu_settings import DESCRIPTION
 from l2sync.schema.quorum import QuorumInfo, SetSettingQuery, SettingInfo
 
@@ -68,15 +68,15 @@ CONTENT = "content"
 async def site_for(case: Case) -> Site:
     """A host of ours that is what the server was: master, slave, or neither."""
     agent = FakeAgent()
-    for told in (one.answer for one in case.exchanges if one.path == "/common/config" and one.answer):
-        if told.endswith("}\n"):
-            await agent.ask(SetSettingQuery(f"{DESCRIPTION}web1", told.encode()), SettingInfo)
+    for data in (one.answer for one in case.exchanges if one.path == "/common/config" and one.answer):
+        if data.endswith("}\n"):
+            await agent.ask(SetSettingQuery(f"{DESCRIPTION}web1", data.encode()), SettingInfo)
     if case.host["host_type"] == "slave":
         url = f"http://{case.host['master']}:10000" if "master" in case.host else None
         agent.quorum = QuorumInfo("member", master=url)
     elif case.host["host_type"] != "master" and not agent.state.revision:
         agent.quorum = QuorumInfo("none")
-    return Site(management_routes(agent))
+    return Site(batu_routes(agent))
 
 
 def difference(recorded: Exchange, ours: httpx2.Response) -> str:

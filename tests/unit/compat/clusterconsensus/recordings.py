@@ -1,7 +1,7 @@
-"""What the program that speaks the written protocol has sent and answered, as it was recorded.
+"""What clusterconsensus has sent and answered, as it was recorded.
 
 `data/written_protocol.jsonl` first has the cases, one a line, with the numbers of their exchanges in order. Then it has
-the exchanges, one a line: the request, the status and the answer. Where ``answered_by`` is ``script``, the program was
+the exchanges, one a line: request, status and answer. Where ``answered_by`` is ``script``, clusterconsensus was
 the client, and the answer was made up to see what it does with it.
 """
 
@@ -33,21 +33,23 @@ class Exchange(NamedTuple):
 def load() -> dict[str, list[Exchange]]:
     """The exchanges of each case."""
     lines = [json.loads(line) for line in _FILE.read_text().splitlines()]
-    exchanges = [_exchange(told) for told in lines if "case" not in told]
-    return {told["case"]: [exchanges[number] for number in told["exchanges"]] for told in lines if "case" in told}
+    exchanges = [_exchange(parsed) for parsed in lines if "case" not in parsed]
+    return {
+        parsed["case"]: [exchanges[number] for number in parsed["exchanges"]] for parsed in lines if "case" in parsed
+    }
 
 
-def _exchange(told: dict[str, Any]) -> Exchange:
-    raw = told.get("request_base64")
-    request = base64.b64decode(raw) if raw else (told["request"] or "").encode()
-    by_program = told["answered_by"] == "program"
-    return Exchange(by_program, told["method"], told["path"], request, told["status"], told["answer"])
+def _exchange(parsed: dict[str, Any]) -> Exchange:
+    raw = parsed.get("request_base64")
+    request = base64.b64decode(raw) if raw else (parsed["request"] or "").encode()
+    by_program = parsed["answered_by"] == "program"
+    return Exchange(by_program, parsed["method"], parsed["path"], request, parsed["status"], parsed["answer"])
 
 
 def read_as_program(text: str, **kinds: type) -> dict[str, Any]:
-    """Read an answer as the program does: names in any case, the last of two counts, and unknown ones are ignored.
+    """Read an answer as clusterconsensus does: names in any case, the last of two counts, and unknown ones are ignored.
 
-    Fails if a value has another type than the program expects.
+    Fails if a value has another type than clusterconsensus expects.
     """
     found: dict[str, Any] = {}
     for name, value in json.loads(text, object_pairs_hook=list):

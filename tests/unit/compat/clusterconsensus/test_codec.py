@@ -1,4 +1,4 @@
-"""The quorum's messages over HTTP: what the written protocol and the program that speaks it say is understood."""
+"""The quorum's messages over HTTP: both dialects of clusterconsensus are understood."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from hypothesis import strategies as st
 
 from l2sync.compat.clusterconsensus.codec import (
     VERBS,
-    BadAnswer,
+    BadReply,
     BadRequest,
-    read_answer,
-    read_request,
-    write_answer,
-    write_request,
+    decode_reply,
+    decode_request,
+    encode_reply,
+    encode_request,
 )
 from l2sync.consensus import Envelope, Fault, Member, Message, pack_message, unpack_message
 from l2sync.consensus.foreign import is_foreign, refuse
@@ -63,9 +63,9 @@ REQUESTS: list[Message] = [
 
 @pytest.mark.parametrize("message", REQUESTS, ids=lambda message: type(message).__name__)
 def test_our_members_understand_each_others_requests(message: Message) -> None:
-    verb, body = write_request(Envelope(77, US, message))
+    verb, body = encode_request(Envelope(77, US, message))
     assert verb in VERBS
-    assert read_request(verb, body) == Envelope(77, US, message)
+    assert decode_request(verb, body) == Envelope(77, US, message)
 
 
 @pytest.mark.parametrize(
@@ -86,26 +86,26 @@ def test_our_members_understand_each_others_requests(message: Message) -> None:
 )
 def test_our_members_understand_each_others_answers(asked: Message, answer: Message) -> None:
     request = Envelope(77, Member("web3", 9), asked)
-    assert read_answer(request, US.address, 200, write_answer(Envelope(77, US, answer))) == Envelope(77, US, answer)
+    assert decode_reply(request, US.address, 200, encode_reply(Envelope(77, US, answer))) == Envelope(77, US, answer)
 
 
 def test_a_foreign_member_cannot_tell_us_what_is_decided() -> None:
     """Given an answer with all that a witness may say, when another program gives it, then only its vote counts."""
     asked = Envelope(77, US, Prepare(3, 9))
     lies = Promise(3, 3, False, 99, Staged(2, 9, Changes((b"x",))), ENTRIES, Fault.NONE, STATE)
-    body = write_answer(Envelope(77, THEM, lies))
-    assert read_answer(asked, THEM.address, 200, body).message == Promise(3, 3)
+    body = encode_reply(Envelope(77, THEM, lies))
+    assert decode_reply(asked, THEM.address, 200, body).message == Promise(3, 3)
 
 
 def test_the_example_in_the_documentation_is_what_is_sent() -> None:
     page = (Path(__file__).parents[4] / "docs/compat/clusterconsensus.md").read_text()
     asked = Envelope(77, Member("web1", 5), Accept(3, 58, Changes((b"a change",)), (), 412, ("web1",)))
     answer = Accepted(3, 58, True, 412, 3, 57, may_lead=False, version=1)
-    assert f"\n{write_request(asked).body.decode()}\n" in page
-    assert f"\n{write_answer(Envelope(77, Member('http://192.0.2.9:10000', 9), answer)).decode()}\n" in page
+    assert f"\n{encode_request(asked).body.decode()}\n" in page
+    assert f"\n{encode_reply(Envelope(77, Member('http://192.0.2.9:10000', 9), answer)).decode()}\n" in page
 
 
-# --- the program that speaks the written protocol --------------------------------------------------
+# --- clusterconsensus --------------------------------------------------
 
 
 def is_a_request(exchange: Exchange) -> bool:
@@ -116,7 +116,7 @@ def is_a_request(exchange: Exchange) -> bool:
 def test_each_recorded_request_is_understood_or_refused_with_the_same_code(case: str) -> None:
     for exchange in filter(is_a_request, CASES[case]):
         try:
-            envelope = read_request(exchange.verb, exchange.request)
+            envelope = decode_request(exchange.verb, exchange.request)
         except BadRequest as error:
             assert exchange.by_program, exchange
             assert error.status == exchange.status, exchange
@@ -127,43 +127,45 @@ def test_each_recorded_request_is_understood_or_refused_with_the_same_code(case:
 
 
 @pytest.mark.parametrize("case", CASES)
-def test_ours_answers_each_recorded_request_so_that_the_program_understands_it(case: str) -> None:
-    """It never gets a vote, also where the program itself has voted twice. And nothing of it is accepted."""
+def test_ours_answers_each_recorded_request_so_that_clusterconsensus_understands_it(case: str) -> None:
+    """It never gets a vote, also where clusterconsensus itself has voted twice. And nothing of it is accepted."""
     for exchange in filter(is_a_request, CASES[case]):
         try:
-            asked = read_request(exchange.verb, exchange.request).message
+            asked = decode_request(exchange.verb, exchange.request).message
         except BadRequest:
             continue
-        answer = write_answer(Envelope(77, US, refuse(asked, instance=3, is_master=False))).decode()
+        answer = encode_reply(Envelope(77, US, refuse(asked, instance=3, is_master=False))).decode()
         if isinstance(asked, Prepare):
-            told = read_as_program(answer, accepted=int, err=dict)
-            assert told["accepted"] > max(3, asked.instance), "anything else is a vote for the program"
+            parsed = read_as_program(answer, accepted=int, err=dict)
+            assert parsed["accepted"] > max(3, asked.instance), "anything else is a vote for clusterconsensus"
         else:
-            told = read_as_program(answer, accepted=bool, err=dict)
-            assert not told["accepted"]
-        assert told["err"]["Code"] in ("ERR_DENIED", "ERR_STATE")
+            parsed = read_as_program(answer, accepted=bool, err=dict)
+            assert not parsed["accepted"]
+        assert parsed["err"]["Code"] in ("ERR_DENIED", "ERR_STATE")
 
 
 @pytest.mark.parametrize("case", CASES)
-def test_each_recorded_answer_is_understood_as_the_program_means_it(case: str) -> None:
+def test_each_recorded_answer_is_understood_as_clusterconsensus_means_it(case: str) -> None:
     for exchange in filter(is_a_request, CASES[case]):
         if not exchange.by_program:
             continue
         asked = (
-            read_request(exchange.verb, exchange.request) if exchange.status == 200 else Envelope(0, US, Accept(1, 1))
+            decode_request(exchange.verb, exchange.request) if exchange.status == 200 else Envelope(0, US, Accept(1, 1))
         )
         try:
-            group, member, answer = read_answer(asked, THEM.address, exchange.status, exchange.answer.encode())
-        except BadAnswer:
+            group, member, answer = decode_reply(asked, THEM.address, exchange.status, exchange.answer.encode())
+        except BadReply:
             assert exchange.status != 200, exchange
             continue
         assert isinstance(answer, Promise | Accepted | Submitted)
-        told = json.loads(exchange.answer)
-        assert (group, member, str(answer.fault)) == (0, THEM, told["Err"]["Code"])
+        parsed = json.loads(exchange.answer)
+        assert (group, member, str(answer.fault)) == (0, THEM, parsed["Err"]["Code"])
         if isinstance(answer, Promise):
-            assert (answer.accepted == answer.instance) == (told["Accepted"] == answer.instance), "only that is a vote"
+            assert (answer.accepted == answer.instance) == (parsed["Accepted"] == answer.instance), (
+                "only that is a vote"
+            )
         elif isinstance(answer, Accepted):
-            assert answer.accepted is told["Accepted"]
+            assert answer.accepted is parsed["Accepted"]
 
 
 @pytest.mark.parametrize(
@@ -178,8 +180,8 @@ def test_each_recorded_answer_is_understood_as_the_program_means_it(case: str) -
         ("{}", False),
     ],
 )
-def test_answers_in_the_spelling_of_the_written_protocol_are_understood(answer: str, accepted: bool) -> None:
-    envelope = read_answer(Envelope(1, US, Accept(2, 3, round=4)), THEM.address, 200, answer.encode())
+def test_answers_in_the_spelling_of_the_specification_are_understood(answer: str, accepted: bool) -> None:
+    envelope = decode_reply(Envelope(1, US, Accept(2, 3, round=4)), THEM.address, 200, answer.encode())
     assert isinstance(envelope.message, Accepted)
     assert (envelope.message.accepted, envelope.message.round, envelope.message.known) == (accepted, 4, None)
 
@@ -189,59 +191,59 @@ def test_answers_in_the_spelling_of_the_written_protocol_are_understood(answer: 
     ["", "[]", '{"Accepted":1}', '{"Accepted":"true"}', '{"Accepted":true} x', '{"Accepted":NaN}', "[" * 99999],
 )
 def test_an_answer_of_another_form_counts_as_lost(answer: str) -> None:
-    with pytest.raises(BadAnswer):
-        read_answer(Envelope(1, US, Accept(2, 3)), THEM.address, 200, answer.encode())
+    with pytest.raises(BadReply):
+        decode_reply(Envelope(1, US, Accept(2, 3)), THEM.address, 200, answer.encode())
 
 
 def test_a_larger_instance_of_theirs_is_not_asked_for_again() -> None:
-    """The program names its own instance, and would count a request for the same one as new."""
-    told = read_answer(Envelope(1, US, Prepare(2, 3)), THEM.address, 200, b'{"Accepted":99}').message
-    assert isinstance(told, Promise) and told.accepted == 100
+    """clusterconsensus names its own instance, and would count a request for the same one as new."""
+    parsed = decode_reply(Envelope(1, US, Prepare(2, 3)), THEM.address, 200, b'{"Accepted":99}').message
+    assert isinstance(parsed, Promise) and parsed.accepted == 100
 
 
-def test_the_program_understands_our_answers() -> None:
+def test_clusterconsensus_understands_our_answers() -> None:
     for vote, fault in ((3, Fault.NONE), (8, Fault.DENIED)):
-        answer = write_answer(Envelope(77, US, Promise(3, vote, False, 8, None, ENTRIES, fault)))
-        told = read_as_program(answer.decode(), accepted=int, err=dict)
-        assert (told["accepted"], told["err"]["Code"]) == (vote, fault)
+        answer = encode_reply(Envelope(77, US, Promise(3, vote, False, 8, None, ENTRIES, fault)))
+        parsed = read_as_program(answer.decode(), accepted=int, err=dict)
+        assert (parsed["accepted"], parsed["err"]["Code"]) == (vote, fault)
     for accepted, fault in ((True, Fault.NONE), (False, Fault.GAP)):
         for message in (Accepted(3, 9, accepted, 5, 3, 8, fault), Submitted(5, 6, b"x", fault)):
-            answer = write_answer(Envelope(77, US, message))
-            told = read_as_program(answer.decode(), accepted=bool, err=dict)
-            assert (told["accepted"], told["err"]["Code"]) == (accepted, fault)
+            answer = encode_reply(Envelope(77, US, message))
+            parsed = read_as_program(answer.decode(), accepted=bool, err=dict)
+            assert (parsed["accepted"], parsed["err"]["Code"]) == (accepted, fault)
             assert json.loads(answer)["fail"] is not accepted
-            assert "accepted" not in json.loads(answer), "the program takes the last of two spellings"
+            assert "accepted" not in json.loads(answer), "clusterconsensus takes the last of two spellings"
 
 
-def test_the_program_understands_our_requests() -> None:
-    """Given our messages, when the program reads them, then it finds what its own requests have."""
-    told = read_as_program(write_request(Envelope(7, US, Prepare(3, 9))).body.decode(), instance=int, master=dict)
-    assert (told["instance"], told["master"]["Addr"]) == (3, US.address)
-    body = write_request(Envelope(7, US, Accept(3, 9, AddMember(THEM)))).body.decode()
-    told = read_as_program(body, instance=int, sequence=int, mem=dict)
-    assert (told["instance"], told["sequence"], told["mem"]["Addr"]) == (3, 9, THEM.address)
-    assert json.loads(write_request(Envelope(7, US, Accept(3, 9, None))).body)["Changes"] == []
-    assert json.loads(write_request(Envelope(7, US, Accept(3, 9, Changes((b"a",))))).body)["Changes"] == ["YQ=="]
+def test_clusterconsensus_understands_our_requests() -> None:
+    """Given our messages, when clusterconsensus reads them, then it finds what its own requests have."""
+    parsed = read_as_program(encode_request(Envelope(7, US, Prepare(3, 9))).body.decode(), instance=int, master=dict)
+    assert (parsed["instance"], parsed["master"]["Addr"]) == (3, US.address)
+    body = encode_request(Envelope(7, US, Accept(3, 9, AddMember(THEM)))).body.decode()
+    parsed = read_as_program(body, instance=int, sequence=int, mem=dict)
+    assert (parsed["instance"], parsed["sequence"], parsed["mem"]["Addr"]) == (3, 9, THEM.address)
+    assert json.loads(encode_request(Envelope(7, US, Accept(3, 9, None))).body)["Changes"] == []
+    assert json.loads(encode_request(Envelope(7, US, Accept(3, 9, Changes((b"a",))))).body)["Changes"] == ["YQ=="]
 
 
-def test_the_names_of_the_written_protocol_are_read() -> None:
+def test_the_names_of_the_specification_are_read() -> None:
     body = b'{"instance":2,"seq":3,"chg":["QUREw5dhw5cx"]}'
-    assert read_request("accept", body).message == Accept(2, 3, Changes((b"ADD\xc3\x97a\xc3\x971",)))
+    assert decode_request("accept", body).message == Accept(2, 3, Changes((b"ADD\xc3\x97a\xc3\x971",)))
     body = (
         b'{"instance":2,"seq":3,"self":{"addr":"a"},"master":{"addr":"b"},"participants":[{"addr":"b"}],"snap":"YQ=="}'
     )
-    assert read_request("start", body) == Envelope(0, Member("b"), Start(2, 3, "", Member("a"), (Member("b"),), b"a"))
+    assert decode_request("start", body) == Envelope(0, Member("b"), Start(2, 3, "", Member("a"), (Member("b"),), b"a"))
 
 
 def test_a_number_that_is_too_large_for_us_is_read_as_one_that_nobody_accepts() -> None:
-    message = read_request("prepare", b'{"Instance":18446744073709551615}').message
+    message = decode_request("prepare", b'{"Instance":18446744073709551615}').message
     assert isinstance(message, Prepare) and message.instance == (1 << 62) - 1
 
 
 def test_a_large_change_passes() -> None:
     change = b"ADD\xc3\x97big\xc3\x97" + bytes(100_000)
     request = Envelope(7, US, Accept(3, 9, Changes((change,))))
-    assert read_request(*write_request(request)) == request
+    assert decode_request(*encode_request(request)) == request
 
 
 # --- what strangers may send -----------------------------------------------------------------------
@@ -267,16 +269,16 @@ OBJECTS = st.recursive(
 )
 def test_what_takes_far_more_memory_than_its_length_is_refused(body: bytes) -> None:
     with pytest.raises(BadRequest):
-        read_request("accept", body)
+        decode_request("accept", body)
 
 
-@given(body=OBJECTS.map(lambda told: json.dumps(told).encode()) | st.binary(), verb=st.sampled_from(VERBS))
+@given(body=OBJECTS.map(lambda parsed: json.dumps(parsed).encode()) | st.binary(), verb=st.sampled_from(VERBS))
 def test_whatever_is_sent_is_a_message_or_refused(body: bytes, verb: str) -> None:
     """And what is understood can be passed on to the agent."""
     with suppress(BadRequest):
-        envelope = read_request(verb, body)
+        envelope = decode_request(verb, body)
         assert unpack_message(pack_message(envelope.message)) == envelope.message
     for asked in (Prepare(3, 9), Accept(3, 9), Submit(1, 2, b"")):
-        with suppress(BadAnswer):
-            envelope = read_answer(Envelope(7, US, asked), "http://10.0.0.9:10000", 200, body)
+        with suppress(BadReply):
+            envelope = decode_reply(Envelope(7, US, asked), "http://10.0.0.9:10000", 200, body)
             assert unpack_message(pack_message(envelope.message)) == envelope.message

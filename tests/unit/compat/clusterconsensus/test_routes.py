@@ -9,7 +9,7 @@ import httpx2
 import pytest
 from starlette.applications import Starlette
 
-from l2sync.compat.clusterconsensus.codec import write_request
+from l2sync.compat.clusterconsensus.codec import encode_request
 from l2sync.compat.clusterconsensus.routes import UnknownCluster, consensus_routes
 from l2sync.consensus.messages import Accept, Accepted, Envelope, Member, Prepare, Promise
 from l2sync.gate.http.body_limit import MOST_OF_QUORUM
@@ -19,7 +19,7 @@ from l2sync.gate.http.settings import HttpSettings
 from .recordings import load
 
 US, THEM = Member("http://10.0.0.9:10000", 7), Member("http://10.0.0.8:9000")
-ACCEPT = write_request(Envelope(7, US, Accept(2, 3))).body
+ACCEPT = encode_request(Envelope(7, US, Accept(2, 3))).body
 FOREIGN = b'{"Instance":2,"Master":{"Addr":"http://10.0.0.8:9000"}}'
 
 
@@ -73,12 +73,12 @@ async def test_a_request_reaches_the_member_and_its_answer_comes_back(member: Fa
 @pytest.mark.parametrize(
     "case", ["http-unknown-verb", "http-unknown-cluster-get", "body-malformed-accept", "body-utf8"]
 )
-async def test_the_statuses_are_those_of_the_program(case: str, member: FakeMember) -> None:
+async def test_the_statuses_are_those_of_clusterconsensus(case: str, member: FakeMember) -> None:
     transport = httpx2.ASGITransport(app(member))
     async with httpx2.AsyncClient(transport=transport, base_url="http://127.0.0.1:10000") as client:
         for exchange in load()[case]:
             if not exchange.path.startswith("/_clusterc/cluster1/"):
-                continue  # what else is served here, the program does not know
+                continue  # what else is served here, clusterconsensus does not know
             answer = await client.request(exchange.method, exchange.path, content=exchange.request)
             assert answer.status_code == exchange.status, exchange
 

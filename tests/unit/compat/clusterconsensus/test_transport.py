@@ -1,4 +1,4 @@
-"""The courier: requests of the agent's member go to URLs, and answers or reasons come back."""
+"""The HTTP transport: the agent's requests go to URLs, and replies or errors come back."""
 
 from __future__ import annotations
 
@@ -75,7 +75,7 @@ async def agent() -> FakeAgent:
 
 
 @asynccontextmanager
-async def courier(agent: FakeAgent, settings: GateSettings | None = None) -> AsyncIterator[None]:
+async def running_transport(agent: FakeAgent, settings: GateSettings | None = None) -> AsyncIterator[None]:
     async with trio.open_nursery() as nursery:
         nursery.start_soon(HttpTransport(agent, settings or GateSettings()).run)
         yield
@@ -98,14 +98,14 @@ async def accept(request: Request) -> JSONResponse:
 
 
 async def test_an_answer_comes_back_with_the_number_of_its_request(agent: FakeAgent) -> None:
-    async with served(HttpSettings(listen=LOCAL)) as url, courier(agent):
+    async with served(HttpSettings(listen=LOCAL)) as url, running_transport(agent):
         agent.send(url, Accept(2, 3))
         await agent.be_told()
     assert agent.answers == [(1, Accepted(2, 3, True))]
 
 
 async def test_one_message_that_fails_does_not_hold_up_the_others(agent: FakeAgent) -> None:
-    async with served(HttpSettings(listen=LOCAL)) as url, courier(agent):
+    async with served(HttpSettings(listen=LOCAL)) as url, running_transport(agent):
         with capture_logs() as logs:  # rendering the traceback can take so long that waiting messages become stale
             agent.send(url, b"not a message")
             agent.send(url, Accept(2, 3))
@@ -127,9 +127,9 @@ async def test_the_agent_learns_why_a_member_is_not_reached(agent: FakeAgent, tm
         assert reason in agent.problems[url]
 
     async with served(guarded) as with_token, program(accept) as other:
-        async with courier(agent, GateSettings(token_file=str(other_token))):
+        async with running_transport(agent, GateSettings(token_file=str(other_token))):
             await expect(with_token, "both need the same token")
-        async with courier(agent):
+        async with running_transport(agent):
             with socket.socket() as unused:  # it doesn't listen, and keeps other tests from the port
                 unused.bind(("127.0.0.1", 0))
                 await expect(f"http://127.0.0.1:{unused.getsockname()[1]}", "it can't be reached")
@@ -144,14 +144,14 @@ async def test_a_foreign_member_gets_what_its_protocol_has_and_no_token(agent: F
     seen: list[tuple[str, str | None, Any]] = []
 
     async def note(request: Request) -> JSONResponse:
-        told = json.loads(await request.body())
-        seen.append((request.path_params["verb"], request.headers.get("authorization"), told.get("Master")))
-        return JSONResponse({"Accepted": 2 if "Master" in told else True})
+        fields = json.loads(await request.body())
+        seen.append((request.path_params["verb"], request.headers.get("authorization"), fields.get("Master")))
+        return JSONResponse({"Accepted": 2 if "Master" in fields else True})
 
     async with program(note) as url:
         members = {"web1": "http://10.0.0.1:10000"}
         settings = GateSettings(foreign=(url,), token_file=str(token), members=members)
-        async with courier(agent, settings):
+        async with running_transport(agent, settings):
             agent.send(url, Prepare(2, 3, probe=True))
             agent.send(url, Submit(1, 2, b""))
             agent.send(url, Accept(2, 3))

@@ -22,7 +22,7 @@ from starlette.responses import PlainTextResponse, Response
 from starlette.routing import Route
 from structlog.testing import capture_logs
 
-from l2sync.compat.clusterconsensus.codec import write_request
+from l2sync.compat.clusterconsensus.codec import encode_request
 from l2sync.compat.clusterconsensus.routes import consensus_routes
 from l2sync.consensus.messages import Accept, Accepted, Envelope, Member
 from l2sync.gate.http.roles import Role, needs
@@ -30,7 +30,7 @@ from l2sync.gate.http.server import build_app, open_sockets, serve
 from l2sync.gate.http.settings import HttpSettings
 
 US = Member("web1", 7)
-BODY = write_request(Envelope(7, US, Accept(2, 3))).body
+BODY = encode_request(Envelope(7, US, Accept(2, 3))).body
 
 
 def make_certificates(place: Path) -> HttpSettings:

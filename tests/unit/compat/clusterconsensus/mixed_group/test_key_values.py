@@ -1,4 +1,4 @@
-"""The state of the program's example."""
+"""The state of clusterconsensus's example."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def test_what_was_removed_is_remembered_until_it_is_there_again() -> None:
 
 def test_a_state_may_be_replaced_and_changed_without_end(monkeypatch: pytest.MonkeyPatch) -> None:
     """Given a limit, then only what is there counts."""
-    monkeypatch.setattr(key_values, "MOST_BYTES", 10)
+    monkeypatch.setattr(key_values, "MAX_BYTES", 10)
     state = KeyValues()
     for number in range(100):
         state.apply(addition(b"a", b"%d" % number))

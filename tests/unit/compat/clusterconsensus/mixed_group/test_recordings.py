@@ -8,8 +8,8 @@ from random import Random
 import pytest
 
 from l2sync.compat.clusterconsensus.codec import VERBS, BadRequest
-from l2sync.compat.clusterconsensus.group_messages import read_group_request, write_group_answer
-from l2sync.compat.clusterconsensus.mixed_group import Answer, KeyValues, MixedGroup
+from l2sync.compat.clusterconsensus.group_messages import decode_group_request, encode_group_reply
+from l2sync.compat.clusterconsensus.mixed_group import KeyValues, MixedGroup, SendReply
 from l2sync.consensus.messages import Accept, Changes, Prepare, Start
 from tests.unit.compat.clusterconsensus.recordings import Exchange, load
 
@@ -51,7 +51,7 @@ DIFFERENCES: dict[str, list[Brief]] = {
     # It does not go on from an instance that leaves no room for a later one.
     "addmember-numbers-largest-instance": [DENIED, (200, True, "")],
     "rmmember-numbers-largest-instance": [DENIED, (200, True, "")],
-    # It reads the names of the written protocol, too.
+    # It reads the names of the specification, too.
     "names-readme-addmember": [(200, True, "")],
     # After its removal it can be added again.
     "fault-removed-then-start": [(200, True, ""), NO_VOTE],
@@ -73,8 +73,8 @@ def conversations() -> dict[str, list[Exchange]]:
 def _makes_master(one: Exchange) -> bool:
     """Whether a state makes its receiver the master. Ours refuses that."""
     try:
-        told = json.loads(one.request)
-        return bool(one.verb == "start" and told.get("Self") and told["Self"] == told.get("Master"))
+        parsed = json.loads(one.request)
+        return bool(one.verb == "start" and parsed.get("Self") and parsed["Self"] == parsed.get("Master"))
     except (ValueError, AttributeError):
         return False
 
@@ -82,27 +82,27 @@ def _makes_master(one: Exchange) -> bool:
 def brief(status: int, text: str | bytes) -> Brief:
     if status != 200:
         return status, None, ""
-    told = json.loads(text)
-    return status, told["Accepted"], told["Err"]["Code"]
+    parsed = json.loads(text)
+    return status, parsed["Accepted"], parsed["Err"]["Code"]
 
 
 def ask(group: MixedGroup, number: int, one: Exchange) -> Brief:
     """The answer of ours."""
     try:
-        asked = read_group_request(one.verb, one.request)
+        asked = decode_group_request(one.verb, one.request)
     except BadRequest as error:
         return error.status, None, ""
     if isinstance(asked, Changes):
-        group.take(number, "", asked, number)
+        group.handle_request(number, "", asked, number)
     else:
         assert asked is not None and isinstance(asked.message, Prepare | Accept | Start)
-        group.take(number, asked.sender.address, asked.message, number)
-    (reply,) = [effect.reply for effect in group.take_effects() if isinstance(effect, Answer)]
-    return brief(*write_group_answer("http://10.82.0.11:9000", reply))
+        group.handle_request(number, asked.sender.address, asked.message, number)
+    (reply,) = [effect.reply for effect in group.take_effects() if isinstance(effect, SendReply)]
+    return brief(*encode_group_reply("http://10.82.0.11:9000", reply))
 
 
 @pytest.mark.parametrize("case", conversations())
-def test_it_answers_as_the_program_but_for_its_faults(case: str) -> None:
+def test_it_answers_as_clusterconsensus_but_for_its_faults(case: str) -> None:
     group = MixedGroup("cluster1", KeyValues(), Random(1), 0)
     differences = []
     for number, one in enumerate(conversations()[case], 1):

@@ -15,12 +15,12 @@ from msgspec.structs import replace
 from starlette.applications import Starlette
 from starlette.responses import Response
 
-from l2sync.compat.clusterconsensus.codec import write_request
+from l2sync.compat.clusterconsensus.codec import encode_request
 from l2sync.compat.clusterconsensus.group_host import GroupHost
-from l2sync.compat.clusterconsensus.group_routes import answer_function, command_routes
+from l2sync.compat.clusterconsensus.group_routes import command_routes, group_handler
 from l2sync.compat.clusterconsensus.mixed_group import key_values
+from l2sync.compat.clusterconsensus.mixed_group.acceptor import Acceptor
 from l2sync.compat.clusterconsensus.mixed_group.key_values import addition
-from l2sync.compat.clusterconsensus.mixed_group.member import GroupMember
 from l2sync.compat.clusterconsensus.routes import UnknownCluster, consensus_routes
 from l2sync.compat.clusterconsensus.transport import Unreachable
 from l2sync.consensus.messages import Accept, Accepted, Changes, Envelope, Member, Start
@@ -53,12 +53,12 @@ async def app(settings: GateSettings, nursery: trio.Nursery, logs: object) -> St
     async def no_quorum(cluster: str, envelope: Envelope) -> None:
         raise UnknownCluster(cluster)
 
-    routes = [*consensus_routes(no_quorum, {"shop": answer_function(host)}), *command_routes({"shop": host})]
+    routes = [*consensus_routes(no_quorum, {"shop": group_handler(host)}), *command_routes({"shop": host})]
     return build_app(routes, settings)
 
 
 async def send(app: Starlette, path: str, body: bytes | None = None, *, ours: bool = False) -> httpx2.Response:
-    """Send a request from a host with the program, or from a command of ours."""
+    """Send a request from a host with clusterconsensus, or from a command of ours."""
     transport = httpx2.ASGITransport(app, client=("127.0.0.1" if ours else "10.0.0.8", 40000))
     headers = {"Authorization": f"Bearer {TOKEN}"} if ours else {}
     async with httpx2.AsyncClient(transport=transport, base_url="http://10.0.0.1:9000") as client:
@@ -67,15 +67,15 @@ async def send(app: Starlette, path: str, body: bytes | None = None, *, ours: bo
 
 def state(master: str = THEM) -> bytes:
     members = (Member(THEM), Member(US))
-    told = Start(1, 1, "shop", Member(US), members, "by\u00d7them\u00d7".encode())
-    return write_request(Envelope(0, Member(master), told)).body
+    parsed = Start(1, 1, "shop", Member(US), members, "by\u00d7them\u00d7".encode())
+    return encode_request(Envelope(0, Member(master), parsed)).body
 
 
 async def test_a_master_adds_this_host_and_commands_read_what_it_has_sent(app: Starlette) -> None:
     answer = await send(app, "/_clusterc/shop/start", state())
     assert (answer.status_code, answer.json()["Accepted"]) == (200, True)
-    told = (await send(app, "/l2sync/groups/shop", ours=True)).json()
-    assert (told["role"], told["master"], told["values"]) == ("member", THEM, {"by": "them"})
+    parsed = (await send(app, "/l2sync/groups/shop", ours=True)).json()
+    assert (parsed["role"], parsed["master"], parsed["values"]) == ("member", THEM, {"by": "them"})
 
 
 async def test_a_person_who_may_only_read_says_nothing_in_the_group(tmp_path: Path, settings: GateSettings) -> None:
@@ -95,8 +95,10 @@ async def test_a_person_who_may_only_read_says_nothing_in_the_group(tmp_path: Pa
     transport = httpx2.ASGITransport(app, client=("10.0.0.7", 40000))
     async with httpx2.AsyncClient(transport=transport, base_url="http://10.0.0.1:9000") as client:
         for path in ("/_clusterc/shop/submit", "/_clusterc/shop/start", "/_clusterc/web/submit"):
-            told = await client.post(path, content=b'{"Changes":["YQ=="]}', headers={"Authorization": f"Bearer {text}"})
-            assert told.status_code == 403, path
+            parsed = await client.post(
+                path, content=b'{"Changes":["YQ=="]}', headers={"Authorization": f"Bearer {text}"}
+            )
+            assert parsed.status_code == 403, path
     assert not asked
 
 
@@ -114,7 +116,7 @@ async def test_a_program_speaks_for_itself_only_and_uses_no_command(app: Starlet
         (b"x" * (2 << 20), 413, "too large"),
     ],
 )
-async def test_a_change_that_the_program_could_not_read_is_refused(
+async def test_a_change_that_clusterconsensus_could_not_read_is_refused(
     app: Starlette, body: bytes, status: int, reason: str
 ) -> None:
     answer = await send(app, "/l2sync/groups/shop", body, ours=True)
@@ -154,15 +156,15 @@ async def test_a_quorum_of_ours_may_have_the_name_of_a_group(settings: GateSetti
 
     host = GroupHost("shop", settings)
     nursery.start_soon(host.run)
-    app = build_app(consensus_routes(quorum, {"shop": answer_function(host)}), settings)
+    app = build_app(consensus_routes(quorum, {"shop": group_handler(host)}), settings)
     asked = Envelope(7, Member("http://10.0.0.2:10000", 5), Accept(2, 3))
-    answer = await send(app, "/_clusterc/shop/accept", write_request(asked).body, ours=True)
+    answer = await send(app, "/_clusterc/shop/accept", encode_request(asked).body, ours=True)
     assert answer.json()["Accepted"] and reached == [asked]
 
 
 async def test_an_error_in_a_group_ends_nothing_else(app: Starlette, logs: list[structlog.typing.EventDict]) -> None:
     """Given an error, then requests that wait are refused, and the member begins anew. Its master adds it again."""
-    with patch.object(GroupMember, "start", side_effect=RuntimeError("a fault")):
+    with patch.object(Acceptor, "start", side_effect=RuntimeError("a fault")):
         assert (await send(app, "/_clusterc/shop/start", state())).status_code == 500
     assert [one["event"] for one in logs] == ["group_failed"]
     assert (await send(app, "/_clusterc/shop/start", state())).json()["Accepted"]
@@ -171,9 +173,9 @@ async def test_an_error_in_a_group_ends_nothing_else(app: Starlette, logs: list[
 async def test_a_group_takes_no_more_memory_than_it_may(app: Starlette) -> None:
     """Otherwise the gate would end, and the quorum's members at URLs would be away."""
     assert (await send(app, "/_clusterc/shop/start", state())).json()["Accepted"]
-    with patch.object(key_values, "MOST_BYTES", 100):
+    with patch.object(key_values, "MAX_BYTES", 100):
         for number in range(1, 5):
             entry = Accept(1, number, Changes((addition(b"%d" % number, b"x" * 50),)))
-            await send(app, "/_clusterc/shop/accept", write_request(Envelope(0, Member(THEM), entry)).body)
-        told = (await send(app, "/l2sync/groups/shop", ours=True)).json()
-    assert told["role"] == "none" and not told["values"]
+            await send(app, "/_clusterc/shop/accept", encode_request(Envelope(0, Member(THEM), entry)).body)
+        parsed = (await send(app, "/l2sync/groups/shop", ours=True)).json()
+    assert parsed["role"] == "none" and not parsed["values"]

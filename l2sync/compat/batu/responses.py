@@ -1,4 +1,4 @@
-"""How the management API answers: the routes' paths in any case, JSON, and reasons as messages."""
+"""batu's response conventions: case-insensitive paths, JSON bodies, errors as ``{"message": ...}``, timestamps."""
 
 from __future__ import annotations
 
@@ -16,18 +16,18 @@ from l2sync.client.errors import AgentError
 from l2sync.gate.api.errors import refusal
 from l2sync.gate.http.roles import Role, needs
 
-from .arguments import Refusal
+from .arguments import BatuError
 
-Act: TypeAlias = Callable[[Request], Awaitable[Any]]
-"""Does what a request asks for. Returns the answer, to be written as JSON. Raises Refusal, RequestFailed, NoAgent."""
+Handler: TypeAlias = Callable[[Request], Awaitable[Any]]
+"""Handles a request; returns the value for the JSON response. Raises BatuError, RequestFailed, NoAgent."""
 OK = {"message": "ok"}
 
 
-class ManagementRoute(Route):
+class BatuRoute(Route):
     """A route whose path may be written in any case, and with a slash at its end. All errors are JSON."""
 
-    def __init__(self, method: str, path: str, role: Role, act: Act) -> None:
-        super().__init__(path, needs(role, _answering(act)), methods=[method])
+    def __init__(self, method: str, path: str, role: Role, handler: Handler) -> None:
+        super().__init__(path, needs(role, _endpoint(handler)), methods=[method])
 
     def matches(self, scope: Scope) -> tuple[Match, Scope]:
         if scope["type"] != "http":
@@ -39,27 +39,27 @@ class ManagementRoute(Route):
             await super().handle(scope, receive, send)
             return
         allowed = ", ".join(sorted(methods))
-        refusal = _message(f"use {allowed.removesuffix(', HEAD')} here", 405)
-        refusal.headers["Allow"] = allowed
-        await refusal(scope, receive, send)
+        response = _message(f"use {allowed.removesuffix(', HEAD')} here", 405)
+        response.headers["Allow"] = allowed
+        await response(scope, receive, send)
 
 
-def _answering(act: Act) -> Callable[[Request], Awaitable[Response]]:
-    async def answer(request: Request) -> Response:
+def _endpoint(handler: Handler) -> Callable[[Request], Awaitable[Response]]:
+    async def endpoint(request: Request) -> Response:
         try:
-            # No cache may keep it, because it tells how things are now.
-            return JSONResponse(await act(request), headers={"Cache-Control": "no-store"})
-        except Refusal as error:
+            # The response is live state, which must not be cached.
+            return JSONResponse(await handler(request), headers={"Cache-Control": "no-store"})
+        except BatuError as error:
             return _message(str(error), error.status)
         except ClientDisconnect:
             return Response(status_code=400)  # to nobody
         except HTTPException as error:  # the body is too long
             return _message(error.detail.strip(), error.status_code)
         except AgentError as error:
-            told = refusal(error)
-            return _message(told.text, 400 if told.code == "bad_request" else told.status)
+            mapped = refusal(error)
+            return _message(mapped.text, 400 if mapped.code == "bad_request" else mapped.status)
 
-    return answer
+    return endpoint
 
 
 def _message(text: str, status: int) -> JSONResponse:
