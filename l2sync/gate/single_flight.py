@@ -1,4 +1,4 @@
-"""One answer for all who have the same question at the same time."""
+"""Request coalescing: concurrent callers share one call of an expensive function."""
 
 from __future__ import annotations
 
@@ -12,48 +12,48 @@ import trio
 _T = TypeVar("_T")
 
 
-class _Question(Generic[_T]):
-    """A question that is not asked yet, with all who want to know the answer."""
+class _Flight(Generic[_T]):
+    """One call of the function, shared by all who wait for its result."""
 
     def __init__(self) -> None:
-        self.ended = trio.Event()
-        self.answers: list[_T] = []
-        """Empty in the end: nobody has asked, because the caller who was to do so was cancelled."""
+        self.done = trio.Event()
+        self.results: list[_T] = []
+        """The result, once there is one. It stays empty if the caller who was to make the call is cancelled."""
 
 
 class SingleFlight(Generic[_T]):
-    """Asks for many callers. All who come while a question runs share the next one.
+    """Coalesces calls of an async function. All callers who arrive while it runs share its next call.
 
-    So nobody gets an answer that is older than his call, and a thousand callers cost what one does.
+    So no result is older than the request for it, and a thousand callers cost as much as one.
     """
 
-    def __init__(self, ask: Callable[[], Awaitable[_T]], pause_s: float) -> None:
-        """``ask`` must not raise. It is not called again within ``pause_s``, however many callers there are."""
-        self._ask, self._pause_s = ask, pause_s
-        self._next: _Question[_T] | None = None
-        self._asking = trio.Lock()
-        self._asked_at = -math.inf
+    def __init__(self, fetch: Callable[[], Awaitable[_T]], min_interval_s: float) -> None:
+        """``fetch`` must not raise. Its calls start at least ``min_interval_s`` apart."""
+        self._fetch, self._min_interval_s = fetch, min_interval_s
+        self._next: _Flight[_T] | None = None
+        self._lock = trio.Lock()
+        self._started_at = -math.inf
         self._latest: list[_T] = []
 
-    async def take(self, oldest_s: float = 0) -> _T:
-        """The answer now, or one that is at most ``oldest_s`` old."""
-        answers = self._latest if time.monotonic() - self._asked_at < oldest_s else []
-        while not answers:
-            if (question := self._next) is None:
-                question = self._next = _Question()
-                await self._settle(question)
+    async def get(self, max_age_s: float = 0) -> _T:
+        """A fresh result, or a cached one that is at most ``max_age_s`` old."""
+        results = self._latest if time.monotonic() - self._started_at < max_age_s else []
+        while not results:
+            if (flight := self._next) is None:
+                flight = self._next = _Flight()
+                await self._run(flight)
             else:
-                await question.ended.wait()
-            answers = question.answers
-        return answers[0]
+                await flight.done.wait()
+            results = flight.results
+        return results[0]
 
-    async def _settle(self, question: _Question[_T]) -> None:
+    async def _run(self, flight: _Flight[_T]) -> None:
         try:
-            async with self._asking:
-                await trio.sleep(max(0.0, self._asked_at + self._pause_s - time.monotonic()))
-                self._next, self._asked_at = None, time.monotonic()
-                question.answers = self._latest = [await self._ask()]
+            async with self._lock:
+                await trio.sleep(max(0.0, self._started_at + self._min_interval_s - time.monotonic()))
+                self._next, self._started_at = None, time.monotonic()
+                flight.results = self._latest = [await self._fetch()]
         finally:
-            if self._next is question:
+            if self._next is flight:
                 self._next = None
-            question.ended.set()
+            flight.done.set()

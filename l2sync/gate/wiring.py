@@ -31,9 +31,9 @@ from l2sync.compat.clusterconsensus.group_routes import command_routes, group_ha
 from l2sync.compat.clusterconsensus.routes import consensus_routes
 from l2sync.compat.clusterconsensus.transport import HttpTransport
 from l2sync.compat.dimint.service import OverlordService, make_listing
-from l2sync.system.listeners import Listeners, given_sockets
+from l2sync.system.listeners import Listeners, activated_sockets
 from l2sync.system.settings import SettingsError
-from l2sync.workloads.engines import offered
+from l2sync.workloads.engines import create_engines
 from l2sync.workloads.supervisor import Supervisor
 
 from .api.operations.queues import Queues
@@ -74,12 +74,12 @@ class _Server:
         self._load = load
         self._control_socket = control_socket
         self._log = structlog.get_logger()
-        self._listeners, self._broker_listeners = Listeners(given_sockets()), Listeners(())
+        self._listeners, self._broker_listeners = Listeners(activated_sockets()), Listeners(())
         self.settings, overlay = load()
         self.overlord = OverlordService(overlay, control_socket, self._view)
         self.overlay = Overlay(overlay, control_socket, self.overlord.answer, make_listing)
         # It has a link of its own, because the locks of workloads must be renewed in time, whatever clients do.
-        self.supervisor = Supervisor(TrioClient(control_socket), offered(self.settings.workloads))
+        self.supervisor = Supervisor(TrioClient(control_socket), create_engines(self.settings.workloads))
         self._versions = _file_versions(self.settings)
         self._gate = Gate(self.settings, control_socket, self.supervisor)
         self._sockets = self._listeners.open(self.settings.listen)
@@ -99,7 +99,7 @@ class _Server:
                         if self._reload():
                             break
                     nursery.cancel_scope.cancel()
-                self.supervisor.offer(offered(self.settings.workloads))
+                self.supervisor.offer(create_engines(self.settings.workloads))
 
     def _view(self) -> View:
         return self.overlay.view()

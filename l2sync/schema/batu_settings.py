@@ -1,4 +1,4 @@
-"""What the gate's management API keeps of hosts, in settings of the quorum.
+"""The quorum settings that hold the host records of the batu API.
 
 ``l2sync/address/NODE`` is the IP address of a node's gate. ``l2sync/description/NODE`` is a JSON object with which a
 node describes itself. ``l2sync/host/ADDRESS`` is a `RegisteredHost` in JSON: a host that runs no agent.
@@ -14,11 +14,11 @@ import msgspec
 from l2sync.base.decoders import json_decoder
 
 ADDRESS = "l2sync/address/"
-"""Begins the names of the settings with the addresses of nodes."""
+"""Prefix of the settings with the nodes' addresses."""
 DESCRIPTION = "l2sync/description/"
-"""Begins the names of the settings that describe nodes."""
+"""Prefix of the settings with the nodes' descriptions."""
 HOST = "l2sync/host/"
-"""Begins the names of the settings that register hosts."""
+"""Prefix of the settings with the registered hosts."""
 PREFIXES = (ADDRESS, DESCRIPTION, HOST)
 
 Milliseconds = Annotated[int, msgspec.Meta(ge=0, le=2**47)]

@@ -1,7 +1,7 @@
-"""What the gate keeps for programs of an existing key-value store, in settings of the quorum.
+"""The quorum settings that hold the state of the overlord of DiMint, a distributed key-value store.
 
 ``l2sync/foreign/nodes`` is a list of `ForeignNode` in JSON. ``l2sync/foreign/overlord/HOST`` is a list of the addresses
-at which a host answers such clients. What clients set themselves is in settings below ``foreign/``.
+at which a host serves DiMint clients. What clients set themselves is in settings below ``foreign/``.
 """
 
 from __future__ import annotations
@@ -15,9 +15,9 @@ from l2sync.base.decoders import json_decoder
 PREFIX = "l2sync/foreign/"
 NODES = f"{PREFIX}nodes"
 OVERLORD = f"{PREFIX}overlord/"
-"""Begins the names of the settings with the hosts that answer clients."""
+"""Prefix of the settings with the hosts that serve clients."""
 VALUES = "foreign/"
-"""Begins the names of the settings that clients can read and change."""
+"""Prefix of the settings that clients can read and change."""
 MOST_NODES = 200
 
 Port = Annotated[int, msgspec.Meta(ge=1, le=65535)]
@@ -26,19 +26,19 @@ _Address = Annotated[str, msgspec.Meta(max_length=64)]
 
 
 class ForeignNode(msgspec.Struct, frozen=True, omit_defaults=True):
-    """A node, and its role. It is a slave if it has a ``master``, which is another node's id."""
+    """A DiMint storage node and its role. It is a slave if it has a ``master``, which is another node's id."""
 
     id: _Id
     ip: _Address
     commands: Port
-    """Where it takes commands."""
+    """The port at which it receives commands."""
     publishes: Port
-    """Where its slaves hear it, if it is a master."""
+    """The port at which it publishes changes to its slaves, if it is a master."""
     dumps: Port | None = None
-    """Where its slaves ask for all that it has. The written protocol does not know this port."""
+    """The port at which its slaves fetch a full dump. DiMint's specification lacks this port."""
     master: _Id = ""
     owed: Literal["", "nominate_master", "change_master"] = ""
-    """The command that it still has to get."""
+    """The command that has yet to be sent to it."""
     heir_of: _Id = ""
     """The master that it has replaced."""
 

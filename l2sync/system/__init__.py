@@ -1,1 +1,1 @@
-"""What several services need of the operating system: text files, listening sockets, this host's address."""
+"""Operating system helpers that several services share: text files, listening sockets, this host's address."""

@@ -1,4 +1,4 @@
-"""The sockets at which the service listens: its own, or those that systemd has opened for it."""
+"""Listening TCP sockets that survive a reload: opened here, or inherited by systemd socket activation."""
 
 from __future__ import annotations
 
@@ -10,30 +10,28 @@ from collections.abc import Collection, Iterable, Iterator
 
 from .settings import SettingsError, split_address
 
-_FIRST_GIVEN = 3
+_LISTEN_FDS_START = 3
 """The first file descriptor from systemd (sd_listen_fds(3))."""
 _BACKLOG = 1500
-"""How many clients may wait to be accepted. Beyond that, the kernel drops what they send, and they try again seconds
-later.
-"""
+"""Length of the accept queue. Beyond it the kernel drops SYNs, and clients retry only seconds later."""
 
 
-def given_sockets() -> list[socket.socket]:
+def activated_sockets() -> list[socket.socket]:
     """The sockets that systemd has opened for this process, if it has."""
     if os.environ.get("LISTEN_PID") != str(os.getpid()):
         return []
     count = int(os.environ.get("LISTEN_FDS", "0"))
-    return [socket.socket(fileno=number) for number in range(_FIRST_GIVEN, _FIRST_GIVEN + count)]
+    return [socket.socket(fileno=number) for number in range(_LISTEN_FDS_START, _LISTEN_FDS_START + count)]
 
 
 class Listeners:
-    """Keeps sockets open while the settings change, so that no client is turned away.
+    """A service's listening sockets. They stay open while the settings change, so that no client is refused.
 
-    ``given``: sockets from systemd. If there are any, they are used instead of those that the settings name.
+    ``activated``: sockets from systemd. If there are any, they are used instead of those that the settings name.
     """
 
-    def __init__(self, given: Iterable[socket.socket]) -> None:
-        self._given = tuple(given)
+    def __init__(self, activated: Iterable[socket.socket]) -> None:
+        self._activated = tuple(activated)
         self._opened: dict[str, socket.socket] = {}
 
     def open(self, addresses: Collection[str]) -> list[socket.socket]:
@@ -41,23 +39,23 @@ class Listeners:
 
         Raises SettingsError if an address can't be used. Then those that were open stay so.
         """
-        if self._given:
-            return [one.dup() for one in self._given]
+        if self._activated:
+            return [sock.dup() for sock in self._activated]
         opened: dict[str, socket.socket] = {}
-        both = len({":" in split_address(address)[0] for address in addresses}) > 1
+        v6_only = len({":" in split_address(address)[0] for address in addresses}) > 1
         # Only for a change: if the first socket at a port did that, the kernel would let any other gate share it.
-        share = bool(self._opened)
+        reuse_port = bool(self._opened)
         try:
-            with _shared(self._opened.values()):
+            with _reusing_ports(self._opened.values()):
                 for address in addresses:
-                    opened[address] = self._opened.get(address) or listen(address, both, share)
+                    opened[address] = self._opened.get(address) or listen(address, v6_only, reuse_port)
         except SettingsError:
             _close(opened, self._opened)
             raise
-        _share(opened.values(), False)
+        _set_reuse_port(opened.values(), False)
         _close(self._opened, opened)
         self._opened = opened
-        return [one.dup() for one in opened.values()]
+        return [sock.dup() for sock in opened.values()]
 
     def close(self) -> None:
         """Close the sockets. Copies stay open."""
@@ -65,39 +63,39 @@ class Listeners:
         self._opened = {}
 
 
-def _close(sockets: dict[str, socket.socket], but: dict[str, socket.socket]) -> None:
-    for address, one in sockets.items():
-        if address not in but:
-            one.close()
+def _close(sockets: dict[str, socket.socket], keep: dict[str, socket.socket]) -> None:
+    for address, sock in sockets.items():
+        if address not in keep:
+            sock.close()
 
 
 @contextlib.contextmanager
-def _shared(sockets: Iterable[socket.socket]) -> Iterator[None]:
+def _reusing_ports(sockets: Iterable[socket.socket]) -> Iterator[None]:
     """Let new sockets share the ports of these: 0.0.0.0 can replace 127.0.0.1 while that is still open."""
-    _share(sockets, True)
+    _set_reuse_port(sockets, True)
     try:
         yield
     finally:
-        _share(sockets, False)
+        _set_reuse_port(sockets, False)
 
 
-def _share(sockets: Iterable[socket.socket], allowed: bool) -> None:
-    for one in sockets:
-        one.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, allowed)
+def _set_reuse_port(sockets: Iterable[socket.socket], allowed: bool) -> None:
+    for sock in sockets:
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, allowed)
 
 
-def listen(address: str, both: bool = False, share: bool = False) -> socket.socket:
+def listen(address: str, v6_only: bool = False, reuse_port: bool = False) -> socket.socket:
     """Listen at an address. Raises SettingsError.
 
-    ``both``: IPv4 has sockets of its own. ``share``: the port may be in use by this gate.
+    ``v6_only``: IPv4 has sockets of its own. ``reuse_port``: the port may be in use by this gate.
     """
     host, port = split_address(address)
     listener = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET, socket.SOCK_STREAM)
     try:
-        if ":" in host and both:
+        if ":" in host and v6_only:
             listener.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        _share([listener], share)
+        _set_reuse_port([listener], reuse_port)
         listener.bind((host, port))
         listener.listen(_BACKLOG)
     except OSError as error:

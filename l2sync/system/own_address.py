@@ -11,29 +11,29 @@ from pathlib import Path
 
 from l2sync.base.addresses import plain_address
 
-_GET_ADDRESS = 0x8915
-"""The request SIOCGIFADDR."""
+_SIOCGIFADDR = 0x8915
+"""The ioctl that reads an interface's IPv4 address (netdevice(7))."""
 
 
 def own_address(listen: Iterable[str]) -> str | None:
     """An address at which other hosts reach the gate; None: it has none."""
     hosts = map(plain_address, listen)
-    outside = [one for one in hosts if not one.is_loopback]
-    if named := next((one for one in outside if not one.is_unspecified), None):
+    external = [host for host in hosts if not host.is_loopback]
+    if named := next((host for host in external if not host.is_unspecified), None):
         return str(named)
-    return _first_address() if outside else None
+    return _first_address() if external else None
 
 
 def _first_address() -> str | None:
     """The IPv4 address of the first interface that has one, beside the loopback."""
     lines = Path("/proc/self/net/dev").read_text().splitlines()[2:]
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as any_socket:
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
         for name in (line.partition(":")[0].strip() for line in lines):
             try:
-                found = fcntl.ioctl(any_socket, _GET_ADDRESS, struct.pack("40s", name.encode()))
+                ifreq = fcntl.ioctl(sock, _SIOCGIFADDR, struct.pack("40s", name.encode()))
             except OSError:
                 continue  # it has no address
-            address = IPv4Address(found[20:24])
+            address = IPv4Address(ifreq[20:24])
             if not address.is_loopback:
                 return str(address)
     return None

@@ -39,7 +39,7 @@ class TextFile(NamedTuple):
 def read_text_file(path: str | Path) -> TextFile:
     """Read a regular file or pipe of up to `MAX_BYTES`, or /dev/null. Raises TextFileError."""
     try:
-        with open(path, "rb", opener=_open_at_once) as file:
+        with open(path, "rb", opener=_open_nonblocking) as file:
             status = os.fstat(file.fileno())
             regular = stat.S_ISREG(status.st_mode) or os.fspath(path) == os.devnull
             data = file.read(MAX_BYTES + 1) if regular else None
@@ -80,5 +80,5 @@ def _read_pipe(descriptor: int) -> bytes:
     return bytes(data)
 
 
-def _open_at_once(path: str, flags: int) -> int:
+def _open_nonblocking(path: str, flags: int) -> int:
     return os.open(path, flags | os.O_NONBLOCK | os.O_NOCTTY)

@@ -1,4 +1,4 @@
-"""Carries out what `Instance` decides for one workload on this host."""
+"""The I/O driver of `WorkloadInstance`: it executes the steps for one workload on this host."""
 
 from __future__ import annotations
 
@@ -22,23 +22,23 @@ from l2sync.schema.requests import FlushQuery
 from l2sync.schema.workloads import DECLARED, LAST_RUN, Engine, Workload
 
 from .engine import Running, WorkloadEngine
-from .instance import Instance, Phase, Step
+from .instance import Phase, Step, WorkloadInstance
 from .lease import Lease
-from .placement import Situation
+from .placement import PlacementInput
 from .snapshot import ClusterSnapshot
 
-_PATIENCE: dict[Engine, int] = {"process": 10 * SECOND, "systemd": 10 * SECOND, "libvirt": 60 * SECOND}
-"""How long a workload may take to end when it is told to (ns)."""
-_FIRST_MEASURE_S, _MEASURE_S = 3.0, 30.0
-"""When what a command uses is measured: after its start, and then again and again (s)."""
-_FLUSH_S = 20.0
-"""How long the other nodes may take for what it wrote last (s)."""
-_FLUSHES = trio.CapacityLimiter(8)
-"""So many workloads flush at once. All connections to the agent would leave none to renew locks."""
+_STOP_TIMEOUT: dict[Engine, int] = {"process": 10 * SECOND, "systemd": 10 * SECOND, "libvirt": 60 * SECOND}
+"""The time between SIGTERM and SIGKILL when a workload is stopped (ns)."""
+_FIRST_SAMPLE_DELAY_S, _SAMPLE_INTERVAL_S = 3.0, 30.0
+"""When resource usage is sampled: first after the start, then periodically."""
+_FLUSH_TIMEOUT_S = 20.0
+"""How long the other nodes may take to receive a workload's last writes."""
+_FLUSH_LIMITER = trio.CapacityLimiter(8)
+"""Limits concurrent flushes, which could otherwise use up the connections that lease renewal needs."""
 
 
 class WorkloadController:
-    """One workload on this host. ``see`` returns the latest look."""
+    """Acquires the lease of one workload, and starts, stops and records its runs on this host."""
 
     def __init__(
         self,
@@ -46,20 +46,20 @@ class WorkloadController:
         agent: TrioClient,
         engines: Mapping[Engine, WorkloadEngine],
         output: Output,
-        see: Callable[[], ClusterSnapshot],
+        get_snapshot: Callable[[], ClusterSnapshot],
     ) -> None:
-        self.instance = Instance()
+        self.instance = WorkloadInstance()
         self.running: Running | None = None
         self.closing = False
-        """Whether this gate ends. Then nothing is started any more, and what runs is ended in order."""
+        """Whether the gate is shutting down. Then nothing is started, and what runs is stopped gracefully."""
         self._name = name
         self._agent = agent
         self._engines = engines
         self._output = output
-        self._see = see
-        self._patience = 0
-        self._end_by: int | None = None
-        """When the command has to have ended, since it was told to."""
+        self._get_snapshot = get_snapshot
+        self._stop_timeout = 0
+        self._stop_deadline: int | None = None
+        """When a command that is being stopped is killed."""
         self._changed = trio.Event()
         self._log = structlog.get_logger().bind(workload=name)
 
@@ -69,25 +69,25 @@ class WorkloadController:
         self._changed = trio.Event()
 
     async def run(self) -> None:
-        """Work until there is no such workload any more, or until the gate ends."""
-        while self.situation().declared is not None and not self.closing:
-            step = self._next()
+        """Run until the workload is removed or the gate shuts down."""
+        while self.placement_input().declared is not None and not self.closing:
+            step = self._next_step()
             if step is Step.REQUEST:
-                await self._hold()
+                await self._acquire_and_run()
             elif step is Step.RECORD:
                 await self._record()
             else:
                 await self._changed.wait()
 
-    def situation(self) -> Situation:
-        """What concerns this workload."""
-        found = self._see().situation(self._name, frozenset(self._engines))
-        return replace(found, declared=None) if self.closing else found
+    def placement_input(self) -> PlacementInput:
+        """The part of the latest snapshot that concerns this workload."""
+        inputs = self._get_snapshot().placement_input(self._name, frozenset(self._engines))
+        return replace(inputs, declared=None) if self.closing else inputs
 
-    def _next(self) -> Step:
-        return self.instance.next(self.situation(), boot_time(), time.time())
+    def _next_step(self) -> Step:
+        return self.instance.next_step(self.placement_input(), boot_time(), time.time())
 
-    async def _hold(self) -> None:
+    async def _acquire_and_run(self) -> None:
         """Request the lock. If it is granted, do what has to be done under it, until it is released or lost."""
         try:
             lease = await Lease.request(self._agent, self._name)
@@ -97,28 +97,28 @@ class WorkloadController:
         self.instance.requested(lease.token if lease else 0, boot_time())
         if lease is None:
             return
-        self._end_by = None
+        self._stop_deadline = None
         try:
-            if await self._work_under(lease):
-                if self._name not in self._see().declared:
-                    await self._forget()
+            if await self._run_under_lease(lease):
+                if self._name not in self._get_snapshot().declared:
+                    await self._delete_record()
                 await lease.release()
             else:
                 self._log.warning("workload_lock_lost")
         finally:
             self.instance.released(boot_time())
 
-    async def _work_under(self, lease: Lease) -> bool:
+    async def _run_under_lease(self, lease: Lease) -> bool:
         """Do what has to be done under the lock. Returns whether it can be released; otherwise it is lost."""
         async with trio.open_nursery() as nursery:
 
             async def keep() -> None:
-                await lease.keep(lambda: self._tell_times(lease))
+                await lease.keep(lambda: self._update_deadlines(lease))
                 nursery.cancel_scope.cancel()
 
             nursery.start_soon(keep)
             try:
-                await self._work(lease, nursery)
+                await self._run_steps(lease, nursery)
             finally:
                 if self.running is not None:
                     self.running.end_at(boot_time(), lease.kill_at)
@@ -126,16 +126,16 @@ class WorkloadController:
             return True
         return False
 
-    async def _work(self, lease: Lease, nursery: trio.Nursery) -> None:
-        while (step := self._next()) is not Step.RELEASE:
+    async def _run_steps(self, lease: Lease, nursery: trio.Nursery) -> None:
+        while (step := self._next_step()) is not Step.RELEASE:
             match step:
                 case Step.RECORD:
                     await self._record()
                 case Step.START:
                     await self._start(lease, nursery)
                 case Step.END:
-                    self._end_by = boot_time() + self._patience
-                    self._tell_times(lease)
+                    self._stop_deadline = boot_time() + self._stop_timeout
+                    self._update_deadlines(lease)
                 case Step.SETTLE:
                     self.instance.settled(await self._flush(), boot_time())
                 case _:
@@ -143,17 +143,17 @@ class WorkloadController:
                         await self._changed.wait()
 
     async def _record(self) -> None:
-        """Write the run, if nobody else has written it since, and wait for the next look."""
+        """Write the run record by compare-and-swap, and wait for the next snapshot."""
         changed = self._changed
         value = msgspec.json.encode(self.instance.record)
-        query = SetSettingQuery(LAST_RUN + self._name, value, self.situation().version)
+        query = SetSettingQuery(LAST_RUN + self._name, value, self.placement_input().version)
         try:
             await self._agent.ask(query, SettingInfo)
         except AgentError as error:
             self._log.debug("workload_not_recorded", reason=str(error))
         await changed.wait()
 
-    async def _forget(self) -> None:
+    async def _delete_record(self) -> None:
         """Delete the record if the workload was removed. It may also have become one that only later versions know."""
         with contextlib.suppress(AgentError):
             if (await self._agent.ask(GetSettingQuery(DECLARED + self._name), SettingInfo)).version:
@@ -161,38 +161,38 @@ class WorkloadController:
             await self._agent.ask(SetSettingQuery(LAST_RUN + self._name, None), SettingInfo)
 
     async def _start(self, lease: Lease, nursery: trio.Nursery) -> None:
-        told = self.situation().declared
-        engine = self._engines.get(told.engine) if told else None
-        self._patience = _PATIENCE[told.engine] if told else 0
+        workload = self.placement_input().declared
+        engine = self._engines.get(workload.engine) if workload else None
+        self._stop_timeout = _STOP_TIMEOUT[workload.engine] if workload else 0
         self.instance.started(boot_time())
-        if told is None or engine is None:  # it was changed while it was about to start
+        if workload is None or engine is None:  # it was changed while it was about to start
             self.instance.ended(boot_time(), "this host does not run it any more")
             return
-        self.running = await engine.start(told, lease.token, self._directory(told), self._output)
-        self._tell_times(lease)
-        nursery.start_soon(self._measure, self.running)
+        self.running = await engine.start(workload, lease.token, self._directory(workload), self._output)
+        self._update_deadlines(lease)
+        nursery.start_soon(self._sample_usage, self.running)
         self._log.info("workload_started", token=lease.token)
         nursery.start_soon(self._watch, self.running)
 
-    def _directory(self, told: Workload) -> str:
-        tree = self._see().tree(told.tree)
+    def _directory(self, workload: Workload) -> str:
+        tree = self._get_snapshot().tree(workload.tree)
         return os.path.abspath(tree.path) if tree else "/"
 
     async def _watch(self, running: Running) -> None:
         """Wait for the end of the command. If the lock is lost meanwhile, it ends in time by itself."""
         with trio.CancelScope(shield=True):
-            how = await running.wait()
+            exit_reason = await running.wait()
         self.running = None
-        self._log.info("workload_ended", how=how)
+        self._log.info("workload_ended", how=exit_reason)
         if self.instance.phase in (Phase.RUNNING, Phase.ENDING):
-            self.instance.ended(boot_time(), how)
+            self.instance.ended(boot_time(), exit_reason)
         self.wake()
 
-    async def _measure(self, running: Running) -> None:
-        """Note what the command uses, if that has changed much: each note is written by all members of the quorum."""
+    async def _sample_usage(self, running: Running) -> None:
+        """Sample resource usage. Only large changes are recorded: each is a write by all members of the quorum."""
         last = None
         while self.running is running:
-            await trio.sleep(_FIRST_MEASURE_S if last is None else _MEASURE_S)
+            await trio.sleep(_FIRST_SAMPLE_DELAY_S if last is None else _SAMPLE_INTERVAL_S)
             usage = None
             with contextlib.suppress(OSError):  # the workload runs all the same
                 usage = await running.measure()
@@ -200,23 +200,23 @@ class WorkloadController:
                 last = usage
                 self.instance.cpu_used, self.instance.memory_used = usage
 
-    def _tell_times(self, lease: Lease) -> None:
-        """Tell the command when it has to end."""
+    def _update_deadlines(self, lease: Lease) -> None:
+        """Send the current SIGTERM and SIGKILL deadlines to the running workload."""
         if self.running is None:
             return
-        if self._end_by is None:
+        if self._stop_deadline is None:
             self.running.end_at(lease.stop_at, lease.kill_at)
         else:
-            self.running.end_at(boot_time(), min(self._end_by, lease.kill_at))
+            self.running.end_at(boot_time(), min(self._stop_deadline, lease.kill_at))
 
     async def _flush(self) -> bool:
         """Whether all nodes that are online have what the command has written."""
-        tree = self.situation().run.tree
+        tree = self.placement_input().run.tree
         if not tree:
             return True
         try:
-            async with _FLUSHES:
-                await self._agent.ask(FlushQuery(tree, _FLUSH_S), type(None))
+            async with _FLUSH_LIMITER:
+                await self._agent.ask(FlushQuery(tree, _FLUSH_TIMEOUT_S), type(None))
         except AgentError as error:
             self._log.warning("workload_not_flushed", reason=str(error))
             return False

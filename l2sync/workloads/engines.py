@@ -1,4 +1,4 @@
-"""The engines that a host can offer."""
+"""The registry of workload engines."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ from .engine import ProcessEngine, WorkloadEngine
 from .libvirt_engine import LibvirtEngine
 from .systemd_engine import SystemdEngine
 
-_ALL: dict[Engine, type[WorkloadEngine]] = {
+_ENGINE_TYPES: dict[Engine, type[WorkloadEngine]] = {
     "process": ProcessEngine,
     "systemd": SystemdEngine,
     "libvirt": LibvirtEngine,
 }
 
 
-def offered(names: Iterable[Engine]) -> dict[Engine, WorkloadEngine]:
-    """The engines with these names."""
-    return {name: _ALL[name]() for name in names}
+def create_engines(names: Iterable[Engine]) -> dict[Engine, WorkloadEngine]:
+    """Instantiate the named engines."""
+    return {name: _ENGINE_TYPES[name]() for name in names}

@@ -1,4 +1,4 @@
-"""One workload on one host: what to do next. Pure: the supervisor does it, and says what has come of it."""
+"""The state machine of one workload on one host. No I/O: `WorkloadController` executes its steps."""
 
 from __future__ import annotations
 
@@ -10,35 +10,35 @@ from l2sync.base.time_units import SECOND
 from l2sync.base.transitions import Transitions
 from l2sync.schema.workloads import Run
 
-from .placement import Situation, able_hosts, heir, obstacle, rank
+from .placement import PlacementInput, eligible_hosts, move_target, rank, start_blocker
 
-_TURN = 3 * SECOND // 2
-"""A host with a higher rank lets each host before it have so much time (ns)."""
-_MOST_TURNS = 4
-"""It lets no more hosts go first, because all of them may be unable to run it."""
-_HEIR = 10 * SECOND
-"""So much time has the host that an order names (ns), if it is online."""
-_READY = 20 * SECOND
-"""If that host isn't ready to go on with a running workload after this time (ns), the workload stays where it is."""
-_LAG = 5 * SECOND
-"""A node that is online counts as a replica for so long after its tree was last equal (ns)."""
-_FIRST_DELAY, _LONGEST_DELAY = SECOND, 60 * SECOND
-"""The time before a command that has ended is started again (ns). It doubles each time."""
-_STEADY = 60 * SECOND
-"""A command that has run for so long (ns) is started again at once."""
-_MOST_FAILURES = 3
-"""If the command has ended so often by itself, each time soon after its start, another host has to try."""
+_RANK_DELAY = 3 * SECOND // 2
+"""How long a host waits for each host that ranks before it (ns)."""
+_MAX_RANK = 4
+"""Caps that wait, because all the hosts before it may be unable to run the workload."""
+_TARGET_HEAD_START = 10 * SECOND
+"""How long the others wait for the target of a start or move, if it is online (ns)."""
+_MOVE_TIMEOUT = 20 * SECOND
+"""A move is abandoned if its target is not ready within this time (ns)."""
+_MAX_REPLICA_LAG = 5 * SECOND
+"""An online node counts as a replica for this long after its tree was last in sync (ns)."""
+_MIN_RESTART_DELAY, _MAX_RESTART_DELAY = SECOND, 60 * SECOND
+"""Bounds of the exponential back-off before a command is restarted (ns)."""
+_STABLE_RUN_TIME = 60 * SECOND
+"""A run of this length (ns) resets the back-off."""
+_MAX_FAILURES = 3
+"""After this many early exits in a row, the workload is left to another host."""
 
 
 class Phase(enum.Enum):
-    """What this host does for a workload."""
+    """The state of a workload on this host."""
 
     ABSENT = "it does not run here"
     REQUESTING = "its lock is requested"
     RECORDING = "its lock is held, and the run is being recorded"
     RUNNING = "it runs here"
     PAUSING = "it has ended by itself, and will start again"
-    ENDING = "it has been told to end"
+    ENDING = "it is being stopped"
     SETTLING = "it has ended, and the others get what it wrote last"
     RELEASING = "its lock is being released"
 
@@ -59,22 +59,22 @@ PHASES = Transitions(
 
 
 class Step(enum.Enum):
-    """What the supervisor has to do."""
+    """An action for the controller to execute."""
 
-    WAIT = "look again when something has changed, or soon"
+    WAIT = "call `next_step` when something has changed, or soon"
     REQUEST = "request the lock, then call `requested`"
-    RECORD = "write `Instance.record` if nobody else has written since the situation was seen, then look again"
+    RECORD = "write `record` by compare-and-swap, then wait for the next snapshot"
     START = "start the command, then call `started`"
-    END = "tell the command to end; call `ended` when it has"
+    END = "stop the command; call `ended` when it has"
     SETTLE = "flush what the command has written to the other nodes, then call `settled`"
     RELEASE = "release the lock, then call `released`"
 
 
-class Instance:
-    """Decides on one workload on one host.
+class WorkloadInstance:
+    """Decides when this host acquires, starts, stops and releases one workload.
 
-    The workload runs here only between a recorded run and the end of the lock. Whoever holds the lock next sees in the
-    record which hosts have what was written.
+    The workload runs here only after its run is recorded, and until the lock ends. The record shows the next lock
+    holder which hosts have the workload's last writes.
     """
 
     def __init__(self) -> None:
@@ -88,8 +88,8 @@ class Instance:
         """When this phase began (ns)."""
         self._free_since: int | None = None
         """Since when this host could start it, and nobody has it (ns)."""
-        self._again_at = 0
-        self._delay = _FIRST_DELAY
+        self._retry_at = 0
+        self._delay = _MIN_RESTART_DELAY
         self._restarts, self._problem = 0, ""
         self._generation = 0
         """The generation of the workload that has run here last."""
@@ -97,138 +97,140 @@ class Instance:
         """How often that has ended in a row, each time soon after its start."""
         self._gives_up = False
         """Whether another host has to try it."""
-        self._rest_until = 0
+        self._cooldown_until = 0
         """When this host may try it again (ns)."""
         self._flushed: bool | None = None
         """Whether all nodes that are online have what it wrote last; None: unknown yet."""
-        self._ordered: tuple[int, int] | None = None
-        """The generation of an order to move it elsewhere, and since when this host knows of that order (ns)."""
-        self._equal_at: dict[str, int] = {}
+        self._pending_move: tuple[int, int] | None = None
+        """The generation of a move to another host, and when this host first saw it (ns)."""
+        self._in_sync_at: dict[str, int] = {}
         """When each node's tree was last equal to this host's (ns)."""
 
-    def next(self, situation: Situation, now: int, clock: float) -> Step:
-        """Decide. ``now``: ns, of a clock that goes on while the host is suspended. ``clock``: seconds since 1970."""
-        self._equal_at |= dict.fromkeys(situation.equal, situation.seen_at)
+    def next_step(self, inputs: PlacementInput, now: int, wall_time: float) -> Step:
+        """The next step. ``now``: `boot_time`, in ns. ``wall_time``: seconds since 1970."""
+        self._in_sync_at |= dict.fromkeys(inputs.equal, inputs.taken_at)
         match self.phase:
             case Phase.ABSENT:
-                return self._when_absent(situation, now)
+                return self._when_absent(inputs, now)
             case Phase.RECORDING:
-                return self._when_recording(situation, clock)
+                return self._when_recording(inputs, wall_time)
             case Phase.RUNNING | Phase.PAUSING:
-                return self._when_running(situation, now)
+                return self._when_running(inputs, now)
             case Phase.ENDING:
-                return self._update(situation, now)
+                return self._refresh_record(inputs, now)
             case Phase.SETTLING:
-                return self._when_settling(situation, clock)
+                return self._when_settling(inputs, wall_time)
         return Step.WAIT
 
-    def _when_absent(self, situation: Situation, now: int) -> Step:
-        told = situation.declared
-        if situation.holder or told is None or told.wanted == "stopped" or obstacle(situation):
+    def _when_absent(self, inputs: PlacementInput, now: int) -> Step:
+        workload = inputs.declared
+        if inputs.holder or workload is None or workload.wanted == "stopped" or start_blocker(inputs):
             self._free_since = None
-            if told is None:
+            if workload is None:
                 return Step.WAIT
-            return self._offer(situation) if situation.holder else self._vouch(situation)
+            return self._announce_ready(inputs) if inputs.holder else self._extend_replicas(inputs)
         if self._free_since is None:
             self._free_since = now
-        named = heir(told, situation.run)
-        if named != situation.host and named in situation.online and now < self._free_since + _HEIR:
-            return self._vouch(situation)  # it may still lack something
-        if now < self._rest_until and told.generation == self._generation:
+        target = move_target(workload, inputs.run)
+        if target != inputs.host and target in inputs.online and now < self._free_since + _TARGET_HEAD_START:
+            return self._extend_replicas(inputs)  # it may still lack something
+        if now < self._cooldown_until and workload.generation == self._generation:
             return Step.WAIT
-        if now < max(self._again_at, self._free_since + min(rank(situation), _MOST_TURNS) * _TURN):
+        if now < max(self._retry_at, self._free_since + min(rank(inputs), _MAX_RANK) * _RANK_DELAY):
             return Step.WAIT
         self._enter(Phase.REQUESTING, now)
         return Step.REQUEST
 
-    def _offer(self, situation: Situation) -> Step:
-        """While it runs elsewhere, but is to move here: say so when this host is ready. Only then it is ended there."""
-        run, here = situation.run, situation.host
-        runs = run.host == situation.holder and not run.ended_at
-        if not runs or heir(situation.declared, run) != here or run.successor == here or obstacle(situation):
+    def _announce_ready(self, inputs: PlacementInput) -> Step:
+        """As the target of a move, record that this host is ready. Only then does the current host stop the
+        workload.
+        """
+        run, host = inputs.run, inputs.host
+        runs = run.host == inputs.holder and not run.ended_at
+        if not runs or move_target(inputs.declared, run) != host or run.successor == host or start_blocker(inputs):
             return Step.WAIT
-        self.record = replace(run, successor=here)
+        self.record = replace(run, successor=host)
         return Step.RECORD
 
-    def _vouch(self, situation: Situation) -> Step:
-        """While it runs nowhere, its replicas add the nodes that have become equal to them."""
-        run = situation.run
-        replicas = tuple(sorted({*run.replicas, *situation.equal}))
-        idle = run.ended_at or run.host == situation.host
-        if not (idle and situation.host in run.replicas) or replicas == run.replicas:
+    def _extend_replicas(self, inputs: PlacementInput) -> Step:
+        """While the workload runs nowhere, a replica records the nodes that have caught up with it."""
+        run = inputs.run
+        replicas = tuple(sorted({*run.replicas, *inputs.equal}))
+        idle = run.ended_at or run.host == inputs.host
+        if not (idle and inputs.host in run.replicas) or replicas == run.replicas:
             return Step.WAIT
         self.record = replace(run, replicas=replicas)
         return Step.RECORD
 
-    def _when_recording(self, situation: Situation, clock: float) -> Step:
-        told = situation.declared
-        if situation.run.token == self._token:
+    def _when_recording(self, inputs: PlacementInput, wall_time: float) -> Step:
+        workload = inputs.declared
+        if inputs.run.token == self._token:
             return Step.START
-        if situation.seen_at < self._since:
-            return Step.WAIT  # the last run may have ended, and its last changes may have come, after that look
-        if told is None or told.wanted == "stopped" or obstacle(situation):
+        if inputs.taken_at < self._since:
+            return Step.WAIT  # the last run may have ended, and its last changes may have come, after that snapshot
+        if workload is None or workload.wanted == "stopped" or start_blocker(inputs):
             return self._release()
-        if told.generation != self._generation:
-            self._generation, self._failures, self._delay = told.generation, 0, _FIRST_DELAY
+        if workload.generation != self._generation:
+            self._generation, self._failures, self._delay = workload.generation, 0, _MIN_RESTART_DELAY
         self.record = Run(
-            host=situation.host,
+            host=inputs.host,
             token=self._token,
-            generation=told.generation,
-            tree=told.tree,
-            since=clock,
-            replicas=tuple(sorted({situation.host, *situation.equal})) if told.tree else (),
-            declined="" if (named := heir(told, situation.run)) == situation.host else named,
+            generation=workload.generation,
+            tree=workload.tree,
+            since=wall_time,
+            replicas=tuple(sorted({inputs.host, *inputs.equal})) if workload.tree else (),
+            declined="" if (target := move_target(workload, inputs.run)) == inputs.host else target,
         )
         return Step.RECORD
 
-    def _when_running(self, situation: Situation, now: int) -> Step:
-        told, run = situation.declared, situation.run
-        overtaken = run.token != self._token
+    def _when_running(self, inputs: PlacementInput, now: int) -> Step:
+        workload, run = inputs.declared, inputs.run
+        superseded = run.token != self._token
         paused = self.phase is Phase.PAUSING
         if (
-            told is not None
-            and not (overtaken or paused)
-            and heir(told, run) not in ("", situation.host, run.successor)
+            workload is not None
+            and not (superseded or paused)
+            and move_target(workload, run) not in ("", inputs.host, run.successor)
         ):
-            return self._await_heir(situation, told.generation, now)
+            return self._await_target(inputs, workload.generation, now)
         if (
-            overtaken
-            or told is None
-            or told.wanted == "stopped"
-            or told.generation != run.generation
-            or (paused and told.engine not in situation.engines)  # others may offer it
+            superseded
+            or workload is None
+            or workload.wanted == "stopped"
+            or workload.generation != run.generation
+            or (paused and workload.engine not in inputs.engines)  # others may offer it
         ):
             if paused:
                 self._settle(now)
                 return Step.SETTLE
             self._enter(Phase.ENDING, now)
             return Step.END
-        if (step := self._update(situation, now)) is not Step.WAIT:
+        if (step := self._refresh_record(inputs, now)) is not Step.WAIT:
             return step
-        if paused and self._failures >= _MOST_FAILURES and able_hosts(situation) != {situation.host}:
-            self._gives_up, self._rest_until = True, self._again_at
+        if paused and self._failures >= _MAX_FAILURES and eligible_hosts(inputs) != {inputs.host}:
+            self._gives_up, self._cooldown_until = True, self._retry_at
             self._settle(now)
             return Step.SETTLE
-        return Step.START if paused and now >= self._again_at else Step.WAIT
+        return Step.START if paused and now >= self._retry_at else Step.WAIT
 
-    def _await_heir(self, situation: Situation, generation: int, now: int) -> Step:
-        """It is to move to a host that isn't ready yet, and runs on until then. If that takes too long, it stays."""
-        if self._ordered is None or self._ordered[0] != generation:
-            self._ordered = generation, now
-        if now < self._ordered[1] + _READY:
-            return self._update(situation, now)
+    def _await_target(self, inputs: PlacementInput, generation: int, now: int) -> Step:
+        """Keep running until the target of a move is ready. Abandon the move after `_MOVE_TIMEOUT`."""
+        if self._pending_move is None or self._pending_move[0] != generation:
+            self._pending_move = generation, now
+        if now < self._pending_move[1] + _MOVE_TIMEOUT:
+            return self._refresh_record(inputs, now)
         self._generation = generation
-        self.record = replace(situation.run, generation=generation, declined=heir(situation.declared, situation.run))
+        self.record = replace(inputs.run, generation=generation, declined=move_target(inputs.declared, inputs.run))
         return Step.RECORD
 
-    def _update(self, situation: Situation, now: int) -> Step:
-        """Keep the record true, also while the command ends, because it may still write."""
-        run = situation.run
+    def _refresh_record(self, inputs: PlacementInput, now: int) -> Step:
+        """Keep the run record current, also during shutdown, when the command may still write."""
+        run = inputs.run
         record = replace(
             run,
             restarts=self._restarts,
             problem=self._problem if self.phase is Phase.PAUSING else "",
-            replicas=self._replicas(situation, now),
+            replicas=self._replicas(inputs, now),
             cpu_used=self.cpu_used,
             memory_used=self.memory_used,
         )
@@ -237,25 +239,25 @@ class Instance:
         self.record = record
         return Step.RECORD
 
-    def _replicas(self, situation: Situation, now: int) -> tuple[str, ...]:
+    def _replicas(self, inputs: PlacementInput, now: int) -> tuple[str, ...]:
         """The hosts that have what it has written, but for the last seconds."""
-        if not situation.run.tree:
+        if not inputs.run.tree:
             return ()
-        lately = {host for host, at in self._equal_at.items() if now - at <= _LAG}
-        return tuple(sorted({situation.host} | (lately & situation.online)))
+        recent = {host for host, at in self._in_sync_at.items() if now - at <= _MAX_REPLICA_LAG}
+        return tuple(sorted({inputs.host} | (recent & inputs.online)))
 
-    def _when_settling(self, situation: Situation, clock: float) -> Step:
-        run = situation.run
+    def _when_settling(self, inputs: PlacementInput, wall_time: float) -> Step:
+        run = inputs.run
         if self._flushed is None:
             return Step.SETTLE
-        if situation.seen_at < self._since:
+        if inputs.taken_at < self._since:
             return Step.WAIT
         if run.token != self._token or run.ended_at:
             return self._release()
-        others = situation.equal if self._flushed else ()
-        replicas = tuple(sorted({situation.host, *others})) if run.tree else ()
+        others = inputs.equal if self._flushed else ()
+        replicas = tuple(sorted({inputs.host, *others})) if run.tree else ()
         problem = self._problem if self._gives_up else ""
-        self.record = replace(run, ended_at=clock, replicas=replicas, problem=problem)
+        self.record = replace(run, ended_at=wall_time, replicas=replicas, problem=problem)
         return Step.RECORD
 
     def _settle(self, now: int) -> None:
@@ -266,31 +268,31 @@ class Instance:
         self._enter(Phase.RELEASING, self._since)
         return Step.RELEASE
 
-    # --- what has come of a step -------------------------------------------------------------------
+    # --- results of steps ---------------------------------------------------------------------------
 
     def requested(self, token: int, now: int) -> None:
         """The lock is held under this token; 0: somebody else has it, or it could not be requested."""
         self._token = token
         self._restarts, self._problem, self._gives_up = 0, "", False
         self.cpu_used = self.memory_used = None
-        self._again_at = now if token else now + _FIRST_DELAY
+        self._retry_at = now if token else now + _MIN_RESTART_DELAY
         self._enter(Phase.RECORDING if token else Phase.ABSENT, now)
 
     def started(self, now: int) -> None:
         """The command runs."""
         self._enter(Phase.RUNNING, now)
 
-    def ended(self, now: int, how: str) -> None:
-        """The command has ended, with everything that it had started. ``how``: for people."""
+    def ended(self, now: int, exit_reason: str) -> None:
+        """The command has ended, with everything that it had started. ``exit_reason``: for users."""
         if self.phase is Phase.ENDING:
             self._settle(now)
             return
-        if now - self._since >= _STEADY:
-            self._delay, self._failures = _FIRST_DELAY, 0
+        if now - self._since >= _STABLE_RUN_TIME:
+            self._delay, self._failures = _MIN_RESTART_DELAY, 0
         else:
-            self._delay, self._failures = min(2 * self._delay, _LONGEST_DELAY), self._failures + 1
-        self._again_at = now + self._delay
-        self._restarts, self._problem = self._restarts + 1, how
+            self._delay, self._failures = min(2 * self._delay, _MAX_RESTART_DELAY), self._failures + 1
+        self._retry_at = now + self._delay
+        self._restarts, self._problem = self._restarts + 1, exit_reason
         self._enter(Phase.PAUSING, now)
 
     def settled(self, flushed: bool, now: int) -> None:
@@ -299,7 +301,7 @@ class Instance:
 
     def released(self, now: int) -> None:
         """The lock is released, or has ended. Nothing of the workload runs here."""
-        self._token, self._free_since, self._again_at = 0, None, now
+        self._token, self._free_since, self._retry_at = 0, None, now
         self._enter(Phase.ABSENT, now)
 
     def _enter(self, phase: Phase, now: int) -> None:

@@ -1,4 +1,4 @@
-"""Runs virtual machines of libvirt, whose definitions every host has."""
+"""The libvirt engine: runs VMs that are defined on every host."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ from . import domain
 from .engine import ProcessEngine, Running
 from .usage import Usage
 
-_URI = "qemu:///system"
-_FIGURES = re.compile(r"^  (cpu\.time|balloon\.rss)=(\d+)$", re.MULTILINE)
+_DEFAULT_URI = "qemu:///system"
+_STATS = re.compile(r"^  (cpu\.time|balloon\.rss)=(\d+)$", re.MULTILINE)
 
 
 class LibvirtEngine:
@@ -27,32 +27,32 @@ class LibvirtEngine:
 
     def __init__(self) -> None:
         self._processes = ProcessEngine()
-        self._uri = os.environ.get("LIBVIRT_DEFAULT_URI", _URI)
+        self._uri = os.environ.get("LIBVIRT_DEFAULT_URI", _DEFAULT_URI)
 
     async def start(self, workload: Workload, token: int, directory: str, output: Output) -> Running:
         """Start the machine. Its definition says how much processors and memory it has."""
         name = unit_of(workload)
         command = (sys.executable, "-I", domain.__file__, self._uri, name)
-        keeper = await self._processes.start(
+        helper = await self._processes.start(
             replace(workload, command=command, cpu=0, memory=0), token, directory, output
         )
-        return _RunningDomain(keeper, self._uri, name)
+        return _RunningDomain(helper, self._uri, name)
 
 
 class _RunningDomain:
-    """The machine, by the process that keeps it."""
+    """A running VM, controlled through the `domain` helper process that owns it."""
 
-    def __init__(self, keeper: Running, uri: str, name: str) -> None:
-        self.end_at, self.wait = keeper.end_at, keeper.wait
+    def __init__(self, helper: Running, uri: str, name: str) -> None:
+        self.end_at, self.wait = helper.end_at, helper.wait
         self._command = ["virsh", "--connect", uri, "domstats", "--cpu-total", "--balloon", name]
         self._measured = time.monotonic(), 0
 
     async def measure(self) -> Usage | None:
-        """What libvirt says."""
-        done = await trio.run_process(self._command, capture_stdout=True, stderr=subprocess.DEVNULL, check=False)
-        figures = dict(_FIGURES.findall(done.stdout.decode(errors="replace")))
-        if len(figures) < 2:
+        """The usage that libvirt reports."""
+        result = await trio.run_process(self._command, capture_stdout=True, stderr=subprocess.DEVNULL, check=False)
+        stats = dict(_STATS.findall(result.stdout.decode(errors="replace")))
+        if len(stats) < 2:
             return None
-        now, spent = time.monotonic(), int(figures["cpu.time"])
+        now, spent = time.monotonic(), int(stats["cpu.time"])
         (before, spent_before), self._measured = self._measured, (now, spent)
-        return Usage(round((spent - spent_before) / 1e9 / (now - before), 2), int(figures["balloon.rss"]) << 10)
+        return Usage(round((spent - spent_before) / 1e9 / (now - before), 2), int(stats["balloon.rss"]) << 10)

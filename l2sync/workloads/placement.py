@@ -1,4 +1,4 @@
-"""Which host may run a workload, and which one should. Pure: every host decides for itself, from what it knows."""
+"""Placement: which hosts may run a workload, and in which order they try. No I/O; each host decides for itself."""
 
 from __future__ import annotations
 
@@ -10,19 +10,19 @@ from l2sync.schema.workloads import Engine, Run, Workload
 
 IN_SYNC = "in sync"
 """The state of a tree that is equal on all online nodes."""
-_MOST_NAMED = 3
-_NEVER = Run()
+_MAX_LISTED_HOSTS = 3
+_NO_RUN = Run()
 
 
 @dataclass(frozen=True, slots=True)
-class Situation:
-    """What a host knows of a workload, and of itself. Settings were read before locks, and locks before trees."""
+class PlacementInput:
+    """One host's view of a workload and of itself. Settings were read before locks, and locks before trees."""
 
     host: str
     """This host's name."""
     declared: Workload | None = None
     """None: there is no such workload any more."""
-    run: Run = _NEVER
+    run: Run = _NO_RUN
     version: int = 0
     """The version of the setting that ``run`` is from; 0: there is none."""
     holder: str = ""
@@ -37,63 +37,75 @@ class Situation:
     """The other nodes that have the same tree now."""
     load: Mapping[str, int] | None = None
     """How many workloads each host runs."""
-    seen_at: int = 0
-    """When this look began (ns)."""
+    taken_at: int = 0
+    """When the snapshot was begun (ns)."""
 
 
-def obstacle(situation: Situation) -> str:
+def start_blocker(inputs: PlacementInput) -> str:
     """Why this host must not start the workload now; empty: it may."""
-    told, here = situation.declared, situation.host
-    if told is None:
+    workload, host = inputs.declared, inputs.host
+    if workload is None:
         return "it is not declared"
-    if told.engine not in situation.engines:
-        return f'{here} does not run workloads of the engine {told.engine}: see "workloads" in its configuration'
-    if not told.tree:
+    if workload.engine not in inputs.engines:
+        return f'{host} does not run workloads of the engine {workload.engine}: see "workloads" in its configuration'
+    if not workload.tree:
         return ""
-    if situation.tree_state is None:
-        return f"{here} has no tree {told.tree}"
-    if told.forced and told.host == here and told.generation != situation.run.generation:
+    if inputs.tree_state is None:
+        return f"{host} has no tree {workload.tree}"
+    if workload.forced and workload.host == host and workload.generation != inputs.run.generation:
         return ""
-    if stale := outdated(situation.run, told, here):
+    if stale := stale_reason(inputs.run, workload, host):
         return stale
-    if situation.tree_state != IN_SYNC:
-        return f"the tree {told.tree} of {here} is not in sync: {situation.tree_state}"
+    if inputs.tree_state != IN_SYNC:
+        return f"the tree {workload.tree} of {host} is not in sync: {inputs.tree_state}"
     return ""
 
 
-def heir(told: Workload | None, run: Run) -> str:
-    """The host that an order has named, and that has not started the workload since; empty: there is none."""
-    fresh = told is not None and told.wanted == "running" and (not run.host or told.generation != run.generation)
-    return told.host if told is not None and fresh else ""
+def move_target(workload: Workload | None, run: Run) -> str:
+    """The host that a start or move has named and that has not started the workload yet; empty: none."""
+    fresh = (
+        workload is not None
+        and workload.wanted == "running"
+        and (not run.host or workload.generation != run.generation)
+    )
+    return workload.host if workload is not None and fresh else ""
 
 
-def outdated(run: Run, told: Workload, host: str) -> str:
+def stale_reason(run: Run, workload: Workload, host: str) -> str:
     """Why a host's tree may lack what the workload wrote last; empty: it has all of it."""
-    if not told.tree or not run.host or run.tree != told.tree or host in run.replicas:
+    if not workload.tree or not run.host or run.tree != workload.tree or host in run.replicas:
         return ""
-    named = ", ".join(run.replicas[:_MOST_NAMED]) + (" and others" if len(run.replicas) > _MOST_NAMED else "")
-    return f"the tree {told.tree} of {host} may lack what it wrote last, which is on {named}"
+    named = ", ".join(run.replicas[:_MAX_LISTED_HOSTS]) + (
+        " and others" if len(run.replicas) > _MAX_LISTED_HOSTS else ""
+    )
+    return f"the tree {workload.tree} of {host} may lack what it wrote last, which is on {named}"
 
 
-def able_hosts(situation: Situation) -> set[str]:
+def eligible_hosts(inputs: PlacementInput) -> set[str]:
     """The online hosts whose trees have what the workload wrote last, with this one."""
-    told, run = situation.declared, situation.run
-    return {host for host in situation.online if told is None or not outdated(run, told, host)} | {situation.host}
+    workload, run = inputs.declared, inputs.run
+    return {host for host in inputs.online if workload is None or not stale_reason(run, workload, host)} | {inputs.host}
 
 
-def rank(situation: Situation) -> int:
+def rank(inputs: PlacementInput) -> int:
     """This host's place among those that could start the workload. 0: at once; the others only if those before don't.
 
     First comes the host that the declaration names, then the last one if it has not failed, then who runs the least.
     The host on which the command has failed again and again comes last of all.
     """
-    told, run, load = situation.declared, situation.run, situation.load or {}
-    if told is None:
+    workload, run, load = inputs.declared, inputs.run, inputs.load or {}
+    if workload is None:
         return 0
-    given_up = run.host if run.ended_at and run.problem and run.generation == told.generation else ""
+    given_up = run.host if run.ended_at and run.problem and run.generation == workload.generation else ""
 
     def order(host: str) -> tuple[bool, bool, int, int, int]:
         last = 0 if host != run.host else -1 if run.ended_at else 1
-        return host == given_up, host != told.host, last, load.get(host, 0), crc32(f"{told.name} {host}".encode())
+        return (
+            host == given_up,
+            host != workload.host,
+            last,
+            load.get(host, 0),
+            crc32(f"{workload.name} {host}".encode()),
+        )
 
-    return sorted(able_hosts(situation), key=order).index(situation.host)
+    return sorted(eligible_hosts(inputs), key=order).index(inputs.host)

@@ -1,4 +1,4 @@
-"""What a host knows of all workloads at one time, as its agent tells it."""
+"""Snapshots of the cluster state that workloads depend on, polled from the agent."""
 
 from __future__ import annotations
 
@@ -14,19 +14,22 @@ from l2sync.schema.requests import StatusQuery
 from l2sync.schema.status import Status, TreeInfo
 from l2sync.schema.workloads import DECLARED, LAST_RUN, LOCK, Engine, Run, Workload
 
-from .placement import IN_SYNC, Situation, heir
+from .placement import IN_SYNC, PlacementInput, move_target
 from .store import declared, last_run
 
-_BOTH = "l2sync/"
-"""Begins the names of all settings that matter here."""
-_LOCKED = f"name {LOCK}"
+_SETTINGS_PREFIX = "l2sync/"
+"""The common prefix of declarations and run records."""
+_LOCK_PREFIX = f"name {LOCK}"
 
 
 @dataclass(frozen=True, slots=True)
 class ClusterSnapshot:
-    """One look. Settings were read before locks, and locks before trees, unless other hosts run everything."""
+    """Declarations, run records, lock holders and node status at one time.
 
-    seen_at: int = 0
+    Settings were read before locks, and locks before trees, unless other hosts run everything.
+    """
+
+    taken_at: int = 0
     """A time before locks and trees were asked for (`boot_time`)."""
     revision: int | None = None
     """Of the settings; None: they were never read."""
@@ -37,23 +40,23 @@ class ClusterSnapshot:
     """Who has the lock of each workload."""
     status: Status = field(default_factory=Status)
 
-    def situation(self, name: str, engines: frozenset[Engine]) -> Situation:
-        """What concerns one workload."""
-        told, host = self.declared.get(name), self.status.node.name
+    def placement_input(self, name: str, engines: frozenset[Engine]) -> PlacementInput:
+        """The part that concerns one workload."""
+        workload, host = self.declared.get(name), self.status.node.name
         run, version = self.runs.get(name, (Run(), 0))
         online = [peer for peer in self.status.peers if peer.state == "online"]
-        return Situation(
+        return PlacementInput(
             host=host,
-            declared=told,
+            declared=workload,
             run=run,
             version=version,
             holder=self.holders.get(name, ""),
             engines=engines,
             online=frozenset({host, *(peer.name for peer in online)}),
-            tree_state=self.tree_state(told.tree) if told else None,
-            equal=frozenset(peer.name for peer in online if told and told.tree in peer.trees_in_sync),
+            tree_state=self.tree_state(workload.tree) if workload else None,
+            equal=frozenset(peer.name for peer in online if workload and workload.tree in peer.trees_in_sync),
             load=Counter(run.host for run, _ in self.runs.values() if not run.ended_at),
-            seen_at=self.seen_at,
+            taken_at=self.taken_at,
         )
 
     def tree(self, name: str) -> TreeInfo | None:
@@ -70,37 +73,37 @@ class ClusterSnapshot:
         return None if tree is None else tree.state
 
 
-async def look(agent: TrioClient, before: ClusterSnapshot, wait_s: float) -> ClusterSnapshot:
-    """Look again: when a setting has changed, or after this time. Raises RequestFailed, NoAgent."""
-    settings = await agent.ask(SettingsQuery(_BOTH, before.revision, wait_s), SettingsInfo)
-    told = {one.name: one for one in filter(None, map(declared, _with(settings, DECLARED)))}
+async def poll_snapshot(agent: TrioClient, previous: ClusterSnapshot, wait_s: float) -> ClusterSnapshot:
+    """Take a snapshot once a setting has changed, or after ``wait_s``. Raises RequestFailed, NoAgent."""
+    settings = await agent.ask(SettingsQuery(_SETTINGS_PREFIX, previous.revision, wait_s), SettingsInfo)
+    workloads = {one.name: one for one in filter(None, map(declared, _with_prefix(settings, DECLARED)))}
     runs = {
-        (name := one.name.removeprefix(LAST_RUN)): (last_run(one, told.get(name)), one.version)
-        for one in _with(settings, LAST_RUN)
+        (name := one.name.removeprefix(LAST_RUN)): (last_run(one, workloads.get(name)), one.version)
+        for one in _with_prefix(settings, LAST_RUN)
     }
-    seen_at = boot_time()
-    if not told:
-        return ClusterSnapshot(seen_at, settings.revision, told, runs)
+    taken_at = boot_time()
+    if not workloads:
+        return ClusterSnapshot(taken_at, settings.revision, workloads, runs)
     quorum = await agent.ask(QuorumStatusQuery(), QuorumInfo)
     if quorum.locks is None:
         raise RequestFailed("no_majority", quorum.problem)
-    holders, host = _holders(quorum.locks), before.status.node.name
-    called = any(heir(one, runs.get(name, (Run(), 0))[0]) == host for name, one in told.items())
-    if host and not called and host not in holders.values() and told.keys() <= holders.keys():
+    holders, host = _holders(quorum.locks), previous.status.node.name
+    is_target = any(move_target(one, runs.get(name, (Run(), 0))[0]) == host for name, one in workloads.items())
+    if host and not is_target and host not in holders.values() and workloads.keys() <= holders.keys():
         # Other hosts run everything, so this one only has to notice when they no longer do.
-        return replace(before, revision=settings.revision, declared=told, runs=runs, holders=holders)
+        return replace(previous, revision=settings.revision, declared=workloads, runs=runs, holders=holders)
     status = await agent.ask(StatusQuery(), Status)
-    return ClusterSnapshot(seen_at, settings.revision, told, runs, holders, status)
+    return ClusterSnapshot(taken_at, settings.revision, workloads, runs, holders, status)
 
 
-def _with(settings: SettingsInfo, prefix: str) -> list[SettingInfo]:
+def _with_prefix(settings: SettingsInfo, prefix: str) -> list[SettingInfo]:
     return [one for one in settings.settings if one.name.startswith(prefix)]
 
 
 def _holders(locks: Iterable[LeaseInfo]) -> dict[str, str]:
     return {
-        resource.removeprefix(_LOCKED): lock.holder.partition(" (")[0]
+        resource.removeprefix(_LOCK_PREFIX): lock.holder.partition(" (")[0]
         for lock in locks
         for resource in lock.resources
-        if lock.held and resource.startswith(_LOCKED)
+        if lock.held and resource.startswith(_LOCK_PREFIX)
     }

@@ -1,4 +1,4 @@
-"""The declarations of workloads, which are settings of the quorum."""
+"""Storage of workload declarations in quorum settings, changed by compare-and-swap."""
 
 from __future__ import annotations
 
@@ -34,9 +34,9 @@ from l2sync.schema.workloads import (
     unit_of,
 )
 
-from .placement import outdated
+from .placement import stale_reason
 
-_ATTEMPTS = 20
+_MAX_ATTEMPTS = 20
 
 
 class WorkloadStore:
@@ -52,8 +52,8 @@ class WorkloadStore:
     async def all(self) -> dict[str, Workload]:
         """All declarations by name, in the order in which they were added."""
         found = await self._agent.ask(SettingsQuery(DECLARED), SettingsInfo)
-        told = filter(None, map(declared, found.settings))
-        return {one.name: one for one in sorted(told, key=lambda one: one.number)}
+        workloads = filter(None, map(declared, found.settings))
+        return {one.name: one for one in sorted(workloads, key=lambda one: one.number)}
 
     async def get(self, name: str) -> Workload:
         """One declaration. Code ``not_found``: there is none of this name."""
@@ -81,11 +81,11 @@ class WorkloadStore:
 
         Name, number and the time of creation stay as they are.
         """
-        for _ in range(_ATTEMPTS):
+        for _ in range(_MAX_ATTEMPTS):
             before, version = await self._read(name)
-            kept = {"name": name, "number": before.number, "created_at": before.created_at}
-            new = _checked(replace(change(before), **kept, updated_at=time.time()))
-            if _runs(new) != _runs(before):
+            immutable = {"name": name, "number": before.number, "created_at": before.created_at}
+            new = _checked(replace(change(before), **immutable, updated_at=time.time()))
+            if _unit_key(new) != _unit_key(before):
                 await self._refuse_shared(new)
             try:
                 return await self._write(new, version)
@@ -95,43 +95,45 @@ class WorkloadStore:
         raise RequestFailed("failed", f"{name} is changed by others all the time; try again")
 
     async def start(self, name: str, host: str = "", force: bool = False) -> Workload:
-        """Have it run, on this host if one is named and it isn't running.
+        """Start a workload, on this host if one is named and it isn't running.
 
         ``force``: that host may start it from its tree as it is. What the workload wrote last may be missing there.
         """
 
-        def change(one: Workload) -> Workload:
-            anew = force or (one.wanted == "stopped" and host != "")  # others let the host of a new generation go first
-            generation = one.generation + anew
-            return replace(one, wanted="running", host=host or one.host, forced=force, generation=generation)
+        def change(old: Workload) -> Workload:
+            new_generation = force or (
+                old.wanted == "stopped" and host != ""
+            )  # others let the host of a new generation go first
+            generation = old.generation + new_generation
+            return replace(old, wanted="running", host=host or old.host, forced=force, generation=generation)
 
         return await self.change(name, change)
 
     async def stop(self, name: str) -> Workload:
-        """Have it end, and stay so."""
-        return await self.change(name, lambda one: replace(one, wanted="stopped"))
+        """Stop a workload until it is started again."""
+        return await self.change(name, lambda old: replace(old, wanted="stopped"))
 
     async def restart(self, name: str) -> Workload:
-        """Have it end, and start anew on the same host, if that can."""
+        """Restart a workload, on the same host if possible."""
         run = await self.last_run(name)
 
-        def change(one: Workload) -> Workload:
-            host = one.host and (run.host or one.host)  # the host that was named may have failed since
-            return replace(one, wanted="running", host=host, generation=one.generation + 1)
+        def change(old: Workload) -> Workload:
+            host = old.host and (run.host or old.host)  # the host that was named may have failed since
+            return replace(old, wanted="running", host=host, generation=old.generation + 1)
 
         return await self.change(name, change)
 
     async def move(self, name: str, host: str) -> Workload:
-        """Have it end, and start on this host. Refused if that is away, or may lack what the workload has written."""
-        told, run = await self.get(name), await self.last_run(name)
+        """Move a workload to this host. Refused if the host is offline, or may lack the workload's last writes."""
+        workload, run = await self.get(name), await self.last_run(name)
         status = await self._agent.ask(StatusQuery(), Status)
         if host not in {status.node.name, *(peer.name for peer in status.peers if peer.state == "online")}:
             raise RequestFailed("failed", f"no node {host} is online: see l2sync status")
-        if reason := outdated(run, told, host):
+        if reason := stale_reason(run, workload, host):
             raise RequestFailed("failed", reason)
 
-        def change(one: Workload) -> Workload:
-            return replace(one, wanted="running", host=host, forced=False, generation=one.generation + 1)
+        def change(old: Workload) -> Workload:
+            return replace(old, wanted="running", host=host, forced=False, generation=old.generation + 1)
 
         return await self.change(name, change)
 
@@ -148,7 +150,7 @@ class WorkloadStore:
     async def _refuse_shared(self, workload: Workload) -> None:
         """Refuse a second workload with the same machine or unit: two hosts would run it at once."""
         for other in (await self.all()).values() if workload.engine != "process" else ():
-            if other.name != workload.name and _runs(other) == _runs(workload):
+            if other.name != workload.name and _unit_key(other) == _unit_key(workload):
                 raise RequestFailed("failed", f"{unit_of(workload)} is what the workload {other.name} runs already")
 
     async def _is_locked(self, name: str) -> bool:
@@ -164,8 +166,8 @@ class WorkloadStore:
 
     async def _write(self, workload: Workload, version: int) -> Workload:
         query = SetSettingQuery(DECLARED + workload.name, msgspec.json.encode(workload), version)
-        done = await self._agent.ask(query, SettingInfo)
-        return replace(workload, number=workload.number or done.version)
+        written = await self._agent.ask(query, SettingInfo)
+        return replace(workload, number=workload.number or written.version)
 
 
 def declared(setting: SettingInfo) -> Workload | None:
@@ -174,13 +176,13 @@ def declared(setting: SettingInfo) -> Workload | None:
     Versions are never used twice. So the first version of a setting is the workload's number, and each change keeps it.
     """
     try:
-        told = decode_workload(setting.value)
+        workload = decode_workload(setting.value)
     except msgspec.DecodeError:
         return None
-    return replace(told, number=told.number or setting.version)
+    return replace(workload, number=workload.number or setting.version)
 
 
-def _runs(workload: Workload) -> tuple[str, str]:
+def _unit_key(workload: Workload) -> tuple[str, str]:
     return workload.engine, unit_of(workload) if workload.engine != "process" else ""
 
 

@@ -1,4 +1,4 @@
-"""Runs this host's share of all workloads."""
+"""The workload supervisor, which runs this host's share of all workloads."""
 
 from __future__ import annotations
 
@@ -14,31 +14,31 @@ from l2sync.schema.workloads import Engine, Run
 
 from .controller import WorkloadController
 from .engine import WorkloadEngine
-from .snapshot import ClusterSnapshot, look
+from .snapshot import ClusterSnapshot, poll_snapshot
 
-_LOOK_S = 1.0
-"""The time between two looks while there are workloads (s): others notice a free lock after it."""
-_IDLE_S = 30.0
-_AGAIN_S = 1.0
-_NO_QUORUM_S = 10.0
-_CLOSE_S = 80.0
-"""When the gate ends, its workloads have this time to end in order (s)."""
+_POLL_INTERVAL_S = 1.0
+"""The interval between snapshots while there are workloads. It bounds how late a free lock is noticed."""
+_IDLE_POLL_INTERVAL_S = 30.0
+_RETRY_DELAY_S = 1.0
+_IDLE_RETRY_DELAY_S = 10.0
+_SHUTDOWN_TIMEOUT_S = 80.0
+"""How long workloads get to stop gracefully when the gate shuts down."""
 
 
 class Supervisor:
-    """Looks at the cluster, and has a `WorkloadController` for each workload."""
+    """Polls the cluster's state, and runs a `WorkloadController` for each declared workload."""
 
     def __init__(self, agent: TrioClient, engines: Mapping[Engine, WorkloadEngine]) -> None:
-        self.surroundings = ClusterSnapshot()
+        self.snapshot = ClusterSnapshot()
         self.problem = ""
         """Why nothing can be said about workloads now."""
-        self.keepers: dict[str, WorkloadController] = {}
+        self.controllers: dict[str, WorkloadController] = {}
         self._agent = agent
         self._engines = dict(engines)
         self._offered = trio.Event()
         self._outputs: dict[str, Output] = {}
         self._closing = False
-        self._all_left = trio.Event()
+        self._all_stopped = trio.Event()
         self._log = structlog.get_logger()
 
     def offer(self, engines: Mapping[Engine, WorkloadEngine]) -> None:
@@ -54,20 +54,24 @@ class Supervisor:
             await self._offered.wait()
         async with trio.open_nursery() as nursery:
             while True:
-                busy = self.surroundings.declared or self.keepers
+                busy = self.snapshot.declared or self.controllers
                 try:
-                    self.surroundings = await look(self._agent, self.surroundings, _LOOK_S if busy else _IDLE_S)
+                    self.snapshot = await poll_snapshot(
+                        self._agent, self.snapshot, _POLL_INTERVAL_S if busy else _IDLE_POLL_INTERVAL_S
+                    )
                     self.problem = ""
                 except AgentError as error:
                     self.problem = str(error)
-                    await trio.sleep(_AGAIN_S if busy else _NO_QUORUM_S)
-                for name in self.surroundings.declared:
-                    if name not in self.keepers and not self._closing:
+                    await trio.sleep(_RETRY_DELAY_S if busy else _IDLE_RETRY_DELAY_S)
+                for name in self.snapshot.declared:
+                    if name not in self.controllers and not self._closing:
                         output = self._outputs.setdefault(name, Output())
-                        self.keepers[name] = WorkloadController(name, self._agent, self._engines, output, self._see)
-                        nursery.start_soon(self._keep, name)
-                for keeper in self.keepers.values():
-                    keeper.wake()
+                        self.controllers[name] = WorkloadController(
+                            name, self._agent, self._engines, output, self._get_snapshot
+                        )
+                        nursery.start_soon(self._run_controller, name)
+                for controller in self.controllers.values():
+                    controller.wake()
 
     def output(self, name: str) -> str | None:
         """What a workload has written last on this host; None: nothing."""
@@ -76,30 +80,30 @@ class Supervisor:
 
     def other_host(self, name: str) -> str:
         """The host on which a workload has run last, as far as is known here; empty if that is this one."""
-        run, _ = self.surroundings.runs.get(name, (Run(), 0))
-        return "" if run.host == self.surroundings.status.node.name else run.host
+        run, _ = self.snapshot.runs.get(name, (Run(), 0))
+        return "" if run.host == self.snapshot.status.node.name else run.host
 
-    def _see(self) -> ClusterSnapshot:
-        return self.surroundings
+    def _get_snapshot(self) -> ClusterSnapshot:
+        return self.snapshot
 
-    async def _keep(self, name: str) -> None:
+    async def _run_controller(self, name: str) -> None:
         try:
-            await self.keepers[name].run()
-        except Exception as error:  # in one workload, and the others go on; this one is taken up again at the next look
+            await self.controllers[name].run()
+        except Exception as error:  # in one workload, and the others go on; the next snapshot restarts this one
             self._log.error("workload_failed", workload=name, reason=str(error), exc_info=error)
         finally:
-            del self.keepers[name]
-            if name not in self.surroundings.declared:
+            del self.controllers[name]
+            if name not in self.snapshot.declared:
                 self._outputs.pop(name, None)
-            if self._closing and not self.keepers:
-                self._all_left.set()
+            if self._closing and not self.controllers:
+                self._all_stopped.set()
 
     async def close(self) -> None:
-        """End all workloads of this host in order, so that others can go on at once."""
+        """Stop this host's workloads gracefully, so that other hosts can take over at once."""
         self._closing = True
-        for keeper in self.keepers.values():
-            keeper.closing = True
-            keeper.wake()
-        with trio.move_on_after(_CLOSE_S):
-            if self.keepers:
-                await self._all_left.wait()
+        for controller in self.controllers.values():
+            controller.closing = True
+            controller.wake()
+        with trio.move_on_after(_SHUTDOWN_TIMEOUT_S):
+            if self.controllers:
+                await self._all_stopped.wait()

@@ -1,7 +1,7 @@
-"""Runs workloads as units of systemd, with users, limits and logs of their own.
+"""The systemd engine: runs workloads as units, with their own users, limits and logs.
 
 The unit's standard input is a connection to the gate, which systemd itself opens. So the unit can't be started without
-the gate, and its `runner` is told when to end, as if it were the gate's child.
+the gate, and its deadline guard gets the deadlines as if it were the gate's child.
 """
 
 from __future__ import annotations
@@ -22,15 +22,15 @@ from l2sync.schema.workloads import UNIT, Workload, unit_of
 from .engine import NotStarted, Running
 from .usage import Usage
 
-_PLACE = Path("/run/l2sync-gate")
+_SOCKET_DIR = Path("/run/l2sync-gate")
 """Only the gate and root get in."""
-_START_S = 15.0
-_AGAIN_S = 0.1
-_ENDED = ("inactive", "failed")
+_START_TIMEOUT_S = 15.0
+_POLL_INTERVAL_S = 0.1
+_ENDED_STATES = ("inactive", "failed")
 
 
 class StartOrder(msgspec.Struct, frozen=True):
-    """The first line on the connection: what the command has to know. Then come the times for its runner."""
+    """The first line on the connection: the command's parameters. The guard's deadlines follow."""
 
     name: str
     token: int
@@ -43,24 +43,24 @@ class SystemdEngine:
     async def start(self, workload: Workload, token: int, directory: str, output: Output) -> Running:
         """Start the unit."""
         unit = unit_of(workload)
-        place = _PLACE / unit.removeprefix(UNIT).removesuffix(".service")
+        socket_path = _SOCKET_DIR / unit.removeprefix(UNIT).removesuffix(".service")
         cpu = f"{workload.cpu * 100:.0f}%" if workload.cpu else ""
         try:
             with contextlib.suppress(FileNotFoundError):
-                place.unlink()
+                socket_path.unlink()
             with trio.socket.socket(trio.socket.AF_UNIX) as listener:
-                await listener.bind(str(place))
+                await listener.bind(str(socket_path))
                 listener.listen(1)
                 limits = f"CPUQuota={cpu}", f"MemoryMax={workload.memory or 'infinity'}"
                 await _systemctl("set-property", "--runtime", unit, *limits)
                 await _systemctl("restart", unit)
-                with trio.fail_after(_START_S):
+                with trio.fail_after(_START_TIMEOUT_S):
                     connection, _ = await listener.accept()
         except (OSError, trio.TooSlowError) as error:
             return NotStarted(f"{unit} can't be started: {str(error) or 'it does not connect to the gate'}")
         finally:
             with contextlib.suppress(OSError):
-                place.unlink()
+                socket_path.unlink()
         output.add(f"{unit} has started; its output is in the journal: journalctl -u {unit}\n".encode())
         order = msgspec.json.encode(StartOrder(workload.name, token, directory)) + b"\n"
         await trio.SocketStream(connection).send_all(order)
@@ -81,34 +81,34 @@ class _RunningUnit:
             # systemd shuts down its direction at once, so there is always something to read. Only the hang-up counts.
             ended.register(self._connection.fileno(), 0)
             await trio.lowlevel.wait_readable(ended.fileno())
-        # If its runner was killed, systemd ends what is left.
+        # If its guard was killed, systemd ends what is left.
         while True:
-            shown = await self._show("ActiveState", "ExecMainStatus")
-            if shown.get("ActiveState") in _ENDED:
-                return f"it has ended with status {shown.get('ExecMainStatus')}"
-            await trio.sleep(_AGAIN_S)
+            properties = await self._show("ActiveState", "ExecMainStatus")
+            if properties.get("ActiveState") in _ENDED_STATES:
+                return f"it has ended with status {properties.get('ExecMainStatus')}"
+            await trio.sleep(_POLL_INTERVAL_S)
 
     async def measure(self) -> Usage | None:
-        shown = await self._show("CPUUsageNSec", "MemoryCurrent")
-        if len(shown) < 2 or not all(value.isdigit() for value in shown.values()):
+        properties = await self._show("CPUUsageNSec", "MemoryCurrent")
+        if len(properties) < 2 or not all(value.isdigit() for value in properties.values()):
             return None
-        now, spent = time.monotonic(), int(shown["CPUUsageNSec"])
+        now, spent = time.monotonic(), int(properties["CPUUsageNSec"])
         (before, spent_before), self._measured = self._measured, (now, spent)
-        return Usage(round((spent - spent_before) / 1e9 / (now - before), 2), int(shown["MemoryCurrent"]))
+        return Usage(round((spent - spent_before) / 1e9 / (now - before), 2), int(properties["MemoryCurrent"]))
 
     async def _show(self, *names: str) -> dict[str, str]:
         """Properties of the unit; none if systemd does not answer."""
         try:
-            told = await _systemctl("show", f"--property={','.join(names)}", self._unit)
+            text = await _systemctl("show", f"--property={','.join(names)}", self._unit)
         except OSError:
             return {}
-        return dict(line.split("=", 1) for line in told.splitlines())
+        return dict(line.split("=", 1) for line in text.splitlines())
 
 
-async def _systemctl(*words: str) -> str:
+async def _systemctl(*arguments: str) -> str:
     """Run systemctl; returns what it prints. Raises OSError with its error."""
-    command = ["systemctl", "--no-ask-password", *words]
-    done = await trio.run_process(command, capture_stdout=True, capture_stderr=True, check=False)
-    if done.returncode:
-        raise OSError(done.stderr.decode(errors="replace").strip() or f"systemctl ends with {done.returncode}")
-    return done.stdout.decode()
+    command = ["systemctl", "--no-ask-password", *arguments]
+    result = await trio.run_process(command, capture_stdout=True, capture_stderr=True, check=False)
+    if result.returncode:
+        raise OSError(result.stderr.decode(errors="replace").strip() or f"systemctl ends with {result.returncode}")
+    return result.stdout.decode()

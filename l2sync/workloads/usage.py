@@ -1,4 +1,4 @@
-"""What the processes of a workload use."""
+"""CPU and memory usage of a workload's processes, from /proc."""
 
 from __future__ import annotations
 
@@ -13,23 +13,23 @@ _PAGE = os.sysconf("SC_PAGE_SIZE")
 
 
 class Usage(NamedTuple):
-    """Processors, on average since the last measurement, and bytes of memory."""
+    """CPUs used, averaged since the last sample, and resident memory in bytes."""
 
     cpu: float
     memory: int
 
     def is_near(self, other: Usage) -> bool:
-        """Whether it is not worth telling that one has become the other."""
+        """Whether the difference is too small to record."""
         return abs(self.cpu - other.cpu) < 0.05 + other.cpu / 5 and abs(self.memory - other.memory) <= other.memory / 5
 
 
 class Meter:
-    """Measures again and again. It begins when it is made."""
+    """Samples the usage of a set of processes. The first interval starts at construction."""
 
     def __init__(self) -> None:
         self._at = time.monotonic()
         self._used: dict[int, float] = {}
-        """The processor time of each process (s)."""
+        """The CPU time of each process (s)."""
 
     def measure(self, processes: Iterable[int]) -> Usage:
         """What these processes use now. Memory that they share counts for each."""

@@ -36,7 +36,7 @@ class StatusSource:
 
     async def take(self, oldest_s: float = 0) -> Seen:
         """The status now, or one that is at most ``oldest_s`` old. Raises Refused."""
-        answer = await self._shared.take(oldest_s)
+        answer = await self._shared.get(oldest_s)
         if isinstance(answer, Refused):
             raise Refused(answer.status, answer.code, answer.text)
         return answer

@@ -26,14 +26,14 @@ async def test_who_comes_while_a_question_runs_gets_the_answer_to_the_next_one()
     oracle, got = Oracle(), list[int]()
     shared = SingleFlight(oracle.ask, 0)
 
-    async def take() -> None:
-        got.append(await shared.take())
+    async def get() -> None:
+        got.append(await shared.get())
 
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(take)
+        nursery.start_soon(get)
         await wait_all_tasks_blocked()
         for _ in range(100):
-            nursery.start_soon(take)
+            nursery.start_soon(get)
         await wait_all_tasks_blocked()
         oracle.go.set()
     assert got == [1] + [2] * 100
@@ -48,18 +48,18 @@ async def test_who_goes_away_while_he_asks_for_others_leaves_them_an_answer() ->
 
         async def go_away() -> None:
             with first:
-                await shared.take()
+                await shared.get()
 
         nursery.start_soon(go_away)
         await wait_all_tasks_blocked()
         first.cancel()
         oracle.go.set()
         with trio.fail_after(5):
-            assert await shared.take() == 2
+            assert await shared.get() == 2
 
 
 async def test_an_old_answer_will_do_for_those_who_say_so() -> None:
     oracle = Oracle()
     oracle.go.set()
     shared = SingleFlight(oracle.ask, 0)
-    assert [await shared.take(), await shared.take(60), await shared.take()] == [1, 1, 2]
+    assert [await shared.get(), await shared.get(60), await shared.get()] == [1, 1, 2]

@@ -12,8 +12,8 @@ import pytest
 
 from l2sync.base.transitions import observed
 from l2sync.schema.workloads import Workload
-from l2sync.workloads.instance import PHASES, Instance, Step
-from l2sync.workloads.placement import Situation
+from l2sync.workloads.instance import PHASES, Step, WorkloadInstance
+from l2sync.workloads.placement import PlacementInput
 
 from .worlds import SECOND, TICK, Host, World
 
@@ -117,12 +117,12 @@ def test_a_command_that_fails_everywhere_is_tried_ever_more_rarely() -> None:
 
 def test_a_hundred_hosts_that_cannot_run_it_do_not_keep_it_waiting() -> None:
     online = frozenset(f"web{n}" for n in range(100))
-    situation = Situation(
+    inputs = PlacementInput(
         "web7", Workload(name="shop", command=("serve",)), online=online, engines=frozenset({"process"})
     )
     for host in online:
-        one, now = Instance(), SECOND
-        while one.next(replace(situation, host=host), now, 0) is not Step.REQUEST:
+        one, now = WorkloadInstance(), SECOND
+        while one.next_step(replace(inputs, host=host), now, 0) is not Step.REQUEST:
             now += TICK
         assert now < 8 * SECOND
 

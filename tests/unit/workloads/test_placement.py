@@ -8,10 +8,10 @@ import pytest
 from msgspec.structs import replace as change
 
 from l2sync.schema.workloads import Run, Workload
-from l2sync.workloads.placement import Situation, obstacle, rank
+from l2sync.workloads.placement import PlacementInput, rank, start_blocker
 
 SHOP = Workload(name="shop", command=("serve",), tree="www")
-HERE = Situation(
+HERE = PlacementInput(
     "web1",
     declared=SHOP,
     engines=frozenset({"process"}),
@@ -23,11 +23,11 @@ LAST = Run(host="web2", token=1, tree="www", replicas=("web2", "web3"))
 
 
 def test_a_host_that_has_the_tree_may_run_it() -> None:
-    assert obstacle(HERE) == ""
+    assert start_blocker(HERE) == ""
 
 
 @pytest.mark.parametrize(
-    ("situation", "told"),
+    ("inputs", "reason"),
     [
         (replace(HERE, engines=frozenset()), "does not run workloads of the engine process"),
         (replace(HERE, tree_state=None), "has no tree www"),
@@ -35,16 +35,16 @@ def test_a_host_that_has_the_tree_may_run_it() -> None:
         (replace(HERE, run=LAST), "may lack what it wrote last, which is on web2, web3"),
     ],
 )
-def test_a_host_that_may_not_run_it_says_why(situation: Situation, told: str) -> None:
-    assert told in obstacle(situation)
+def test_a_host_that_may_not_run_it_says_why(inputs: PlacementInput, reason: str) -> None:
+    assert reason in start_blocker(inputs)
 
 
 def test_an_administrator_can_force_one_start() -> None:
     forced = change(SHOP, host="web1", forced=True, generation=1)
-    situation = replace(HERE, declared=forced, run=LAST, tree_state="syncing")
-    assert obstacle(situation) == ""
-    assert obstacle(replace(situation, host="web4")) != ""
-    assert obstacle(replace(situation, run=change(LAST, generation=1))) != "", "it has been started since"
+    inputs = replace(HERE, declared=forced, run=LAST, tree_state="syncing")
+    assert start_blocker(inputs) == ""
+    assert start_blocker(replace(inputs, host="web4")) != ""
+    assert start_blocker(replace(inputs, run=change(LAST, generation=1))) != "", "it has been started since"
 
 
 def order(**changes: object) -> list[str]:

@@ -100,7 +100,7 @@ async def test_the_last_run_goes_with_the_workload_unless_a_host_still_ends_it(r
 
 
 @pytest.mark.parametrize(
-    ("wrong", "told"),
+    ("wrong", "reason"),
     [
         (Workload(name="shop"), "a command is missing"),
         (Workload(name="shop", engine="systemd", command=("true",)), "l2sync-workload@shop.service has its own"),
@@ -112,9 +112,9 @@ async def test_the_last_run_goes_with_the_workload_unless_a_host_still_ends_it(r
         (Workload(name="shop", command=("true",), cpu=-1), "cpu"),
     ],
 )
-async def test_a_workload_that_cannot_run_is_refused_with_the_reason(wrong: Workload, told: str) -> None:
+async def test_a_workload_that_cannot_run_is_refused_with_the_reason(wrong: Workload, reason: str) -> None:
     store = WorkloadStore(QuorumSettings())
-    with pytest.raises(RequestFailed, match=told) as refused:
+    with pytest.raises(RequestFailed, match=reason) as refused:
         await store.add(wrong)
     assert refused.value.code == "bad_request"
     assert await store.all() == {}

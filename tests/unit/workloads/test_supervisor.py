@@ -66,7 +66,7 @@ async def test_a_workload_runs_from_its_declaration_to_its_removal(tmp_path: Pat
         await until(lambda: runs(tmp_path) == 1)
         assert [lock.resources for lock in link.locks] == [("name workload/shop",)]
         await store.remove("shop")
-        await until(lambda: not supervisor.keepers)
+        await until(lambda: not supervisor.controllers)
         assert link.locks == [] and (await store.last_run("shop")).host == ""
 
 
@@ -79,13 +79,13 @@ async def test_a_gate_that_ends_gives_its_workloads_back(tmp_path: Path) -> None
     assert link.locks == [] and (await store.last_run("shop")).ended_at
 
 
-async def test_a_command_that_ends_is_started_again_with_its_reason_told(tmp_path: Path) -> None:
+async def test_a_command_that_ends_is_started_again_and_its_reason_recorded(tmp_path: Path) -> None:
     link = QuorumSettings()
     store = WorkloadStore(link)
     async with gate(link) as supervisor:
         await store.add(shop(tmp_path, "echo no money; exit 3"))
         await until(lambda: runs(tmp_path) >= 2)
-        await until(lambda: supervisor.surroundings.runs["shop"][0].problem == "it has ended with status 3")
+        await until(lambda: supervisor.snapshot.runs["shop"][0].problem == "it has ended with status 3")
         await until(lambda: supervisor.output("shop") == "no money\n" * runs(tmp_path))
 
 
@@ -94,9 +94,9 @@ async def test_a_lock_that_is_lost_ends_the_command(tmp_path: Path) -> None:
     async with gate(link) as supervisor:
         await WorkloadStore(link).add(shop(tmp_path))
         await until(lambda: runs(tmp_path) == 1)
-        running = supervisor.keepers["shop"].running
+        running = supervisor.controllers["shop"].running
         link.locks = [replace(link.locks[0], token=99, holder="web2")]
-        await until(lambda: supervisor.keepers["shop"].running is None)
+        await until(lambda: supervisor.controllers["shop"].running is None)
         assert running is not None
         await trio.sleep(1)
         assert runs(tmp_path) == 1, "web2 has it"
@@ -108,7 +108,7 @@ async def test_a_lock_that_somebody_has_released_ends_the_command_at_once(tmp_pa
         await WorkloadStore(link).add(shop(tmp_path, "trap '' TERM; while :; do sleep 0.05; done"))
         await until(lambda: runs(tmp_path) == 1)
         link.locks = []
-        await until(lambda: supervisor.keepers["shop"].running is None, 20)
+        await until(lambda: supervisor.controllers["shop"].running is None, 20)
 
 
 async def test_a_host_gives_up_what_its_configuration_no_longer_allows_when_that_has_ended(tmp_path: Path) -> None:
@@ -147,7 +147,7 @@ async def test_what_a_host_does_not_understand_ends_there_and_its_last_run_is_ke
         await store.add(shop(tmp_path))
         await until(lambda: runs(tmp_path) == 1)
         link.state.apply(pack(SetSetting(f"{DECLARED}shop", b'{"name":"shop","engine":"of a later version"}')))
-        await until(lambda: not supervisor.keepers)
+        await until(lambda: not supervisor.controllers)
         assert (await store.last_run("shop")).ended_at
 
 
@@ -168,7 +168,7 @@ async def test_a_workload_goes_on_though_it_cannot_be_measured(tmp_path: Path) -
         await WorkloadStore(link).add(shop(tmp_path))
         await until((tmp_path / "measured").exists)
         await trio.sleep(1)
-        assert supervisor.keepers["shop"].running is not None
+        assert supervisor.controllers["shop"].running is not None
 
 
 @pytest.mark.system
@@ -214,7 +214,9 @@ async def test_many_workloads_that_end_at_once_leave_connections_to_renew_their_
     for number in range(20):
         await WorkloadStore(link).add(Workload(name=f"shop{number}", command=("serve",), tree="www"))
     async with gate(link, Idle()) as supervisor:
-        await until(lambda: len(supervisor.keepers) == 20 and all(one.running for one in supervisor.keepers.values()))
+        await until(
+            lambda: len(supervisor.controllers) == 20 and all(one.running for one in supervisor.controllers.values())
+        )
     assert 0 < link.most <= 8 and link.locks == []
 
 
@@ -260,6 +262,6 @@ async def test_a_removed_workload_gives_its_lock_back_while_another_host_runs_th
         elsewhere = LeaseInfo(99, True, "", "web2 (workload shop)", (f"name {LOCK}shop",))
         link.locks.append(elsewhere)
         await store.add(shop(tmp_path))
-        await until(lambda: "shop" in supervisor.keepers)
+        await until(lambda: "shop" in supervisor.controllers)
         await store.remove("other")
         await until(lambda: link.locks == [elsewhere])

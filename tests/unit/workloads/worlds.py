@@ -9,8 +9,8 @@ from msgspec.structs import replace
 
 from l2sync.base.time_units import SECOND
 from l2sync.schema.workloads import Run, Workload
-from l2sync.workloads.instance import Instance, Phase, Step
-from l2sync.workloads.placement import IN_SYNC, Situation
+from l2sync.workloads.instance import Phase, Step, WorkloadInstance
+from l2sync.workloads.placement import IN_SYNC, PlacementInput
 
 TTL = 8 * SECOND
 TICK = SECOND // 10
@@ -23,9 +23,9 @@ class Host:
     """A host with its copy of the tree: when the last write was made that it has of each run, by token."""
 
     name: str
-    instance: Instance = field(default_factory=Instance)
+    instance: WorkloadInstance = field(default_factory=WorkloadInstance)
     tree: dict[int, int] = field(default_factory=dict)
-    situation: Situation | None = None
+    inputs: PlacementInput | None = None
     up: bool = True
     """Its agent and its runners work."""
     stopped: bool = False
@@ -110,7 +110,7 @@ class World:
         if host.running:
             self._end(host)
         host.up, host.stopped, host.token = False, False, 0
-        host.instance, host.situation = Instance(), None
+        host.instance, host.inputs = WorkloadInstance(), None
 
     def crash(self) -> None:
         """The command ends by itself."""
@@ -119,10 +119,10 @@ class World:
                 self._end(host)
                 host.instance.ended(self.now, "it has ended with status 1")
 
-    def _look(self, host: Host) -> None:
+    def _take_snapshot(self, host: Host) -> None:
         equal = {other.name for other in self.able if other is not host and other.tree == host.tree}
         online = {other.name for other in self.able if self.sees(host, other)} | {host.name}
-        host.situation = Situation(
+        host.inputs = PlacementInput(
             host=host.name,
             declared=self.declared,
             run=self.run,
@@ -132,13 +132,13 @@ class World:
             online=frozenset(online),
             tree_state=IN_SYNC if online - {host.name} <= equal else "syncing",
             equal=frozenset(equal & online),
-            seen_at=self.now,
+            taken_at=self.now,
         )
 
     def _turn(self, host: Host) -> None:
         reaches = self.has_majority(host)
         if reaches and self.rng.random() < 0.6:
-            self._look(host)
+            self._take_snapshot(host)
         holds = self.lock is not None and self.lock[0] == host.token
         if reaches and holds:
             host.renewed_at, self.lock_ends_at = self.now, self.now + TTL + TICK
@@ -147,11 +147,11 @@ class World:
                 self._end(host)
             host.token = 0
             host.instance.released(self.now)
-        if host.situation is not None:
-            self._do(host, host.instance.next(host.situation, self.now, self.now / 1e9), reaches)
+        if host.inputs is not None:
+            self._do(host, host.instance.next_step(host.inputs, self.now, self.now / 1e9), reaches)
 
     def _do(self, host: Host, step: Step, reaches: bool) -> None:
-        instance, assumed = host.instance, host.situation
+        instance, assumed = host.instance, host.inputs
         assert assumed is not None
         if step is Step.REQUEST:
             if reaches and self.lock is None:

@@ -25,9 +25,9 @@ def workloads(link: QuorumSettings) -> Workloads:
 async def test_a_workload_is_declared_and_shown_as_it_runs(link: QuorumSettings, workloads: Workloads) -> None:
     await workloads.declare(ToDeclare("shop", command=("serve",), tree="www", memory=1 << 30))
     link.run_on("web2", cpu_used=1.5)
-    (told,) = await workloads.workloads(Nothing())
-    assert (told.workload.name, told.workload.memory, told.state, told.host) == ("shop", 1 << 30, "running", "web2")
-    assert (told.cpu_used, told.in_sync, told.replicas) == (1.5, True, ("web1", "web2"))
+    (info,) = await workloads.workloads(Nothing())
+    assert (info.workload.name, info.workload.memory, info.state, info.host) == ("shop", 1 << 30, "running", "web2")
+    assert (info.cpu_used, info.in_sync, info.replicas) == (1.5, True, ("web1", "web2"))
 
 
 async def test_what_callers_order_is_written_into_the_declaration(link: QuorumSettings, workloads: Workloads) -> None:
@@ -55,5 +55,5 @@ async def test_a_workload_that_no_host_has_started_says_what_that_takes(
     monkeypatch.setattr("time.time", lambda: 0.0)
     await workloads.declare(ToDeclare("shop", command=("serve",), tree="nope"))
     monkeypatch.setattr("time.time", lambda: 60.0)
-    (told,) = await workloads.workloads(Nothing())
-    assert "takes the tree nope, which web1 has not, and l2sync gate with" in told.why
+    (info,) = await workloads.workloads(Nothing())
+    assert "takes the tree nope, which web1 has not, and l2sync gate with" in info.why
