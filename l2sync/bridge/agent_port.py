@@ -1,4 +1,4 @@
-"""The gate's end of the socket by which frames come from the agent and go to it."""
+"""The gate's end of the Unix socket on which it exchanges frames with the agent."""
 
 from __future__ import annotations
 
@@ -13,47 +13,47 @@ import trio
 from l2sync.overlay import BadPacket
 from l2sync.overlay.segment_port import LONGEST, PortFrame, Want, parse
 
-_AT_ONCE = 256
-"""So many frames are taken before other tasks have their turn."""
-_STREAM = 16
-_GATHER_S = 0.002
-"""After so many frames at a time, more follow. They are collected for so long (s), because wake-ups cost more."""
-_AGAIN_S = 0.1
-_MOST_WAITING = 1024
+_BATCH_SIZE = 256
+"""The most frames that are read before other tasks run."""
+_BURST = 16
+_COALESCE_S = 0.002
+"""The pause after a batch of `_BURST` frames or more. More will follow, and fewer wake-ups are cheaper."""
+_RETRY_DELAY_S = 0.1
+_MAX_BACKLOG = 1024
 """The most frames, or trains of them, that wait for the agent. Then the oldest are dropped."""
-_BUFFER = 4 << 20
+_SEND_BUFFER = 4 << 20
 
 
 class AgentPort:
-    """Connects to the agent again and again. It closes the connection when it begins a new session."""
+    """A reconnecting client of the agent's frame socket. The agent closes the connection at each new session."""
 
-    def __init__(self, path: Path, take: Callable[[list[PortFrame]], None]) -> None:
-        """``take`` gets the frames that the agent hands over."""
+    def __init__(self, path: Path, on_frames: Callable[[list[PortFrame]], None]) -> None:
+        """``on_frames`` is called with each batch of frames from the agent."""
         self.dropped = 0
         self.changed = trio.Event()
-        """Is set when the connection begins or ends. Then there is another event."""
-        self._path, self._take = path, take
+        """Set, and replaced by a new event, when the connection begins or ends."""
+        self._path, self._on_frames = path, on_frames
         self._socket: socket.socket | None = None
-        self._wants = False
-        self._waiting = deque[bytes]()
+        self._subscribed = False
+        self._backlog = deque[bytes]()
         self._blocked = trio.Event()
 
     @property
     def is_up(self) -> bool:
-        """Whether the agent is there."""
+        """Whether the agent is connected."""
         return self._socket is not None
 
-    def want(self, frames: bool) -> None:
-        """Tell the agent whether it is to hand over frames."""
-        if frames != self._wants:
-            self._wants = frames
-            self.send(Want(frames).pack())
+    def subscribe(self, subscribed: bool) -> None:
+        """Ask the agent to start or to stop passing frames to the gate."""
+        if subscribed != self._subscribed:
+            self._subscribed = subscribed
+            self.send(Want(subscribed).pack())
 
     def send(self, message: bytes) -> None:
-        """Send a message to the agent, as soon as it takes it."""
+        """Send a message to the agent. It is queued if the socket is full, and dropped if there is no connection."""
         if self._socket is None:
             return
-        if not self._waiting:
+        if not self._backlog:
             try:
                 self._socket.send(message)
                 return
@@ -61,48 +61,48 @@ class AgentPort:
                 self._blocked.set()
             except OSError:  # the reader sees it, too
                 return
-        elif len(self._waiting) >= _MOST_WAITING:
-            self._waiting.popleft()
+        elif len(self._backlog) >= _MAX_BACKLOG:
+            self._backlog.popleft()
             self.dropped += 1
-        self._waiting.append(message)
+        self._backlog.append(message)
 
     async def run(self) -> None:
         """Exchange frames until cancelled."""
         while True:
-            with contextlib.suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as one:
-                one.setblocking(False)
-                one.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, _BUFFER)
-                one.connect(str(self._path))
-                self._become(one)
+            with contextlib.suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as sock:
+                sock.setblocking(False)
+                sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, _SEND_BUFFER)
+                sock.connect(str(self._path))
+                self._set_socket(sock)
                 try:
-                    if self._wants:
-                        one.send(Want(True).pack())
+                    if self._subscribed:
+                        sock.send(Want(True).pack())
                     async with trio.open_nursery() as nursery:
-                        nursery.start_soon(self._send_waiting, one)
-                        await self._receive(one)
+                        nursery.start_soon(self._send_backlog, sock)
+                        await self._receive(sock)
                         nursery.cancel_scope.cancel()
                 finally:
-                    self._become(None)
-            await trio.sleep(_AGAIN_S)
+                    self._set_socket(None)
+            await trio.sleep(_RETRY_DELAY_S)
 
-    def _become(self, one: socket.socket | None) -> None:
-        self._socket = one
-        self._waiting.clear()
+    def _set_socket(self, sock: socket.socket | None) -> None:
+        self._socket = sock
+        self._backlog.clear()
         self.changed.set()
         self.changed = trio.Event()
 
-    async def _receive(self, one: socket.socket) -> None:
-        """Take frames until the agent ends the connection."""
+    async def _receive(self, sock: socket.socket) -> None:
+        """Read frames until the agent closes the connection."""
         while True:
-            await trio.lowlevel.wait_readable(one)
+            await trio.lowlevel.wait_readable(sock)
             frames = list[PortFrame]()
             ended = False
-            for _ in range(_AT_ONCE):
+            for _ in range(_BATCH_SIZE):
                 try:
-                    if not (message := one.recv(LONGEST)):
+                    if not (message := sock.recv(LONGEST)):
                         ended = True
                         break
-                    told = parse(message)
+                    parsed = parse(message)
                 except BlockingIOError:
                     break
                 except OSError:
@@ -110,25 +110,25 @@ class AgentPort:
                     break
                 except BadPacket:
                     continue
-                if isinstance(told, PortFrame):
-                    frames.append(told)
-            self._take(frames)
+                if isinstance(parsed, PortFrame):
+                    frames.append(parsed)
+            self._on_frames(frames)
             if ended:
                 return
-            if _STREAM <= len(frames) < _AT_ONCE:
-                await trio.sleep(_GATHER_S)
+            if _BURST <= len(frames) < _BATCH_SIZE:
+                await trio.sleep(_COALESCE_S)
 
-    async def _send_waiting(self, one: socket.socket) -> None:
-        """Send what the agent did not take at once."""
+    async def _send_backlog(self, sock: socket.socket) -> None:
+        """Send the queued messages whenever the socket is writable."""
         while True:
             await self._blocked.wait()
             self._blocked = trio.Event()
-            while self._waiting:
-                await trio.lowlevel.wait_writable(one)
+            while self._backlog:
+                await trio.lowlevel.wait_writable(sock)
                 try:
-                    while self._waiting:
-                        one.send(self._waiting[0])
-                        self._waiting.popleft()
+                    while self._backlog:
+                        sock.send(self._backlog[0])
+                        self._backlog.popleft()
                 except BlockingIOError:
                     continue
                 except OSError:

@@ -1,6 +1,6 @@
-"""What a host's gate does with frames: as the bridge of its segment, as a stand-by, or as a host without an interface.
+"""Routes frames between the agent and the links: as the segment's bridge, as a standby, or as an attached host.
 
-The agent is one port of the segment. Each host of the segment that has no interface is another one, over a link.
+The agent is one port of the segment. Each attached host (one without an interface) is another, reached over a link.
 """
 
 from __future__ import annotations
@@ -15,47 +15,50 @@ from l2sync.overlay.sealed_frame import mark_crossed
 from l2sync.overlay.segment_port import NO_ADDRESS, PortFrame, parse
 from l2sync.overlay.segment_port import is_urgent as is_urgent_frame
 
-from .coordinator.base import Place, Segment, View
+from .coordinator.base import HostRecord, Segment, View
 from .links import Host
-from .neighbours import own_segment, place_of
+from .neighbours import find_segment, locate
 
-_PACKETS = b"HC"
-"""How packets begin that are for the forwarder."""
+_FORWARDER_PACKETS = b"HC"
+"""The first bytes of the packets that are for the forwarder."""
 
 
 class Port(Protocol):
-    """The way to the agent."""
+    """The connection to the agent. `AgentPort` implements it."""
 
-    def want(self, frames: bool) -> None:
-        """Say whether it is to hand over frames."""
+    def subscribe(self, subscribed: bool) -> None:
+        """Ask the agent to start or to stop passing frames."""
 
     def send(self, message: bytes) -> None:
-        """Send a message to it."""
+        """Send a message to the agent."""
 
 
-class Ways(Protocol):
-    """The links."""
+class Transport(Protocol):
+    """The sending side of the links to other gates. `Links` implements it."""
 
     def send(self, link: int, packet: bytes, *, urgent: bool) -> None:
         """Send a packet to a host."""
 
     def flush(self) -> None:
-        """Send what waits."""
+        """Send the queued packets."""
 
 
 class Bridge:
-    """``clock``: the time (ns), also while the host is suspended, as locks count it."""
+    """This host's frame router. Does no I/O itself.
 
-    def __init__(self, here: Place, agent: Port, links: Ways, clock: Callable[[], int]) -> None:
+    ``clock`` returns the time (ns), and has to count suspension too, as locks do.
+    """
+
+    def __init__(self, here: HostRecord, agent: Port, links: Transport, clock: Callable[[], int]) -> None:
         self._here, self._agent, self._links, self._clock = here, agent, links, clock
         self._view = View()
         self._hosts: dict[int, Host] = {}
         """All hosts with which there is a link."""
-        self._far: dict[int, int] = {}
+        self._remote_links: dict[int, int] = {}
         """The links to other segments, with the segments' numbers. The coordinator has confirmed each."""
         self._ports: dict[int, bytes] = {}
         """The links to hosts of this segment without an interface, with the address that was last seen there."""
-        self._to_bridge: int | None = None
+        self._uplink: int | None = None
         """The link by which this host reaches its segment, if it has no interface."""
         self._forwarder: Forwarder | None = None
 
@@ -65,80 +68,80 @@ class Bridge:
         """What this host does now."""
         return Role.STANDBY if self._forwarder is None else self._forwarder.role(self._clock())
 
-    def view_changed(self, view: View) -> None:
-        """The coordinator has told something new."""
+    def on_view(self, view: View) -> None:
+        """Apply a new view of the coordinator."""
         self._view = view
-        own = own_segment(view, self._here.segment)
+        own = find_segment(view, self._here.segment)
         if own is None:
             return
         if self._forwarder is None or self._forwarder.segment != own.number:
             self._forwarder = Forwarder(own.number)
-            self._far.clear()
-        self._place_all(own)
+            self._remote_links.clear()
+        self._classify_links(own)
         if view.held is not None:  # otherwise a bridge goes on until it has a successor
-            self._do(self._forwarder.hold(view.held, self._clock()))
+            self._emit(self._forwarder.hold(view.held, self._clock()))
         self._forwarder.fence({segment.number: segment.token for segment in view.segments})
-        self._agent.want(self._here.attached or self.role() is Role.BRIDGE)
+        self._agent.subscribe(self._here.attached or self.role() is Role.BRIDGE)
         self._links.flush()
 
-    def connected(self, host: Host) -> None:
-        """There is a link with this host."""
+    def on_connected(self, host: Host) -> None:
+        """Add the link to a host."""
         self._hosts[host.link] = host
-        self._place_again()
+        self._reclassify_links()
 
-    def closed(self, host: Host) -> None:
-        """There is none any more."""
+    def on_closed(self, host: Host) -> None:
+        """Remove the link to a host."""
         self._hosts.pop(host.link, None)
-        self._place_again()
+        self._reclassify_links()
 
-    def _place_again(self) -> None:
-        own = own_segment(self._view, self._here.segment)
+    def _reclassify_links(self) -> None:
+        own = find_segment(self._view, self._here.segment)
         if own is not None:
-            self._place_all(own)
+            self._classify_links(own)
 
-    def _place_all(self, own: Segment) -> None:
+    def _classify_links(self, own: Segment) -> None:
         """Find out where each link leads."""
-        far, ports, self._to_bridge = dict[int, int](), dict[int, bytes](), None
+        remote, ports, self._uplink = dict[int, int](), dict[int, bytes](), None
         for link, host in self._hosts.items():
-            found = place_of(self._view, host)
+            found = locate(self._view, host)
             if found is None:
                 continue
-            segment, place = found
+            segment, record = found
             if segment.number != own.number:
-                far[link] = segment.number
+                remote[link] = segment.number
                 continue
-            if place.attached:
+            if record.attached:
                 ports[link] = self._ports.get(link, NO_ADDRESS)
             if self._here.attached and host.name == own.bridge:
-                self._to_bridge = link
+                self._uplink = link
         self._ports = ports
         assert self._forwarder is not None
-        now, before, self._far = self._clock(), self._far, far
-        for link in before.keys() - far.keys():
-            self._do(self._forwarder.closed(link, now))
-        for link, number in far.items():
+        now, before, self._remote_links = self._clock(), self._remote_links, remote
+        for link in before.keys() - remote.keys():
+            self._emit(self._forwarder.closed(link, now))
+        for link, number in remote.items():
             if before.get(link) != number:
-                self._do(self._forwarder.connected(link, number, now))
+                self._emit(self._forwarder.connected(link, number, now))
 
     # --- frames -----------------------------------------------------------------------------------
 
-    def taken(self, frames: Iterable[PortFrame]) -> None:
-        """The agent has handed over frames: those of its segment, or those of its own node."""
+    def on_frames(self, frames: Iterable[PortFrame]) -> None:
+        """Route frames from the agent: those of its segment, or those of its own node."""
         if self.role() is Role.BRIDGE:
             now = self._clock()
             for one in frames:
-                self._heard(one, None, now)
-        elif self._to_bridge is not None:
+                self._on_segment_frame(one, None, now)
+        elif self._uplink is not None:
             for one in frames:
                 message = one.pack()
-                self._links.send(self._to_bridge, message, urgent=is_urgent_frame(message))
+                self._links.send(self._uplink, message, urgent=is_urgent_frame(message))
         self._links.flush()
 
-    def arrived(self, host: Host, packet: bytes) -> None:
-        """A packet has come over a link."""
-        if packet[0] in _PACKETS:
-            if self._forwarder is not None and host.link in self._far:
-                self._do(self._forwarder.arrived(host.link, packet, self._clock()))
+    def on_packet(self, host: Host, packet: bytes) -> None:
+        """Route a packet that arrived over a link."""
+        if packet[0] in _FORWARDER_PACKETS:
+            if self._forwarder is not None and host.link in self._remote_links:
+                self._emit(self._forwarder.arrived(host.link, packet, self._clock()))
             return
         try:
             frame = parse(packet)
@@ -146,29 +149,29 @@ class Bridge:
             return
         if not isinstance(frame, PortFrame):
             return
-        if host.link == self._to_bridge and self.role() is Role.STANDBY:
+        if host.link == self._uplink and self.role() is Role.STANDBY:
             self._agent.send(packet)
         elif host.link in self._ports and self.role() is Role.BRIDGE:
-            self._heard(frame, host.link, self._clock())
+            self._on_segment_frame(frame, host.link, self._clock())
 
-    def _heard(self, one: PortFrame, port: int | None, now: int) -> None:
-        """A frame has come on the segment: from the agent, or from a host without an interface."""
+    def _on_segment_frame(self, one: PortFrame, port: int | None, now: int) -> None:
+        """Forward a frame of this segment, which came from the agent (``port`` is None) or from an attached host."""
         assert self._forwarder is not None
         if port is not None:
             self._ports[port] = one.address
-        self._do(self._forwarder.heard(one.frame, one.address, one.reach, now))
+        self._emit(self._forwarder.heard(one.frame, one.address, one.reach, now))
         if one.reach is not Reach.ONE and (self._ports or port is not None):
-            self._put(ToSegment(mark_crossed(one.frame), one.reach), port, from_agent=port is None)
+            self._send_to_segment(ToSegment(mark_crossed(one.frame), one.reach), port, from_agent=port is None)
 
-    def _do(self, out: Iterable[Out]) -> None:
+    def _emit(self, out: Iterable[Out]) -> None:
         for one in out:
             if isinstance(one, ToLink):
                 self._links.send(one.link, one.packet, urgent=is_urgent(one.packet))
             else:
-                self._put(one)
+                self._send_to_segment(one)
 
-    def _put(self, sent: ToSegment, port: int | None = None, *, from_agent: bool = False) -> None:
-        """Put a frame on the segment, but for the port from which it has come."""
+    def _send_to_segment(self, sent: ToSegment, port: int | None = None, *, from_agent: bool = False) -> None:
+        """Send a frame to the ports of this segment, except the one that it came from."""
         message = PortFrame(sent.reach, sent.address or NO_ADDRESS, sent.frame).pack()
         for link, address in self._ports.items():
             if sent.address == address:
@@ -185,6 +188,6 @@ class Bridge:
             return
         now = self._clock()
         if now >= self._forwarder.next_deadline():
-            self._do(self._forwarder.handle_timer(now))
+            self._emit(self._forwarder.handle_timer(now))
             self._links.flush()
-        self._agent.want(self._here.attached or self.role() is Role.BRIDGE)
+        self._agent.subscribe(self._here.attached or self.role() is Role.BRIDGE)

@@ -1,49 +1,49 @@
-"""Which hosts a gate has links with, and what it believes of them."""
+"""The overlay's topology: which hosts a gate connects to, and which segment a connected host belongs to."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 
-from .coordinator.base import Place, Segment, View
+from .coordinator.base import HostRecord, Segment, View
 from .links import Host
 
 CANDIDATES = 3
-"""So many hosts of a segment have links with the others, besides the bridge. So they can take over at once."""
+"""The number of standby hosts of a segment that keep links to other segments, so that they can take over at once."""
 
 
-def own_segment(view: View, name: str) -> Segment | None:
+def find_segment(view: View, name: str) -> Segment | None:
     """The segment of this name."""
     return next((segment for segment in view.segments if segment.name == name), None)
 
 
-def _candidates(segment: Segment) -> Iterator[Place]:
-    for number, place in enumerate(segment.hosts):
-        if number < CANDIDATES or place.name == segment.bridge:
-            yield place
+def _candidates(segment: Segment) -> Iterator[HostRecord]:
+    for number, record in enumerate(segment.hosts):
+        if number < CANDIDATES or record.name == segment.bridge:
+            yield record
 
 
-def wanted(view: View, here: Place) -> list[Place]:
+def desired_peers(view: View, here: HostRecord) -> list[HostRecord]:
     """The hosts with which this one is to have links.
 
     The bridge of a segment, and those that may follow it, have links with those of all other segments. A host without
     an interface has links with those of its own.
     """
-    own = own_segment(view, here.segment)
+    own = find_segment(view, here.segment)
     if own is None:
         return []
-    found = [place for place in _candidates(own) if here.attached and place.name != here.name]
-    if any(place.name == here.name for place in _candidates(own)):
-        found += [place for segment in view.segments if segment is not own for place in _candidates(segment)]
-    return found
+    peers = [record for record in _candidates(own) if here.attached and record.name != here.name]
+    if any(record.name == here.name for record in _candidates(own)):
+        peers += [record for segment in view.segments if segment is not own for record in _candidates(segment)]
+    return peers
 
 
-def place_of(view: View, host: Host) -> tuple[Segment, Place] | None:
-    """Where a host belongs, as the coordinator says; None if it says nothing of it, or something else than the host.
+def locate(view: View, host: Host) -> tuple[Segment, HostRecord] | None:
+    """A host's segment and record by the coordinator's view; None if it is not listed, or claims another segment.
 
-    Each gate of the cluster can take any name and any segment. What it says of itself alone counts for nothing.
+    Any gate of the cluster can claim any name and segment, so its own claim is not enough.
     """
     for segment in view.segments:
-        for place in segment.hosts:
-            if place.name == host.name:
-                return (segment, place) if segment.name == host.segment else None
+        for record in segment.hosts:
+            if record.name == host.name:
+                return (segment, record) if segment.name == host.segment else None
     return None

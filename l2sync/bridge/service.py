@@ -1,4 +1,4 @@
-"""Joins this host's segment to others, if the agent names a segment."""
+"""The bridge as a service of the gate: runs an overlay session whenever the agent names a segment."""
 
 from __future__ import annotations
 
@@ -15,15 +15,15 @@ from l2sync.schema.overlay import BridgeInfo, BridgeQuery
 from .coordinator.base import View
 from .coordinator.listing import ListingFactory
 from .links import JsonHandler
-from .session import Joined
+from .session import OverlaySession
 from .settings import OverlaySettings
 
-_WAIT_S = 60
-_AGAIN_S = 1.0
+_LONG_POLL_S = 60
+_RETRY_DELAY_S = 1.0
 
 
 class Overlay:
-    """Runs as long as the gate does, whatever else of its settings changes."""
+    """The supervisor of the `OverlaySession`. Restarts it after errors, and when its settings or identity change."""
 
     def __init__(
         self, settings: OverlaySettings, control_socket: Path, handle_json: JsonHandler, make_listing: ListingFactory
@@ -31,13 +31,13 @@ class Overlay:
         """``handle_json`` answers the JSON messages that arrive at the encrypted listeners."""
         self._settings, self._control_socket = settings, control_socket
         self._agent = TrioClient(control_socket)
-        self._joined: Joined | None = None
+        self._session: OverlaySession | None = None
         self._handle_json, self._make_listing = handle_json, make_listing
         self._scope = trio.CancelScope()
         self._log = structlog.get_logger()
 
     def change(self, settings: OverlaySettings) -> None:
-        """Take other settings. All links are made anew."""
+        """Apply new settings. If they differ, all links are reconnected."""
         if settings == self._settings:
             return
         self._settings = settings
@@ -45,53 +45,54 @@ class Overlay:
 
     def view(self) -> View:
         """The coordinator's latest view; empty while this host is not in the overlay."""
-        return View() if self._joined is None else self._joined.view
+        return View() if self._session is None else self._session.view
 
     async def run(self) -> None:
         """Join segments until cancelled. No error ends it."""
-        info = await self._ask("")
+        info = await self._wait_for_info("")
         while True:
             if not info.segment or not info.secrets:
-                info = await self._ask(info.version)
+                info = await self._wait_for_info(info.version)
                 continue
             with trio.CancelScope() as self._scope:
                 async with trio.open_nursery() as nursery:
-                    nursery.start_soon(self._stay, info)
+                    nursery.start_soon(self._run_session, info)
                     while True:
-                        before, info = info, await self._ask(info.version)
-                        if self._joined is None or not _fits(before, info):
+                        before, info = info, await self._wait_for_info(info.version)
+                        if self._session is None or not _only_keys_changed(before, info):
                             break
-                        self._joined.renew(info)
+                        self._session.update_keys(info)
                     nursery.cancel_scope.cancel()
-            self._joined = None
+            self._session = None
 
-    async def _stay(self, info: BridgeInfo) -> None:
-        """An error here must not end the gate."""
+    async def _run_session(self, info: BridgeInfo) -> None:
+        """Run one session. An error is logged, and must not end the gate."""
         try:
-            self._joined = Joined(info, self._settings, self._control_socket, self._make_listing)
-            self._joined.links.answer_json = self._handle_json
-            await self._joined.run()
+            self._session = OverlaySession(
+                info, self._settings, self._control_socket, self._handle_json, self._make_listing
+            )
+            await self._session.run()
         except* Exception as errors:
             first = errors.exceptions[0]
             while isinstance(first, ExceptionGroup):
                 first = first.exceptions[0]
-            self._log.error("overlay_failed", reason=str(first), again_s=_AGAIN_S, exc_info=first)
-        await trio.sleep(_AGAIN_S)
+            self._log.error("overlay_failed", reason=str(first), again_s=_RETRY_DELAY_S, exc_info=first)
+        await trio.sleep(_RETRY_DELAY_S)
         self._scope.cancel()
 
-    async def _ask(self, known: str) -> BridgeInfo:
-        """What the agent says, as soon as it is something new."""
+    async def _wait_for_info(self, known: str) -> BridgeInfo:
+        """Long-poll the agent until its `BridgeInfo` has another version than ``known``."""
         while True:
             try:
-                info = await self._agent.ask(BridgeQuery(known, _WAIT_S if known else 0), BridgeInfo, math.inf)
-            except AgentError:  # the courier tells that the agent is away
-                await trio.sleep(_AGAIN_S)
+                info = await self._agent.ask(BridgeQuery(known, _LONG_POLL_S if known else 0), BridgeInfo, math.inf)
+            except AgentError:  # the quorum's HTTP transport logs that the agent is away
+                await trio.sleep(_RETRY_DELAY_S)
                 continue
             if info.version != known:
                 return info
 
 
-def _fits(before: BridgeInfo, now: BridgeInfo) -> bool:
+def _only_keys_changed(before: BridgeInfo, now: BridgeInfo) -> bool:
     """Whether only the keys have changed."""
     same = ("cluster", "node", "segment", "socket", "has_interface")
     return bool(now.secrets) and all(getattr(before, field) == getattr(now, field) for field in same)

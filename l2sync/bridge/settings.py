@@ -1,4 +1,4 @@
-"""The settings of the links to other segments."""
+"""The section [overlay] of the configuration."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ class OverlaySettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
     """The highest rate of each link to another segment, such as `"50Mbit"`. Empty: no limit."""
 
     def faults(self) -> Iterator[tuple[str, str]]:
-        """What can't work, each with its key."""
+        """The invalid settings, as pairs of key and reason."""
         for key in ("listen", "overlords", "clients", "foreign_nodes", "foreign_clients", "zookeeper"):
             for address in getattr(self, key):
                 try:
@@ -86,9 +86,9 @@ class OverlaySettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
 
     def client_addresses(self) -> tuple[str, ...]:
         """``clients``. The default gives way if another setting needs its port."""
-        taken = {*self.listen, *self.foreign_nodes, *self.foreign_clients} & {*_CLIENTS, "0.0.0.0:5556", "[::]:5556"}
-        return () if taken and self.clients == _CLIENTS else self.clients
+        in_use = {*self.listen, *self.foreign_nodes, *self.foreign_clients} & {*_CLIENTS, "0.0.0.0:5556", "[::]:5556"}
+        return () if in_use and self.clients == _CLIENTS else self.clients
 
-    def most_rate(self) -> int | None:
+    def max_rate_bytes(self) -> int | None:
         """``max_rate`` in bytes per second."""
         return parse_rate_limit(self.max_rate)

@@ -1,4 +1,4 @@
-"""Passes the quorum's sealed messages between this host's agent and the gates of other hosts (decision 113)."""
+"""Tunnels the quorum's sealed messages between this host's agent and the gates of other hosts (decision 113)."""
 
 from __future__ import annotations
 
@@ -13,29 +13,29 @@ from l2sync.client.errors import AgentError
 from l2sync.client.trio_client import TrioClient
 from l2sync.schema.gate import SealedMessage, TunnelBringQuery, TunnelTakeQuery
 
-from .coordinator.base import NotReached
+from .coordinator.base import Unreachable
 from .links import Links, Refused
 
-_KIND = "quorum"
-_AGAIN_S = 0.5
+TUNNEL = "quorum"
+"""The kind of these requests between gates."""
+_RETRY_DELAY_S = 0.5
 _TIMEOUT_S = 3.0
-_SLOWEST = 50_000
-"""The least speed at which a long message has to travel (bytes per second)."""
-_LONG = 64 << 10
-_MOST_SHORT = 16
-"""So many messages may be on their way to one host, and one long one. The quorum sends again what matters."""
+_MIN_RATE = 50_000
+"""The lowest rate that the timeout of a large message allows for (bytes per second)."""
+_LARGE_BYTES = 64 << 10
+_MAX_IN_FLIGHT = 16
+"""The most small messages in flight to one host, besides one large one. The quorum retransmits what matters."""
 _decode = msgpack_decoder(SealedMessage)
 
 
-class TunnelEnd:
-    """A message goes straight to its host if there is a link with it, and by an overlord otherwise. It may get lost."""
+class QuorumTunnel:
+    """This gate's end of the tunnel. Best effort: sends directly if there is a link, or else through an overlord."""
 
     def __init__(self, name: str, agent: TrioClient, links: Links) -> None:
         """``name``: that of this host."""
         self._name, self._agent, self._links = name, agent, links
-        self._on_way = Counter[tuple[str, bool]]()
-        """By host, and by whether they are long."""
-        links.answerers[_KIND] = self._arrived
+        self._in_flight = Counter[tuple[str, bool]]()
+        """Counts by host, and by whether the messages are large."""
 
     async def run(self) -> None:
         """Send the agent's messages until cancelled."""
@@ -43,33 +43,33 @@ class TunnelEnd:
             while True:
                 try:
                     messages = await self._agent.ask(TunnelTakeQuery(), list[SealedMessage])
-                except AgentError:  # the courier tells that the agent is away
-                    await trio.sleep(_AGAIN_S)
+                except AgentError:  # the quorum's HTTP transport logs that the agent is away
+                    await trio.sleep(_RETRY_DELAY_S)
                     continue
                 for message in messages:
-                    is_long = len(message.sealed) > _LONG
-                    if self._on_way[message.host, is_long] < (1 if is_long else _MOST_SHORT):
-                        self._on_way[message.host, is_long] += 1
-                        nursery.start_soon(self._send, message, is_long)
+                    is_large = len(message.sealed) > _LARGE_BYTES
+                    if self._in_flight[message.host, is_large] < (1 if is_large else _MAX_IN_FLIGHT):
+                        self._in_flight[message.host, is_large] += 1
+                        nursery.start_soon(self._send, message, is_large)
 
-    async def _send(self, message: SealedMessage, is_long: bool) -> None:
+    async def _send(self, message: SealedMessage, is_large: bool) -> None:
         for host in [message.host] if self._links.reaches(message.host) else self._links.overlords():
-            with suppress(NotReached):
-                await self._pass_to(host, msgspec.msgpack.encode(message))
+            with suppress(Unreachable):
+                await self._forward(host, msgspec.msgpack.encode(message))
                 break
-        self._on_way -= Counter([(message.host, is_long)])
+        self._in_flight -= Counter([(message.host, is_large)])
 
-    async def _pass_to(self, host: str, body: bytes) -> None:
-        await self._links.request(host, _KIND, body, _TIMEOUT_S + len(body) / _SLOWEST)
+    async def _forward(self, host: str, body: bytes) -> None:
+        await self._links.request(host, TUNNEL, body, _TIMEOUT_S + len(body) / _MIN_RATE)
 
-    async def _arrived(self, sender: str, body: bytes) -> bytes:
-        """Give a message to the agent, or to the host that it is for, and to no other. So none goes in circles."""
+    async def handle_request(self, sender: str, body: bytes) -> bytes:
+        """Deliver a message to the agent, or forward it straight to its host. Forwarding only there prevents loops."""
         try:
             message = _decode(body)
             if message.host == self._name:
                 await self._agent.request(TunnelBringQuery(message.sealed), _TIMEOUT_S)
             elif self._links.reaches(message.host):
-                await self._pass_to(message.host, body)
+                await self._forward(message.host, body)
             else:
                 raise Refused("there is no link to that host")
         except (msgspec.DecodeError, AgentError) as error:

@@ -1,4 +1,4 @@
-"""What all coordinators promise. One suite of tests holds them to it."""
+"""The coordinator's interface and its data types. One test suite checks all implementations against it."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ import msgspec
 from l2sync.base.held_lock import HeldLock
 
 
-class NotReached(Exception):
-    """No other host has answered a request, or the one that did has refused it. The text is for people."""
+class Unreachable(Exception):
+    """A request to another host got no reply, or was refused. The text is for users."""
 
 
-class Place(msgspec.Struct, frozen=True):
-    """A host as it registers."""
+class HostRecord(msgspec.Struct, frozen=True):
+    """A host's entry at the coordinator. Its field names are stored in lock names and znode names."""
 
     name: str
     segment: str
@@ -34,12 +34,12 @@ class Segment(NamedTuple):
     """The host that holds the lock on the segment; empty if none does."""
     token: int
     """That lock's token. Later ones are larger. 0: none."""
-    hosts: tuple[Place, ...]
+    hosts: tuple[HostRecord, ...]
     """The hosts that are there, in the order in which they came."""
 
 
 class View(NamedTuple):
-    """What a host knows of all segments. ``held``: its own lock on its segment, if it has it."""
+    """A host's view of all segments. ``held``: its own lock on its segment, if it has it."""
 
     segments: tuple[Segment, ...] = ()
     held: HeldLock | None = None
@@ -48,7 +48,7 @@ class View(NamedTuple):
 
 
 class Coordinator(Protocol):
-    """Chooses one host of each segment as its bridge, and tells each host of all.
+    """An election service that makes one host of each segment its bridge, and reports all hosts to each.
 
     - At no time do two hosts hold the lock on one segment, by the clock of each: `HeldLock.ends_at`.
     - If the bridge has gone, another host of the segment gets the lock within the session's time.
@@ -56,7 +56,7 @@ class Coordinator(Protocol):
     - If the coordinator can't be reached, `View.segments` stays as it was, so that links go on. Only the lock ends.
     """
 
-    async def run(self, here: Place, report: Callable[[View], None]) -> None:
+    async def run(self, here: HostRecord, report: Callable[[View], None]) -> None:
         """Register this host, and try to get the lock on its segment. Report each change. Runs until cancelled.
 
         Then it gives the lock back, and takes the host off the list, if that can be done within a second.

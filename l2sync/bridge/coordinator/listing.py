@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Protocol, TypeAlias
 
 from l2sync.bridge.settings import OverlaySettings
 
-from .base import Place
+from .base import HostRecord
 
 if TYPE_CHECKING:
     from .zookeeper_client import ZookeeperClient
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 class Listing(Protocol):
     """Ephemeral znodes that show this host to other programs."""
 
-    async def publish(self, here: Place, is_bridge: bool) -> None:
+    async def publish(self, here: HostRecord, is_bridge: bool) -> None:
         """Bring the znodes up to date. Called at each poll of the registry; never raises."""
 
 

@@ -1,4 +1,4 @@
-"""What a host does at a coordinator: it stays on the list, looks who else is there, and waits to be the bridge."""
+"""The election algorithm: a host stays registered, polls the members, and campaigns to be its segment's bridge."""
 
 from __future__ import annotations
 
@@ -13,138 +13,142 @@ from l2sync.base.held_lock import HeldLock
 from l2sync.base.time_units import SECOND
 from l2sync.process.boot_clock import boot_time
 
-from .base import Place, View
-from .registry import Candidate, Found, Registry, Unavailable, extended, segments_of, with_own
+from .base import HostRecord, View
+from .registry import Candidate, Registry, Snapshot, Unavailable, checked_numbers, segments_of, with_own_bridge
 
-_CANDIDATES = 3
+_MAX_CANDIDATES = 3
 """So many hosts of a segment hold the lock of its bridge, or wait for it. More would only cost renewals."""
-_AGAIN_S = 0.5
-_RENEW_AGAIN_S = 0.2
-_LOOK_S = 2.0
-_HOSTS_IN_FULL = 45
+_RETRY_DELAY_S = 0.5
+_RENEW_RETRY_DELAY_S = 0.2
+_POLL_INTERVAL_S = 2.0
+_FULL_RATE_HOSTS = 45
 """Above this number of hosts, each waits longer after a change. Otherwise the answers to all would grow too fast."""
-_LEAVE_S = 1.0
+_RELEASE_TIMEOUT_S = 1.0
 _FLAPPING = 60 * SECOND
-_LONGEST_PAUSE_S = 8.0
+_MAX_PAUSE_S = 8.0
 
 
 class RegistryCoordinator:
-    """See `Coordinator`. It can run once at a time."""
+    """A `Coordinator` on a `Registry`. Only one `run` may be active at a time."""
 
     def __init__(self, registry: Registry) -> None:
         self._registry = registry
 
-    async def run(self, here: Place, report: Callable[[View], None]) -> None:
+    async def run(self, here: HostRecord, report: Callable[[View], None]) -> None:
         """See `Coordinator.run`."""
-        async with self._registry.connected():
-            host = _Host(self._registry, here, report)
+        async with self._registry.session():
+            host = _Registration(self._registry, here, report)
             try:
                 async with trio.open_nursery() as nursery:
-                    nursery.start_soon(host.stay)
-                    nursery.start_soon(host.look)
-                    nursery.start_soon(host.stand)
+                    nursery.start_soon(host.keep_registered)
+                    nursery.start_soon(host.poll_members)
+                    nursery.start_soon(host.campaign)
             finally:
-                with trio.move_on_after(_LEAVE_S) as scope:
+                with trio.move_on_after(_RELEASE_TIMEOUT_S) as scope:
                     scope.shield = True
-                    await host.leave()
+                    await host.release_all()
 
 
-class _Host:
-    """This host at the coordinator."""
+class _Registration:
+    """This host's state at the coordinator, and the tasks that maintain it."""
 
-    def __init__(self, registry: Registry, here: Place, report: Callable[[View], None]) -> None:
+    def __init__(self, registry: Registry, here: HostRecord, report: Callable[[View], None]) -> None:
         self._registry = registry
         self._here = here
         self._report = report
-        self._found = Found()
+        self._snapshot = Snapshot()
         self._problem = ""
-        self._told: View | None = None
+        self._reported: View | None = None
         self._held: HeldLock | None = None
         self._tokens: set[int] = set()
         """What this host has, or waits for."""
         self._lost: deque[int] = deque(maxlen=8)
         """When the lock of the bridge was last lost."""
-        self._looked, self._changed = trio.Event(), trio.Event()
+        self._polled, self._changed = trio.Event(), trio.Event()
 
     # --- what there is ----------------------------------------------------------------------------
 
-    async def look(self) -> None:
-        """Look who is there, again and again."""
+    async def poll_members(self) -> None:
+        """Poll the registry for hosts and candidates, until cancelled."""
         while True:
             self._changed = trio.Event()
-            before = self._found
+            before = self._snapshot
             try:
-                found = await self._registry.look(self._here.segment)
-                self._found = found._replace(numbers=extended(self._found.numbers, found.numbers))
+                snapshot = await self._registry.poll(self._here.segment)
+                self._snapshot = snapshot._replace(numbers=checked_numbers(self._snapshot.numbers, snapshot.numbers))
                 self._problem = ""
             except Unavailable as error:
                 self._problem = str(error)
-            self._tell()
-            self._looked.set()
-            self._looked = trio.Event()
-            with trio.move_on_after(_LOOK_S if self._found == before else _LOOK_S * self._crowd()):
+            self._report_changes()
+            self._polled.set()
+            self._polled = trio.Event()
+            with trio.move_on_after(
+                _POLL_INTERVAL_S if self._snapshot == before else _POLL_INTERVAL_S * self._poll_backoff()
+            ):
                 await self._changed.wait()
-            await trio.sleep(_AGAIN_S)
+            await trio.sleep(_RETRY_DELAY_S)
 
-    def _crowd(self) -> float:
-        return max(1.0, (len(self._found.hosts) / _HOSTS_IN_FULL) ** 2)
+    def _poll_backoff(self) -> float:
+        return max(1.0, (len(self._snapshot.hosts) / _FULL_RATE_HOSTS) ** 2)
 
-    def _tell(self) -> None:
-        """Report what is known, if it has changed."""
-        held, segments = self._held, segments_of(self._found)
+    def _report_changes(self) -> None:
+        """Report the view, if it has changed."""
+        held, segments = self._held, segments_of(self._snapshot)
         if held is not None:
-            # If no look succeeds before the lock ends, the view must not name the former bridge again.
+            # If no poll succeeds before the lock ends, the view must not name the former bridge again.
             own = Candidate(self._here.segment, self._here.name, held.token, held=True)
-            if own not in self._found.candidates:
-                self._found = self._found._replace(candidates=(*self._found.candidates, own))
-            segments = with_own(segments, self._found.numbers.index(self._here.segment), self._here, held.token)
-        view, before = View(segments, held, self._problem), self._told
+            if own not in self._snapshot.candidates:
+                self._snapshot = self._snapshot._replace(candidates=(*self._snapshot.candidates, own))
+            segments = with_own_bridge(
+                segments, self._snapshot.numbers.index(self._here.segment), self._here, held.token
+            )
+        view, before = View(segments, held, self._problem), self._reported
         if before is None or before.held is not held or before[::2] != view[::2]:
-            self._told = view
+            self._reported = view
             self._report(view)
 
     # --- locks ------------------------------------------------------------------------------------
 
-    async def stay(self) -> None:
-        """Stay on the list."""
+    async def keep_registered(self) -> None:
+        """Keep this host registered, until cancelled."""
         while True:
-            lock = await self._request(self._registry.enter, self._registry.host_s)
+            lock = await self._request(self._registry.register, self._registry.host_ttl_s)
             self._changed.set()
             while await self._renew(lock) is not None:
                 await _until(lock.renew_at)
             self._tokens.discard(lock.token)
 
-    async def stand(self) -> None:
-        """Wait for the lock of the bridge, and keep it, again and again."""
+    async def campaign(self) -> None:
+        """Queue for the bridge's lock and hold it, again after each loss, until cancelled."""
         while True:
-            while not self._may_stand() or len(self._rivals()) >= _CANDIDATES:
-                await self._looked.wait()
+            while not self._is_eligible() or len(self._rivals()) >= _MAX_CANDIDATES:
+                await self._polled.wait()
             if self._rivals():
                 await trio.sleep(self._pause())
-            lock = await self._request(self._registry.stand, self._registry.bridge_s)
+            lock = await self._request(self._registry.campaign, self._registry.bridge_ttl_s)
             await self._keep(lock)
             self._tokens.discard(lock.token)
 
-    def _may_stand(self) -> bool:
-        """A host without an interface would cut off those that have one."""
-        here, segments = self._here, segments_of(self._found)
+    def _is_eligible(self) -> bool:
+        """Whether this host may be the bridge. One without an interface would cut off those that have one."""
+        here, segments = self._here, segments_of(self._snapshot)
         wired = any(not host.attached for one in segments if one.name == here.segment for host in one.hosts)
-        return here.segment in self._found.numbers and not (here.attached and wired)
+        return here.segment in self._snapshot.numbers and not (here.attached and wired)
 
     def _rivals(self) -> set[str]:
         """The other hosts of this segment that are its bridge, or wait to be."""
-        return {one.host for one in self._found.candidates if one.segment == self._here.segment} - {self._here.name}
+        return {one.host for one in self._snapshot.candidates if one.segment == self._here.segment} - {self._here.name}
 
     def _pause(self) -> float:
         """How long to leave the lock to others, after it was lost (s). It grows if that happens again and again."""
         recent = sum(at > boot_time() - _FLAPPING for at in self._lost)
-        return min(_LONGEST_PAUSE_S, 2.0 ** (recent - 1)) if recent else 0.0
+        return min(_MAX_PAUSE_S, 2.0 ** (recent - 1)) if recent else 0.0
 
     async def _keep(self, lock: HeldLock) -> None:
         """Renew the lock of the bridge, whether it is held or waited for, until it has gone."""
         was_held = False
         while (held := await self._renew(lock, self._held is None)) is not None:
-            if not self._may_stand():
+            if not self._is_eligible():
                 self._hold(None)
                 await self._release(lock.token)
                 return
@@ -160,9 +164,9 @@ class _Host:
         if lock is not self._held:
             self._held = lock
             self._changed.set()
-            self._tell()
+            self._report_changes()
 
-    async def _request(self, request: Callable[[Place], Awaitable[int]], time_s: float) -> HeldLock:
+    async def _request(self, request: Callable[[HostRecord], Awaitable[int]], time_s: float) -> HeldLock:
         """Request a lock, until there is an answer. It may have to wait for it: see `_renew`."""
         while True:
             asked_at = boot_time()
@@ -170,7 +174,7 @@ class _Host:
                 token = await request(self._here)
                 self._tokens.add(token)
                 return HeldLock(token, int(time_s * SECOND), asked_at)
-            await trio.sleep(_AGAIN_S)
+            await trio.sleep(_RETRY_DELAY_S)
 
     async def _renew(self, lock: HeldLock, waits: bool = False) -> bool | None:
         """Renew a lock; returns whether it is held, or None if it has gone. ``waits``: wait a moment until it is held.
@@ -180,7 +184,7 @@ class _Host:
         """
         while True:
             asked_at = boot_time()
-            wait_s = min(lock.time / 3 / SECOND, _LOOK_S) if waits else 0
+            wait_s = min(lock.time / 3 / SECOND, _POLL_INTERVAL_S) if waits else 0
             # There may be another way to the coordinator, so one request does not get all the time that is left.
             within_s = min(lock.time / 2 / SECOND + wait_s, self._rest(lock))
             with suppress(Unavailable):
@@ -188,7 +192,7 @@ class _Host:
                 if held is not None:
                     lock.renewed(asked_at)
                 return held and boot_time() < lock.ends_at
-            await trio.sleep(min(_RENEW_AGAIN_S, self._rest(lock)))
+            await trio.sleep(min(_RENEW_RETRY_DELAY_S, self._rest(lock)))
             if self._held is lock and boot_time() >= lock.ends_at:
                 self._hold(None)
 
@@ -196,8 +200,8 @@ class _Host:
         """How long this host is the bridge without a renewal (s)."""
         return max(0.0, (lock.ends_at - boot_time()) / SECOND) if self._held is lock else math.inf
 
-    async def leave(self) -> None:
-        """Give all locks back."""
+    async def release_all(self) -> None:
+        """Release all locks."""
         self._hold(None)
         async with trio.open_nursery() as nursery:
             for token in self._tokens:

@@ -24,18 +24,18 @@ from kazoo.security import make_acl, make_digest_acl
 
 from .registry import Unavailable
 
-_PATIENCE_S = 5.0
-_NEW_CLIENT_S = 5.0
-_LOOK_S = 0.1
-_CLOSE_S = 1.0
-_MOST_WAITING = 32
+_TIMEOUT_S = 5.0
+_RESTART_INTERVAL_S = 5.0
+_POLL_INTERVAL_S = 0.1
+_CLOSE_TIMEOUT_S = 1.0
+_MAX_PENDING = 32
 """The most requests that wait for a connection. kazoo keeps all, and blocks the caller's thread after some hundred."""
-_MEANT = (NoNodeError, NodeExistsError, BadVersionError)
+_EXPECTED_ERRORS = (NoNodeError, NodeExistsError, BadVersionError)
 """Errors that callers expect."""
 
 
 class Login(NamedTuple):
-    """How this host proves to ZooKeeper who it is. Others may read its entries then, and change none."""
+    """Credentials for ZooKeeper. With them, others may read this host's znodes, but not change them."""
 
     user: str
     password: str
@@ -44,31 +44,34 @@ class Login(NamedTuple):
 
 
 class ZookeeperClient:
-    """``hosts``: addresses with ports. ``session_s``: how long the session lasts without a connection."""
+    """A trio wrapper of kazoo's client, which reconnects by itself.
+
+    ``hosts``: addresses with ports. ``session_s``: how long the session lasts without a connection.
+    """
 
     def __init__(self, hosts: Sequence[str], session_s: float, login: Login | None = None) -> None:
         self._hosts, self._session_s, self._login = hosts, session_s, login
         self._client: Any = None
-        self._made_at = -math.inf
-        self._waiting: list[Any] = []
+        self._started_at = -math.inf
+        self._pending: list[Any] = []
         self._refused = False
         """Whether ZooKeeper has refused the login, and has answered nothing since."""
 
     @asynccontextmanager
-    async def connected(self) -> AsyncIterator[None]:
+    async def session(self) -> AsyncIterator[None]:
         """Keep the session. At its end, all its ephemeral nodes go."""
-        self._begin()
+        self._start()
         try:
             yield
         finally:
-            with trio.move_on_after(_CLOSE_S) as scope:
+            with trio.move_on_after(_CLOSE_TIMEOUT_S) as scope:
                 scope.shield = True
                 await trio.to_thread.run_sync(self._client.stop, abandon_on_cancel=True)
 
-    def _begin(self) -> None:
+    def _start(self) -> None:
         """Connect, in the background, until a server answers."""
         logger = logging.getLogger("l2sync.kazoo")
-        logger.setLevel(logging.CRITICAL)  # what matters is told by `Unavailable`
+        logger.setLevel(logging.CRITICAL)  # what matters is reported by `Unavailable`
         options: dict[str, Any] = {}
         if self._login is not None:
             user, password, sasl = self._login
@@ -79,7 +82,7 @@ class ZookeeperClient:
                 options["auth_data"] = [("digest", f"{user}:{password}")]
                 own = make_digest_acl(user, password, all=True)
             options["default_acl"] = [own, make_acl("world", "anyone", read=True)]
-        self._made_at = trio.current_time()
+        self._started_at = trio.current_time()
         self._client = KazooClient(
             ",".join(self._hosts),
             timeout=self._session_s,
@@ -90,12 +93,12 @@ class ZookeeperClient:
         self._client.start_async()
 
     @property
-    def session(self) -> int:
+    def session_id(self) -> int:
         """The session's id. Ephemeral nodes have it as their owner."""
         known = self._client.client_id
         return known[0] if known else 0
 
-    async def ask(self, begin: Callable[[Any], Any], within_s: float = _PATIENCE_S) -> Any:
+    async def call(self, start: Callable[[Any], Any], within_s: float = _TIMEOUT_S) -> Any:
         """Call an asynchronous method of the client, and wait for its result.
 
         Raises Unavailable, and kazoo's errors about a node that is not there, is there already, or was changed.
@@ -103,57 +106,57 @@ class ZookeeperClient:
         token, done = trio.lowlevel.current_trio_token(), trio.Event()
         try:
             with trio.move_on_after(within_s):
-                await self._until_room()
-                answer = begin(self._client)
-                self._waiting.append(answer)
-                answer.rawlink(lambda _: wake(token, done))
+                await self._wait_for_capacity()
+                result = start(self._client)
+                self._pending.append(result)
+                result.rawlink(lambda _: wake(token, done))
                 await done.wait()
-                self._refused &= not answer.successful()
-                return answer.get_nowait()
-        except _MEANT:
+                self._refused &= not result.successful()
+                return result.get_nowait()
+        except _EXPECTED_ERRORS:
             raise
         except NoAuthError:
-            told = "zookeeper_user may not write there" if self._login else "it wants a zookeeper_user"
-            raise Unavailable(f"ZooKeeper refuses this host's entries: {told}") from None
+            reason = "zookeeper_user may not write there" if self._login else "it wants a zookeeper_user"
+            raise Unavailable(f"ZooKeeper refuses this host's entries: {reason}") from None
         except KazooException as error:
             if isinstance(error, AuthFailedError | ConnectionClosedError):
                 self._refused |= isinstance(error, AuthFailedError)
-                self._begin_again()
+                self._restart()
                 if self._refused:
                     raise Unavailable("ZooKeeper refuses zookeeper_user, or its password") from None
-            raise Unavailable(f"ZooKeeper at {', '.join(self._hosts)} can't be reached ({_named(error)})") from None
+            raise Unavailable(f"ZooKeeper at {', '.join(self._hosts)} can't be reached ({_describe(error)})") from None
         raise Unavailable(f"ZooKeeper at {', '.join(self._hosts)} does not answer, or has no majority")
 
-    async def _until_room(self) -> None:
+    async def _wait_for_capacity(self) -> None:
         while True:
-            self._waiting = [one for one in self._waiting if not one.ready()]
-            if len(self._waiting) < _MOST_WAITING or self._client.connected:
+            self._pending = [one for one in self._pending if not one.ready()]
+            if len(self._pending) < _MAX_PENDING or self._client.connected:
                 return
-            await trio.sleep(_LOOK_S)
+            await trio.sleep(_POLL_INTERVAL_S)
 
-    def _begin_again(self) -> None:
-        """kazoo gives up after such an error. The administrator may mend it."""
-        if trio.current_time() > self._made_at + _NEW_CLIENT_S:
+    def _restart(self) -> None:
+        """Replace the client, because kazoo gives up after a refused login, which the administrator may fix."""
+        if trio.current_time() > self._started_at + _RESTART_INTERVAL_S:
             with suppress(KazooException):
                 self._client.stop()
                 self._client.close()
-            self._begin()
+            self._start()
 
-    async def change(self, fill: Callable[[Any], None], within_s: float = _PATIENCE_S) -> bool:
-        """Make several changes, or none; returns whether they were made. A majority has agreed in both cases."""
+    async def transact(self, fill: Callable[[Any], None], within_s: float = _TIMEOUT_S) -> bool:
+        """Run a transaction; returns whether it was committed. A majority has agreed in both cases."""
 
-        def begin(client: Any) -> Any:
+        def start(client: Any) -> Any:
             transaction = client.transaction()
             fill(transaction)
             return transaction.commit_async()
 
-        results = await self.ask(begin, within_s)
+        results = await self.call(start, within_s)
         return not any(isinstance(one, Exception) for one in results)
 
-    async def make(self, path: str, value: bytes) -> None:
-        """Make a persistent node, with all above it, unless it is there."""
+    async def ensure_node(self, path: str, value: bytes) -> None:
+        """Create a persistent znode and its parents, unless it exists."""
         with suppress(NodeExistsError):
-            await self.ask(lambda client: client.create_async(path, value, makepath=True))
+            await self.call(lambda client: client.create_async(path, value, makepath=True))
 
 
 def wake(token: trio.lowlevel.TrioToken, event: trio.Event) -> None:
@@ -162,5 +165,5 @@ def wake(token: trio.lowlevel.TrioToken, event: trio.Event) -> None:
         token.run_sync_soon(event.set)
 
 
-def _named(error: Exception) -> str:
+def _describe(error: Exception) -> str:
     return str(error) or type(error).__name__

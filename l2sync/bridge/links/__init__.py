@@ -1,6 +1,6 @@
-"""The encrypted connections of this host's gate to those of other hosts."""
+"""The links between gates: ZeroMQ connections, encrypted with CURVE, that carry packets and requests."""
 
-from .base import Answerer, Caller, Host, JsonHandler, NoLink, Refused
+from .base import Caller, Host, JsonHandler, NoLink, PacketHandler, Refused, RequestHandler
 from .links import Links
 
-__all__ = ["Answerer", "Caller", "Host", "JsonHandler", "Links", "NoLink", "Refused"]
+__all__ = ["Caller", "Host", "JsonHandler", "Links", "NoLink", "PacketHandler", "Refused", "RequestHandler"]

@@ -1,27 +1,27 @@
-"""What the links offer to the other rooms of the overlay."""
+"""The types and errors in the links' interface."""
 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from typing import NamedTuple, TypeAlias
 
-from l2sync.bridge.coordinator.base import NotReached
+from l2sync.bridge.coordinator.base import Unreachable
 
 
-class NoLink(NotReached):
-    """A request has got no answer, because no host could be reached. The text says which."""
+class NoLink(Unreachable):
+    """A request got no reply, because no host could be reached. The text says which."""
 
 
-class Refused(NotReached):
-    """The other host has refused a request. An answerer raises it; then `Links.request` does, too."""
+class Refused(Unreachable):
+    """The other host refused a request. A `RequestHandler` raises it, and then `Links.request` does too."""
 
 
-Answerer: TypeAlias = Callable[[str, bytes], Awaitable[bytes]]
-"""Answers the requests of one kind. Gets the asking host's name, and the body. It refuses by NotReached."""
+RequestHandler: TypeAlias = Callable[[str, bytes], Awaitable[bytes]]
+"""Handles the requests of one kind: (sender's name, body) to reply. Raises Unreachable to refuse."""
 
 
 class Caller(NamedTuple):
-    """Who has sent a JSON message."""
+    """The sender of a JSON message."""
 
     address: str
     """The IP address."""
@@ -33,8 +33,12 @@ JsonHandler: TypeAlias = Callable[[bytes, Caller], Awaitable[bytes]]
 """Returns the reply to a JSON message."""
 
 
+PacketHandler: TypeAlias = Callable[[bytes], None]
+"""Handles the packets that one host sends."""
+
+
 class Host(NamedTuple):
-    """A host at the other end of a link, as it has introduced itself. Only the cluster's hosts get so far.
+    """A host at the other end of a link, as its `Hello` describes it. Only the cluster's hosts get so far.
 
     Each of them could use another's name. So whoever relies on ``segment`` compares it with what the coordinator says.
     """

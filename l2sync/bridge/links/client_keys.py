@@ -1,4 +1,4 @@
-"""The keys of programs that ask a gate. With them, nobody can pass for a gate."""
+"""Derives the CURVE keys of client programs. They don't let anybody pose as a gate."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from .sockets import public_key
 
 
 def client_secret(secret: OverlaySecret) -> bytes:
-    """The secret key of all such programs."""
+    """The secret key that all clients share."""
     return hmac.digest(secret.client, b"l2sync clients", "sha256")
 
 

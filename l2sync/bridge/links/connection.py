@@ -1,4 +1,4 @@
-"""One connection to another gate, after both have introduced themselves."""
+"""One established connection to another gate: pacing, acks and keep-alives."""
 
 from __future__ import annotations
 
@@ -10,64 +10,64 @@ import trio
 from l2sync.base.time_units import SECOND
 from l2sync.overlay.wide_queue import WideQueue
 
-from .introduction import Introduction
+from .handshake import Hello
 from .messages import Ack, pack_packets, parse
 
-SILENT_AFTER = 5 * SECOND
-"""A connection on which nothing has come for this long has ended."""
-_ALIVE_EVERY = SECOND
+IDLE_TIMEOUT = 5 * SECOND
+"""A connection that has received nothing for this long is closed."""
+_KEEPALIVE_INTERVAL = SECOND
 
 
 class Connection:
-    """Sends packets as fast as the path carries them, and acks what comes. Times are in ns of the monotonic clock."""
+    """A connection after the handshake. Paces packets, and acks what arrives. Times are monotonic, in ns."""
 
     def __init__(
         self,
-        who: Introduction,
+        hello: Hello,
         key: str,
         send: Callable[[bytes], bool],
-        end: Callable[[], None],
-        busy: set[Connection],
-        most_rate: int | None,
+        close: Callable[[], None],
+        on_packet: Callable[[bytes], None],
+        dirty: set[Connection],
+        max_rate: int | None,
     ) -> None:
-        """``key``: the client key under which it was made. ``end`` ends it. It may be called more than once.
+        """``key``: the client key that it was made with. ``close`` closes it, and may be called more than once.
 
-        ``busy`` gets each connection that has to be flushed.
+        ``dirty``: the set to which it adds itself when it has to be flushed.
         """
-        self.who, self.key, self.end = who, key, end
-        self.queue = WideQueue(most_rate)
+        self.hello, self.key, self.close = hello, key, close
+        self.queue = WideQueue(max_rate)
         self.received = 0
-        self.take: Callable[[bytes], None] = lambda packet: None
-        """Gets each packet that comes."""
-        self._heard_at = self._sent_at = time.monotonic_ns()
-        self._send, self._busy = send, busy
-        self._owed: Ack | None = None
+        self._on_packet = on_packet
+        self._received_at = self._sent_at = time.monotonic_ns()
+        self._send, self._dirty = send, dirty
+        self._pending_ack: Ack | None = None
         self._urgent_sent = trio.Event()
 
     def receive(self, data: bytes) -> None:
-        """Take a message. Raises BadMessage."""
-        now = self._heard_at = time.monotonic_ns()
+        """Handle a received message. Raises BadMessage."""
+        now = self._received_at = time.monotonic_ns()
         message = parse(data)
-        self._busy.add(self)
+        self._dirty.add(self)
         if isinstance(message, Ack):
             self.queue.acked(message.number, message.delay, now)
             return
         if message.number:
-            self._owed = Ack(message.number, now - message.sent_at)
+            self._pending_ack = Ack(message.number, now - message.sent_at)
         self.received += len(data)
         for packet in message.packets:
-            self.take(packet)
+            self._on_packet(packet)
 
     def put(self, packet: bytes, urgent: bool) -> None:
         """Add a packet. `flush` sends it."""
         self.queue.put(packet, urgent, time.monotonic_ns())
-        self._busy.add(self)
+        self._dirty.add(self)
 
     def flush(self) -> None:
         """Ack what has come, and send what may be sent."""
-        if self._owed is not None:
-            owed, self._owed = self._owed, None
-            self._send(owed.pack())
+        if self._pending_ack is not None:
+            ack, self._pending_ack = self._pending_ack, None
+            self._send(ack.pack())
         now = time.monotonic_ns()
         while (message := self.queue.take(now)) is not None:
             self._sent_at = now
@@ -83,15 +83,15 @@ class Connection:
         self.flush()
         await self._urgent_sent.wait()
 
-    def ended(self) -> None:
-        """Nobody need wait for it any more."""
+    def on_closed(self) -> None:
+        """Wake the tasks that wait in `send`."""
         self._urgent_sent.set()
 
     def keep_alive(self) -> None:
         """Send something if nothing was sent for a while, and end if nothing has come."""
         now = time.monotonic_ns()
-        if now - self._heard_at > SILENT_AFTER:
-            self.end()
-        elif now - self._sent_at >= _ALIVE_EVERY:
+        if now - self._received_at > IDLE_TIMEOUT:
+            self.close()
+        elif now - self._sent_at >= _KEEPALIVE_INTERVAL:
             self._sent_at = now
             self._send(pack_packets(0, now, ()))  # number 0 needs no ack

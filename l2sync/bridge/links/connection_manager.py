@@ -1,7 +1,8 @@
-"""What dialers and listeners need of the links as a whole."""
+"""The interface that dialers and listeners use to reach `Links`."""
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Protocol
 
 import zmq
@@ -10,38 +11,37 @@ from l2sync.schema.overlay import OverlaySecret
 
 from .base import Caller
 from .connection import Connection
-from .introduction import Connect, Introduction
+from .handshake import Connect, Hello
 
 
 class ConnectionManager(Protocol):
-    """Knows all connections. `l2sync.bridge.links.links.Links` is one."""
+    """The owner of all connections. `Links` implements it."""
 
     context: zmq.Context[zmq.Socket[bytes]]
     secrets: tuple[OverlaySecret, ...]
-    most_rate: int | None
-    busy: set[Connection]
-    """The connections that have to be flushed."""
 
-    def introduction(self) -> Connect:
-        """Who this gate is."""
+    def hello(self) -> Connect:
+        """This gate's handshake message."""
 
-    def objection(self, who: Introduction) -> str | None:
-        """Why there can't be a link with this gate; None: there can."""
+    def rejection_reason(self, hello: Hello) -> str | None:
+        """Why a link with this gate is refused; None if it is accepted."""
 
-    def join(self, connection: Connection) -> None:
-        """A connection is there."""
+    def add_connection(
+        self, hello: Hello, key: str, send: Callable[[bytes], bool], close: Callable[[], None]
+    ) -> Connection:
+        """Create and register the connection to a gate whose handshake was accepted."""
 
-    def leave(self, connection: Connection) -> None:
-        """It has ended."""
+    def remove_connection(self, connection: Connection) -> None:
+        """Unregister a closed connection."""
 
     def flush(self) -> None:
-        """Flush the busy connections."""
+        """Flush the connections that have something to send."""
 
-    def knows(self, key: str) -> bool:
+    def is_gate_key(self, key: str) -> bool:
         """Whether a public key is one of the cluster's gates."""
 
-    def admits(self, key: str) -> bool:
-        """Whether it is one of its gates, or of their clients."""
+    def is_authorized(self, key: str) -> bool:
+        """Whether a public key is one of the gates, or of their clients."""
 
-    async def answer(self, message: bytes, caller: Caller) -> bytes | None:
-        """The answer to a JSON message."""
+    async def handle_json(self, message: bytes, caller: Caller) -> bytes:
+        """The reply to a JSON message."""

@@ -1,4 +1,4 @@
-"""Where other gates and clients connect to this one."""
+"""Incoming connections from other gates and from clients."""
 
 from __future__ import annotations
 
@@ -16,40 +16,40 @@ from l2sync.system.settings import SettingsError
 from .base import Caller
 from .connection import Connection
 from .connection_manager import ConnectionManager
-from .introduction import Introduction, Refusal, merge, read_introduction
-from .messages import WHO, BadMessage
+from .handshake import Hello, Rejection, parse_hello, with_hello
+from .messages import UNKNOWN_PEER, BadMessage
 from .pre_auth import PreAuthLimiter
-from .sockets import accept_under, accepting, bind
+from .sockets import bind, router_socket, set_server_key
 from .trio_socket import TrioSocket
 
-_MOST_CONNECTIONS = 1000
-_MOST_ANSWERS = 64
-"""The most JSON messages that are answered at a time, for each key. So clients keep no gate out."""
+_MAX_CONNECTIONS = 1000
+_MAX_IN_FLIGHT = 64
+"""The most JSON messages that are handled at a time, for each key, so that clients can't starve gates."""
 _BUSY = msgspec.json.encode({"error": "DIMINT_NODE_NOT_AVAILABLE", "text": "too many requests at a time"})
-_FORMER_KEY = msgspec.json.encode(Refusal("this key of the cluster is no longer in force"))
-_AGAIN_S = 1.0
+_REVOKED_KEY = msgspec.json.encode(Rejection("this key of the cluster is no longer in force"))
+_RETRY_DELAY_S = 1.0
 
 
 class Listener:
-    """One address, and all connections that were made to it."""
+    """A listening ROUTER socket on one address, and the connections that it has accepted."""
 
-    def __init__(self, office: ConnectionManager, address: str) -> None:
+    def __init__(self, manager: ConnectionManager, address: str) -> None:
         self.address = address
-        """With the port that it has, if port 0 was asked for."""
+        """The address, with the actual port if port 0 was configured."""
         self.problem = ""
         """Why nobody can connect."""
-        self.tried = trio.Event()
-        """Is set when it listens, or could not."""
-        self._office = office
+        self.bind_attempted = trio.Event()
+        """Set after the first attempt to bind, whether or not it succeeded."""
+        self._manager = manager
         self._connections: dict[bytes, Connection] = {}
-        self._answering = Counter[str]()
+        self._in_flight = Counter[str]()
         self._nursery: trio.Nursery | None = None
         self._socket = TrioSocket(
-            accepting(office.context, office.secrets[0], address), self._receive, received=office.flush
+            router_socket(manager.context, manager.secrets[0], address), self._receive, on_drained=manager.flush
         )
-        self._strangers = PreAuthLimiter(self._socket.socket)
-        self._bound_under: OverlaySecret | None = None
-        self._renewed = trio.Event()
+        self._pre_auth = PreAuthLimiter(self._socket.socket)
+        self._bound_secret: OverlaySecret | None = None
+        self._keys_changed = trio.Event()
         self._log = structlog.get_logger()
 
     async def run(self) -> None:
@@ -57,44 +57,44 @@ class Listener:
         try:
             async with trio.open_nursery() as self._nursery:
                 self._nursery.start_soon(self._socket.run)
-                self._nursery.start_soon(self._strangers.run)
+                self._nursery.start_soon(self._pre_auth.run)
                 while True:
                     await self._bind()
-                    await self._renewed.wait()
+                    await self._keys_changed.wait()
         finally:
             for connection in list(self._connections.values()):
-                connection.end()
+                connection.close()
             self._socket.socket.close(0)
 
-    def renew(self) -> None:
-        """The cluster has other keys. If another one is in force, all connections are made anew."""
-        self._renewed.set()
+    def update_keys(self) -> None:
+        """Apply the cluster's new keys. If the current key has changed, all connections are made anew."""
+        self._keys_changed.set()
         for connection in list(self._connections.values()):
-            if not self._office.knows(connection.key):
-                connection.end()
+            if not self._manager.is_gate_key(connection.key):
+                connection.close()
 
     async def _bind(self) -> None:
         """Listen under the key that is in force. A port that is taken is tried again."""
-        self._renewed = trio.Event()
-        socket, secret = self._socket.socket, self._office.secrets[0]
-        if secret == self._bound_under:
+        self._keys_changed = trio.Event()
+        socket, secret = self._socket.socket, self._manager.secrets[0]
+        if secret == self._bound_secret:
             return
-        if self._bound_under is not None:
+        if self._bound_secret is not None:
             socket.unbind(f"tcp://{self.address}")
-        accept_under(socket, secret)
+        set_server_key(socket, secret)
         while True:
             try:
                 bind(socket, self.address)
             except SettingsError as error:
-                if self._bound_under is None and self.problem != str(error):  # else it is about to be closed
+                if self._bound_secret is None and self.problem != str(error):  # else it is about to be closed
                     self.problem = str(error)
                     self._log.warning("overlay_not_listening", address=self.address, reason=self.problem)
-                self.tried.set()
-                await trio.sleep(_AGAIN_S / 10 if self._bound_under else _AGAIN_S)
+                self.bind_attempted.set()
+                await trio.sleep(_RETRY_DELAY_S / 10 if self._bound_secret else _RETRY_DELAY_S)
                 continue
-            self._bound_under, self.problem = secret, ""
+            self._bound_secret, self.problem = secret, ""
             self.address = socket.get_string(zmq.LAST_ENDPOINT).removeprefix("tcp://")
-            self.tried.set()
+            self.bind_attempted.set()
             return
 
     def _receive(self, message: list[zmq.Frame]) -> None:
@@ -103,64 +103,64 @@ class Listener:
         if envelope[1:] not in ([], [b""]):  # a socket of the kind REQ adds an empty part, and expects one
             return
         if connection is None or data[:1] == b"{":
-            self._asked(envelope, data, message[-1])
+            self._handle_unlinked(envelope, data, message[-1])
             return
         try:
             connection.receive(data)
         except BadMessage:
-            connection.end()
+            connection.close()
 
-    def _asked(self, envelope: list[bytes], data: bytes, frame: zmq.Frame) -> None:
-        """Take a message that belongs to no link."""
-        self._strangers.has_key(frame)
+    def _handle_unlinked(self, envelope: list[bytes], data: bytes, frame: zmq.Frame) -> None:
+        """Handle a message that belongs to no established link."""
+        self._pre_auth.mark_authenticated(frame)
         key, address = str(frame.get("User-Id")), str(frame.get("Peer-Address"))
-        if not self._office.admits(key):
-            self._socket.send([*envelope, _FORMER_KEY])
-        elif self._office.knows(key) and data[:1] != b"{":
-            self._socket.send([*envelope, WHO])
-        elif self._answering[key] >= _MOST_ANSWERS:
+        if not self._manager.is_authorized(key):
+            self._socket.send([*envelope, _REVOKED_KEY])
+        elif self._manager.is_gate_key(key) and data[:1] != b"{":
+            self._socket.send([*envelope, UNKNOWN_PEER])
+        elif self._in_flight[key] >= _MAX_IN_FLIGHT:
             self._socket.send([*envelope, _BUSY])
         elif self._nursery is not None:
-            self._answering[key] += 1
-            self._nursery.start_soon(self._answer, envelope, data, key, Caller(address, own=True))
+            self._in_flight[key] += 1
+            self._nursery.start_soon(self._handle_json, envelope, data, key, Caller(address, own=True))
 
-    async def _answer(self, envelope: list[bytes], data: bytes, key: str, caller: Caller) -> None:
+    async def _handle_json(self, envelope: list[bytes], data: bytes, key: str, caller: Caller) -> None:
         """Answer a JSON message."""
         try:
-            answer = await self._office.answer(data, caller)
+            reply = await self._manager.handle_json(data, caller)
         finally:
-            self._answering[key] -= 1
-        if self._office.knows(key) and isinstance(asking := read_introduction(data), Introduction):
-            self._introduced(envelope[0], asking, key, answer)
-        elif answer is not None:
-            self._socket.send([*envelope, answer])
+            self._in_flight[key] -= 1
+        if self._manager.is_gate_key(key) and isinstance(hello := parse_hello(data), Hello):
+            self._handle_hello(envelope[0], hello, key, reply)
+        else:
+            self._socket.send([*envelope, reply])
 
-    def _introduced(self, who: bytes, asking: Introduction, key: str, answer: bytes | None) -> None:
-        """A gate has said who it is. If nothing speaks against it, there is a connection from now on."""
-        if asking.instance == self._office.introduction().instance:
-            self._socket.send([who, merge(None, asking)])  # by this, the dialer knows that it has called its own gate
+    def _handle_hello(self, routing_id: bytes, hello: Hello, key: str, reply: bytes) -> None:
+        """Accept or reject a gate's handshake."""
+        if hello.instance == self._manager.hello().instance:
+            self._socket.send(
+                [routing_id, with_hello(None, hello)]
+            )  # by this, the dialer knows that it has called its own gate
             return
-        objection = self._office.objection(asking)
-        if objection is None and len(self._connections) >= _MOST_CONNECTIONS:
-            objection = "too many hosts have connected to this one"
-        if objection is not None:
-            self._socket.send([who, msgspec.json.encode(Refusal(objection))])
+        reason = self._manager.rejection_reason(hello)
+        if reason is None and len(self._connections) >= _MAX_CONNECTIONS:
+            reason = "too many hosts have connected to this one"
+        if reason is not None:
+            self._socket.send([routing_id, msgspec.json.encode(Rejection(reason))])
             return
-        if who in self._connections:
-            self._connections[who].end()
-        self._socket.send([who, merge(answer, self._office.introduction())])
-        send, end = partial(self._send, who), partial(self._end, who)
-        connection = Connection(asking, key, send, end, self._office.busy, self._office.most_rate)
-        self._connections[who] = connection
-        self._office.join(connection)
+        if routing_id in self._connections:
+            self._connections[routing_id].close()
+        self._socket.send([routing_id, with_hello(reply, self._manager.hello())])
+        send, close = partial(self._send, routing_id), partial(self._close, routing_id)
+        self._connections[routing_id] = self._manager.add_connection(hello, key, send, close)
 
-    def _send(self, who: bytes, message: bytes) -> bool:
-        if self._socket.send([who, message]):
+    def _send(self, routing_id: bytes, message: bytes) -> bool:
+        if self._socket.send([routing_id, message]):
             return True
-        self._end(who)
+        self._close(routing_id)
         return False
 
-    def _end(self, who: bytes) -> None:
-        connection = self._connections.pop(who, None)
+    def _close(self, routing_id: bytes) -> None:
+        connection = self._connections.pop(routing_id, None)
         if connection is not None:
-            self._office.leave(connection)
+            self._manager.remove_connection(connection)

@@ -1,11 +1,11 @@
-"""What two gates send each other after they have introduced themselves. The first byte tells what a message is.
+"""The codec of the messages between two gates after the handshake. The first byte is the message type.
 
 - ``M``: packets, with a number, and the sender's clock.
 - ``A``: the ack of all messages up to a number, and how long that one took by the clocks of both.
-- ``?``: the receiver doesn't know who sends this, and wants an introduction.
+- ``?``: the receiver doesn't know who sends this, and wants a new handshake.
 
 A packet begins with a letter, too: ``H`` and ``C`` are for the bridge (`l2sync.overlay.packets`), ``F`` and ``W`` for a
-segment (`l2sync.overlay.segment_port`), ``Q`` and ``R`` are requests and answers.
+segment (`l2sync.overlay.segment_port`), ``Q`` and ``R`` are requests and replies.
 """
 
 from __future__ import annotations
@@ -14,15 +14,15 @@ import struct
 from collections.abc import Iterable
 from typing import NamedTuple, TypeAlias
 
-WHO = b"?"
+UNKNOWN_PEER = b"?"
 _MESSAGE, _ACK = b"M", b"A"
-_HEAD = struct.Struct(">cQQ")
+_HEADER = struct.Struct(">cQQ")
 _ACKED = struct.Struct(">cQq")
 _SIZE = struct.Struct(">I")
 
 
 class BadMessage(Exception):
-    """A message has no meaning."""
+    """A message is malformed."""
 
 
 class Packets(NamedTuple):
@@ -34,13 +34,13 @@ class Packets(NamedTuple):
 
 
 class Ack(NamedTuple):
-    """``delay``: the receiver's clock at the arrival, less the sender's at the sending (ns)."""
+    """The ack of all messages up to ``number``. ``delay``: the receiver's clock at arrival, less the sender's (ns)."""
 
     number: int
     delay: int
 
     def pack(self) -> bytes:
-        """The message."""
+        """Encode the ack."""
         return _ACKED.pack(_ACK, *self)
 
 
@@ -48,8 +48,8 @@ Message: TypeAlias = Packets | Ack
 
 
 def pack_packets(number: int, sent_at: int, packets: Iterable[bytes]) -> bytes:
-    """A message with packets."""
-    parts = [_HEAD.pack(_MESSAGE, number, sent_at)]
+    """Encode a message with packets."""
+    parts = [_HEADER.pack(_MESSAGE, number, sent_at)]
     for packet in packets:
         parts += (_SIZE.pack(len(packet)), packet)
     return b"".join(parts)
@@ -60,10 +60,10 @@ def parse(message: bytes) -> Message:
     try:
         if message[:1] == _ACK:
             return Ack(*_ACKED.unpack(message)[1:])
-        kind, number, sent_at = _HEAD.unpack_from(message)
+        kind, number, sent_at = _HEADER.unpack_from(message)
         if kind != _MESSAGE:
             raise BadMessage("an unknown kind")
-        packets, at = list[bytes](), _HEAD.size
+        packets, at = list[bytes](), _HEADER.size
         while at < len(message):
             (size,) = _SIZE.unpack_from(message, at)
             at += _SIZE.size + size

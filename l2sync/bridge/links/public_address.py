@@ -1,4 +1,4 @@
-"""Finds the address to tell other hosts, if a gate listens on all addresses of its host."""
+"""Finds the address to publish for a listener that is bound to a wildcard address."""
 
 from __future__ import annotations
 

@@ -7,28 +7,28 @@ from collections.abc import Callable, Sequence
 import trio
 import zmq
 
-_AT_ONCE = 64
-"""So many messages are received before other tasks have their turn."""
+_BATCH_SIZE = 64
+"""The most messages that are received before other tasks run."""
 
 
 class TrioSocket:
-    """Gives each message that arrives to a function. `run` has to run for it."""
+    """A ZeroMQ socket driven by trio. While `run` runs, ``receive`` is called with each message."""
 
     def __init__(
         self,
         socket: zmq.Socket[bytes],
         receive: Callable[[list[zmq.Frame]], None],
         *,
-        changed: Callable[[bool], None] | None = None,
-        received: Callable[[], None] | None = None,
+        on_writable: Callable[[bool], None] | None = None,
+        on_drained: Callable[[], None] | None = None,
     ) -> None:
-        """``changed`` is told when messages can be sent, and when they can't any more.
+        """``on_writable`` is called with True when messages can be sent, and with False when they no longer can.
 
-        ``received`` is called when all messages that were there have been received.
+        ``on_drained`` is called after each batch of received messages.
         """
         self.socket = socket
-        self._receive, self._changed, self._received = receive, changed, received
-        self._open = False
+        self._receive, self._on_writable, self._on_drained = receive, on_writable, on_drained
+        self._writable = False
         self._sleep = trio.CancelScope()
 
     async def run(self) -> None:
@@ -39,7 +39,7 @@ class TrioSocket:
         while True:
             events = self._events()
             if events & zmq.POLLIN:
-                self._take()
+                self._receive_batch()
                 await trio.lowlevel.checkpoint()
                 continue
             with trio.CancelScope() as self._sleep:
@@ -47,21 +47,21 @@ class TrioSocket:
 
     def _events(self) -> int:
         events = int(self.socket.get(zmq.EVENTS))
-        if self._changed is not None and bool(events & zmq.POLLOUT) != self._open:
-            self._open = not self._open
-            self._changed(self._open)
+        if self._on_writable is not None and bool(events & zmq.POLLOUT) != self._writable:
+            self._writable = not self._writable
+            self._on_writable(self._writable)
             events = int(self.socket.get(zmq.EVENTS))
         return events
 
-    def _take(self) -> None:
-        for _ in range(_AT_ONCE):
+    def _receive_batch(self) -> None:
+        for _ in range(_BATCH_SIZE):
             try:
                 message = self.socket.recv_multipart(zmq.NOBLOCK, copy=False)
             except zmq.Again:
                 break
             self._receive(message)
-        if self._received is not None:
-            self._received()
+        if self._on_drained is not None:
+            self._on_drained()
 
     def send(self, parts: Sequence[bytes]) -> bool:
         """Send a message; returns False if that is not possible now."""

@@ -1,4 +1,4 @@
-"""Tells the other overlords where this one answers foreign clients."""
+"""Publishes, as a setting of the quorum, where this overlord serves DiMint clients."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ from l2sync.schema.quorum import GetSettingQuery, SetSettingQuery, SettingInfo, 
 from l2sync.schema.requests import StatusQuery
 from l2sync.schema.status import Status
 
-_AGAIN_S = 30
-_HOLDS_S = 600
-"""After this time, it is looked whether the others still know it."""
+_RETRY_DELAY_S = 30
+_REFRESH_INTERVAL_S = 600
+"""How often the setting is checked, and restored if needed."""
 
 
 async def announce(agent: TrioClient, addresses: Sequence[str]) -> None:
@@ -30,23 +30,23 @@ async def announce(agent: TrioClient, addresses: Sequence[str]) -> None:
                 value = msgspec.json.encode(addresses)
                 if (await agent.ask(GetSettingQuery(name), SettingInfo)).value != value:
                     await agent.ask(SetSettingQuery(name, value), SettingInfo)
-                await trio.sleep(_HOLDS_S)
+                await trio.sleep(_REFRESH_INTERVAL_S)
             except AgentError:  # there may be no quorum yet
-                await trio.sleep(_AGAIN_S)
+                await trio.sleep(_RETRY_DELAY_S)
     finally:
         with trio.move_on_after(1, shield=True), contextlib.suppress(AgentError):
             if name:
                 await agent.ask(SetSettingQuery(name, None), SettingInfo)
 
 
-async def others(agent: TrioClient) -> list[str]:
+async def other_overlords(agent: TrioClient) -> list[str]:
     """The addresses of the other overlords whose hosts are online. Raises RequestFailed, NoAgent."""
-    told = await agent.ask(SettingsQuery(OVERLORD), SettingsInfo)
+    reply = await agent.ask(SettingsQuery(OVERLORD), SettingsInfo)
     status = await agent.ask(StatusQuery(), Status)
     online = {one.name for one in status.peers if one.state == "online"}
-    found: list[str] = []
-    for one in told.settings:
+    addresses: list[str] = []
+    for one in reply.settings:
         if one.name.removeprefix(OVERLORD) in online:
             with contextlib.suppress(msgspec.DecodeError):  # a later version may have written it
-                found += decode_addresses(one.value)
-    return found
+                addresses += decode_addresses(one.value)
+    return addresses

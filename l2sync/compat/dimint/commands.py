@@ -1,4 +1,4 @@
-"""Finds who answers a command, and turns each failure into an answer."""
+"""Dispatches DiMint requests to their handlers, and turns each failure into an error reply."""
 
 from __future__ import annotations
 
@@ -11,45 +11,45 @@ import structlog
 from l2sync.bridge.links.base import Caller
 from l2sync.client.errors import AgentError
 
-from .messages import UNAVAILABLE, WRONG, Refusal, command, encode, encode_refusal, refusal_of, unknown
+from .messages import NOT_AVAILABLE, PARSE_ERROR, RequestError, as_request_error, command, encode, encode_error, unknown
 from .zmtp import TOO_LONG, Message
 
 Commands: TypeAlias = Mapping[str, Callable[[bytes, Caller], Awaitable[Mapping[str, object]]]]
-"""Who answers which command. They get the whole message, and raise what `refusal_of` knows."""
+"""The handlers by command. Each gets the whole message, and may raise what `as_request_error` converts."""
 
 FAULT = "the gate has failed to answer: see its log"
-_NOTHING = encode({})
+_EMPTY_REPLY = encode({})
 
 
-async def answer(message: bytes, caller: Caller, commands: Commands) -> bytes:
-    """Answer a request. Whatever it is, there is an answer."""
+async def dispatch(message: bytes, caller: Caller, commands: Commands) -> bytes:
+    """Call the handler of a request. Always returns a reply."""
     try:
         if (name := command(message)) not in commands:
             raise unknown(name, commands)
         return encode(await commands[name](message, caller))
-    except (Refusal, msgspec.DecodeError, UnicodeDecodeError, AgentError) as error:
-        return encode_refusal(refusal_of(error))
+    except (RequestError, msgspec.DecodeError, UnicodeDecodeError, AgentError) as error:
+        return encode_error(as_request_error(error))
     except Exception as error:  # in one request, and all others go on
         structlog.get_logger().error("foreign_request_failed", client=caller.address, reason=str(error), exc_info=error)
-        return encode_refusal(Refusal(UNAVAILABLE, FAULT))
+        return encode_error(RequestError(NOT_AVAILABLE, FAULT))
 
 
-async def answer_client(message: Message, caller: Caller, commands: Commands) -> Message:
-    """Answer a message of a client. A socket of the kind REQ puts an empty part before it, and expects one."""
+async def handle_client_message(message: Message, caller: Caller, commands: Commands) -> Message:
+    """The reply to a client's message. A REQ socket sends an empty delimiter part first, and expects one back."""
     if message == TOO_LONG:
-        return (encode_refusal(Refusal(WRONG, "the message is too long")),)
-    *before, request = message
-    if before not in ([], [b""]):
-        return (encode_refusal(Refusal(WRONG, f"a request has one part, and this has {len(message)}")),)
-    return (*before, await answer(request, caller, commands))
+        return (encode_error(RequestError(PARSE_ERROR, "the message is too long")),)
+    *envelope, request = message
+    if envelope not in ([], [b""]):
+        return (encode_error(RequestError(PARSE_ERROR, f"a request has one part, and this has {len(message)}")),)
+    return (*envelope, await dispatch(request, caller, commands))
 
 
-async def answer_node(message: Message, caller: Caller, commands: Commands) -> Message | None:
-    """Answer a message of a node; None: it expects no answer. One with two parts is an answer itself."""
+async def handle_node_message(message: Message, caller: Caller, commands: Commands) -> Message | None:
+    """The reply to a node's message; None if it expects none. A message of two parts may itself be a reply."""
     if len(message) == 2 and not _is_request(message[1], commands):
         return None
-    told = await answer_client(message, caller, commands)
-    return None if told[-1] == _NOTHING else told
+    reply = await handle_client_message(message, caller, commands)
+    return None if reply[-1] == _EMPTY_REPLY else reply
 
 
 def _is_request(part: bytes, commands: Commands) -> bool:

@@ -1,4 +1,4 @@
-"""Notices which foreign nodes have gone, and tells the others who is master then. One overlord of all does it."""
+"""Detects dead DiMint nodes, and sends the others their new roles. A lock elects the one overlord that does it."""
 
 from __future__ import annotations
 
@@ -18,30 +18,30 @@ from l2sync.schema.quorum import LeaseInfo, LeaseQuery, ReleaseLeaseQuery, Renew
 from .messages import encode
 from .node_table import NodeTable
 from .push import push
-from .roles import Nodes, command_for, remove, told
+from .roles import Nodes, command_for, mark_delivered, remove
 from .zmtp import Message
 
 LOCK = "foreign nodes"
-EVERY_S = 2.0
-_LOCK_S = 8.0
+CHECK_INTERVAL_S = 2.0
+_LOCK_TTL_S = 8.0
 _IDLE_S = 60.0
-_AGAIN_S = 5.0
-_MISSED = 3
-"""A node has gone if it was not reached so often in a row."""
-_REACH_S = 2.0
-_AT_ONCE = 20
+_RETRY_DELAY_S = 5.0
+_MAX_MISSED = 3
+"""A node is dead after this many failed probes in a row."""
+_PROBE_TIMEOUT_S = 2.0
+_MAX_CONCURRENT = 20
 
 
 class NodeHealthChecker:
-    """Looks for each node every ``every_s`` seconds, and at least as often as its lock has to be renewed."""
+    """The failure detector. Probes each node every ``interval_s``, and at least as often as it renews its lock."""
 
-    def __init__(self, agent: TrioClient, table: NodeTable, every_s: float = EVERY_S) -> None:
-        self._agent, self._table, self._every_s = agent, table, min(every_s, EVERY_S)
+    def __init__(self, agent: TrioClient, table: NodeTable, interval_s: float = CHECK_INTERVAL_S) -> None:
+        self._agent, self._table, self._interval_s = agent, table, min(interval_s, CHECK_INTERVAL_S)
         self._token = 0
-        self._next_look = -math.inf
+        self._next_check = -math.inf
         self._missed: dict[str, int] = {}
         """How often each node was not reached since it was reached last."""
-        self._turns = trio.CapacityLimiter(_AT_ONCE)
+        self._limiter = trio.CapacityLimiter(_MAX_CONCURRENT)
         self._log = structlog.get_logger()
 
     async def run(self) -> None:
@@ -49,38 +49,38 @@ class NodeHealthChecker:
         try:
             while True:
                 try:
-                    await self._work()
+                    await self._run_round()
                 except AgentError:  # there may be no quorum now
-                    await trio.sleep(_AGAIN_S)
+                    await trio.sleep(_RETRY_DELAY_S)
         finally:
             with trio.move_on_after(1, shield=True):
                 await self._release()
 
-    async def _work(self) -> None:
+    async def _run_round(self) -> None:
         """One round. While there are no nodes, it waits for the first one."""
         nodes = await self._table.read()
         if not nodes:
             await self._release()
-            await self._table.changed(_IDLE_S)
+            await self._table.wait_changed(_IDLE_S)
             return
-        if not await self._is_chosen():
-            await trio.sleep(self._every_s)
+        if not await self._is_leader():
+            await trio.sleep(self._interval_s)
             return
-        if trio.current_time() >= self._next_look:
-            self._next_look = trio.current_time() + self._every_s
-            nodes = await self._without_gone(nodes)
-        await self._tell(nodes)
-        await self._table.changed(max(0.0, self._next_look - trio.current_time()))
-        await trio.sleep(self._every_s / 20)  # clients may change settings all the time
+        if trio.current_time() >= self._next_check:
+            self._next_check = trio.current_time() + self._interval_s
+            nodes = await self._remove_dead(nodes)
+        await self._send_pending_commands(nodes)
+        await self._table.wait_changed(max(0.0, self._next_check - trio.current_time()))
+        await trio.sleep(self._interval_s / 20)  # clients may change settings all the time
 
-    async def _is_chosen(self) -> bool:
+    async def _is_leader(self) -> bool:
         """Whether this overlord has the lock."""
-        told = await self._agent.ask(RenewLeaseQuery(self._token), LeaseInfo) if self._token else LeaseInfo(0)
-        if not told.token:
-            query = LeaseQuery(_LOCK_S, (LOCK,), purpose="looking after foreign nodes")
-            told = await self._agent.ask(query, LeaseInfo)
-            self._token = told.token
-        return told.held
+        lease = await self._agent.ask(RenewLeaseQuery(self._token), LeaseInfo) if self._token else LeaseInfo(0)
+        if not lease.token:
+            query = LeaseQuery(_LOCK_TTL_S, (LOCK,), purpose="looking after foreign nodes")
+            lease = await self._agent.ask(query, LeaseInfo)
+            self._token = lease.token
+        return lease.held
 
     async def _release(self) -> None:
         """Let others have the lock. If that fails, it ends by itself."""
@@ -89,35 +89,35 @@ class NodeHealthChecker:
             with contextlib.suppress(AgentError):
                 await self._agent.ask(ReleaseLeaseQuery(token), type(None))
 
-    async def _without_gone(self, nodes: Nodes) -> Nodes:
-        """Look for all nodes, and take those off the list that have gone."""
-        reached = await self._reach(nodes, lambda node: None)
+    async def _remove_dead(self, nodes: Nodes) -> Nodes:
+        """Probe all nodes, and remove the dead ones from the table."""
+        reached = await self._push_all(nodes, lambda node: None)
         self._missed = {one.id: self._missed.get(one.id, 0) + 1 for one in nodes if one not in reached}
-        gone = [id_ for id_, missed in self._missed.items() if missed >= _MISSED]
+        gone = [id_ for id_, missed in self._missed.items() if missed >= _MAX_MISSED]
         if not gone:
             return nodes
         self._log.info("foreign_nodes_gone", count=len(gone))
-        return await self._table.change(lambda now: remove(now, gone))
+        return await self._table.update(lambda now: remove(now, gone))
 
-    async def _tell(self, nodes: Nodes) -> None:
-        """Send the commands that nodes are owed: first to new masters, then to their slaves."""
+    async def _send_pending_commands(self, nodes: Nodes) -> None:
+        """Send the nodes' pending commands: first to new masters, then to their slaves."""
         for kind in ("nominate_master", "change_master"):
             owed = [one for one in nodes if one.owed == kind]
-            if done := await self._reach(owed, lambda node: (b"", encode(command_for(nodes, node)))):
-                await self._table.change(partial(told, done=done))
+            if done := await self._push_all(owed, lambda node: (b"", encode(command_for(nodes, node)))):
+                await self._table.update(partial(mark_delivered, done=done))
 
-    async def _reach(
+    async def _push_all(
         self, nodes: Sequence[ForeignNode], message: Callable[[ForeignNode], Message | None]
     ) -> list[ForeignNode]:
         """Send each node its message, if it has one; returns those that were reached."""
         reached: list[ForeignNode] = []
 
-        async def reach(node: ForeignNode) -> None:
-            async with self._turns:
-                if await push(node.ip, node.commands, message(node), _REACH_S):
+        async def push_one(node: ForeignNode) -> None:
+            async with self._limiter:
+                if await push(node.ip, node.commands, message(node), _PROBE_TIMEOUT_S):
                     reached.append(node)
 
         async with trio.open_nursery() as nursery:
             for node in nodes:
-                nursery.start_soon(reach, node)
+                nursery.start_soon(push_one, node)
         return reached

@@ -1,4 +1,4 @@
-"""What clients and nodes of the existing system send, and the answers that they know."""
+"""DiMint's JSON requests, its error codes, and the encoding of replies."""
 
 from __future__ import annotations
 
@@ -11,39 +11,39 @@ from l2sync.base.decoders import json_decoder
 from l2sync.client.errors import NoAgent, RequestFailed
 from l2sync.schema.dimint_settings import Port
 
-LONGEST = 128 << 10
-"""The most bytes of a message. A value has half as many at the most."""
+MAX_MESSAGE_BYTES = 128 << 10
+"""The limit of a message. A value has at most half as many bytes."""
 
-UNKNOWN = "DIMINT_NOT_FOUND"
+NOT_FOUND = "DIMINT_NOT_FOUND"
 """There is no such command."""
-WRONG = "DIMINT_PARSE_ERROR"
-"""This is no request, or it can't be met as it is."""
-UNAVAILABLE = "DIMINT_NODE_NOT_AVAILABLE"
-"""It can't be met now."""
+PARSE_ERROR = "DIMINT_PARSE_ERROR"
+"""The request is malformed or invalid."""
+NOT_AVAILABLE = "DIMINT_NODE_NOT_AVAILABLE"
+"""The request can't be served now."""
 
-_LEFT_OUT = {
+_UNSUPPORTED = {
     "incr": "get the value, and set it",
     "decr": "get the value, and set it",
     "move_key": "there is no hash ring, because all values are in the quorum",
     "move_all_key": "there is no hash ring, because all values are in the quorum",
 }
-"""Commands of the existing system that are left out on purpose, and what to do instead."""
+"""DiMint commands that are unsupported on purpose, and what to do instead."""
 
 
-class Refusal(Exception):
-    """A request can't be met. The code is one of those above; the text says why."""
+class RequestError(Exception):
+    """A failed request, with one of the error codes above. The text says why."""
 
     def __init__(self, code: str, text: str) -> None:
         super().__init__(text)
         self.code = code
 
 
-class _Head(msgspec.Struct, frozen=True):
+class _Envelope(msgspec.Struct, frozen=True):
     cmd: Any
 
 
 class Connect(msgspec.Struct, frozen=True, kw_only=True):
-    """A node is ready for a role. The written protocol has ``transfer_addr``, the program the other two."""
+    """A node's request for a role. DiMint's specification has ``transfer_addr``, its implementation the other two."""
 
     ip: str
     cmd_receive_port: Port
@@ -54,26 +54,26 @@ class Connect(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Leave(msgspec.Struct, frozen=True):
-    """A node is about to end. ``src_node`` is where it takes commands."""
+    """A node's notice that it is about to exit. ``src_node`` is the address of its command socket."""
 
     node_id: str = ""
     src_node: str = ""
 
 
 class Get(msgspec.Struct, frozen=True):
-    """Asks for a value. ``consistency`` means nothing here: each answer is the latest one."""
+    """A request for a value. ``consistency`` is ignored: each reply has the latest value."""
 
     key: Any
 
 
 class Set(msgspec.Struct, frozen=True):
-    """Sets a value."""
+    """A request to set a value."""
 
     key: Any
     value: msgspec.Raw
 
 
-_decode_head = json_decoder(_Head)
+_decode_envelope = json_decoder(_Envelope)
 decode_connect, decode_leave = json_decoder(Connect), json_decoder(Leave)
 decode_get, decode_set = json_decoder(Get), json_decoder(Set)
 
@@ -81,36 +81,36 @@ decode_get, decode_set = json_decoder(Get), json_decoder(Set)
 def command(message: bytes) -> str:
     """The command in a message; empty if it is no text. Raises msgspec.DecodeError, and UnicodeDecodeError."""
     message.decode()  # msgspec does not look at what it skips
-    told = _decode_head(message).cmd
-    return told if isinstance(told, str) else ""
+    name = _decode_envelope(message).cmd
+    return name if isinstance(name, str) else ""
 
 
-def unknown(name: str, known: Mapping[str, object]) -> Refusal:
-    """The refusal of a command that isn't there."""
-    if name in _LEFT_OUT:
-        return Refusal(UNKNOWN, f"{name} is left out: {_LEFT_OUT[name]}")
-    return Refusal(UNKNOWN, f"{name[:40]!r} is none of {', '.join(known)}")
+def unknown(name: str, known: Mapping[str, object]) -> RequestError:
+    """The error for an unknown or unsupported command."""
+    if name in _UNSUPPORTED:
+        return RequestError(NOT_FOUND, f"{name} is left out: {_UNSUPPORTED[name]}")
+    return RequestError(NOT_FOUND, f"{name[:40]!r} is none of {', '.join(known)}")
 
 
-def refusal_of(error: Exception) -> Refusal:
-    """The refusal that tells of an error. Other errors than those of requests are raised again."""
+def as_request_error(error: Exception) -> RequestError:
+    """Convert an exception to a `RequestError`. Exceptions that no request can cause are raised again."""
     match error:
-        case Refusal():
+        case RequestError():
             return error
         case msgspec.DecodeError() | UnicodeDecodeError():
-            return Refusal(WRONG, f"this is no request: {error}")
+            return RequestError(PARSE_ERROR, f"this is no request: {error}")
         case RequestFailed(code="failed"):
-            return Refusal(WRONG, str(error))
+            return RequestError(PARSE_ERROR, str(error))
         case NoAgent() | RequestFailed():
-            return Refusal(UNAVAILABLE, str(error))
+            return RequestError(NOT_AVAILABLE, str(error))
     raise error
 
 
-def encode(answer: Mapping[str, object]) -> bytes:
-    """An answer as it is sent."""
-    return msgspec.json.encode(answer)
+def encode(reply: Mapping[str, object]) -> bytes:
+    """Encode a reply."""
+    return msgspec.json.encode(reply)
 
 
-def encode_refusal(refusal: Refusal) -> bytes:
-    """A refusal as it is sent. Clients of the existing system know ``error``; the text is for people."""
-    return encode({"error": refusal.code, "text": str(refusal)})
+def encode_error(error: RequestError) -> bytes:
+    """Encode an error reply. DiMint clients read ``error``; the text is for users."""
+    return encode({"error": error.code, "text": str(error)})

@@ -1,4 +1,4 @@
-"""The foreign nodes, as all overlords know them: a setting of the quorum."""
+"""The table of DiMint nodes, which all overlords share as a setting of the quorum."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from l2sync.schema.quorum import GetSettingQuery, SetSettingQuery, SettingInfo, 
 
 from .roles import Nodes
 
-_ATTEMPTS = 20
+_MAX_ATTEMPTS = 20
 
 
 class NodeTable:
@@ -27,21 +27,21 @@ class NodeTable:
         """All nodes."""
         return _nodes(await self._agent.ask(GetSettingQuery(NODES), SettingInfo))
 
-    async def changed(self, within_s: float) -> None:
+    async def wait_changed(self, within_s: float) -> None:
         """Wait until a setting has changed since the last call, or for this time."""
         query = SettingsQuery(NODES, self._revision, within_s if self._revision is not None else 0)
         self._revision = (await self._agent.ask(query, SettingsInfo)).revision
 
-    async def change(self, how: Callable[[Nodes], Nodes]) -> Nodes:
-        """Change the nodes; returns them. ``how`` is called again if another overlord was faster."""
-        for _ in range(_ATTEMPTS):
-            found = await self._agent.ask(GetSettingQuery(NODES), SettingInfo)
-            before = _nodes(found)
-            if (nodes := how(before)) == before:
+    async def update(self, transform: Callable[[Nodes], Nodes]) -> Nodes:
+        """Compare and swap the nodes; returns them. ``transform`` is called again if another overlord was faster."""
+        for _ in range(_MAX_ATTEMPTS):
+            setting = await self._agent.ask(GetSettingQuery(NODES), SettingInfo)
+            before = _nodes(setting)
+            if (nodes := transform(before)) == before:
                 return nodes
             value = msgspec.json.encode(nodes) if nodes else None
             try:
-                await self._agent.ask(SetSettingQuery(NODES, value, found.version), SettingInfo)
+                await self._agent.ask(SetSettingQuery(NODES, value, setting.version), SettingInfo)
                 return nodes
             except RequestFailed as error:
                 if error.code != "changed":

@@ -1,4 +1,4 @@
-"""What the existing protocol says of our own hosts: a segment's bridge is its master, and the others are slaves."""
+"""Presents l2sync's hosts in DiMint's terms: a segment's bridge is the master, and its other hosts are slaves."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from l2sync.bridge.coordinator.base import Segment, View
 
 
 class HostConnect(msgspec.Struct, frozen=True):
-    """A gate of ours says who it is."""
+    """The `connect` request of an l2sync gate."""
 
     name: str
     segment: str
@@ -22,36 +22,36 @@ decode_host_connect = json_decoder(HostConnect)
 
 
 def host_id(name: str) -> str:
-    """The id of a host, which it keeps."""
+    """A host's stable DiMint node id."""
     return sha1(name.encode(), usedforsecurity=False).hexdigest()
 
 
 def role_of(host: HostConnect, view: View, zookeeper: str) -> Mapping[str, object]:
     """The answer to a host. Its gate learns from its coordinator if another host becomes the bridge."""
-    told: dict[str, object] = {"node_id": host_id(host.name), "value": 0, "zookeeper_hosts": zookeeper}
+    fields: dict[str, object] = {"node_id": host_id(host.name), "value": 0, "zookeeper_hosts": zookeeper}
     segment = next((one for one in view.segments if one.name == host.segment), None)
     if segment is None or segment.bridge in ("", host.name):
-        return {**told, "role": "master"}
-    return {**told, "role": "slave", "master_addr": _bridge_address(segment)}
+        return {**fields, "role": "master"}
+    return {**fields, "role": "slave", "master_addr": _bridge_address(segment)}
 
 
 def _bridge_address(segment: Segment) -> str:
-    found = next((one.addresses for one in segment.hosts if one.name == segment.bridge), ())
-    return f"tcp://{found[0]}" if found else ""
+    bridge_addresses = next((one.addresses for one in segment.hosts if one.name == segment.bridge), ())
+    return f"tcp://{bridge_addresses[0]}" if bridge_addresses else ""
 
 
 def state(view: View) -> Iterator[dict[str, object]]:
     """What clients see of all hosts."""
     for segment in view.segments:
         for host in segment.hosts:
-            told = {"node_id": host_id(host.name), "name": host.name, "segment": segment.name, "is_running": True}
+            fields = {"node_id": host_id(host.name), "name": host.name, "segment": segment.name, "is_running": True}
             if host.name == segment.bridge:
-                yield {**told, "role": "master"}
+                yield {**fields, "role": "master"}
             else:
                 master = {"master_node_id": host_id(segment.bridge)} if segment.bridge else {}
-                yield {**told, "role": "slave", **master}
+                yield {**fields, "role": "slave", **master}
 
 
 def addresses(view: View) -> list[str]:
-    """Where hosts answer."""
+    """The addresses of all hosts' gates."""
     return [address for segment in view.segments for host in segment.hosts for address in host.addresses]

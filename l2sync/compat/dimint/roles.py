@@ -1,4 +1,4 @@
-"""Which foreign node is a master, and which one is whose slave. Each function returns the nodes as they are then."""
+"""Pure functions that assign DiMint nodes the roles master and slave. Each returns the new table of nodes."""
 
 from __future__ import annotations
 
@@ -11,33 +11,33 @@ from l2sync.schema.dimint_settings import MOST_NODES, ForeignNode
 
 Nodes: TypeAlias = tuple[ForeignNode, ...]
 """In the order in which they came."""
-MOST_SLAVES = 2
-"""The most slaves of a master, as the existing system has it."""
-_MOST_OF_ONE = MOST_NODES // 4
+MAX_SLAVES = 2
+"""The most slaves of a master, as in DiMint."""
+_MAX_NODES_PER_IP = MOST_NODES // 4
 
 
-class Full(Exception):
+class TooManyNodes(Exception):
     """There is no room for another node."""
 
 
-def admit(nodes: Nodes, new: ForeignNode, most_slaves: int = MOST_SLAVES) -> Nodes:
+def admit(nodes: Nodes, new: ForeignNode, max_slaves: int = MAX_SLAVES) -> Nodes:
     """Admit a node as a slave of the first master that has too few, or else as a master. Raises Full.
 
     A node that takes commands at the same place must be gone, because only one program can have a port.
     """
     nodes = remove(nodes, [one.id for one in nodes if (one.ip, one.commands) == (new.ip, new.commands)])
     if len(nodes) >= MOST_NODES:
-        raise Full(f"there are {MOST_NODES} nodes already")
-    if sum(one.ip == new.ip for one in nodes) >= _MOST_OF_ONE:
-        raise Full(f"{new.ip} has {_MOST_OF_ONE} nodes already")
+        raise TooManyNodes(f"there are {MOST_NODES} nodes already")
+    if sum(one.ip == new.ip for one in nodes) >= _MAX_NODES_PER_IP:
+        raise TooManyNodes(f"{new.ip} has {_MAX_NODES_PER_IP} nodes already")
     for master in nodes:
-        if not master.master and _can_hear(new, master) and len(slaves_of(nodes, master.id)) < most_slaves:
+        if not master.master and _can_replicate(new, master) and len(slaves_of(nodes, master.id)) < max_slaves:
             return (*nodes, replace(new, master=master.id))
     return (*nodes, new)
 
 
-def _can_hear(slave: ForeignNode, master: ForeignNode) -> bool:
-    """A node that knows the port for dumps ends if its master has none."""
+def _can_replicate(slave: ForeignNode, master: ForeignNode) -> bool:
+    """Whether a node can be this master's slave. One that has a port for dumps exits if its master has none."""
     return slave.dumps is None or master.dumps is not None
 
 
@@ -62,13 +62,13 @@ def _inherit(node: ForeignNode, dead: str, heir: str) -> ForeignNode:
     return replace(node, master=heir, owed="change_master") if node.master == dead else node
 
 
-def told(nodes: Nodes, done: Sequence[ForeignNode]) -> Nodes:
-    """Note that these have got the command that they were owed, unless they are owed another one since."""
+def mark_delivered(nodes: Nodes, done: Sequence[ForeignNode]) -> Nodes:
+    """Clear the pending commands of these nodes, unless they have been given another one since."""
     return tuple(replace(one, owed="", heir_of="") if one in done else one for one in nodes)
 
 
 def command_for(nodes: Nodes, node: ForeignNode) -> dict[str, str]:
-    """The command that a node is owed."""
+    """A node's pending command."""
     if node.owed == "nominate_master":
         return {"cmd": node.owed, "node_id": node.heir_of}
     master = next(one for one in nodes if one.id == node.master)

@@ -1,4 +1,4 @@
-"""Runs the overlord, and opens its sockets as the settings say."""
+"""The DiMint overlord as a service of the gate: opens its listeners, and restarts it after errors."""
 
 from __future__ import annotations
 
@@ -26,10 +26,10 @@ from .roles import address
 if TYPE_CHECKING:
     from l2sync.bridge.coordinator.zookeeper_client import ZookeeperClient
 
-_LOOKS = 5
-"""How often each node is looked for within a session's time."""
-_AGAIN_S = 5
-_FOR_CLIENTS = 8
+_CHECKS_PER_SESSION = 5
+"""How often each node is probed within ``session_s``."""
+_RETRY_DELAY_S = 5
+_MAX_CLIENT_CONNECTIONS = 8
 """The most connections to the agent for requests of clients."""
 
 
@@ -41,31 +41,37 @@ def make_listing(client: ZookeeperClient, settings: OverlaySettings) -> Listing:
 
 
 class OverlordService:
-    """``view``: what the coordinator knows now."""
+    """The supervisor of the `Overlord` and its listeners. ``view`` returns the coordinator's latest view."""
 
     def __init__(self, settings: OverlaySettings, control_socket: Path, view: Callable[[], View]) -> None:
         self._settings, self._view = settings, view
-        self._agent, self._own_agent = TrioClient(control_socket, _FOR_CLIENTS), TrioClient(control_socket)
-        self._overlord = self._make()
+        self._agent, self._own_agent = TrioClient(control_socket, _MAX_CLIENT_CONNECTIONS), TrioClient(control_socket)
+        self._overlord = self._make_overlord()
         self._scope = trio.CancelScope()
-        self._for_clients, self._for_nodes = Listeners(()), Listeners(())
+        self._client_listeners, self._node_listeners = Listeners(()), Listeners(())
         self._log = structlog.get_logger()
 
-    def _make(self) -> Overlord:
-        look_s = self._settings.session_s / _LOOKS
-        return Overlord(self._agent, self._view, self._settings.zookeeper, look_s=look_s, own_agent=self._own_agent)
+    def _make_overlord(self) -> Overlord:
+        check_interval_s = self._settings.session_s / _CHECKS_PER_SESSION
+        return Overlord(
+            self._agent,
+            self._view,
+            self._settings.zookeeper,
+            check_interval_s=check_interval_s,
+            own_agent=self._own_agent,
+        )
 
     def change(self, settings: OverlaySettings) -> None:
-        """Take other settings. Connections of foreign programs end, and are made again by them."""
+        """Apply new settings. If they differ, the connections of DiMint programs close, and those reconnect."""
         if settings == self._settings:
             return
         self._settings = settings
-        self._overlord = self._make()
+        self._overlord = self._make_overlord()
         self._scope.cancel()
 
     async def answer(self, message: bytes, caller: Caller) -> bytes:
         """Answer a JSON message of a program that has a key of the cluster."""
-        return await self._overlord.answer(message, caller)
+        return await self._overlord.handle_json(message, caller)
 
     async def run(self) -> None:
         """Answer foreign programs until cancelled. No error ends it."""
@@ -77,31 +83,31 @@ class OverlordService:
                         nursery.start_soon(self._serve_nodes, self._settings.foreign_nodes)
                         await trio.sleep_forever()
                 except* Exception as errors:
-                    self._log.error("overlord_failed", reason=repr(errors), again_s=_AGAIN_S, exc_info=errors)
-                await trio.sleep(_AGAIN_S)
+                    self._log.error("overlord_failed", reason=repr(errors), again_s=_RETRY_DELAY_S, exc_info=errors)
+                await trio.sleep(_RETRY_DELAY_S)
 
     async def _serve_clients(self, addresses: Sequence[str]) -> None:
-        sockets = await self._open(self._for_clients, addresses, "clients")
-        places = [one.getsockname()[:2] for one in sockets]
-        here = [address(host, port) for host, port in places if is_loopback(host)]
-        reached = [address(own, port) for host, port in places if (own := own_address([host]))]
-        await self._overlord.serve_clients(sockets, reached, here)
+        sockets = await self._open(self._client_listeners, addresses, "clients")
+        bound = [one.getsockname()[:2] for one in sockets]
+        local = [address(host, port) for host, port in bound if is_loopback(host)]
+        public = [address(own, port) for host, port in bound if (own := own_address([host]))]
+        await self._overlord.serve_clients(sockets, public, local)
 
     async def _serve_nodes(self, addresses: Sequence[str]) -> None:
-        await self._overlord.serve_nodes(await self._open(self._for_nodes, addresses, "nodes"))
+        await self._overlord.serve_nodes(await self._open(self._node_listeners, addresses, "nodes"))
 
     async def _open(self, listeners: Listeners, addresses: Sequence[str], whom: str) -> list[socket.socket]:
         """Open the sockets. If that fails, the gate goes on, and it is tried again."""
         if not addresses:
             listeners.close()
             return []
-        told = ""
+        logged = ""
         while True:
             try:
                 return listeners.open(tuple(addresses))
             except SettingsError as error:
-                if str(error) != told:
-                    told = str(error)
+                if str(error) != logged:
+                    logged = str(error)
                     remedy = f"set foreign_{whom} under [overlay] to another address, or to []"
-                    self._log.warning("no_foreign", whom=whom, reason=told, remedy=remedy)
-                await trio.sleep(_AGAIN_S)
+                    self._log.warning("no_foreign", whom=whom, reason=logged, remedy=remedy)
+                await trio.sleep(_RETRY_DELAY_S)

@@ -1,4 +1,4 @@
-"""The values of clients, as settings of the quorum."""
+"""DiMint's key-value commands, stored as settings of the quorum."""
 
 from __future__ import annotations
 
@@ -13,53 +13,53 @@ from l2sync.client.trio_client import TrioClient
 from l2sync.schema.dimint_settings import VALUES
 from l2sync.schema.quorum import GetSettingQuery, SetSettingQuery, SettingInfo, SettingsInfo, SettingsQuery
 
-from .messages import WRONG, Refusal, decode_get, decode_set
+from .messages import PARSE_ERROR, RequestError, decode_get, decode_set
 
-MOST_BYTES = 1 << 20
-"""The most bytes of names and values that strangers can fill: a quarter of what the quorum takes."""
-_LEAST_BYTES = 256
+MAX_FOREIGN_BYTES = 1 << 20
+"""The quota of names and values of unauthenticated clients: a quarter of the quorum's capacity."""
+_MIN_ENTRY_BYTES = 256
 """What a value counts at least, because the number of the quorum's settings has a limit, too."""
-_HOLDS_S = 10.0
-_OF_HOSTS = "l2sync/"
+_CACHE_TTL_S = 10.0
+_RESERVED_PREFIX = "l2sync/"
 _check = json_decoder(msgspec.Raw)
 
 
-class Values:
-    """Gets and sets them. Strangers have names of their own, below ``foreign/``."""
+class KeyValueStore:
+    """The handlers of `get` and `set`. Unauthenticated clients have their own namespace, ``foreign/``."""
 
     def __init__(self, agent: TrioClient) -> None:
         self._agent = agent
         self._sizes: dict[str, int] = {}
-        """The bytes of each value of strangers, as far as is known."""
-        self._known_until = 0.0
+        """A cache of the size of each value in that namespace."""
+        self._cached_until = 0.0
 
     async def get(self, message: bytes, caller: Caller) -> Mapping[str, object]:
         """The value of a key, or nothing if there is none."""
-        found = await self._agent.ask(GetSettingQuery(_setting(decode_get(message).key, caller)), SettingInfo)
-        return {"value": _read(found.value)} if found.version else {}
+        setting = await self._agent.ask(GetSettingQuery(_setting(decode_get(message).key, caller)), SettingInfo)
+        return {"value": _decode_value(setting.value)} if setting.version else {}
 
     async def set(self, message: bytes, caller: Caller) -> Mapping[str, object]:
-        """Set a key, and tell its value."""
-        asked = decode_set(message)
-        name, value = _setting(asked.key, caller), _written(bytes(asked.value))
+        """Set a key, and reply with its value."""
+        request = decode_set(message)
+        name, value = _setting(request.key, caller), _encode_value(bytes(request.value))
         if not caller.own:
             await self._reserve(name, _size(name, value))
         await self._agent.ask(SetSettingQuery(name, value), SettingInfo)
-        return {"value": asked.value}
+        return {"value": request.value}
 
     async def _reserve(self, name: str, size: int) -> None:
-        """Raises Refusal if there is no room for such a value of a stranger."""
-        if time.monotonic() >= self._known_until:
-            told = await self._agent.ask(SettingsQuery(VALUES), SettingsInfo)
-            self._sizes = {one.name: _size(one.name, one.value) for one in told.settings}
-            self._known_until = time.monotonic() + _HOLDS_S
-        if sum(self._sizes.values()) - self._sizes.get(name, 0) + size > MOST_BYTES:
-            raise Refusal(WRONG, f"all values together have {MOST_BYTES} bytes at the most")
+        """Charge a value to the quota of unauthenticated clients. Raises RequestError if it does not fit."""
+        if time.monotonic() >= self._cached_until:
+            reply = await self._agent.ask(SettingsQuery(VALUES), SettingsInfo)
+            self._sizes = {one.name: _size(one.name, one.value) for one in reply.settings}
+            self._cached_until = time.monotonic() + _CACHE_TTL_S
+        if sum(self._sizes.values()) - self._sizes.get(name, 0) + size > MAX_FOREIGN_BYTES:
+            raise RequestError(PARSE_ERROR, f"all values together have {MAX_FOREIGN_BYTES} bytes at the most")
         self._sizes[name] = size
 
 
 def _size(name: str, value: bytes) -> int:
-    return max(_LEAST_BYTES, len(name.encode()) + len(value))
+    return max(_MIN_ENTRY_BYTES, len(name.encode()) + len(value))
 
 
 def _setting(key: object, caller: Caller) -> str:
@@ -67,19 +67,21 @@ def _setting(key: object, caller: Caller) -> str:
     name = key if isinstance(key, str) else msgspec.json.encode(key).decode()
     if not caller.own:
         return VALUES + name
-    if name.startswith(_OF_HOSTS):
-        raise Refusal(WRONG, f"settings that begin with {_OF_HOSTS} are those of hosts: use l2sync setting")
+    if name.startswith(_RESERVED_PREFIX):
+        raise RequestError(
+            PARSE_ERROR, f"settings that begin with {_RESERVED_PREFIX} are those of hosts: use l2sync setting"
+        )
     return name
 
 
-def _written(value: bytes) -> bytes:
+def _encode_value(value: bytes) -> bytes:
     """A value as a setting has it: a text as it is, if it can't be taken for another value, or else JSON."""
     if value[:1] == b'"' and not _is_json(text := msgspec.json.decode(value, type=str).encode()):
         return text
     return value
 
 
-def _read(value: bytes) -> msgspec.Raw:
+def _decode_value(value: bytes) -> msgspec.Raw:
     return msgspec.Raw(value if _is_json(value) else msgspec.json.encode(value.decode(errors="replace")))
 
 

@@ -1,6 +1,6 @@
-"""Shows this host to programs of the existing system that read ZooKeeper: where they look, and in their form.
+"""Publishes this host in ZooKeeper, at the paths and in the format that DiMint programs read.
 
-Their overlords, if any run, would take our hosts for their own, and send keys to them. Then nothing is shown.
+Nothing is published while a DiMint overlord runs: it would mistake our hosts for its nodes, and send them keys.
 """
 
 from __future__ import annotations
@@ -18,71 +18,71 @@ import trio
 from kazoo.exceptions import NodeExistsError, NoNodeError
 
 from l2sync.base.decoders import json_decoder
-from l2sync.bridge.coordinator.base import Place
+from l2sync.bridge.coordinator.base import HostRecord
 from l2sync.bridge.coordinator.registry import Unavailable
 from l2sync.bridge.coordinator.zookeeper_client import ZookeeperClient
 from l2sync.system.own_address import own_address
 from l2sync.system.settings import split_address
 
 _decode = json_decoder(dict[str, Any])
-_AGAIN_S = 30.0
-_OURS = "l2sync"
+_REFRESH_INTERVAL_S = 30.0
+_MARKER = "l2sync"
 """The field that only our entries have. Other programs ignore it."""
 
 
 class ZookeeperListing:
-    """``root``: the path below which the existing system keeps everything. ``clients``: where its clients reach us."""
+    """This host's ephemeral znodes below DiMint's ``root``. ``clients``: where DiMint clients reach this host."""
 
     def __init__(self, client: ZookeeperClient, root: str, clients: Sequence[str] = ()) -> None:
-        self._client, self._root, self._clients = client, root, list(_reached(clients))
-        self._shown: Mapping[str, bytes] = {}
+        self._client, self._root, self._clients = client, root, list(_public_addresses(clients))
+        self._published: Mapping[str, bytes] = {}
         self._due = -math.inf
         self._started = time.time()
 
-    async def publish(self, here: Place, is_bridge: bool) -> None:
+    async def publish(self, here: HostRecord, is_bridge: bool) -> None:
         """Make the entries right, if they may have become wrong. Never raises."""
         wanted = dict(self._entries(here, is_bridge))
-        if wanted.keys() == self._shown.keys() and trio.current_time() < self._due:
+        if wanted.keys() == self._published.keys() and trio.current_time() < self._due:
             return
-        self._due = trio.current_time() + _AGAIN_S
+        self._due = trio.current_time() + _REFRESH_INTERVAL_S
         with suppress(Unavailable, NoNodeError):
-            if await self._others_rule():
+            if await self._dimint_overlord_runs():
                 wanted = {}
-            for path in self._shown.keys() - wanted.keys():
+            for path in self._published.keys() - wanted.keys():
                 with suppress(NoNodeError):
-                    await self._client.ask(methodcaller("delete_async", path))
+                    await self._client.call(methodcaller("delete_async", path))
             for path, value in wanted.items():
-                await self._make(path, value)
-            self._shown = wanted
+                await self._create(path, value)
+            self._published = wanted
 
-    async def _make(self, path: str, value: bytes) -> None:
+    async def _create(self, path: str, value: bytes) -> None:
         """Make an entry that ends with this session."""
-        await self._client.make(path.rpartition("/")[0], b"")
+        await self._client.ensure_node(path.rpartition("/")[0], b"")
         with suppress(NodeExistsError):
-            await self._client.ask(lambda client: client.create_async(path, value, ephemeral=True))
+            await self._client.call(lambda client: client.create_async(path, value, ephemeral=True))
 
-    async def _others_rule(self) -> bool:
-        """Whether an overlord of the existing system runs."""
-        place = f"{self._root}/overlord/host_list"
+    async def _dimint_overlord_runs(self) -> bool:
+        """Whether one of DiMint's own overlords runs."""
+        parent = f"{self._root}/overlord/host_list"
         with suppress(NoNodeError):
-            for name in await self._client.ask(lambda client: client.get_children_async(place)):
+            for name in await self._client.call(lambda client: client.get_children_async(parent)):
                 with suppress(NoNodeError):
-                    value, _ = await self._client.ask(methodcaller("get_async", f"{place}/{name}"))
+                    value, _ = await self._client.call(methodcaller("get_async", f"{parent}/{name}"))
                     if not _is_ours(value):
                         return True
         return False
 
-    def _entries(self, here: Place, is_bridge: bool) -> Mapping[str, bytes]:
+    def _entries(self, here: HostRecord, is_bridge: bool) -> Mapping[str, bytes]:
         own = sha1(here.name.encode(), usedforsecurity=False).hexdigest()
-        process = {**self._process(), _OURS: msgspec.to_builtins(here)}
-        found = {f"{self._root}/node/list/{own}": {**process, "key_count": 0}}
-        found |= {f"{self._root}/overlord/host_list/{address}": process for address in self._clients}
+        process = {**self._process(), _MARKER: msgspec.to_builtins(here)}
+        entries = {f"{self._root}/node/list/{own}": {**process, "key_count": 0}}
+        entries |= {f"{self._root}/overlord/host_list/{address}": process for address in self._clients}
         if is_bridge:
-            found[f"{self._root}/node/role/{own}"] = {**_connect(here), _OURS: process[_OURS]}
-        return {path: msgspec.json.encode(value) for path, value in found.items()}
+            entries[f"{self._root}/node/role/{own}"] = {**_connect(here), _MARKER: process[_MARKER]}
+        return {path: msgspec.json.encode(value) for path, value in entries.items()}
 
     def _process(self) -> dict[str, Any]:
-        """What the existing programs tell of themselves. Everybody can read it, so ours tells next to nothing."""
+        """DiMint's process information. Everybody can read it, so it holds next to nothing real."""
         return {
             "cwd": "/",
             "name": "l2sync",
@@ -95,14 +95,14 @@ class ZookeeperListing:
         }
 
 
-def _reached(addresses: Sequence[str]) -> Iterator[str]:
+def _public_addresses(addresses: Sequence[str]) -> Iterator[str]:
     """Where other hosts reach the sockets that listen at these addresses."""
     for host, port in map(split_address, addresses):
         if own := own_address([host]):
             yield f"[{own}]:{port}" if ":" in own else f"{own}:{port}"
 
 
-def _connect(here: Place) -> dict[str, Any]:
+def _connect(here: HostRecord) -> dict[str, Any]:
     """The request of a master that stores no keys."""
     ip, _, port = (here.addresses[0] if here.addresses else ":0").rpartition(":")
     ports = dict.fromkeys(("cmd_receive_port", "transfer_port", "push_to_slave_port", "receive_slave_port"), int(port))
@@ -111,6 +111,6 @@ def _connect(here: Place) -> dict[str, Any]:
 
 def _is_ours(value: bytes | None) -> bool:
     try:
-        return _OURS in _decode(value or b"")
+        return _MARKER in _decode(value or b"")
     except msgspec.DecodeError:
         return False

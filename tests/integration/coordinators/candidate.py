@@ -1,6 +1,6 @@
 """A host as its coordinator sees it, in a process of its own: `python -m tests.integration.coordinators.candidate`.
 
-Its argument is a `Told` in JSON. It writes each view as a line of JSON, and a line again and again while it is the
+Its argument is a `Options` in JSON. It writes each view as a line of JSON, and a line again and again while it is the
 bridge by its own clock.
 """
 
@@ -15,7 +15,7 @@ from typing import Any, BinaryIO
 import msgspec
 import trio
 
-from l2sync.bridge.coordinator.base import Coordinator, Place, View
+from l2sync.bridge.coordinator.base import Coordinator, HostRecord, View
 from l2sync.bridge.coordinator.quorum import QuorumRegistry
 from l2sync.bridge.coordinator.quorum_access import QuorumAccess
 from l2sync.bridge.coordinator.registration import RegistryCoordinator
@@ -28,12 +28,12 @@ from l2sync.process.boot_clock import boot_time
 _EVERY_S = 0.01
 
 
-class Told(msgspec.Struct):
+class Options(msgspec.Struct):
     """What to run, and where to write."""
 
     kind: str
     how: dict[str, Any]
-    place: Place
+    place: HostRecord
     output: str
 
 
@@ -45,18 +45,18 @@ class Line(msgspec.Struct, omit_defaults=True):
     view: View | None = None
 
 
-def _made(told: Told) -> Coordinator:
-    if told.kind == "zookeeper":
-        login = Login(*told.how["login"]) if "login" in told.how else None
-        root = told.how.get("root", "/dimint")
-        servers, listing = tuple(told.how["servers"]), partial(ZookeeperListing, root=root)
-        return RegistryCoordinator(ZookeeperRegistry(servers, root, told.how["session_s"], listing, login))
+def _made(options: Options) -> Coordinator:
+    if options.kind == "zookeeper":
+        login = Login(*options.how["login"]) if "login" in options.how else None
+        root = options.how.get("root", "/dimint")
+        servers, listing = tuple(options.how["servers"]), partial(ZookeeperListing, root=root)
+        return RegistryCoordinator(ZookeeperRegistry(servers, root, options.how["session_s"], listing, login))
     return RegistryCoordinator(
-        QuorumRegistry(QuorumAccess(TrioClient(Path(told.how["socket"]))), told.how["session_s"])
+        QuorumRegistry(QuorumAccess(TrioClient(Path(options.how["socket"]))), options.how["session_s"])
     )
 
 
-async def _main(told: Told, output: BinaryIO) -> None:
+async def _main(options: Options, output: BinaryIO) -> None:
     latest = View()
 
     def write(line: Line) -> None:
@@ -76,7 +76,7 @@ async def _main(told: Told, output: BinaryIO) -> None:
             await trio.sleep(_EVERY_S)
 
     async def run() -> None:
-        await _made(told).run(told.place, report)
+        await _made(options).run(options.place, report)
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(run)
@@ -87,6 +87,6 @@ async def _main(told: Told, output: BinaryIO) -> None:
 
 
 if __name__ == "__main__":
-    wanted = msgspec.json.decode(sys.argv[1], type=Told)
+    wanted = msgspec.json.decode(sys.argv[1], type=Options)
     with open(wanted.output, "ab") as lines:
         trio.run(_main, wanted, lines)

@@ -13,13 +13,13 @@ from typing import Any, Protocol
 
 import msgspec
 
-from l2sync.bridge.coordinator.base import Place, Segment, View
+from l2sync.bridge.coordinator.base import HostRecord, Segment, View
 from l2sync.cli.demo.lab import Host, Lab
 from tests.rig.agents import PATIENCE_S, Cluster, wait
 from tests.rig.quorum.faults import await_members, found_quorum
 from tests.rig.zookeeper import PORT, SHORT_RUN, ZookeeperServers
 
-from .candidate import Line, Told
+from .candidate import Line, Options
 
 _ROOT = Path(__file__).parents[3]
 LONG_SESSION_S = 25
@@ -32,11 +32,11 @@ _decode: Callable[[bytes], Line] = msgspec.json.Decoder(Line).decode
 class Candidate:
     """A host's gate, as far as it concerns the coordinator."""
 
-    def __init__(self, host: Host, kind: str, how: dict[str, Any], place: Place, output: Path) -> None:
+    def __init__(self, host: Host, kind: str, how: dict[str, Any], place: HostRecord, output: Path) -> None:
         self.name, self.segment = place.name, place.segment
         self._output = output
-        told = msgspec.json.encode(Told(kind, how, place, str(output))).decode()
-        command = [sys.executable, "-m", "tests.integration.coordinators.candidate", told]
+        options = msgspec.json.encode(Options(kind, how, place, str(output))).decode()
+        command = [sys.executable, "-m", "tests.integration.coordinators.candidate", options]
         with open(output.with_suffix(".log"), "ab") as log:
             environment = {**os.environ, "PYTHONPATH": how.get("libraries", "")}
             self.process = host.popen(command, stdout=log, stderr=log, cwd=_ROOT, env=environment)
@@ -47,8 +47,8 @@ class Candidate:
         self.process.wait(PATIENCE_S)
 
     def _written(self) -> list[bytes]:
-        told = self._output.read_bytes() if self._output.exists() else b""
-        return told[: told.rfind(b"\n") + 1].splitlines()
+        data = self._output.read_bytes() if self._output.exists() else b""
+        return data[: data.rfind(b"\n") + 1].splitlines()
 
     def lines(self) -> list[Line]:
         """All that it has written."""
@@ -99,7 +99,7 @@ class Hosts:
     ) -> Candidate:
         """Start a host's gate. ``how``: it reaches the coordinator in its own way."""
         host, usual = self.site.how(len(self.all))
-        place = Place(f"{self._prefix}{name}", f"{self._prefix}{segment}", (f"10.0.0.{len(self.all) + 1}:5557",))
+        place = HostRecord(f"{self._prefix}{name}", f"{self._prefix}{segment}", (f"10.0.0.{len(self.all) + 1}:5557",))
         output = self._place / f"{place.name}-{len(self.all)}.jsonl"
         self.all.append(Candidate(host, self.site.kind, {**(how or usual), "session_s": session_s}, place, output))
         return self.all[-1]
@@ -112,10 +112,10 @@ class Hosts:
             found[:] = [one for one in among if one.leads()]
             return len(found) == 1
 
-        assert wait(one_leads), self.told()
+        assert wait(one_leads), self.report()
         return found[0]
 
-    def told(self) -> str:
+    def report(self) -> str:
         """What all know, for people."""
         return json.dumps({one.name: msgspec.to_builtins(one.view()) for one in self.all}, indent=1)
 

@@ -44,7 +44,7 @@ def test_the_first_host_of_a_segment_is_its_bridge(hosts: Hosts) -> None:
     far = hosts.start("c", "afar")
     assert hosts.bridge(far) is far
     # A host may have the lock before it is on the list, whose order is checked below
-    assert wait(lambda: any(one.name == first.segment and one.hosts for one in far.view().segments)), hosts.told()
+    assert wait(lambda: any(one.name == first.segment and one.hosts for one in far.view().segments)), hosts.report()
     second = hosts.start("b")
 
     def all_known() -> bool:
@@ -54,7 +54,7 @@ def test_the_first_host_of_a_segment_is_its_bridge(hosts: Hosts) -> None:
         bridges = [{segment.bridge for segment in view} >= {first.name, far.name} for view in views]
         return all(bridges) and all(wanted.items() <= one.items() for one in named)
 
-    assert wait(all_known), hosts.told()
+    assert wait(all_known), hosts.report()
     assert hosts.bridge(first, second) is first
     assert second.own().token == first.own().token > 0
     assert second.own().hosts[0].addresses == ("10.0.0.1:5557",)
@@ -64,7 +64,7 @@ def test_the_first_host_of_a_segment_is_its_bridge(hosts: Hosts) -> None:
 def test_two_hosts_that_start_at_once_make_one_bridge(hosts: Hosts) -> None:
     both = [hosts.start("a"), hosts.start("b")]
     bridge = hosts.bridge(*both)
-    assert wait(lambda: all(one.own().bridge == bridge.name for one in both)), hosts.told()
+    assert wait(lambda: all(one.own().bridge == bridge.name for one in both)), hosts.report()
 
 
 def test_a_bridge_that_ends_in_order_is_replaced_and_off_the_list(hosts: Hosts) -> None:
@@ -74,7 +74,7 @@ def test_a_bridge_that_ends_in_order_is_replaced_and_off_the_list(hosts: Hosts) 
     assert wait(lambda: len(first.own().hosts) == 2)
     first.end()
     hosts.bridge(second)
-    assert wait(lambda: [one.name for one in second.own().hosts] == [second.name]), hosts.told()
+    assert wait(lambda: [one.name for one in second.own().hosts] == [second.name]), hosts.report()
 
 
 def test_a_host_that_comes_back_leaves_the_lock_to_the_other(hosts: Hosts) -> None:
@@ -85,7 +85,7 @@ def test_a_host_that_comes_back_leaves_the_lock_to_the_other(hosts: Hosts) -> No
     first.end(signal.SIGKILL)
     hosts.bridge(second)
     again = hosts.start("a", session_s=SHORT_SESSION_S)
-    assert wait(lambda: again.own().bridge == second.name), hosts.told()
+    assert wait(lambda: again.own().bridge == second.name), hosts.report()
     assert not wait(again.leads, 2 * SHORT_SESSION_S)
     assert wait(second.leads)
 
@@ -110,7 +110,7 @@ def test_links_go_on_while_the_coordinator_is_away(hosts: Hosts, site: Site) -> 
     known = [place.name for place in second.own().hosts]
     site.go_away()
     try:
-        assert wait(lambda: not first.leads() and bool(first.view().problem)), hosts.told()
+        assert wait(lambda: not first.leads() and bool(first.view().problem)), hosts.report()
         assert [place.name for place in second.own().hosts] == known
         assert not second.leads()
     finally:
@@ -128,7 +128,7 @@ def test_a_host_that_was_suspended_is_the_bridge_no_more(hosts: Hosts) -> None:
     hosts.bridge(second)
     time.sleep(SHORT_SESSION_S)
     first.process.send_signal(signal.SIGCONT)
-    assert wait(lambda: first.own().bridge == second.name and not first.leads()), hosts.told()
+    assert wait(lambda: first.own().bridge == second.name and not first.leads()), hosts.report()
 
 
 def test_one_host_after_the_other_takes_over(hosts: Hosts) -> None:

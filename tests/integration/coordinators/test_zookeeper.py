@@ -1,4 +1,4 @@
-"""What only ZooKeeper has: a leader, access rights, and programs of an existing system that read it."""
+"""What only ZooKeeper has: a leader, access rights, and DiMint programs that read it."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def _asked(host: Host, ask: Callable[[KazooClient], Any]) -> Any:
 
 
 def _tree(site: ZookeeperSite, place: str) -> dict[str, dict[str, Any]]:
-    """The entries below a path, as the existing system's programs read them."""
+    """The entries below a path, as DiMint programs read them."""
 
     def read(client: KazooClient) -> dict[str, dict[str, Any]]:
         names = client.get_children(place) if client.exists(place) else []
@@ -108,9 +108,9 @@ def test_a_host_whose_session_has_expired_registers_again(hosts: Hosts, site: Zo
     one.process.send_signal(signal.SIGSTOP)
     assert wait(lambda: _id(one) not in _tree(site, "/dimint/node/list")), "its session has ended"
     one.process.send_signal(signal.SIGCONT)
-    assert wait(lambda: one.leads() and one.own().token > token), hosts.told()
+    assert wait(lambda: one.leads() and one.own().token > token), hosts.report()
     other = hosts.start("b")
-    assert wait(lambda: len(other.own().hosts) == 2 and other.own().bridge == one.name), hosts.told()
+    assert wait(lambda: len(other.own().hosts) == 2 and other.own().bridge == one.name), hosts.report()
 
 
 def test_a_host_makes_again_what_was_deleted(hosts: Hosts, site: ZookeeperSite) -> None:
@@ -128,7 +128,7 @@ def test_a_host_makes_again_what_was_deleted(hosts: Hosts, site: ZookeeperSite) 
     _await_listed(host, "/deleted")
     token = one.own().token
     assert wait(lambda: _asked(host, delete))
-    assert wait(lambda: one.leads() and one.own().token > token and not one.view().problem), hosts.told()
+    assert wait(lambda: one.leads() and one.own().token > token and not one.view().problem), hosts.report()
     assert one.own().number == 1
 
 
@@ -149,7 +149,7 @@ def test_a_foreign_node_that_connects_registers_and_dies_leaves_no_trace(hosts: 
     before = _asked(host, lambda client: _paths(client, "/visited"))
 
     async def visit(context: zmq.Context[Any]) -> None:
-        async with overlords("web1", look_s=0.1) as ours:
+        async with overlords("web1", check_interval_s=0.1) as ours:
             node = Node(context, ours.hosts[0].nodes)
             path = f"/visited/node/list/{(await node.connect())['node_id']}"
             _asked(host, lambda client: client.create(path, b"{}", ephemeral=True))
@@ -161,7 +161,7 @@ def test_a_foreign_node_that_connects_registers_and_dies_leaves_no_trace(hosts: 
     assert wait(lambda: _asked(host, lambda client: _paths(client, "/visited")) == before)
 
 
-def test_existing_programs_see_our_hosts_where_they_look(hosts: Hosts, site: ZookeeperSite) -> None:
+def test_dimint_programs_see_our_hosts_where_they_look(hosts: Hosts, site: ZookeeperSite) -> None:
     first = hosts.start("a")
     hosts.bridge(first)
     second = hosts.start("b")
@@ -178,7 +178,7 @@ def test_existing_programs_see_our_hosts_where_they_look(hosts: Hosts, site: Zoo
     assert wait(lambda: not {_id(first), _id(second)} & _tree(site, "/dimint/node/list").keys())
 
 
-def test_our_hosts_keep_out_of_the_way_of_an_existing_overlord(hosts: Hosts, site: ZookeeperSite) -> None:
+def test_our_hosts_keep_out_of_the_way_of_a_dimint_overlord(hosts: Hosts, site: ZookeeperSite) -> None:
     def look(client: KazooClient) -> None:
         client.create("/dimint/overlord/host_list/10.9.9.9:5556", b'{"name": "python3"}', ephemeral=True, makepath=True)
         one = hosts.start("a")
@@ -195,7 +195,7 @@ def test_with_a_password_others_read_only(hosts: Hosts, site: ZookeeperSite, pla
     one = hosts.start("a", how=told)
     hosts.bridge(one)
     stranger = hosts.start("b", how={**how, "root": "/guarded"})
-    assert wait(lambda: "refuses this host's entries" in stranger.view().problem), hosts.told()
+    assert wait(lambda: "refuses this host's entries" in stranger.view().problem), hosts.report()
     assert hosts.bridge(one, stranger) is one
     assert _asked(host, lambda client: client.get_acls("/guarded/l2sync/hosts")[0][0].id.scheme) == "digest"
 
@@ -221,5 +221,5 @@ def test_a_host_logs_in_by_sasl(place: Path) -> None:
         hosts.bridge(hosts.start("a", how=told))
         assert _asked(host, lambda client: client.get_acls("/dimint/l2sync/hosts")[0][0].id.scheme) == "sasl"
         stranger = hosts.start("b", how={**told, "login": ["l2sync", "guessed", True]})
-        assert wait(lambda: "refuses zookeeper_user" in stranger.view().problem), hosts.told()
+        assert wait(lambda: "refuses zookeeper_user" in stranger.view().problem), hosts.report()
         hosts.end()

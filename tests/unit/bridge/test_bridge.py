@@ -6,9 +6,9 @@ from dataclasses import dataclass, field
 
 from l2sync.base.held_lock import HeldLock
 from l2sync.bridge.bridge import Bridge
-from l2sync.bridge.coordinator.base import Place, Segment, View
+from l2sync.bridge.coordinator.base import HostRecord, Segment, View
 from l2sync.bridge.links import Host
-from l2sync.bridge.neighbours import wanted
+from l2sync.bridge.neighbours import desired_peers
 from l2sync.overlay import Reach
 from l2sync.overlay.sealed_frame import has_crossed
 from l2sync.overlay.segment_port import NO_ADDRESS, PortFrame, Want, parse
@@ -22,13 +22,13 @@ class Agent:
     wants: bool = False
     frames: list[PortFrame] = field(default_factory=list)
 
-    def want(self, frames: bool) -> None:
+    def subscribe(self, frames: bool) -> None:
         self.wants = frames
 
     def send(self, message: bytes) -> None:
-        told = parse(message)
-        assert not isinstance(told, Want)
-        self.frames.append(told)
+        parsed = parse(message)
+        assert not isinstance(parsed, Want)
+        self.frames.append(parsed)
 
     def got(self, frame: bytes) -> list[tuple[Reach, bytes]]:
         """How often the frame has come, and for whom. All are marked."""
@@ -39,27 +39,27 @@ class Agent:
 class Gates:
     """Gates that all have links with each other. The first host of each segment is its bridge."""
 
-    def __init__(self, *places: Place) -> None:
+    def __init__(self, *records: HostRecord) -> None:
         self.now = SECOND
-        self.places = {place.name: place for place in places}
-        self.agents = {name: Agent() for name in self.places}
+        self.records = {record.name: record for record in records}
+        self.agents = {name: Agent() for name in self.records}
         self.bridges = {
-            name: Bridge(place, self.agents[name], Wire(self, name), lambda: self.now)
-            for name, place in self.places.items()
+            name: Bridge(record, self.agents[name], Wire(self, name), lambda: self.now)
+            for name, record in self.records.items()
         }
         self.waiting: list[tuple[str, str, bytes]] = []
-        names = sorted({place.segment for place in places})
+        names = sorted({record.segment for record in records})
         self.segments = []
         for number, name in enumerate(names):
-            hosts = tuple(place for place in places if place.segment == name)
+            hosts = tuple(record for record in records if record.segment == name)
             self.segments.append(Segment(name, number, hosts[0].name, number + 1, hosts))
         for name, bridge in self.bridges.items():
-            for number, other in enumerate(self.places):
+            for number, other in enumerate(self.records):
                 if other != name:
-                    bridge.connected(Host(number, other, self.places[other].segment))
-            own = next(one for one in self.segments if one.name == self.places[name].segment)
+                    bridge.on_connected(Host(number, other, self.records[other].segment))
+            own = next(one for one in self.segments if one.name == self.records[name].segment)
             held = HeldLock(own.token, 1 << 60, self.now) if own.bridge == name else None
-            bridge.view_changed(View(tuple(self.segments), held))
+            bridge.on_view(View(tuple(self.segments), held))
         self.run()
         self.run()
 
@@ -67,15 +67,15 @@ class Gates:
         """Let all packets arrive, and some time pass."""
         while self.waiting:
             sender, receiver, packet = self.waiting.pop(0)
-            number = list(self.places).index(sender)
-            self.bridges[receiver].arrived(Host(number, sender, self.places[sender].segment), packet)
+            number = list(self.records).index(sender)
+            self.bridges[receiver].on_packet(Host(number, sender, self.records[sender].segment), packet)
         self.now += SECOND
         for bridge in self.bridges.values():
             bridge.handle_timer()
 
     def say(self, name: str, frame: bytes, reach: Reach = Reach.ALL) -> None:
         """The agent of this host hands over a frame."""
-        self.bridges[name].taken([PortFrame(reach, b"mac-%02d" % list(self.places).index(name), frame)])
+        self.bridges[name].on_frames([PortFrame(reach, b"mac-%02d" % list(self.records).index(name), frame)])
         self.run()
 
 
@@ -86,14 +86,20 @@ class Wire:
         self.gates, self.name = gates, name
 
     def send(self, link: int, packet: bytes, *, urgent: bool) -> None:
-        self.gates.waiting.append((self.name, list(self.gates.places)[link], packet))
+        self.gates.waiting.append((self.name, list(self.gates.records)[link], packet))
 
     def flush(self) -> None:
         pass
 
 
 def test_a_frame_reaches_the_other_segments_once() -> None:
-    gates = Gates(Place("a1", "a"), Place("a2", "a"), Place("b1", "b"), Place("b2", "b"), Place("c1", "c"))
+    gates = Gates(
+        HostRecord("a1", "a"),
+        HostRecord("a2", "a"),
+        HostRecord("b1", "b"),
+        HostRecord("b2", "b"),
+        HostRecord("c1", "c"),
+    )
     frame = a_frame(1, source=7)
     gates.say("a1", frame)
     assert {name: len(agent.got(frame)) for name, agent in gates.agents.items()} == {
@@ -108,7 +114,12 @@ def test_a_frame_reaches_the_other_segments_once() -> None:
 
 def test_a_host_without_an_interface_is_on_its_segment_all_the_same() -> None:
     """Given a bridge with two such hosts, when one sends, then the segment, the other one and far segments get it."""
-    gates = Gates(Place("a1", "a"), Place("a2", "a", attached=True), Place("a3", "a", attached=True), Place("b1", "b"))
+    gates = Gates(
+        HostRecord("a1", "a"),
+        HostRecord("a2", "a", attached=True),
+        HostRecord("a3", "a", attached=True),
+        HostRecord("b1", "b"),
+    )
     frame, answer = a_frame(1, source=2), a_frame(2, source=9, destination=2)
     gates.say("a2", frame)
     assert [len(gates.agents[name].got(frame)) for name in ("a1", "a2", "a3", "b1")] == [1, 0, 1, 1]
@@ -123,7 +134,9 @@ def test_a_host_without_an_interface_is_on_its_segment_all_the_same() -> None:
 
 
 def test_hosts_without_interfaces_can_be_a_segment() -> None:
-    gates = Gates(Place("a1", "a", attached=True), Place("a2", "a", attached=True), Place("b1", "b", attached=True))
+    gates = Gates(
+        HostRecord("a1", "a", attached=True), HostRecord("a2", "a", attached=True), HostRecord("b1", "b", attached=True)
+    )
     frame = a_frame(1, source=2)
     gates.say("a2", frame)
     assert [len(gates.agents[name].got(frame)) for name in ("a1", "a2", "b1")] == [1, 0, 1]
@@ -131,15 +144,15 @@ def test_hosts_without_interfaces_can_be_a_segment() -> None:
 
 def test_a_gate_that_takes_a_false_segment_brings_nothing() -> None:
     """Given a link to a host that the coordinator knows elsewhere, or not at all, then no packet of it counts."""
-    gates = Gates(Place("a1", "a"), Place("b1", "b"), Place("c1", "c"))
+    gates = Gates(HostRecord("a1", "a"), HostRecord("b1", "b"), HostRecord("c1", "c"))
     packets = list[bytes]()
-    gates.bridges["b1"].taken([PortFrame(Reach.ALL, b"mac-01", a_frame(1, source=7))])
+    gates.bridges["b1"].on_frames([PortFrame(Reach.ALL, b"mac-01", a_frame(1, source=7))])
     packets += [packet for _, receiver, packet in gates.waiting if receiver == "a1"]
     gates.waiting.clear()
     for liar in (Host(8, "c1", "b"), Host(9, "stranger", "b")):
-        gates.bridges["a1"].connected(liar)
+        gates.bridges["a1"].on_connected(liar)
         for packet in packets:
-            gates.bridges["a1"].arrived(liar, packet)
+            gates.bridges["a1"].on_packet(liar, packet)
     assert packets and not gates.agents["a1"].frames
 
 
@@ -147,10 +160,15 @@ def test_few_hosts_of_a_large_segment_keep_links() -> None:
     """Given segments of 30 hosts, then the bridge and three others have links, and the rest only their overlords."""
     segments = []
     for number, name in enumerate("ab"):
-        hosts = tuple(Place(f"{name}{n}", name, (f"10.0.0.{n}:1",)) for n in range(30))
+        hosts = tuple(HostRecord(f"{name}{n}", name, (f"10.0.0.{n}:1",)) for n in range(30))
         segments.append(Segment(name, number, f"{name}20", 1, hosts))
     view = View(tuple(segments))
-    assert [place.name for place in wanted(view, Place("a20", "a"))] == ["b0", "b1", "b2", "b20"]
-    assert len(wanted(view, Place("a2", "a"))) == 4
-    assert not wanted(view, Place("a3", "a"))
-    assert [place.name for place in wanted(view, Place("a3", "a", attached=True))] == ["a0", "a1", "a2", "a20"]
+    assert [record.name for record in desired_peers(view, HostRecord("a20", "a"))] == ["b0", "b1", "b2", "b20"]
+    assert len(desired_peers(view, HostRecord("a2", "a"))) == 4
+    assert not desired_peers(view, HostRecord("a3", "a"))
+    assert [record.name for record in desired_peers(view, HostRecord("a3", "a", attached=True))] == [
+        "a0",
+        "a1",
+        "a2",
+        "a20",
+    ]

@@ -5,13 +5,14 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Any
+from typing import Any, NoReturn
 
 import pytest
 import trio
 import zmq
 
-from l2sync.bridge.links import Links
+from l2sync.bridge.coordinator.base import View
+from l2sync.bridge.links import Host, JsonHandler, Links
 from l2sync.bridge.links.client_keys import client_keys
 from l2sync.bridge.settings import OverlaySettings
 from l2sync.compat.dimint.overlord import Overlord
@@ -23,13 +24,28 @@ ANY_PORT = ("127.0.0.1:0",)
 KEYS = client_keys(KEY)
 
 
+def no_link(host: Host) -> NoReturn:
+    raise AssertionError(f"a client got a link as {host.name}")
+
+
+async def start(nursery: trio.Nursery, handle_json: JsonHandler) -> Links:
+    made = Links(
+        info("web1", keys=[KEY, NEXT_KEY]),
+        OverlaySettings(listen=ANY_PORT, clients=ANY_PORT),
+        on_connected=no_link,
+        on_closed=no_link,
+        packet_handler_for=no_link,
+        request_handlers={},
+        handle_json=handle_json,
+    )
+    nursery.start_soon(made.run)
+    await made.wait_listening()
+    return made
+
+
 @pytest.fixture
 async def links(nursery: trio.Nursery) -> Links:
-    made = Links(info("web1", keys=[KEY, NEXT_KEY]), OverlaySettings(listen=ANY_PORT, clients=ANY_PORT))
-    made.answer_json = Overlord(QuorumSettings()).answer
-    nursery.start_soon(made.run)
-    await made.listening()
-    return made
+    return await start(nursery, Overlord(QuorumSettings(), View).handle_json)
 
 
 @contextmanager
@@ -55,7 +71,7 @@ async def ask(socket: zmq.Socket[bytes], **request: object) -> Any:
 
 @pytest.mark.parametrize("kind", [zmq.DEALER, zmq.REQ])
 async def test_a_client_with_the_keys_is_answered(links: Links, kind: int) -> None:
-    with client(links.for_clients[0].address, kind=kind) as one:
+    with client(links.client_listeners[0].address, kind=kind) as one:
         assert await ask(one, cmd="set", key="k", value=[1]) == await ask(one, cmd="get", key="k") == {"value": [1]}
         assert await ask(one, cmd="state") == {}
         assert await ask(one, cmd="get_overlords") == {"overlords": []}
@@ -73,18 +89,18 @@ async def test_a_client_is_answered_at_the_port_for_gates_but_gets_no_link(links
 
 async def test_the_keys_end_with_their_cluster_key(links: Links) -> None:
     keys = {**client_keys(NEXT_KEY), "curve_serverkey": KEYS["curve_serverkey"]}
-    with client(links.for_clients[0].address, keys) as one:
+    with client(links.client_listeners[0].address, keys) as one:
         assert await ask(one, cmd="state") == {}
-        links.renew(info("web1", keys=[KEY]))
+        links.update_keys(info("web1", keys=[KEY]))
         assert "no longer in force" in (await ask(one, cmd="state"))["error"]
 
 
-async def test_too_many_requests_at_a_time_get_an_error(links: Links) -> None:
+async def test_too_many_requests_at_a_time_get_an_error(nursery: trio.Nursery) -> None:
     async def never(*_: object) -> Any:
         await trio.sleep_forever()
 
-    links.answer_json = never
-    with client(links.for_clients[0].address) as one:
+    links = await start(nursery, never)
+    with client(links.client_listeners[0].address) as one:
         for _ in range(65):
             one.send(b"{}")
         assert "too many requests" in (await answer(one))["text"]

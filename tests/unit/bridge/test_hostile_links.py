@@ -12,10 +12,10 @@ import pytest
 import trio
 import zmq
 
-from l2sync.bridge.coordinator.base import Place
+from l2sync.bridge.coordinator.base import HostRecord
 from l2sync.bridge.links import sockets
 from l2sync.bridge.links.dialer import Dialer
-from l2sync.bridge.links.messages import WHO, pack_packets
+from l2sync.bridge.links.messages import UNKNOWN_PEER, pack_packets
 from l2sync.schema.overlay import OverlaySecret
 from l2sync.system.settings import split_address
 
@@ -38,7 +38,7 @@ async def linked(nursery: trio.Nursery) -> tuple[Gate, Gate]:
 def taken_over(address: str) -> Iterator[zmq.Socket[bytes]]:
     """The socket of another gate of the cluster."""
     context: zmq.Context[Any]
-    with zmq.Context() as context, sockets.connecting(context, KEY, address) as made:
+    with zmq.Context() as context, sockets.dealer_socket(context, KEY, address) as made:
         made.set(zmq.IMMEDIATE, 0)
         made.connect(f"tcp://{address}")
         yield made
@@ -101,7 +101,7 @@ async def test_a_message_without_a_meaning_ends_its_own_link_only(nursery: trio.
         await until(lambda: "evil" in one.names())
         evil.send(sent)
         evil.send(pack_packets(0, 1, ()))
-        await until(lambda: evil.poll(0) and evil.recv() == WHO)
+        await until(lambda: evil.poll(0) and evil.recv() == UNKNOWN_PEER)
     assert one.names() == ["web2"]
 
 
@@ -109,7 +109,7 @@ async def test_no_address_is_called_that_is_no_ip_address(nursery: trio.Nursery)
     """ZeroMQ would look a name up in the one thread that serves all links."""
     one = Gate(info("web1"))
     await start(nursery, one)
-    one.links.connect_to([Place("evil", "rack9", ("localhost:1",))])
+    one.links.connect_to([HostRecord("evil", "rack9", ("localhost:1",))])
     await until(one.links.problems)
     assert one.links.problems() == ["localhost:1 is no IP address with a port"]
 
@@ -122,7 +122,7 @@ async def test_a_gate_that_gets_no_socket_goes_on(nursery: trio.Nursery, monkeyp
     await start(nursery, one, two)
     with monkeypatch.context() as meanwhile:
         meanwhile.setattr(zmq.Context, "socket", no_socket)
-        one.links.connect_to([Place("web2", "rack1", two.links.addresses())])
+        one.links.connect_to([HostRecord("web2", "rack1", two.links.addresses())])
         await until(one.links.problems)
     await until(lambda: one.there)
 
@@ -146,5 +146,5 @@ async def test_a_gate_that_calls_itself_finds_that_out(nursery: trio.Nursery) ->
     async with trio.open_nursery() as calling:
         calling.start_soon(dialer.run)
         await until(lambda: dialer.problem)
-        dialer.end()
-    assert dialer.leads_here and not one.there
+        dialer.close()
+    assert dialer.is_self and not one.there

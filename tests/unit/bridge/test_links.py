@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 import pytest
 import trio
 
-from l2sync.bridge.coordinator.base import Place
-from l2sync.bridge.links import Host, Links, NoLink, Refused
+from l2sync.bridge.coordinator.base import HostRecord
+from l2sync.bridge.links import Caller, Host, Links, NoLink, Refused, RequestHandler
 from l2sync.bridge.settings import OverlaySettings
 from l2sync.schema.overlay import BridgeInfo, OverlaySecret
 
@@ -19,20 +19,34 @@ def info(name: str, segment: str = "rack1", keys: Sequence[OverlaySecret] = (KEY
     return BridgeInfo("1", cluster, name, segment, secrets=tuple(keys))
 
 
+async def empty_reply(message: bytes, caller: Caller) -> bytes:
+    return b"{}"
+
+
 class Gate:
     """The links of a gate, and what they have told."""
 
     def __init__(
-        self, told: BridgeInfo, overlords: Sequence[str] = (), listen: str = "127.0.0.1:0", rate: str = ""
+        self,
+        bridge_info: BridgeInfo,
+        overlords: Sequence[str] = (),
+        listen: str = "127.0.0.1:0",
+        rate: str = "",
+        handlers: Mapping[str, RequestHandler] | None = None,
     ) -> None:
         settings = OverlaySettings(listen=(listen,), overlords=tuple(overlords), clients=(), max_rate=rate)
-        self.links = Links(told, settings)
         self.scope = trio.CancelScope()
         self.there: list[Host] = []
         self.got: list[tuple[str, bytes]] = []
-        self.links.connected = self.there.append
-        self.links.closed = self.there.remove
-        self.links.arrived = lambda host, packet: self.got.append((host.name, packet))
+        self.links = Links(
+            bridge_info,
+            settings,
+            on_connected=self.there.append,
+            on_closed=self.there.remove,
+            packet_handler_for=lambda host: lambda packet: self.got.append((host.name, packet)),
+            request_handlers=handlers or {},
+            handle_json=empty_reply,
+        )
 
     async def run(self) -> None:
         with self.scope:
@@ -79,8 +93,8 @@ async def test_hosts_with_the_key_find_each_other_and_exchange_packets(nursery: 
 async def test_a_host_that_is_reached_in_two_ways_counts_once(nursery: trio.Nursery) -> None:
     one, two = Gate(info("web1")), Gate(info("web2"))
     await start(nursery, one, two)
-    one.links.connect_to([Place("web2", "rack1", two.links.addresses())])
-    two.links.connect_to([Place("web1", "rack1", one.links.addresses())])
+    one.links.connect_to([HostRecord("web2", "rack1", two.links.addresses())])
+    two.links.connect_to([HostRecord("web1", "rack1", one.links.addresses())])
     await until(lambda: one.names() == ["web2"] and two.names() == ["web1"])
     for number in range(50):
         one.send("web2", b"H%d" % number)
@@ -136,11 +150,11 @@ async def test_the_keys_can_be_replaced_while_links_are_in_use(nursery: trio.Nur
     two = Gate(info("web2"), one.links.addresses())
     await start(nursery, two)
     await until(lambda: one.names() == ["web2"] and two.names() == ["web1"])
-    one.links.renew(info("web1", keys=[NEXT_KEY, KEY]))
+    one.links.update_keys(info("web1", keys=[NEXT_KEY, KEY]))
     await trio.sleep(0.1)
-    two.links.renew(info("web2", keys=[KEY, NEXT_KEY]))
-    one.links.renew(info("web1", keys=[NEXT_KEY]))
-    two.links.renew(info("web2", keys=[NEXT_KEY]))
+    two.links.update_keys(info("web2", keys=[KEY, NEXT_KEY]))
+    one.links.update_keys(info("web1", keys=[NEXT_KEY]))
+    two.links.update_keys(info("web2", keys=[NEXT_KEY]))
     late = Gate(info("web3"), one.links.addresses())
     await start(nursery, late)
     await until(lambda: late.links.problems() and one.names() == ["web2"] and two.names() == ["web1"])
@@ -165,14 +179,12 @@ async def test_links_keep_to_the_highest_rate(nursery: trio.Nursery) -> None:
 
 
 async def test_requests_are_answered_refused_or_lost(nursery: trio.Nursery) -> None:
-    one = Gate(info("web1"))
-
     async def answer(name: str, body: bytes) -> bytes:
         if not body:
             raise Refused(f"nothing for {name}")
         return body[::-1]
 
-    one.links.answerers["turn"] = answer
+    one = Gate(info("web1"), handlers={"turn": answer})
     await start(nursery, one)
     two = Gate(info("web2"), one.links.addresses())
     await start(nursery, two)

@@ -30,11 +30,11 @@ class Pair:
 
     async def send(self, host: str, packet: bytes) -> None:
         for _ in range(self.copies(packet)):
-            (self.answering if packet[:1] == b"Q" else self.asking).take(host, packet, self.nursery)
+            (self.answering if packet[:1] == b"Q" else self.asking).handle_packet(host, packet, self.nursery)
 
-    async def ask(self, body: bytes, host: str = "web1", within_s: float = 10) -> bytes | None:
+    async def request(self, body: bytes, host: str = "web1", within_s: float = 10) -> bytes | None:
         with trio.move_on_after(within_s):
-            return await self.asking.ask(host, "echo", body)
+            return await self.asking.request(host, "echo", body)
         return None
 
 
@@ -44,22 +44,22 @@ async def test_nothing_with_a_hole_is_taken_for_whole(
 ) -> None:
     pair = Pair(nursery, lambda packet: packet[:1] + packet[-1:] != lost)
     with pytest.raises(Refused, match="lost"):
-        await pair.ask(THREE_PARTS)
+        await pair.request(THREE_PARTS)
     assert set(pair.asked) <= {THREE_PARTS}
 
 
 async def test_requests_without_an_end_keep_no_others_out(nursery: trio.Nursery, autojump_clock: MockClock) -> None:
     pair = Pair(nursery, lambda packet: not packet.endswith(b"c"))
     for _ in range(100):
-        assert await pair.ask(THREE_PARTS) is None
-    assert await pair.ask(b"x") == b"x"
+        assert await pair.request(THREE_PARTS) is None
+    assert await pair.request(b"x") == b"x"
 
 
 async def test_a_request_that_is_repeated_is_answered_once_at_a_time(
     nursery: trio.Nursery, autojump_clock: MockClock
 ) -> None:
     pair = Pair(nursery, lambda packet: 100)
-    assert await pair.ask(b"x") == b"x"
+    assert await pair.request(b"x") == b"x"
     assert pair.asked == [b"x"]
 
 
@@ -70,29 +70,29 @@ async def test_all_hosts_together_have_one_limit(nursery: trio.Nursery, autojump
     tracemalloc.start()
     try:
         for number in range(12):
-            await pair.ask(endless, f"name{number}")
+            await pair.request(endless, f"name{number}")
         assert tracemalloc.get_traced_memory()[0] < 80 << 20
     finally:
         tracemalloc.stop()
-    assert await pair.ask(THREE_PARTS[:-1]) == THREE_PARTS[:-1]
+    assert await pair.request(THREE_PARTS[:-1]) == THREE_PARTS[:-1]
 
 
 async def test_a_gate_that_has_restarted_gets_no_answer_to_a_former_request(
     nursery: trio.Nursery, autojump_clock: MockClock
 ) -> None:
     pair = Pair(nursery)
-    await pair.ask(b"former", within_s=0.5)
-    pair.answering.closed("web1")
+    await pair.request(b"former", within_s=0.5)
+    pair.answering.on_closed("web1")
     pair.asking = Requests({}, pair.send)
-    assert await pair.ask(b"latter") == b"latter"
+    assert await pair.request(b"latter") == b"latter"
 
 
 async def test_a_request_ends_with_its_link(nursery: trio.Nursery, autojump_clock: MockClock) -> None:
     async def close() -> None:
         await wait_all_tasks_blocked()
-        pair.asking.closed("web1")
+        pair.asking.on_closed("web1")
 
     pair = Pair(nursery)
     nursery.start_soon(close)
     with pytest.raises(NoLink):
-        await pair.ask(b"x")
+        await pair.request(b"x")

@@ -34,7 +34,7 @@ def test_every_commented_key_is_right_as_it_stands(tmp_path: Path) -> None:
     lines = [line[1:] if line.startswith("#") and " = " in line else line for line in section.splitlines()]
     file = tmp_path / "c"
     file.write_text(f"{head}[overlay]\n" + "\n".join(lines) + f"\n[[tree]]{tail}")
-    assert read_overlay_settings(file).most_rate() == 6_250_000
+    assert read_overlay_settings(file).max_rate_bytes() == 6_250_000
 
 
 def test_a_fault_is_a_warning_because_the_agent_runs_all_the_same(tmp_path: Path) -> None:

@@ -12,9 +12,9 @@ import trio
 
 from l2sync.agent.control.path_names import PathNames, Refusal
 from l2sync.agent.control.quorum_requests import QuorumRequests
-from l2sync.bridge.coordinator.base import NotReached, Place
+from l2sync.bridge.coordinator.base import HostRecord, Unreachable
 from l2sync.bridge.coordinator.quorum import QuorumRegistry
-from l2sync.bridge.coordinator.quorum_access import COORDINATE, ForOthers, QuorumAccess
+from l2sync.bridge.coordinator.quorum_access import COORDINATE, QuorumAccess, QuorumProxy
 from l2sync.bridge.coordinator.registry import Candidate, Unavailable
 from l2sync.client.errors import NoAgent, RequestFailed
 from l2sync.client.trio_client import TrioClient
@@ -33,7 +33,7 @@ from l2sync.schema.quorum import (
 from l2sync.schema.requests import Query, Reply, decode_reply, encode_line, success
 from tests.unit.agent.quorum.network import Host, three
 
-FAR = Place("far1", "afar", ("10.0.2.1:5557",))
+FAR = HostRecord("far1", "afar", ("10.0.2.1:5557",))
 
 
 class Agent(TrioClient):
@@ -62,44 +62,44 @@ class Others:
     async def request(self, to: str | None, kind: str, body: bytes, within_s: float) -> bytes:
         assert (to, kind) == (None, COORDINATE)
         if not self.reached:
-            raise NotReached("no link to any host")
+            raise Unreachable("no link to any host")
         return await self._answer(self._name, body)
 
 
 async def test_a_host_without_a_quorum_is_the_bridge_by_another_host(autojump_clock: object, tmp_path: Path) -> None:
     async with three(tmp_path) as hosts:
         near = QuorumRegistry(QuorumAccess(Agent(hosts[0])))
-        others = Others("far1", ForOthers(Agent(hosts[1])).answer)
+        others = Others("far1", QuorumProxy(Agent(hosts[1])).handle_request)
         far = QuorumRegistry(QuorumAccess(Agent(None), others))
         # The first request finds that there is no agent, and the next ones go the other way
         with pytest.raises(Unavailable, match="no agent answers"):
-            await far.look("afar")
-        assert (await far.look("afar")).numbers == ("afar",)
-        await far.enter(FAR)
-        token = await far.stand(FAR)
+            await far.poll("afar")
+        assert (await far.poll("afar")).numbers == ("afar",)
+        await far.register(FAR)
+        token = await far.campaign(FAR)
         assert await far.renew(token, 0, 1)
-        found = await near.look("near")
-        assert found == (("afar", "near"), (FAR,), (Candidate("afar", "far1", token, True),))
+        snapshot = await near.poll("near")
+        assert snapshot == (("afar", "near"), (FAR,), (Candidate("afar", "far1", token, True),))
         await far.release(token)
         assert await far.renew(token, 0, 1) is None
         # And back, as soon as that way fails
         others.reached = False
         with pytest.raises(Unavailable, match="no link"):
-            await far.look("afar")
+            await far.poll("afar")
         with pytest.raises(Unavailable, match="no agent answers"):
-            await far.look("afar")
+            await far.poll("afar")
 
 
 async def test_other_hosts_can_ask_about_segments_only(autojump_clock: object, tmp_path: Path) -> None:
     async with three(tmp_path) as hosts:
         agent = Agent(hosts[0])
-        gate = ForOthers(agent)
+        gate = QuorumProxy(agent)
 
         async def asked(query: msgspec.Struct, by: str = "far1") -> Reply:
-            return decode_reply(await gate.answer(by, encode_line(query)))
+            return decode_reply(await gate.handle_request(by, encode_line(query)))
 
         user = await agent.ask(LeaseQuery(60, ("backup",)), LeaseInfo)
-        own = await QuorumRegistry(QuorumAccess(agent)).stand(Place("web1", "near"))
+        own = await QuorumRegistry(QuorumAccess(agent)).campaign(HostRecord("web1", "near"))
         refused = [
             LeaseQuery(60, ("backup",)),
             LeaseQuery(60, (), ("backup",)),
@@ -114,7 +114,7 @@ async def test_other_hosts_can_ask_about_segments_only(autojump_clock: object, t
         ]
         for query in refused:
             assert (await asked(query)).code == "bad_request", query
-        assert decode_reply(await gate.answer("far1", b"{")).code == "bad_request"
+        assert decode_reply(await gate.handle_request("far1", b"{")).code == "bad_request"
         assert (await asked(SetSettingQuery("l2sync/segments", b'["a", "a"]'))).code == "failed"
         # Locks of users, and of other hosts, are as if there were none
         for token in (user.token, own):
@@ -129,7 +129,7 @@ async def test_locks_on_segments_are_no_news_for_users(autojump_clock: object, t
     async with three(tmp_path) as hosts:
         agent = Agent(hosts[0])
         await agent.ask(LeaseQuery(60, ("backup",)), LeaseInfo)
-        await QuorumRegistry(QuorumAccess(agent)).enter(FAR)
+        await QuorumRegistry(QuorumAccess(agent)).register(FAR)
         status = await agent.ask(QuorumStatusQuery(), QuorumInfo)
         assert [lock.resources for lock in status.locks or ()] == [("name backup",)]
         # Who knows them already gets no locks again

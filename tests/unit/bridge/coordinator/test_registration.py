@@ -8,17 +8,17 @@ import pytest
 import trio
 
 from l2sync.bridge.coordinator import registration
-from l2sync.bridge.coordinator.base import Place, View
-from l2sync.bridge.coordinator.registry import Candidate, Found, Unavailable
+from l2sync.bridge.coordinator.base import HostRecord, View
+from l2sync.bridge.coordinator.registry import Candidate, Snapshot, Unavailable
 
-HERE = Place("web1", "rack")
+HERE = HostRecord("web1", "rack")
 TOKEN = 7
 
 
 class Failing:
     """A registry that grants the lock of the bridge, and answers nothing after that."""
 
-    host_s, bridge_s = 10, 3
+    host_ttl_s, bridge_ttl_s = 10, 3
 
     def __init__(self, candidates: tuple[Candidate, ...]) -> None:
         self._candidates = candidates
@@ -28,17 +28,17 @@ class Failing:
         if self._away:
             raise Unavailable("away")
 
-    def connected(self) -> AbstractAsyncContextManager[None]:
+    def session(self) -> AbstractAsyncContextManager[None]:
         return nullcontext()
 
-    async def look(self, segment: str) -> Found:
+    async def poll(self, segment: str) -> Snapshot:
         self._answer()
-        return Found((HERE.segment,), (HERE,), self._candidates)
+        return Snapshot((HERE.segment,), (HERE,), self._candidates)
 
-    async def enter(self, here: Place) -> int:
+    async def register(self, here: HostRecord) -> int:
         return 1
 
-    async def stand(self, here: Place) -> int:
+    async def campaign(self, here: HostRecord) -> int:
         return TOKEN
 
     async def renew(self, token: int, wait_s: float, within_s: float) -> bool | None:

@@ -17,16 +17,16 @@ async def test_kazoo_gets_few_requests_while_it_has_no_connection() -> None:
     """It would keep them all, and after a few hundred it would block the gate's only thread."""
     asked = []
 
-    def ask(kazoo: Any) -> Any:
+    def exists(kazoo: Any) -> Any:
         asked.append(kazoo.exists_async("/"))
         return asked[-1]
 
     with socket.create_server(("127.0.0.1", 0)) as silent:
         client = ZookeeperClient([f"127.0.0.1:{silent.getsockname()[1]}"], 600)
-        async with client.connected():
+        async with client.session():
             await trio.lowlevel.wait_readable(silent)
             for _ in range(200):
                 with pytest.raises(Unavailable, match="does not answer"):
-                    await client.ask(ask, 0.001)
+                    await client.call(exists, 0.001)
             silent.close()
     assert len(asked) < 100

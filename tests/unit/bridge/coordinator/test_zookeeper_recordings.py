@@ -1,4 +1,4 @@
-"""What ours writes where the existing system's programs read, against all that those were seen to keep there.
+"""What ours writes where DiMint programs read, against all that those were seen to keep there.
 
 Each line of `data/zookeeper.jsonl` has all nodes of ZooKeeper after one step of a case, by their paths.
 """
@@ -15,13 +15,13 @@ from typing import Any
 import pytest
 from kazoo.exceptions import NodeExistsError
 
-from l2sync.bridge.coordinator.base import Place
+from l2sync.bridge.coordinator.base import HostRecord
 from l2sync.compat.dimint.zookeeper_listing import ZookeeperListing
 
 STEPS = map(json.loads, (Path(__file__).parent / "data/zookeeper.jsonl").read_text().splitlines())
 TREES = {f"{one['case']}-{one['step']}": one["tree"] for one in STEPS}
 OVERLORDS, NODES, MASTERS = "/dimint/overlord/host_list", "/dimint/node/list", "/dimint/node/role"
-HERE = Place("web1", "rack1", ("10.0.1.5:5557",))
+HERE = HostRecord("web1", "rack1", ("10.0.1.5:5557",))
 
 
 class Recorded:
@@ -30,10 +30,10 @@ class Recorded:
     def __init__(self, tree: dict[str, Any]) -> None:
         self.tree = dict(tree)
 
-    async def ask(self, begin: Callable[[Any], Any]) -> Any:
+    async def call(self, begin: Callable[[Any], Any]) -> Any:
         return begin(self)
 
-    async def make(self, path: str, value: bytes) -> None:
+    async def ensure_node(self, path: str, value: bytes) -> None:
         self.tree.setdefault(path, None)
 
     def get_children_async(self, path: str) -> list[str]:

@@ -1,4 +1,4 @@
-"""What the existing key-value store was seen to send and to answer.
+"""What DiMint was seen to send and to answer.
 
 Each line of `data/key_value_store.jsonl` is a case. A run is all cases with the same overlord. The steps are in order:
 

@@ -9,6 +9,7 @@ from typing import Any
 
 import trio
 
+from l2sync.bridge.coordinator.base import View
 from l2sync.compat.dimint.overlord import Overlord
 from l2sync.compat.dimint.push import push
 from l2sync.schema.dimint_settings import NODES, ForeignNode, decode_nodes
@@ -34,7 +35,7 @@ class Host:
         """Run an overlord until it is stopped. It always has the same ports."""
         listeners = [_listen(self.clients), _listen(self.nodes)]
         self.clients, self.nodes = (one.getsockname()[1] for one in listeners)
-        overlord = Overlord(self.agent, **self.settings)
+        overlord = Overlord(self.agent, View, **self.settings)
         with trio.CancelScope() as self.running:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(overlord.serve_clients, listeners[:1], [f"127.0.0.1:{self.clients}"])

@@ -9,8 +9,9 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
+from l2sync.bridge.coordinator.base import View
 from l2sync.bridge.links.base import Caller
-from l2sync.compat.dimint.commands import FAULT, answer_client, answer_node
+from l2sync.compat.dimint.commands import FAULT, handle_client_message, handle_node_message
 from l2sync.compat.dimint.foreign_nodes import ForeignNodes
 from l2sync.compat.dimint.node_table import NodeTable
 from l2sync.compat.dimint.overlord import Overlord
@@ -46,12 +47,12 @@ PARTS = st.lists(REQUESTS | VALUES.map(json.dumps).map(str.encode) | st.binary()
 @given(parts=PARTS, ours=st.booleans())
 async def test_no_message_finds_a_fault(parts: tuple[bytes, ...], ours: bool) -> None:
     agent = QuorumSettings()
-    overlord, nodes = Overlord(agent), ForeignNodes(NodeTable(agent))
+    overlord, nodes = Overlord(agent, View), ForeignNodes(NodeTable(agent))
     commands: dict[str, Any] = {"connect": nodes.connect}  # `die` would send something
     for caller in (Caller("127.0.0.1", ours), Caller("::1", ours)):
         answers = [
-            await overlord.answer(parts[0], caller),
-            (await answer_client(parts, caller, commands))[-1],
-            (await answer_node(parts, caller, commands) or (b"{}",))[-1],
+            await overlord.handle_json(parts[0], caller),
+            (await handle_client_message(parts, caller, commands))[-1],
+            (await handle_node_message(parts, caller, commands) or (b"{}",))[-1],
         ]
         assert all(isinstance(json.loads(one), dict) and FAULT.encode() not in one for one in answers)

@@ -12,10 +12,10 @@ import pytest
 import trio
 import zmq
 
-from l2sync.bridge.coordinator.base import Place, Segment, View
+from l2sync.bridge.coordinator.base import HostRecord, Segment, View
 from l2sync.bridge.links.base import Caller
 from l2sync.client.errors import NoAgent
-from l2sync.compat.dimint.messages import LONGEST
+from l2sync.compat.dimint.messages import MAX_MESSAGE_BYTES
 from l2sync.compat.dimint.overlord import Overlord
 from l2sync.compat.dimint.plain_socket import PlainSocket
 from l2sync.schema.quorum import SetSettingQuery
@@ -130,7 +130,7 @@ async def test_a_client_with_the_other_kind_of_socket_is_answered_too(context: z
         ([b"[" * 50_000], "DIMINT_PARSE_ERROR"),
         ([b'{"cmd": "set", "key": "k", "value": ' + b"[" * 50_000 + b"]" * 50_000 + b"}"], "DIMINT_PARSE_ERROR"),
         ([b'{"cmd": "set", "key": "k", "value": "' + b"x" * 70_000 + b'"}'], "DIMINT_PARSE_ERROR"),
-        ([b"x" * 3 * LONGEST], "DIMINT_PARSE_ERROR"),
+        ([b"x" * 3 * MAX_MESSAGE_BYTES], "DIMINT_PARSE_ERROR"),
         ([b'{"cmd": "get"}', b'{"cmd": "get"}', b""], "DIMINT_PARSE_ERROR"),
         ([b'{"cmd": "get", "key": "' + b"k" * 2000 + b'"}'], ""),
         ([b'{"cmd": "incr", "key": "k"}'], "DIMINT_NOT_FOUND"),
@@ -183,7 +183,7 @@ async def gone(site: Site, count: int) -> None:
 
 
 async def test_a_dead_master_is_replaced_and_nodes_that_die_leave_nothing(context: zmq.Context[Any]) -> None:
-    async with overlords("web1", "web2", look_s=0.1) as site:
+    async with overlords("web1", "web2", check_interval_s=0.1) as site:
         first, second, third = (Node(context, site.hosts[number % 2].nodes) for number in range(3))
         dead = await first.connect()
         heir, other = await second.connect(), await third.connect()
@@ -201,7 +201,7 @@ async def test_a_dead_master_is_replaced_and_nodes_that_die_leave_nothing(contex
 
 
 async def test_another_overlord_goes_on_looking_after_nodes(context: zmq.Context[Any]) -> None:
-    async with overlords("web1", "web2", look_s=0.1) as site:
+    async with overlords("web1", "web2", check_interval_s=0.1) as site:
         first, second = Node(context, site.hosts[1].nodes), Node(context, site.hosts[1].nodes)
         await first.connect()
         await second.connect()
@@ -230,7 +230,7 @@ async def test_one_address_with_too_many_connections_loses_its_oldest() -> None:
         listener.listen()
         port = listener.getsockname()[1]
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(PlainSocket(answer, most=3).serve, listener.dup())
+            nursery.start_soon(PlainSocket(answer, max_connections=3).serve, listener.dup())
             streams = [await trio.open_tcp_stream("127.0.0.1", port) for _ in range(4)]
             with trio.fail_after(PATIENCE_MS / 1000):
                 while await streams[0].receive_some():
@@ -243,11 +243,11 @@ async def test_one_address_with_too_many_connections_loses_its_oldest() -> None:
 
 
 async def test_a_host_is_told_who_is_the_bridge_of_its_segment() -> None:
-    hosts = (Place("web1", "rack1", ("10.0.1.5:5557",)), Place("web2", "rack1"))
+    hosts = (HostRecord("web1", "rack1", ("10.0.1.5:5557",)), HostRecord("web2", "rack1"))
     overlord = Overlord(QuorumSettings(), lambda: View((Segment("rack1", 0, "web1", 7, hosts),)))
 
     async def ask(**request: Any) -> Any:
-        return json.loads(await overlord.answer(json.dumps(request).encode(), OURS))
+        return json.loads(await overlord.handle_json(json.dumps(request).encode(), OURS))
 
     master = await ask(cmd="connect", name="web1", segment="rack1")
     slave = await ask(cmd="connect", name="web2", segment="rack1")
@@ -260,7 +260,9 @@ async def test_a_host_is_told_who_is_the_bridge_of_its_segment() -> None:
 async def test_a_client_with_the_key_has_all_settings_but_those_of_hosts() -> None:
     agent = QuorumSettings()
     agent.answer(SetSettingQuery("backup/host", b"web2"))
-    overlord = Overlord(agent)
-    assert await overlord.answer(b'{"cmd": "get", "key": "backup/host"}', OURS) == b'{"value":"web2"}'
-    refused = json.loads(await overlord.answer(b'{"cmd": "set", "key": "l2sync/max_rate", "value": "1Mbit"}', OURS))
+    overlord = Overlord(agent, View)
+    assert await overlord.handle_json(b'{"cmd": "get", "key": "backup/host"}', OURS) == b'{"value":"web2"}'
+    refused = json.loads(
+        await overlord.handle_json(b'{"cmd": "set", "key": "l2sync/max_rate", "value": "1Mbit"}', OURS)
+    )
     assert refused["text"] == "settings that begin with l2sync/ are those of hosts: use l2sync setting"

@@ -1,4 +1,4 @@
-"""Clients and nodes of the existing system get what they know, but for differences that are made on purpose."""
+"""Clients and nodes of DiMint get what they know, but for differences that are made on purpose."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ async def differences(run: str) -> dict[str, str]:
     """What the program does otherwise in a run, with examples."""
     hosts = ("web1", "web2") if run == "overlords" else ("web1",)
     slaves = 1 if run in ONE_SLAVE else 2
-    async with overlords(*hosts, most_slaves=slaves, look_s=0.1, zookeeper=["10.80.0.11:2181"]) as site:
+    async with overlords(*hosts, max_slaves=slaves, check_interval_s=0.1, zookeeper=["10.80.0.11:2181"]) as site:
         first = site.hosts[0]
 
         async def act(told: str) -> None:

@@ -4,7 +4,16 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from l2sync.compat.dimint.roles import MOST_SLAVES, Full, Nodes, admit, command_for, remove, slaves_of, told
+from l2sync.compat.dimint.roles import (
+    MAX_SLAVES,
+    Nodes,
+    TooManyNodes,
+    admit,
+    command_for,
+    mark_delivered,
+    remove,
+    slaves_of,
+)
 from l2sync.schema.dimint_settings import MOST_NODES, ForeignNode
 
 
@@ -39,14 +48,14 @@ def test_a_slave_replaces_its_master_and_the_others_are_told() -> None:
         {"cmd": "nominate_master", "node_id": "n0"},
         {"cmd": "change_master", "master_addr": "10.0.0.8:20001"},
     ]
-    assert not any(one.owed for one in told(nodes, nodes))
+    assert not any(one.owed for one in mark_delivered(nodes, nodes))
 
 
 def test_a_command_that_was_overtaken_is_still_owed() -> None:
     """The node was told of a master that has gone meanwhile."""
     nodes = remove(admitted(*map(node, range(3))), ["n0"])
     later = remove(nodes, ["n1"])
-    assert [one.owed for one in told(later, nodes)] == ["nominate_master"]
+    assert [one.owed for one in mark_delivered(later, nodes)] == ["nominate_master"]
 
 
 def test_a_node_at_the_same_place_replaces_the_one_that_was_there() -> None:
@@ -56,12 +65,12 @@ def test_a_node_at_the_same_place_replaces_the_one_that_was_there() -> None:
 
 def test_there_are_limits_for_each_address_and_for_all() -> None:
     nodes = admitted(*map(node, range(MOST_NODES // 4)))
-    with pytest.raises(Full, match=r"10\.0\.0\.8 has 50 nodes"):
+    with pytest.raises(TooManyNodes, match=r"10\.0\.0\.8 has 50 nodes"):
         admit(nodes, node(1000))
     for host in range(1, 4):
         for number in range(MOST_NODES // 4):
             nodes = admit(nodes, node(host * 100 + number, ip=f"10.0.1.{host}"))
-    with pytest.raises(Full, match="200 nodes"):
+    with pytest.raises(TooManyNodes, match="200 nodes"):
         admit(nodes, node(1000, ip="10.0.2.1"))
 
 
@@ -72,5 +81,5 @@ def test_whoever_comes_and_goes_each_slave_has_a_master(steps: list[tuple[bool, 
         nodes = admit(nodes, node(number, dumps)) if comes else remove(nodes, [f"n{number}"])
         masters = {one.id for one in nodes if not one.master}
         assert {one.master for one in nodes} <= {*masters, ""}
-        assert all(len(slaves_of(nodes, one)) <= MOST_SLAVES for one in masters)
+        assert all(len(slaves_of(nodes, one)) <= MAX_SLAVES for one in masters)
         assert all(command_for(nodes, one)["cmd"] == one.owed for one in nodes if one.owed)

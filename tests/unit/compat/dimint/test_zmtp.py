@@ -6,9 +6,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from l2sync.compat.dimint.zmtp import TOO_LONG, Connection, NotSpoken, pack
+from l2sync.compat.dimint.zmtp import TOO_LONG, Connection, ProtocolError, pack
 
-MOST = 1000
+MAX_BYTES = 1000
 GREETING = b"\xff" + bytes(8) + b"\x7f\x03\x01" + b"NULL".ljust(20, b"\0") + bytes(32)
 READY = b"\x04\x19\x05READY\x0bSocket-Type\x00\x00\x00\x03REQ"
 MESSAGES = st.lists(st.lists(st.binary(max_size=300), min_size=1, max_size=3).map(tuple), max_size=5)
@@ -16,7 +16,7 @@ MESSAGES = st.lists(st.lists(st.binary(max_size=300), min_size=1, max_size=3).ma
 
 def met() -> Connection:
     """A connection whose other end has introduced itself."""
-    connection = Connection("ROUTER", MOST)
+    connection = Connection("ROUTER", MAX_BYTES)
     assert connection.receive(GREETING + READY) == []
     assert connection.ready
     connection.to_send.clear()
@@ -67,14 +67,14 @@ def test_a_ping_is_answered() -> None:
     ],
 )
 def test_whoever_speaks_otherwise_is_sent_away(sent: bytes) -> None:
-    with pytest.raises(NotSpoken):
-        Connection("ROUTER", MOST).receive(sent)
+    with pytest.raises(ProtocolError):
+        Connection("ROUTER", MAX_BYTES).receive(sent)
 
 
 @given(sent=st.binary(), greeted=st.booleans())
 def test_no_bytes_find_a_fault(sent: bytes, greeted: bool) -> None:
-    connection = met() if greeted else Connection("ROUTER", MOST)
+    connection = met() if greeted else Connection("ROUTER", MAX_BYTES)
     try:
         connection.receive(sent)
-    except NotSpoken as error:
+    except ProtocolError as error:
         assert str(error)

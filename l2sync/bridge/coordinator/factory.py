@@ -1,4 +1,4 @@
-"""Makes the coordinator that the settings name."""
+"""Builds the coordinator that the settings name."""
 
 from __future__ import annotations
 
@@ -14,22 +14,19 @@ from l2sync.system.settings import SettingsError
 from .base import Coordinator
 from .listing import ListingFactory
 from .quorum import QuorumRegistry
-from .quorum_access import COORDINATE, ForOthers, Overlords, QuorumAccess
+from .quorum_access import PeerRequester, QuorumAccess
 from .registration import RegistryCoordinator
 
 if TYPE_CHECKING:
     from .zookeeper_client import Login
 
-__all__ = ["COORDINATE", "ForOthers", "make_coordinator"]
-
 
 def make_coordinator(
-    settings: OverlaySettings, control_socket: Path, overlords: Overlords | None, make_listing: ListingFactory
+    settings: OverlaySettings, control_socket: Path, overlords: PeerRequester, make_listing: ListingFactory
 ) -> Coordinator:
-    """The coordinator of this host. Raises SettingsError if the settings can't work.
+    """Build this host's coordinator. Raises SettingsError if the settings can't work.
 
-    ``overlords``: the links to other hosts, by which it may reach the quorum. Those hosts need ``ForOthers(…).answer``
-    as their answerer of requests of the kind `COORDINATE`.
+    ``overlords``: the links by which it may reach the quorum through the `QuorumProxy` of other hosts.
     """
     if settings.coordinator == "zookeeper":
         # An agent does without these libraries, and so do most gates.

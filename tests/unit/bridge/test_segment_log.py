@@ -6,7 +6,7 @@ from itertools import pairwise
 
 from structlog.testing import capture_logs
 
-from l2sync.bridge.news import log_changes
+from l2sync.bridge.segment_log import log_changes
 from l2sync.schema.overlay import SegmentInfo, SegmentLink, SegmentsInfo
 
 
