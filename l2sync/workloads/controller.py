@@ -33,8 +33,6 @@ _FIRST_SAMPLE_DELAY_S, _SAMPLE_INTERVAL_S = 3.0, 30.0
 """When resource usage is sampled: first after the start, then periodically."""
 _FLUSH_TIMEOUT_S = 20.0
 """How long the other nodes may take to receive a workload's last writes."""
-_FLUSH_LIMITER = trio.CapacityLimiter(8)
-"""Limits concurrent flushes, which could otherwise use up the connections that lease renewal needs."""
 
 
 class WorkloadController:
@@ -47,16 +45,17 @@ class WorkloadController:
         engines: Mapping[Engine, WorkloadEngine],
         output: Output,
         get_snapshot: Callable[[], ClusterSnapshot],
+        flush_limiter: trio.CapacityLimiter,
     ) -> None:
         self.instance = WorkloadInstance()
         self.running: Running | None = None
-        self.closing = False
-        """Whether the gate is shutting down. Then nothing is started, and what runs is stopped gracefully."""
+        self._closing = False
         self._name = name
         self._agent = agent
         self._engines = engines
         self._output = output
         self._get_snapshot = get_snapshot
+        self._flush_limiter = flush_limiter
         self._stop_timeout = 0
         self._stop_deadline: int | None = None
         """When a command that is being stopped is killed."""
@@ -68,9 +67,14 @@ class WorkloadController:
         self._changed.set()
         self._changed = trio.Event()
 
+    def close(self) -> None:
+        """Stop the workload gracefully, and start it no more. `run` returns when that is done."""
+        self._closing = True
+        self.wake()
+
     async def run(self) -> None:
         """Run until the workload is removed or the gate shuts down."""
-        while self.placement_input().declared is not None and not self.closing:
+        while self.placement_input().declared is not None and not self._closing:
             step = self._next_step()
             if step is Step.REQUEST:
                 await self._acquire_and_run()
@@ -82,7 +86,7 @@ class WorkloadController:
     def placement_input(self) -> PlacementInput:
         """The part of the latest snapshot that concerns this workload."""
         inputs = self._get_snapshot().placement_input(self._name, frozenset(self._engines))
-        return replace(inputs, declared=None) if self.closing else inputs
+        return replace(inputs, declared=None) if self._closing else inputs
 
     def _next_step(self) -> Step:
         return self.instance.next_step(self.placement_input(), boot_time(), time.time())
@@ -215,7 +219,7 @@ class WorkloadController:
         if not tree:
             return True
         try:
-            async with _FLUSH_LIMITER:
+            async with self._flush_limiter:
                 await self._agent.ask(FlushQuery(tree, _FLUSH_TIMEOUT_S), type(None))
         except AgentError as error:
             self._log.warning("workload_not_flushed", reason=str(error))

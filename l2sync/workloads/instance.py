@@ -142,9 +142,7 @@ class WorkloadInstance:
         return Step.REQUEST
 
     def _announce_ready(self, inputs: PlacementInput) -> Step:
-        """As the target of a move, record that this host is ready. Only then does the current host stop the
-        workload.
-        """
+        """As the target of a move, record that this host is ready. Only then is the workload stopped."""
         run, host = inputs.run, inputs.host
         runs = run.host == inputs.holder and not run.ended_at
         if not runs or move_target(inputs.declared, run) != host or run.successor == host or start_blocker(inputs):

@@ -21,6 +21,8 @@ _POLL_INTERVAL_S = 1.0
 _IDLE_POLL_INTERVAL_S = 30.0
 _RETRY_DELAY_S = 1.0
 _IDLE_RETRY_DELAY_S = 10.0
+_MAX_FLUSHES = 8
+"""Limit on concurrent flushes, which could otherwise use up the connections that lease renewal needs."""
 _SHUTDOWN_TIMEOUT_S = 80.0
 """How long workloads get to stop gracefully when the gate shuts down."""
 
@@ -37,6 +39,7 @@ class Supervisor:
         self._engines = dict(engines)
         self._offered = trio.Event()
         self._outputs: dict[str, Output] = {}
+        self._flush_limiter = trio.CapacityLimiter(_MAX_FLUSHES)
         self._closing = False
         self._all_stopped = trio.Event()
         self._log = structlog.get_logger()
@@ -67,7 +70,7 @@ class Supervisor:
                     if name not in self.controllers and not self._closing:
                         output = self._outputs.setdefault(name, Output())
                         self.controllers[name] = WorkloadController(
-                            name, self._agent, self._engines, output, self._get_snapshot
+                            name, self._agent, self._engines, output, self._get_snapshot, self._flush_limiter
                         )
                         nursery.start_soon(self._run_controller, name)
                 for controller in self.controllers.values():
@@ -102,8 +105,7 @@ class Supervisor:
         """Stop this host's workloads gracefully, so that other hosts can take over at once."""
         self._closing = True
         for controller in self.controllers.values():
-            controller.closing = True
-            controller.wake()
+            controller.close()
         with trio.move_on_after(_SHUTDOWN_TIMEOUT_S):
             if self.controllers:
                 await self._all_stopped.wait()

@@ -55,9 +55,7 @@ def to_stats(info: WorkloadInfo) -> dict[str, Any]:
 
 
 def to_workload(data: Any, name: str, tree: str) -> Workload:
-    """The workload, initially stopped, for a client's VM record. ``name`` and ``tree`` are defaults. Raises
-    BatuError.
-    """
+    """The workload, initially stopped, for a VM record. ``name`` and ``tree`` are defaults. Raises BatuError."""
     fields = _required_fields(data)
     texts = {key: str(fields[key]) for key in _TEXTS}
     numbers = {key: _number(key, fields[key]) for key in _NUMBERS if fields.get(key)}

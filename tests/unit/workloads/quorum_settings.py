@@ -74,11 +74,11 @@ class QuorumSettings:
             case QuorumStatusQuery():
                 return QuorumInfo("member", locks=tuple(self.locks))
             case GetSettingQuery(name):
-                return _told(result_of(self.state.read(pack(GetSetting(name)))))
+                return _setting_info(result_of(self.state.read(pack(GetSetting(name)))))
             case SettingsQuery(prefix):
                 found = result_of(self.state.read(pack(ListSettings(prefix))))
                 assert isinstance(found, Settings)
-                return SettingsInfo(tuple(map(_told, found.settings)), found.version)
+                return SettingsInfo(tuple(map(_setting_info, found.settings)), found.version)
             case SetSettingQuery():
                 return self._set(query)
             case LeaseQuery(_, names):
@@ -104,8 +104,8 @@ class QuorumSettings:
         assert isinstance(done, Setting)
         if not done.done:
             raise RequestFailed("changed", f"{query.name} has another version")
-        return _told(done)
+        return _setting_info(done)
 
 
-def _told(setting: Any) -> SettingInfo:
+def _setting_info(setting: Any) -> SettingInfo:
     return SettingInfo(setting.name, setting.value, setting.version)

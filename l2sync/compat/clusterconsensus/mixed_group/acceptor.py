@@ -65,10 +65,8 @@ class Acceptor:
 
         The fault STATE is a regular reply: a member without state has nothing that a new master could lack.
         """
-        is_repeat = (request.instance, candidate) == (
-            self.voted,
-            self._voted_for,
-        ) and request.instance >= self.master_instance
+        same_vote = (request.instance, candidate) == (self.voted, self._voted_for)
+        is_repeat = same_vote and request.instance >= self.master_instance
         if not self.members:
             return Promise(request.instance, 0, fault=Fault.STATE)
         if not candidate or not (is_repeat or self.latest < request.instance <= self.latest + _MAX_INSTANCE_JUMP):
@@ -200,9 +198,7 @@ class Acceptor:
                 self.members = () if address == self.me else tuple(other for other in self.members if other != address)
 
     def take_over(self) -> None:
-        """Apply what is staged on becoming master: it may have been acknowledged, and no other member would apply
-        it.
-        """
+        """Apply what is staged on becoming master: it may be acknowledged, and no other member would apply it."""
         for _, value in self._staged:
             if value != RemoveMember(self.me):
                 self.apply(value)

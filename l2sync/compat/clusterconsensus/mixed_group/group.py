@@ -254,9 +254,7 @@ class MixedGroup:
         self._schedule_ping(now)
 
     def _discover_master(self, now: int) -> None:
-        """Ping all other members before an election, so that a host that was cut off does not depose a healthy
-        master.
-        """
+        """Ping all members before an election, so that a host that was cut off deposes no healthy master."""
         others = [address for address in self._member.others if address != self._failed_master]
         self._failed_master = ""
         self._in_flight = search = _Round(len(others))
@@ -290,9 +288,7 @@ class MixedGroup:
         self._count_votes(election, now)
 
     def _next_instance(self) -> int:
-        """An instance that no other candidate uses: clusterconsensus takes the next, and each l2sync member has its
-        own.
-        """
+        """An instance that no other candidate uses: clusterconsensus takes the next, l2sync members their own."""
         members = self._member.members
         instance = self._member.latest + 2
         return instance + (members.index(self._member.me) - instance) % len(members)

@@ -1,4 +1,4 @@
-"""The broker's protocol: each message is delivered at least once, and a wrong request is told what is wrong."""
+"""The aizumi protocol: each message is delivered at least once, and a bad request gets the reason."""
 
 from __future__ import annotations
 

@@ -34,7 +34,7 @@ def site(agent: FakeAgent) -> Site:
     return Site(group_routes(Group(agent)))
 
 
-async def told(site: Site, path: str) -> Any:
+async def get_json(site: Site, path: str) -> Any:
     answer = await site.ask("GET", path)
     assert answer.status_code == 200, answer.text
     return answer.json()
@@ -42,7 +42,7 @@ async def told(site: Site, path: str) -> Any:
 
 async def test_nodes_are_members_without_joining(site: Site, agent: FakeAgent) -> None:
     agent.status = Status(NodeInfo(1, "web1"), (PeerInfo(2, "web2", since=1508837400), PeerInfo(3, "web3")))
-    group = await told(site, "/master/group/list")
+    group = await get_json(site, "/master/group/list")
     assert group["master"] == HERE
     assert [(one["id"], one["address"]) for one in group["members"]] == [(2**30 + 2, "10.83.0.12"), (2**30 + 3, "web3")]
     assert group["members"][0]["createdAt"] == "2017-10-24T09:30:00.000Z"
@@ -52,9 +52,9 @@ async def test_nodes_are_members_without_joining(site: Site, agent: FakeAgent) -
 async def test_any_node_tells_the_group_and_its_master(site: Site, agent: FakeAgent) -> None:
     agent.status = Status(NodeInfo(1, "web1"), (PeerInfo(2, "web2"),))
     agent.quorum = QuorumInfo("member", master="web2")
-    group = await told(site, "/master/group/list")
+    group = await get_json(site, "/master/group/list")
     assert (group["master"], [one["address"] for one in group["members"]]) == ("10.83.0.12", [HERE])
-    assert (await told(site, "/slave/group/my/master"))["master"] == "10.83.0.12"
+    assert (await get_json(site, "/slave/group/my/master"))["master"] == "10.83.0.12"
 
 
 async def test_a_registered_host_keeps_its_id_when_it_joins_again(site: Site) -> None:
@@ -62,7 +62,7 @@ async def test_a_registered_host_keeps_its_id_when_it_joins_again(site: Site) ->
         config = json.dumps({"nickname": nickname})
         assert (await site.ask("POST", "/master/group/join", client, data={"config": config})).status_code == 200
     assert (await site.ask("POST", "/master/group/json", "10.83.0.21")).status_code == 200, "and says nothing new"
-    rows = (await told(site, "/master/group/list"))["members"]
+    rows = (await get_json(site, "/master/group/list"))["members"]
     names = [(one["id"], one["address"], json.loads(one["config"])["nickname"]) for one in rows]
     assert names == [(2, "10.83.0.21", "c"), (3, "10.83.0.22", "b")]
 
@@ -71,28 +71,28 @@ async def test_what_two_say_of_a_host_at_once_is_not_mixed_up(site: Site, agent:
     """Given a host that joins by two requests at the same time, then it is there once, with what the later one said."""
     agent.before_write = [HostStore(agent).register("10.83.0.21", '"earlier"')]
     await site.ask("POST", "/master/group/join", "10.83.0.21", data={"config": '"later"'})
-    (row,) = (await told(site, "/master/group/list"))["members"]
+    (row,) = (await get_json(site, "/master/group/list"))["members"]
     assert (row["id"], row["config"]) == (2, '"later"')
 
 
 async def test_a_node_that_joins_is_listed_once(site: Site, agent: FakeAgent) -> None:
     agent.status = Status(NodeInfo(1, "web1"), (PeerInfo(2, "web2"),))
     await site.ask("POST", "/master/group/join", "10.83.0.12", data={"config": '{"nickname":"second"}'})
-    (row,) = (await told(site, "/master/group/list"))["members"]
+    (row,) = (await get_json(site, "/master/group/list"))["members"]
     assert json.loads(row["config"]) == {"nickname": "second"}
 
 
 async def test_this_host_is_described_by_a_setting(site: Site) -> None:
-    assert await told(site, "/common/config") == {"nickname": "web1", "discript": "", "batu": True}
+    assert await get_json(site, "/common/config") == {"nickname": "web1", "discript": "", "batu": True}
     config = {"config": '{"nickname":"the big one"}'}
     assert (await site.ask("POST", "/master/config/update", "127.0.0.1", data=config)).status_code == 200
-    assert (await told(site, "/common/config"))["nickname"] == "the big one"
+    assert (await get_json(site, "/common/config"))["nickname"] == "the big one"
 
 
 async def test_without_a_quorum_a_host_is_alone(site: Site, agent: FakeAgent) -> None:
     agent.quorum = QuorumInfo("none")
-    assert await told(site, "/master/group/list") == {"master": HERE, "members": [], "member": []}
-    assert (await told(site, "/common/config"))["nickname"] == "web1"
+    assert await get_json(site, "/master/group/list") == {"master": HERE, "members": [], "member": []}
+    assert (await get_json(site, "/common/config"))["nickname"] == "web1"
     assert (await site.ask("POST", "/master/group/join", "10.83.0.21")).status_code == 401
 
 
@@ -107,7 +107,7 @@ async def test_only_administrators_register_hosts(site: Site) -> None:
     for path in ("/master/group/join", "/master/group/json", "/master/config/update"):
         assert (await site.ask("POST", path, "10.83.0.21")).status_code == 403
     site.role = Role.READ
-    assert (await told(site, "/master/group/list"))["members"] == []
+    assert (await get_json(site, "/master/group/list"))["members"] == []
     site.role = Role.NONE
     assert (await site.ask("GET", "/master/group/list")).status_code == 403
 
@@ -117,8 +117,8 @@ async def test_settings_that_nobody_understands_do_no_harm(site: Site, agent: Fa
     for name in ("l2sync/address/web2", "l2sync/description/web1", "l2sync/host/x"):
         agent.state.apply(pack(SetSetting(name, b"\xff{")))
     agent.status = Status(NodeInfo(1, "web1"), (PeerInfo(2, "web2"),))
-    assert [one["id"] for one in (await told(site, "/master/group/list"))["members"]] == [2**30 + 2]
-    assert (await told(site, "/common/config"))["nickname"] == "web1"
+    assert [one["id"] for one in (await get_json(site, "/master/group/list"))["members"]] == [2**30 + 2]
+    assert (await get_json(site, "/common/config"))["nickname"] == "web1"
     await HostStore(agent).set_address("web2", "10.83.0.12")
 
 

@@ -29,13 +29,13 @@ LOCAL = ("127.0.0.1:0",)
 
 
 class FakeAgent:
-    """Hands over its messages, and notes what it is told."""
+    """A fake agent that hands out its messages, and records replies and problems."""
 
     def __init__(self) -> None:
         self.messages: list[MessageToSend] = []
         self.answers: list[tuple[int, Message]] = []
         self.problems: dict[str, str] = {}
-        self._told = trio.Event()
+        self._reported = trio.Event()
 
     def send(self, url: str, message: Message | bytes) -> None:
         content = message if isinstance(message, bytes) else pack_message(message)
@@ -46,20 +46,20 @@ class FakeAgent:
         await trio.lowlevel.checkpoint()
         if isinstance(query, GateAnswerQuery):
             self.answers.append((query.number, unpack_message(query.message.content)))
-            self._told.set()
+            self._reported.set()
             return None
         assert isinstance(query, GateTakeQuery)
         self.problems |= query.problems
         if query.problems:
-            self._told.set()
+            self._reported.set()
         messages, self.messages = self.messages, []
         return messages
 
-    async def be_told(self) -> None:
+    async def wait_for_report(self) -> None:
         """Wait until an answer or a reason has come."""
         with trio.fail_after(30):
-            await self._told.wait()
-        self._told = trio.Event()
+            await self._reported.wait()
+        self._reported = trio.Event()
 
 
 @pytest.fixture(autouse=True)
@@ -100,7 +100,7 @@ async def accept(request: Request) -> JSONResponse:
 async def test_an_answer_comes_back_with_the_number_of_its_request(agent: FakeAgent) -> None:
     async with served(HttpSettings(listen=LOCAL)) as url, running_transport(agent):
         agent.send(url, Accept(2, 3))
-        await agent.be_told()
+        await agent.wait_for_report()
     assert agent.answers == [(1, Accepted(2, 3, True))]
 
 
@@ -109,7 +109,7 @@ async def test_one_message_that_fails_does_not_hold_up_the_others(agent: FakeAge
         with capture_logs() as logs:  # rendering the traceback can take so long that waiting messages become stale
             agent.send(url, b"not a message")
             agent.send(url, Accept(2, 3))
-            await agent.be_told()
+            await agent.wait_for_report()
     assert [one["event"] for one in logs if one["log_level"] == "error"] == ["message_failed"]
     assert [number for number, _ in agent.answers] == [2]
 
@@ -123,7 +123,7 @@ async def test_the_agent_learns_why_a_member_is_not_reached(agent: FakeAgent, tm
 
     async def expect(url: str, reason: str) -> None:
         agent.send(url, Accept(2, 3))
-        await agent.be_told()
+        await agent.wait_for_report()
         assert reason in agent.problems[url]
 
     async with served(guarded) as with_token, program(accept) as other:
@@ -155,6 +155,6 @@ async def test_a_foreign_member_gets_what_its_protocol_has_and_no_token(agent: F
             agent.send(url, Prepare(2, 3, probe=True))
             agent.send(url, Submit(1, 2, b""))
             agent.send(url, Accept(2, 3))
-            await agent.be_told()
+            await agent.wait_for_report()
     ours = {"Addr": "http://10.0.0.1:10000", "Incarnation": 7}
     assert seen == [("prepare", None, ours), ("accept", None, None)], "a probe would be taken for a candidate"
