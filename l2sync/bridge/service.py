@@ -36,7 +36,7 @@ class Overlay:
         self._scope = trio.CancelScope()
         self._log = structlog.get_logger()
 
-    def change(self, settings: OverlaySettings) -> None:
+    def reconfigure(self, settings: OverlaySettings) -> None:
         """Apply new settings. If they differ, all links are reconnected."""
         if settings == self._settings:
             return

@@ -77,7 +77,7 @@ class _Server:
         self._listeners, self._broker_listeners = Listeners(activated_sockets()), Listeners(())
         self.settings, overlay = load()
         self.overlord = OverlordService(overlay, control_socket, self._view)
-        self.overlay = Overlay(overlay, control_socket, self.overlord.answer, make_listing)
+        self.overlay = Overlay(overlay, control_socket, self.overlord.handle_json, make_listing)
         # It has a link of its own, because the locks of workloads must be renewed in time, whatever clients do.
         self.supervisor = Supervisor(TrioClient(control_socket), create_engines(self.settings.workloads))
         self._versions = _file_versions(self.settings)
@@ -108,8 +108,8 @@ class _Server:
         """Load the settings again; returns whether they or their files have changed. Wrong ones change nothing."""
         try:
             settings, overlay = self._load()
-            self.overlay.change(overlay)
-            self.overlord.change(overlay)
+            self.overlay.reconfigure(overlay)
+            self.overlord.reconfigure(overlay)
             versions = _file_versions(settings)
             if (settings, versions) == (self.settings, self._versions):
                 return False

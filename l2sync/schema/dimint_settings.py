@@ -18,7 +18,7 @@ OVERLORD = f"{PREFIX}overlord/"
 """Prefix of the settings with the hosts that serve clients."""
 VALUES = "foreign/"
 """Prefix of the settings that clients can read and change."""
-MOST_NODES = 200
+MAX_NODES = 200
 
 Port = Annotated[int, msgspec.Meta(ge=1, le=65535)]
 _Id = Annotated[str, msgspec.Meta(max_length=40)]
@@ -43,7 +43,7 @@ class ForeignNode(msgspec.Struct, frozen=True, omit_defaults=True):
     """The master that it has replaced."""
 
 
-decode_nodes = json_decoder(Annotated[tuple[ForeignNode, ...], msgspec.Meta(max_length=MOST_NODES)])
+decode_nodes = json_decoder(Annotated[tuple[ForeignNode, ...], msgspec.Meta(max_length=MAX_NODES)])
 """Decode the nodes. Raises msgspec.DecodeError."""
 decode_addresses = json_decoder(Annotated[tuple[_Address, ...], msgspec.Meta(max_length=16)])
 """Decode the addresses of an overlord. Raises msgspec.DecodeError."""

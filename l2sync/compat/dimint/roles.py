@@ -7,13 +7,13 @@ from typing import TypeAlias
 
 from msgspec.structs import replace
 
-from l2sync.schema.dimint_settings import MOST_NODES, ForeignNode
+from l2sync.schema.dimint_settings import MAX_NODES, ForeignNode
 
 Nodes: TypeAlias = tuple[ForeignNode, ...]
 """In the order in which they came."""
 MAX_SLAVES = 2
 """The most slaves of a master, as in DiMint."""
-_MAX_NODES_PER_IP = MOST_NODES // 4
+_MAX_NODES_PER_IP = MAX_NODES // 4
 
 
 class TooManyNodes(Exception):
@@ -26,8 +26,8 @@ def admit(nodes: Nodes, new: ForeignNode, max_slaves: int = MAX_SLAVES) -> Nodes
     A node that takes commands at the same place must be gone, because only one program can have a port.
     """
     nodes = remove(nodes, [one.id for one in nodes if (one.ip, one.commands) == (new.ip, new.commands)])
-    if len(nodes) >= MOST_NODES:
-        raise TooManyNodes(f"there are {MOST_NODES} nodes already")
+    if len(nodes) >= MAX_NODES:
+        raise TooManyNodes(f"there are {MAX_NODES} nodes already")
     if sum(one.ip == new.ip for one in nodes) >= _MAX_NODES_PER_IP:
         raise TooManyNodes(f"{new.ip} has {_MAX_NODES_PER_IP} nodes already")
     for master in nodes:

@@ -61,7 +61,7 @@ class OverlordService:
             own_agent=self._own_agent,
         )
 
-    def change(self, settings: OverlaySettings) -> None:
+    def reconfigure(self, settings: OverlaySettings) -> None:
         """Apply new settings. If they differ, the connections of DiMint programs close, and those reconnect."""
         if settings == self._settings:
             return
@@ -69,8 +69,8 @@ class OverlordService:
         self._overlord = self._make_overlord()
         self._scope.cancel()
 
-    async def answer(self, message: bytes, caller: Caller) -> bytes:
-        """Answer a JSON message of a program that has a key of the cluster."""
+    async def handle_json(self, message: bytes, caller: Caller) -> bytes:
+        """The reply to a JSON message of a program that has a key of the cluster."""
         return await self._overlord.handle_json(message, caller)
 
     async def run(self) -> None:

@@ -14,7 +14,7 @@ from l2sync.compat.dimint.roles import (
     remove,
     slaves_of,
 )
-from l2sync.schema.dimint_settings import MOST_NODES, ForeignNode
+from l2sync.schema.dimint_settings import MAX_NODES, ForeignNode
 
 
 def node(number: int, dumps: int | None = 5600, ip: str = "10.0.0.8") -> ForeignNode:
@@ -64,11 +64,11 @@ def test_a_node_at_the_same_place_replaces_the_one_that_was_there() -> None:
 
 
 def test_there_are_limits_for_each_address_and_for_all() -> None:
-    nodes = admitted(*map(node, range(MOST_NODES // 4)))
+    nodes = admitted(*map(node, range(MAX_NODES // 4)))
     with pytest.raises(TooManyNodes, match=r"10\.0\.0\.8 has 50 nodes"):
         admit(nodes, node(1000))
     for host in range(1, 4):
-        for number in range(MOST_NODES // 4):
+        for number in range(MAX_NODES // 4):
             nodes = admit(nodes, node(host * 100 + number, ip=f"10.0.1.{host}"))
     with pytest.raises(TooManyNodes, match="200 nodes"):
         admit(nodes, node(1000, ip="10.0.2.1"))
