@@ -11,22 +11,20 @@ import pwd
 import signal
 
 from l2sync.process.boot_clock import boot_time
-from l2sync.process.guard import Runner
+from l2sync.process.guard import GRACE_PERIOD, Deadlines, Guard
 
 WAS_ENDED = 124
 """The exit status, as of timeout(1), if the command had to be ended."""
-_PATIENCE = 5_000_000_000
-"""The time between SIGTERM and SIGKILL (ns)."""
 
 
-class HookRunner(Runner):
-    """Runs the command as ``user``. ``paths``: the descriptor of its standard input."""
+class _HookGuard(Guard):
+    """A guard that runs the command as ``user``. ``paths``: the descriptor of its standard input."""
 
     def __init__(self, user: str, paths: int) -> None:
-        super().__init__(memory=0, processors=0, directory="/")
+        super().__init__()
         self._user, self._paths = user, paths
 
-    def settle_in(self) -> None:
+    def prepare_child(self) -> None:
         """Give up all that is root's. Descriptors, but for the first three, are closed with the next program."""
         try:
             user = pwd.getpwnam(self._user)
@@ -46,14 +44,13 @@ class HookRunner(Runner):
             os.setresuid(user.pw_uid, user.pw_uid, user.pw_uid)
         elif user.pw_uid != os.geteuid():
             raise PermissionError(f"only root can run it as {self._user}")
-        self.end_with_runner()  # at last, because a change of the user undoes it
 
 
 def main(seconds: str, user: str, paths: str, lock: str, *command: str) -> int:
     """Run the command; returns its exit status, or `WAS_ENDED`. ``lock``: a descriptor, which is held as long."""
     for descriptor in (paths, lock):
         os.set_inheritable(int(descriptor), False)
-    runner = HookRunner(user, int(paths))
+    guard = _HookGuard(user, int(paths))
     end = boot_time() + int(float(seconds) * 1e9)
-    status = runner.guard(list(command), end, end + _PATIENCE)
-    return WAS_ENDED if runner.was_ended else status
+    status = guard.run(command, Deadlines(end, end + GRACE_PERIOD))
+    return WAS_ENDED if status is None or guard.interrupted else status

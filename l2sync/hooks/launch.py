@@ -5,10 +5,9 @@ from __future__ import annotations
 import contextlib
 import fcntl
 import os
-import signal
 import subprocess
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from dataclasses import dataclass
 from hashlib import blake2b
 from pathlib import Path
@@ -16,7 +15,7 @@ from pathlib import Path
 import trio
 
 from l2sync.agent.config.hooks import HookSection
-from l2sync.process.descendants import descendants
+from l2sync.process.descendants import KILL_INTERVAL_S, descendants, kill_and_reap
 from l2sync.process.entry_point import command_line
 
 from .command import WAS_ENDED
@@ -27,7 +26,6 @@ _READ = 16 << 10
 _FAST_BYTES = 1 << 20
 """What a command may write at full speed. Then it is slowed down, so that it can't hold up other hooks."""
 PAUSE_S = 0.05
-_KILL_AGAIN_S = 0.02
 REST_S = 1.0
 """How long to wait for the last output when the command has ended (s)."""
 _SEALS = fcntl.F_SEAL_WRITE | fcntl.F_SEAL_GROW | fcntl.F_SEAL_SHRINK | fcntl.F_SEAL_SEAL
@@ -119,8 +117,8 @@ class Launcher:
                 guarded = {one for guard in self._guards for one in (guard, *descendants(guard))}
                 if not (orphans := set(descendants(os.getpid())) - guarded):
                     return
-                _kill(orphans)
-            await trio.sleep(_KILL_AGAIN_S)
+                kill_and_reap(orphans)
+            await trio.sleep(KILL_INTERVAL_S)
 
     def _lock(self, name: str) -> int:
         """Lock the hook, so that it never runs twice at a time, whoever starts it. Raises Busy, OSError."""
@@ -132,14 +130,6 @@ class Launcher:
             os.close(lock)
             raise Busy(f"the hook {name} is running already") from None
         return lock
-
-
-def _kill(orphans: Iterable[int]) -> None:
-    for pid in orphans:
-        with contextlib.suppress(ProcessLookupError):
-            os.kill(pid, signal.SIGKILL)
-        with contextlib.suppress(ChildProcessError):
-            os.waitpid(pid, os.WNOHANG)
 
 
 def _value(text: str) -> str:

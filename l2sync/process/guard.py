@@ -1,207 +1,185 @@
-"""Runs the command of one workload, and ends it in time, whatever happens to the gate.
+"""The deadline guard: a parent process that ends a command and all its descendants before their lease expires.
 
-It is a process of its own, and needs nothing but Python's library. On standard input it is told when the command has to
-end: when the quorum's lock could belong to another host. So the command also ends if the gate is killed or stopped. It
-begins when the first such time is known.
+Its owner (the gate, `l2sync hooks`, `l2sync lock`, ...) writes new deadlines to a pipe after each renewal. So the
+command also ends in time if the owner is killed, stopped or starved. The guard promises:
+
+- The command does not start after its deadline, and dies if the guard is killed. The owner then kills the rest.
+- All descendants, also daemons, get SIGTERM and SIGCONT at the first deadline, and SIGKILL at the second.
+- A renewal that comes after SIGTERM does not save the command. Time counts while the host is suspended.
+- When the pipe is closed, SIGTERM is sent at once, and SIGKILL after `GRACE_PERIOD` at the latest.
+- The guard exits only when no descendant is left.
+
+It imports only the standard library and this package, and all of it at the start: an upgrade does not affect it.
 """
 
 from __future__ import annotations
 
 import contextlib
-import ctypes
 import os
-import random
-import resource
 import select
 import signal
 import struct
-import sys
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from .boot_clock import boot_time
-from .descendants import adopt_orphans, descendants
+from .descendants import (
+    KILL_INTERVAL_S,
+    adopt_orphans,
+    descendants,
+    die_with_parent,
+    in_group,
+    kill_children,
+    send_signal,
+)
 
 END_TIMES = struct.Struct("=QQ")
-"""When to terminate, and when to kill the command: `boot_time`, in ns."""
-_PR_SET_PDEATHSIG, _PR_SET_NO_NEW_PRIVS = 1, 38
-_PATIENCE = 5_000_000_000
-"""The time between SIGTERM and SIGKILL (ns) if nobody has told when to kill."""
-_LOOK_S = 0.2
-"""The longest time without a look at the clock. It goes on while the host is suspended, and `select` does not."""
-_KILL_AGAIN_S = 0.02
-_LOOKS = 100
-"""How often to look for children that multiply, before the next look at all processes."""
+"""`Deadlines` on the pipe. The format is fixed: a running gate may start the guard of a later release."""
+GRACE_PERIOD = 5_000_000_000
+"""The time between SIGTERM and SIGKILL (ns), unless a deadline sets it."""
+POLL_S = 0.2
+"""The longest sleep. `select` does not count the time that the host is suspended, but a lease does."""
+STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
 
 
-class _Times(NamedTuple):
-    """As in `END_TIMES`. By default, nothing has to end."""
+class Deadlines(NamedTuple):
+    """When to send SIGTERM and SIGKILL (`boot_time`). The default is never."""
 
     terminate_at: int = 2**64 - 1
     kill_at: int = 2**64 - 1
 
 
-class Runner:
-    """One command, with all that it starts. Nothing of it is left when `run` returns."""
+class Guard:
+    """The supervisor of one command. It takes over the calling process: its children, and its signals."""
 
-    def __init__(self, memory: int, processors: int, directory: str) -> None:
-        """``memory``: the most bytes for each process, 0: all. ``processors``: how many may be used, 0: all."""
-        self._memory, self._processors, self._directory = memory, processors, directory
-        self._status: int | None = None
-        self._pid, self._leader = os.getpid(), 0
-        self._told = _Times()
-        """What the gate has told last."""
-        self._own = _Times()
-        """When it has to end though the gate would let it go on."""
-        self._terminated = False
-        """Whether everything was told to end."""
-        self.was_ended = False
-        """Whether the command was told to end, so that it may have done only a part of its work."""
+    def __init__(self, pipe: int = 0) -> None:
+        """``pipe``: the descriptor from which new deadlines are read."""
+        self.status: int | None = None
+        """The command's exit status, as a shell reports it."""
+        self.interrupted = False
+        """Whether the guard has ended the command, which may have done only a part of its work."""
+        self._pipe, self._leader, self._terminated = pipe, 0, False
+        self._lease = self._shutdown = Deadlines()
+        """The owner's latest deadlines, and those of `shut_down`. The earlier ones count."""
 
-    def run(self, command: list[str]) -> int:
-        """Run the command until it has ended, or has to. Returns its exit status. Raises OSError."""
-        # The gate may stand still from now on. So nothing begins before it is known when it has to end.
-        told = os.read(0, END_TIMES.size)
-        if len(told) < END_TIMES.size or boot_time() >= END_TIMES.unpack(told)[0]:
-            return 0
-        return self.guard(command, *END_TIMES.unpack(told))
+    def run(self, command: Sequence[str], deadlines: Deadlines) -> int | None:
+        """Run the command. Returns its exit status; None if it was too late to start. Raises OSError."""
+        self._lease = deadlines
+        if boot_time() >= deadlines.terminate_at:
+            return None
+        adopt_orphans()
+        with signal_pipe((signal.SIGCHLD, *STOP_SIGNALS)) as signals:
+            self._leader = self._spawn(command)
+            sources = {self._pipe, signals}
+            while self._reap():
+                for source in select.select(sources, (), (), self._timeout())[0]:
+                    data = os.read(source, 4096)
+                    if source == signals:
+                        if set(data).intersection(STOP_SIGNALS):
+                            self.on_stop_signal()
+                    elif data:
+                        self._renew(Deadlines(*END_TIMES.unpack(data[-END_TIMES.size :])))
+                    else:
+                        sources.remove(source)
+                        self.shut_down()  # nobody renews the lease any more
+                self._enforce(boot_time())
+        return self.status
 
-    def guard(self, command: list[str], terminate_at: int, kill_at: int) -> int:
-        """Run the command, at most until these times. Returns its exit status. Raises OSError."""
-        self._told = _Times(terminate_at, kill_at)
-        adopt_orphans()  # so that none escapes
-        with _woken() as wake:
-            self._leader = self._start(command)
-            waiting = {0, wake}
-            while self._children_left():
-                for descriptor in select.select(waiting, (), (), self._rest())[0]:
-                    told = os.read(descriptor, 4096)
-                    if descriptor == 0 and not told:
-                        waiting.discard(0)
-                        self._end()  # the gate has ended, so nobody renews the lock
-                    elif descriptor == 0:
-                        self._follow(_Times(*END_TIMES.unpack(told[-END_TIMES.size :])))
-                    elif any(number != signal.SIGCHLD for number in told):
-                        self._end()
-                self._signal_if_due(boot_time())
-        return self._status or 0
+    def shut_down(self) -> None:
+        """End all descendants, whatever deadlines come later."""
+        self._shutdown = min(self._shutdown, Deadlines(boot_time(), boot_time() + GRACE_PERIOD))
 
-    def _start(self, command: list[str]) -> int:
-        """Start the command; returns the id of its process.
+    def prepare_child(self) -> None:
+        """Set up the new process before exec. It must get a process group of its own."""
+        os.setpgid(0, 0)
 
-        Not with Popen, which waits until the command runs: who can stop the new process would stop this one, too.
-        """
+    def on_exec_error(self, error: BaseException, program: str) -> None:
+        """Report, in the new process, why the command can't run."""
+        reason = f"{getattr(error, 'filename', None) or program}: {getattr(error, 'strerror', None) or error}\n"
+        os.write(2, reason.encode(errors="backslashreplace"))
+
+    def on_stop_signal(self) -> None:
+        """The guard has received one of `STOP_SIGNALS`."""
+        self.shut_down()
+
+    def on_state_change(self) -> None:
+        """The command has exited or, if `status` is None, was stopped. By default, what it leaves behind is ended."""
+        if self.status is not None:
+            self.shut_down()
+
+    def _spawn(self, command: Sequence[str]) -> int:
+        # Not with Popen, which waits for the exec: who can stop the new process would stop the guard, too.
+        guard = os.getpid()
         if pid := os.fork():
             return pid
         try:
             signal.set_wakeup_fd(-1)
-            for number in (signal.SIGPIPE, signal.SIGXFSZ):  # Python ignores them
+            for number in (signal.SIGPIPE, signal.SIGXFSZ, *STOP_SIGNALS):  # Python ignores the first two
                 signal.signal(number, signal.SIG_DFL)
-            self.settle_in()
-            os.execvp(command[0], command)
+            self.prepare_child()
+            die_with_parent(guard)  # last, because a change of the user undoes it
+            os.execvp(command[0], list(command))
         except BaseException as error:
-            os.write(2, f"{_reason(error, command[0])}\n".encode(errors="backslashreplace"))
+            self.on_exec_error(error, command[0])
         finally:
             os._exit(127)
 
-    def _follow(self, told: _Times) -> None:
-        """Take new times from the gate: they can also be later, while the lock is renewed."""
-        self._told = told
-        if self._terminated and told.terminate_at > boot_time():
-            self._end()  # a part of it may have ended already, so it can't go on
+    def _renew(self, deadlines: Deadlines) -> None:
+        self._lease = deadlines
+        if self._terminated and deadlines.terminate_at > boot_time():
+            self.shut_down()  # a part of the command may have exited already, so it can't go on
 
-    def _end(self) -> None:
-        """End everything from now on, whatever the gate tells later."""
-        if self._own == _Times():
-            self._own = _Times(boot_time(), boot_time() + _PATIENCE)
+    def _enforce(self, now: int) -> None:
+        if now >= min(self._lease.kill_at, self._shutdown.kill_at):
+            self.interrupted |= self.status is None
+            self._signal_all(signal.SIGKILL)
+            kill_children()
+        elif now >= min(self._lease.terminate_at, self._shutdown.terminate_at) and not self._terminated:
+            self._terminated, self.interrupted = True, self.status is None
+            self._signal_all(signal.SIGTERM)
+            self._signal_all(signal.SIGCONT)
 
-    def _is_over(self, now: int) -> bool:
-        return now >= min(self._told.kill_at, self._own.kill_at)
+    def _signal_all(self, number: int) -> None:
+        pids = descendants(os.getpid())
+        if members := in_group(pids, self._leader):  # an empty group's id may be a stranger's by now
+            pids = [-self._leader, *set(pids) - members]  # as a group, which includes what has been forked since
+        send_signal(pids, number)
 
-    def _signal_if_due(self, now: int) -> None:
-        if self._is_over(now):
-            self.was_ended |= self._status is None
-            self._signal(signal.SIGKILL)
-            self._kill_orphans()
-        elif now >= min(self._told.terminate_at, self._own.terminate_at) and not self._terminated:
-            self._terminated, self.was_ended = True, self._status is None
-            self._signal(signal.SIGTERM)
-            self._signal(signal.SIGCONT)
-
-    def _signal(self, number: int) -> None:
-        for pid in descendants(os.getpid()):
-            with contextlib.suppress(ProcessLookupError):
-                os.kill(pid, number)
-
-    def _kill_orphans(self) -> None:
-        """Kill our children again and again: some live for less time than a look at all processes takes."""
-        with contextlib.suppress(FileNotFoundError), open("/proc/thread-self/children", "rb") as file:
-            for _ in range(_LOOKS):
-                file.seek(0)
-                for pid in file.read().split():
-                    with contextlib.suppress(ProcessLookupError):
-                        os.kill(int(pid), signal.SIGKILL)
-
-    def _children_left(self) -> bool:
-        """Collect processes that have ended. Returns whether any is left."""
+    def _reap(self) -> bool:
+        """Collect the children that have exited. Returns whether any is left."""
         while True:
             try:
-                pid, status = os.waitpid(-1, os.WNOHANG)
+                pid, status = os.waitpid(-1, os.WNOHANG | os.WUNTRACED)
             except ChildProcessError:
                 return False
             if pid == 0:
                 return True
-            if pid == self._leader:
-                code = os.waitstatus_to_exitcode(status)
-                self._status = code if code >= 0 else 128 - code
-                self._end()  # what it has left behind
+            if pid == self._leader and self.status is None:
+                self.status = None if os.WIFSTOPPED(status) else shell_status(status)
+                self.on_state_change()
 
-    def _rest(self) -> float:
-        now = boot_time()
-        if self._is_over(now):
-            return _KILL_AGAIN_S  # a process may have started another one meanwhile
-        coming = (at - now for at in (*self._told, *self._own) if at > now)
-        return min(_LOOK_S, min(coming, default=0) / 1e9)
+    def _timeout(self) -> float:
+        due = min(self._lease[self._terminated], self._shutdown[self._terminated], self._lease.kill_at) - boot_time()
+        return min(POLL_S, due / 1e9) if due > 0 else KILL_INTERVAL_S
 
-    def settle_in(self) -> None:
-        """Prepare the new process for the command. Raises OSError."""
-        # Without set-user-id programs, nothing gets out of our reach.
-        ctypes.CDLL(None).prctl(_PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
-        os.setpgid(0, 0)
-        self.end_with_runner()
-        os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
-        os.chdir(self._directory)
-        if self._memory:
-            resource.setrlimit(resource.RLIMIT_DATA, (self._memory, self._memory))
-        if self._processors:
-            usable = sorted(os.sched_getaffinity(0))
-            os.sched_setaffinity(0, random.sample(usable, min(self._processors, len(usable))))
 
-    def end_with_runner(self) -> None:
-        """Have the kernel kill the new process if this runner is killed, because nobody else would end it in time."""
-        ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, int(signal.SIGKILL), 0, 0, 0)
-        if os.getppid() != self._pid:
-            os._exit(1)  # it was killed just before
+def shell_status(wait_status: int) -> int:
+    """The exit status as a shell reports it: 128 + N for signal N."""
+    code = os.waitstatus_to_exitcode(wait_status)
+    return code if code >= 0 else 128 - code
 
 
 @contextlib.contextmanager
-def _woken() -> Iterator[int]:
-    """A descriptor on which the numbers of signals arrive."""
-    ours, theirs = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
-    signal.set_wakeup_fd(theirs, warn_on_full_buffer=False)
-    for number in (signal.SIGCHLD, signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
-        signal.signal(number, lambda number, frame: None)
-    yield ours
-
-
-def main(memory: str, processors: str, directory: str, *command: str) -> int:
-    """Run the command; returns its exit status, or 127 if it can't be run."""
+def signal_pipe(numbers: Iterable[int]) -> Iterator[int]:
+    """Catch these signals, and yield a descriptor from which their numbers can be read."""
+    reader, writer = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
+    wakeup = signal.set_wakeup_fd(writer, warn_on_full_buffer=False)
+    handlers = {number: signal.signal(number, lambda number, frame: None) for number in numbers}
     try:
-        return Runner(int(memory), int(processors), directory).run(list(command))
-    except OSError as error:
-        print(_reason(error, command[0]), file=sys.stderr)
-        return 127
-
-
-def _reason(error: BaseException, command: str) -> str:
-    return f"{getattr(error, 'filename', None) or command}: {getattr(error, 'strerror', None) or error}"
+        yield reader
+    finally:
+        for number, handler in handlers.items():
+            signal.signal(number, handler)
+        signal.set_wakeup_fd(wakeup)
+        os.close(reader)
+        os.close(writer)

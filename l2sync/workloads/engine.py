@@ -12,21 +12,18 @@ from typing import Protocol
 
 import trio
 
-from l2sync.process import guard
 from l2sync.process.boot_clock import boot_time
-from l2sync.process.descendants import descendants, with_environment
+from l2sync.process.descendants import KILL_INTERVAL_S, descendants, send_signal, with_environment
 from l2sync.process.entry_point import command_line
-from l2sync.process.guard import END_TIMES
+from l2sync.process.guard import END_TIMES, POLL_S
 from l2sync.process.output import Output
 from l2sync.schema.workloads import Workload
 
 from .usage import Meter, Usage
 
 _READ = 16 << 10
-_KILL_AGAIN_S = 0.05
-_LOOK_S = 0.2
 _LATE = 250_000_000
-"""A runner that has not killed its command so long after the time for it (ns) does not work: it is killed."""
+"""A guard that has not killed its command so long after the time for it (ns) does not work: it is killed."""
 
 
 class Running(Protocol):
@@ -66,12 +63,12 @@ class WorkloadEngine(Protocol):
 
 
 class ProcessEngine:
-    """Runs commands with the gate's own rights, each under a `runner`."""
+    """Runs commands with the gate's own rights, each under a `guard`."""
 
     async def start(self, workload: Workload, token: int, directory: str, output: Output) -> Running:
         """Start the command in this directory. If it can't run, it ends at once, and its output says why."""
         limits = [str(workload.memory), str(math.ceil(workload.cpu))]
-        command = command_line(guard.__name__, *limits, directory, *workload.command)
+        command = command_line("l2sync.workloads.guard", *limits, directory, *workload.command)
         run_id = uuid.uuid4().hex  # unlike the token, no process of another cluster on this host has it
         environment = os.environ | {"L2SYNC_TOKEN": str(token), "L2SYNC_WORKLOAD": workload.name, "L2SYNC_RUN": run_id}
         theirs, ours = os.pipe2(os.O_CLOEXEC)
@@ -92,12 +89,12 @@ class ProcessEngine:
             raise
         finally:
             os.close(theirs)
-        os.set_blocking(ours, False)  # a runner that was stopped by a signal does not read
+        os.set_blocking(ours, False)  # a guard that was stopped by a signal does not read
         return _RunningProcess(process, ours, output, f"L2SYNC_RUN={run_id}".encode())
 
 
 class _RunningProcess:
-    """``mark``: an entry of its environment, by which its processes are found if its runner is killed."""
+    """``mark``: an entry of its environment, by which its processes are found if its guard is killed."""
 
     def __init__(self, process: trio.Process, times: int, output: Output, mark: bytes) -> None:
         self._process, self._times, self._output, self._mark = process, times, output, mark
@@ -113,23 +110,21 @@ class _RunningProcess:
         try:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._read)
-                status = await self._wait_for_runner()
+                status = await self._wait_for_guard()
                 while status < 0 and (left := with_environment(self._mark)):
-                    for pid in left:  # the runner was killed, so nobody else ends them
-                        with contextlib.suppress(ProcessLookupError):
-                            os.kill(pid, signal.SIGKILL)
-                    await trio.sleep(_KILL_AGAIN_S)
+                    send_signal(left, signal.SIGKILL)  # the guard was killed, so nobody else ends them
+                    await trio.sleep(KILL_INTERVAL_S)
         finally:
-            os.close(self._times)  # so that the runner ends it, if we don't wait any longer
+            os.close(self._times)  # so that the guard ends it, if we don't wait any longer
         if status < 0:
-            return f"its runner was ended by signal {-status}"
+            return f"its guard was ended by signal {-status}"
         if status > 128:
             return f"it was ended by signal {status - 128}"
         return f"it has ended with status {status}"
 
-    async def _wait_for_runner(self) -> int:
+    async def _wait_for_guard(self) -> int:
         while True:
-            with trio.move_on_after(_LOOK_S):
+            with trio.move_on_after(POLL_S):
                 return await self._process.wait()
             if self._kill_at is not None and boot_time() > self._kill_at + _LATE:
                 self._process.kill()

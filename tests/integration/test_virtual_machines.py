@@ -16,11 +16,10 @@ from pathlib import Path
 
 import pytest
 
-from l2sync.process import guard
 from l2sync.process.boot_clock import boot_time
 from l2sync.process.descendants import descendants
 from l2sync.process.guard import END_TIMES
-from l2sync.workloads import domain
+from l2sync.workloads import domain, guard
 from tests.rig.agents import wait
 
 pytestmark = [pytest.mark.root, pytest.mark.slow]
@@ -41,7 +40,8 @@ class Libvirt:
         self.environment = {**os.environ, "HOME": str(place), "XDG_RUNTIME_DIR": str(place)}
         self.environment |= {"XDG_CONFIG_HOME": str(place), "XDG_CACHE_HOME": str(place)}
         shutil.copy(domain.__file__, place)  # the user may not read the checkout
-        shutil.copytree(Path(guard.__file__).parent, place / "l2sync/process")
+        for package in ("process", "workloads"):
+            shutil.copytree(Path(guard.__file__).parent.with_name(package), place / "l2sync" / package)
         (place / "shop.xml").write_text(MACHINE)
         os.chown(place, user.pw_uid, user.pw_gid)
         place.chmod(0o700)

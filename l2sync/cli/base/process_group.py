@@ -1,201 +1,209 @@
-"""Runs a command in its own process group, so that all processes that it starts can be signalled and waited for."""
+"""Job control for a command that runs under a lock: its terminal, its signals, and the renewal of its lease.
+
+The command runs in a process group of its own. Its parent is a forked `Guard`, which enforces the lease's deadlines.
+"""
 
 from __future__ import annotations
 
 import contextlib
-import ctypes
+import errno
 import os
 import select
 import signal
 import struct
-import subprocess
 import time
-from collections.abc import Callable, Iterator, Sequence
-from types import FrameType
+from collections.abc import Callable, Sequence
+from typing import NoReturn
 
-from l2sync.process.boot_clock import boot_time
+from l2sync.process.descendants import KILL_INTERVAL_S, adopt_orphans, descendants, in_group, kill_and_reap, send_signal
+from l2sync.process.guard import END_TIMES, POLL_S, STOP_SIGNALS, Deadlines, Guard, shell_status, signal_pipe
 
+from .exit_codes import Code, Failure
 from .lease import Lease
 from .output import say
 
-_PR_SET_PDEATHSIG, _PR_SET_CHILD_SUBREAPER = 1, 36
-_PATIENCE_S = 5.0
-"""Seconds between SIGTERM and SIGKILL. Other nodes wait longer before they take over a lost lock."""
-_SAY_AFTER_S = 1.0
-_LOOK_S = 0.2
-"""The guard looks at the clock at this interval. `select` and `sleep` stand still while the host is suspended, but a
-lock of the quorum does not."""
-_ENDS = struct.Struct("=QQ")
-"""When to terminate, and when to kill the group: `boot_time`, in ns."""
-_HANDED_ON = (signal.SIGTERM, signal.SIGHUP, signal.SIGINT)
+_NOTICE_AFTER_S = 1.0
+_EVENT = struct.Struct("=ii")
+"""A report of the guard: its kind, and a process id, an errno or an exit status."""
+_STARTED, _EXEC_FAILED, _STOPPED, _EXITED = range(4)
+
+
+class _JobGuard(Guard):
+    """The guard of a `Group`, to which it reports. The group decides when the command's leftovers are ended."""
+
+    def __init__(self, pipe: int, events: int, terminal: int | None, stdin: int | None) -> None:
+        super().__init__(pipe)
+        self._events, self._terminal, self._stdin = events, terminal, stdin
+
+    def main(self, command: Sequence[str], deadlines: Deadlines) -> NoReturn:
+        """Be the guard, in a forked process."""
+        try:
+            # Signals for the shell's job must miss it. In another session, it would make the kernel drop Ctrl-Z.
+            os.setpgid(0, 0)
+            signal.signal(signal.SIGPIPE, signal.SIG_IGN)
+            signal.set_wakeup_fd(-1)
+            needed = {0, 1, 2, self._pipe, self._events, self._terminal, self._stdin}
+            for descriptor in map(int, os.listdir("/proc/self/fd")):
+                if descriptor not in needed:
+                    os.closerange(descriptor, descriptor + 1)
+            status = self.run(command, deadlines)
+            os._exit(128 + signal.SIGTERM if status is None else status)
+        except OSError as error:
+            self.on_exec_error(error, command[0])
+        finally:
+            os.kill(os.getpid(), signal.SIGKILL)  # so that the group kills whatever is left
+            os._exit(1)
+
+    def prepare_child(self) -> None:
+        super().prepare_child()
+        _set_foreground(self._terminal, os.getpid())
+        if self._stdin is not None:
+            os.dup2(self._stdin, 0)
+        self._report(_STARTED, os.getpid())
+
+    def on_exec_error(self, error: BaseException, program: str) -> None:
+        self._report(_EXEC_FAILED, getattr(error, "errno", None) or errno.ENOENT)
+
+    def on_stop_signal(self) -> None:
+        """Ignore it: a service manager signals all processes, and the command may need long to shut down."""
+
+    def on_state_change(self) -> None:
+        self._report(_STOPPED if self.status is None else _EXITED, self.status or 0)
+
+    def _report(self, kind: int, value: int) -> None:
+        with contextlib.suppress(OSError):  # the reader is dead or stopped
+            os.write(self._events, _EVENT.pack(kind, value))
 
 
 class Group:
-    """Runs one command. ``status``: its exit status, as a shell reports it; None while the command runs."""
+    """One command and its process group.
 
-    def __init__(self) -> None:
-        self.status: int | None = None
-        self.told = False
-        """Whether a signal has told it to end."""
-        self._process: subprocess.Popen[bytes] | None = None
-        self._leader: int | None = None
-        self._early: list[int] = []
-        self._ends_at = 0
-        """When the lock ends, as the guard was last told."""
-        self._kill_at: float | None = None
-        self._say_at: float | None = None
-        self._terminal = _terminal()
-        self._kept = ""
-        """What ends with the last process."""
+    ``lease`` is renewed while it runs. ``wait_for_daemons``: also wait for processes that have left the group.
+    """
 
-    def run(
-        self,
-        command: Sequence[str],
-        agent: int | None,
-        lost: Callable[[Group], None],
-        lease: Lease | None = None,
-        stdin: int | None = None,
-    ) -> int:
-        """Run the command, and wait for all processes of its group. Returns its exit status. Raises OSError.
+    def __init__(self, lease: Lease | None = None, wait_for_daemons: bool = False) -> None:
+        self._lease, self._wait_for_daemons = lease, wait_for_daemons
+        self.on_readable: dict[int, Callable[[], None]] = {}
+        """Descriptors to watch meanwhile, each with a function that is called once."""
+        self._terminal = _foreground_terminal()
+        self._guard = self._leader = self._errno = 0
+        self._pipe: int | None = None
+        """Takes deadlines to the guard; None after `end`."""
+        self._deadlines = Deadlines(lease.stop_at, lease.ends_at) if lease else Deadlines()
+        self._status: int | None = None
+        self._notice_at = float("inf")
+        self._signalled = False
 
-        ``agent``: a descriptor that becomes readable when the lock is lost. Then ``lost`` is called once. ``lease``: a
-        lock of the quorum or a message, which is renewed meanwhile. All processes of the group are ended before it
-        ends. ``stdin``: the command's standard input (default: ours).
-        """
-        self._kept = "the lock" if lease is None else lease.what
-        # Processes that outlive the command become our children, so that we can wait for them.
-        ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
-        with _woken() as wake, self._signals():
-            self._process = subprocess.Popen(command, preexec_fn=self._settle_in, stdin=stdin)
-            self._leader = self._process.pid
-            for number in self._early:
-                self.signal(number)
-            with _guarded(self._leader) as guard, self._own_terminal():
-                waiting = {wake} if agent is None else {wake, agent}
-                while not self._all_ended():
-                    answers = set() if lease is None else self._renew(lease, guard)
-                    ready, _, _ = select.select(waiting | answers, (), (), self._rest(lease))
-                    if wake in ready:
-                        os.read(wake, 4096)
-                    if agent in ready:
-                        waiting.discard(agent)
-                        lost(self)
-                    if lease is not None and answers.intersection(ready):
-                        lease.answered()
-        assert self.status is not None
-        return self.status
+    def run(self, command: Sequence[str], stdin: int | None = None) -> int:
+        """Run the command, and wait for its group. Returns its exit status. Raises Failure if it can't be run."""
+        adopt_orphans()  # in case the guard is killed
+        unrelated = set(descendants(os.getpid()))
+        with signal_pipe((signal.SIGCHLD, *STOP_SIGNALS)) as signals, contextlib.ExitStack() as stack:
+            deadlines, self._pipe = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
+            events, reports = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
+            stack.callback(os.close, deadlines)  # open until then, so that a write never raises SIGPIPE
+            stack.callback(os.close, events)
+            stack.callback(_set_foreground, self._terminal, os.getpgrp())
+            stack.callback(self.end)
+            try:
+                self._guard = os.fork()
+            except OSError as error:
+                raise Failure(f"{command[0]}: {error.strerror}", Code.NOT_EXECUTABLE) from None
+            if self._guard == 0:
+                self.end()
+                _JobGuard(deadlines, reports, self._terminal, stdin).main(command, self._deadlines)
+            os.close(reports)
+            if detach := self._supervise(signals, events):
+                os.kill(self._guard, signal.SIGKILL)
+            status = os.waitpid(self._guard, 0)[1]
+            while not detach and os.WIFSIGNALED(status) and (orphans := set(descendants(os.getpid())) - unrelated):
+                kill_and_reap(orphans)
+                time.sleep(KILL_INTERVAL_S)
+        if self._errno == errno.ENOENT:
+            raise Failure(f"{command[0]}: command not found", Code.NOT_FOUND)
+        if self._errno:
+            raise Failure(f"{command[0]}: {os.strerror(self._errno)}", Code.NOT_EXECUTABLE)
+        return shell_status(status) if self._status is None else self._status
 
     def signal(self, number: int) -> None:
         """Send a signal to all processes of the group."""
-        if self._leader is None:
-            # The command may run before Popen has returned. It must get the signal then, too.
-            self._early.append(number)
-            return
-        with contextlib.suppress(ProcessLookupError):
-            os.killpg(self._leader, number)
+        if in_group(descendants(self._guard), self._leader):
+            send_signal([-self._leader], number)
 
     def end(self) -> None:
-        """Send SIGTERM, and after some seconds SIGKILL."""
-        self.signal(signal.SIGTERM)
-        self._kill_at = time.monotonic() + _PATIENCE_S
+        """Have the guard send SIGTERM to all descendants, and SIGKILL some seconds later."""
+        if self._pipe is not None:
+            os.close(self._pipe)
+            self._pipe = None
 
-    def _hand_on(self, number: int, frame: FrameType | None) -> None:
-        self.told = True
-        self.signal(number)
+    def _supervise(self, signals: int, events: int) -> bool:
+        """Handle events until the guard exits, or has only daemons that may outlive the lock. Returns the latter."""
+        lease = self._lease
+        while not self._only_daemons_left(lease):
+            replies = set() if lease is None else self._renew(lease)
+            timeouts = [POLL_S] if self._status is not None else []
+            timeouts += [lease.rest()] if lease is not None and not lease.lost else []
+            # Signals and losses wait until there is a group to pass them to.
+            watched = {events} | replies | ({signals, *self.on_readable} if self._leader else set())
+            ready = select.select(watched, (), (), min(timeouts, default=None))[0]
+            if events in ready:
+                if not (event := os.read(events, _EVENT.size)):
+                    return False
+                self._on_event(*_EVENT.unpack(event))
+            for number in os.read(signals, 4096) if signals in ready else b"":
+                if number in STOP_SIGNALS:
+                    self._signalled = True
+                    self.signal(number)
+                os.kill(self._guard, signal.SIGCONT)  # SIGCHLD may mean that somebody has stopped it
+            for descriptor in self.on_readable.keys() & ready:
+                self.on_readable.pop(descriptor)()
+            if lease is not None and replies.intersection(ready):
+                lease.answered()
+            if self._status is not None and self._signalled:
+                self.end()
+            if self._pipe is not None and time.monotonic() >= self._notice_at:
+                self._notice_at, kept = float("inf"), "the lock" if lease is None else lease.what
+                say(f"l2sync: the command has ended, but processes that it started still run and keep {kept}", err=True)
+        return True
 
-    @contextlib.contextmanager
-    def _signals(self) -> Iterator[None]:
-        former = {number: signal.signal(number, self._hand_on) for number in _HANDED_ON}
-        former[signal.SIGCHLD] = signal.signal(signal.SIGCHLD, lambda number, frame: None)
+    def _on_event(self, kind: int, value: int) -> None:
+        if kind == _STARTED:
+            self._leader = value
+        elif kind == _EXEC_FAILED:
+            self._errno = value
+        elif kind == _EXITED:
+            self._status, self._notice_at = value, time.monotonic() + _NOTICE_AFTER_S
+        elif self._terminal is not None:  # as by Ctrl-Z: stop too, so that the shell continues
+            _set_foreground(self._terminal, os.getpgrp())
+            os.kill(os.getpid(), signal.SIGSTOP)
+            if os.tcgetpgrp(self._terminal) == os.getpgrp():
+                _set_foreground(self._terminal, self._leader)
+            self.signal(signal.SIGCONT)
+
+    def _only_daemons_left(self, lease: Lease | None) -> bool:
+        if self._status is None or self._wait_for_daemons or self._pipe is None or (lease is not None and lease.lost):
+            return False
         try:
-            yield
-        finally:
-            for number, handler in former.items():
-                signal.signal(number, handler)
-
-    def _all_ended(self) -> bool:
-        """Handle processes that have ended or stopped. Returns whether the whole group has ended."""
-        assert self._leader is not None
-        while True:
-            try:
-                pid, status = os.waitpid(-self._leader, os.WNOHANG | os.WUNTRACED)
-            except ChildProcessError:
-                return True
-            if pid == 0:
-                break
-            if pid == self._leader and os.WIFSTOPPED(status):
-                self._suspend()
-            elif pid == self._leader:
-                assert self._process is not None
-                self._process.returncode = code = os.waitstatus_to_exitcode(status)
-                self.status = code if code >= 0 else 128 - code
-                self._say_at = time.monotonic() + _SAY_AFTER_S
-        self._see_to_the_rest(time.monotonic())
+            os.killpg(self._leader, 0)
+        except OSError as error:
+            return error.errno == errno.ESRCH
         return False
 
-    def _see_to_the_rest(self, now: float) -> None:
-        """The command has ended: kill the rest if a signal ended it, else say that processes still run."""
-        if self.status is not None and self.told and self._kill_at is None:
-            self.end()
-        if self._kill_at is not None and now >= self._kill_at:
-            self.signal(signal.SIGKILL)
-            self._kill_at = now + _PATIENCE_S
-        if self._say_at is not None and now >= self._say_at:
-            self._say_at = None
-            if self._kill_at is None:
-                told = "the command has ended, but processes that it started still run and keep"
-                say(f"l2sync: {told} {self._kept}", err=True)
-
-    def _renew(self, lease: Lease, guard: int) -> set[int]:
-        """Renew the lock if that is due, and tell the guard when it ends. Returns the descriptor for the answer."""
+    def _renew(self, lease: Lease) -> set[int]:
+        """Renew the lease if that is due, and send its deadlines to the guard. Returns the reply's descriptor."""
+        if lease.ended:
+            self.end()  # others may have the lock already, so the deadlines don't count
         if lease.lost:
-            if lease.ended and self._kill_at is None:
-                self.end()  # others may have the lock already, so the guard's times don't count
             return set()
         lease.turn()
-        if self._ends_at != lease.ends_at:
-            self._ends_at = lease.ends_at
-            os.write(guard, _ENDS.pack(lease.stop_at, lease.ends_at))
+        if self._pipe is not None and self._deadlines.kill_at != lease.ends_at:
+            self._deadlines = Deadlines(lease.stop_at, lease.ends_at)
+            os.write(self._pipe, END_TIMES.pack(*self._deadlines))
         descriptor = lease.fileno()
         return set() if descriptor is None else {descriptor}
 
-    def _rest(self, lease: Lease | None) -> float | None:
-        times = [max(0.0, at - time.monotonic()) for at in (self._kill_at, self._say_at) if at is not None]
-        if lease is not None and not lease.lost:
-            times.append(lease.rest())
-        return min(times, default=None)
 
-    # --- the terminal -----------------------------------------------------------------------------
-
-    def _settle_in(self) -> None:
-        """Runs in the new process: make a process group, and give it the terminal if we had it."""
-        os.setpgid(0, 0)
-        if self._terminal is not None:
-            _give(self._terminal, os.getpid())
-        # If we are killed, the lock is lost, so the command must end.
-        ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, int(signal.SIGTERM), 0, 0, 0)
-
-    @contextlib.contextmanager
-    def _own_terminal(self) -> Iterator[None]:
-        """Take the terminal back at the end."""
-        try:
-            yield
-        finally:
-            if self._terminal is not None:
-                _give(self._terminal, os.getpgrp())
-
-    def _suspend(self) -> None:
-        """The command was stopped, as by Ctrl-Z. Stop too, so that the shell continues."""
-        if self._terminal is None or self._leader is None:
-            return
-        _give(self._terminal, os.getpgrp())
-        os.kill(os.getpid(), signal.SIGSTOP)
-        if os.tcgetpgrp(self._terminal) == os.getpgrp():
-            _give(self._terminal, self._leader)
-        self.signal(signal.SIGCONT)
-
-
-def _terminal() -> int | None:
+def _foreground_terminal() -> int | None:
     """The terminal, if this process is in its foreground."""
     try:
         terminal = os.open("/dev/tty", os.O_RDWR | os.O_CLOEXEC)
@@ -207,73 +215,9 @@ def _terminal() -> int | None:
     return None
 
 
-def _give(terminal: int, group: int) -> None:
-    former = signal.signal(signal.SIGTTOU, signal.SIG_IGN)  # it would stop a process in the background
-    with contextlib.suppress(OSError):
-        os.tcsetpgrp(terminal, group)
-    signal.signal(signal.SIGTTOU, former)
-
-
-@contextlib.contextmanager
-def _woken() -> Iterator[int]:
-    """A descriptor that becomes readable when a signal arrives."""
-    ours, theirs = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
-    former = signal.set_wakeup_fd(theirs, warn_on_full_buffer=False)
-    try:
-        yield ours
-    finally:
-        signal.set_wakeup_fd(former)
-        os.close(ours)
-        os.close(theirs)
-
-
-@contextlib.contextmanager
-def _guarded(group: int) -> Iterator[int]:
-    """Start a process that ends the group if we are killed, or if a lock of the quorum ends.
-
-    Yields the descriptor on which it is told when to end the group. It does so even if we are stopped, because other
-    hosts can get the lock then.
-    """
-    ours, theirs = os.pipe2(os.O_CLOEXEC)
-    guard = os.fork()
-    if guard == 0:
-        try:
-            os.setsid()
-            os.dup2(ours, 0)
-            os.closerange(1, 4096)
-            _guard(group)
-        finally:
-            os._exit(0)
-    os.close(ours)
-    try:
-        yield theirs
-    finally:
-        os.kill(guard, signal.SIGKILL)
-        os.waitpid(guard, 0)
-        os.close(theirs)
-
-
-def _guard(group: int) -> None:
-    """End the group at the times that standard input names last, or when nobody holds its other end any more."""
-    times: list[tuple[int, int]] = []
-    """Each with a signal to send then."""
-    while True:
-        rest = _rest_until(times[0][0]) if times else None
-        if select.select([0], (), (), rest)[0]:
-            told = os.read(0, 4096)
-            if not told:
-                break
-            stop_at, ends_at = _ENDS.unpack(told[-_ENDS.size :])
-            times = [(stop_at, signal.SIGTERM), (ends_at, signal.SIGKILL)]
-        elif times and boot_time() >= times[0][0]:
-            os.killpg(group, times.pop(0)[1])
-    os.killpg(group, signal.SIGTERM)
-    kill_at = min([boot_time() + int(_PATIENCE_S * 1e9), *(at for at, _ in times[-1:])])
-    while rest := _rest_until(kill_at):
-        time.sleep(rest)
-    os.killpg(group, signal.SIGKILL)
-
-
-def _rest_until(at: int) -> float:
-    """How long to sleep (s) before the next look at `boot_time`; 0: the time has come."""
-    return min(_LOOK_S, max(0.0, (at - boot_time()) / 1e9))
+def _set_foreground(terminal: int | None, group: int) -> None:
+    if terminal is not None:
+        former = signal.signal(signal.SIGTTOU, signal.SIG_IGN)  # it would stop a process in the background
+        with contextlib.suppress(OSError):
+            os.tcsetpgrp(terminal, group)
+        signal.signal(signal.SIGTTOU, former)

@@ -4,13 +4,11 @@ from __future__ import annotations
 
 import os
 import shutil
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 
 import click
 
 from .exit_codes import Code, Failure
-from .lease import Lease
-from .process_group import Group
 
 _META = "l2sync.command"
 
@@ -54,19 +52,3 @@ def check_program(command: Sequence[str]) -> None:
         if os.path.isfile(command[0]):
             raise Failure(f"{command[0]}: it is not executable: chmod +x makes it so", Code.NOT_EXECUTABLE)
         raise Failure(f"{command[0]}: command not found", Code.NOT_FOUND)
-
-
-def run(
-    command: Sequence[str],
-    agent: int | None,
-    lost: Callable[[Group], None],
-    lease: Lease | None = None,
-    stdin: int | None = None,
-) -> int:
-    """Run the command as `Group.run` does. Raises Failure if it can't be run."""
-    try:
-        return Group().run(command, agent, lost, lease, stdin)
-    except FileNotFoundError:
-        raise Failure(f"{command[0]}: command not found", Code.NOT_FOUND) from None
-    except OSError as error:
-        raise Failure(f"{command[0]}: {error.strerror}", Code.NOT_EXECUTABLE) from None

@@ -18,7 +18,7 @@ from l2sync.cli.base.lock_lease import acquire
 from l2sync.cli.base.output import say
 from l2sync.cli.base.parameters import Duration
 from l2sync.cli.base.process_group import Group
-from l2sync.cli.base.wrapped_command import Wrapper, run, wrapped
+from l2sync.cli.base.wrapped_command import Wrapper, wrapped
 from l2sync.client.blocking import Client
 from l2sync.client.errors import AgentError
 from l2sync.schema.quorum import LeaseQuery
@@ -50,13 +50,14 @@ def lead(ctx: click.Context, name: str, ttl: float, socket: Path | None) -> None
 
     Say this on several hosts: one of them runs COMMAND, the others wait. If that host fails, or is cut off from the
     majority of the quorum's members, COMMAND is ended there, and then another host runs it. COMMAND has the fencing
-    token in L2SYNC_TOKEN, which only grows. When COMMAND ends by itself, so does this, with its exit status.
+    token in L2SYNC_TOKEN, which only grows. When COMMAND and all that it has started, also daemons, have ended by
+    themselves, so does this, with the exit status of COMMAND.
     """
     command = wrapped(ctx)
     query, told = LeaseQuery(ttl, (), (name,), (), purpose(command)), ""
     while True:
         try:
-            ctx.exit(run_leased(command, socket, query, None))
+            ctx.exit(run_leased(command, socket, query, None, wait_for_daemons=True))
         except Failure as error:
             # A host that has once been in the queue stays a candidate, whatever happens to the quorum and the agent.
             if not isinstance(error, LeaseLost) and not (told and error.code in (Code.TIMEOUT, Code.NO_AGENT)):
@@ -72,7 +73,9 @@ def purpose(command: Sequence[str]) -> str:
     return os.path.basename(command[0])
 
 
-def run_leased(command: Sequence[str], socket: Path | None, query: LeaseQuery, wait_s: float | None) -> int:
+def run_leased(
+    command: Sequence[str], socket: Path | None, query: LeaseQuery, wait_s: float | None, wait_for_daemons: bool = False
+) -> int:
     """Run a command under a lock of the quorum; returns its exit status.
 
     If paths are locked, the nodes that are online are locked out of them, too. Raises LeaseLost if the lock has ended
@@ -83,7 +86,7 @@ def run_leased(command: Sequence[str], socket: Path | None, query: LeaseQuery, w
         try:
             if query.paths:
                 _lock_out(client, lease, LockQuery(query.paths, wait_s))
-            status = run(command, None, _ignore, lease)
+            status = Group(lease, wait_for_daemons).run(command)
             # before the paths are unlocked, because that can take longer than the lock lasts
             lost, problem = lease.lost, lease.problem
             if query.paths:
@@ -93,10 +96,6 @@ def run_leased(command: Sequence[str], socket: Path | None, query: LeaseQuery, w
     if lost:
         raise LeaseLost("the lock is lost, and the command was ended", problem)
     return status
-
-
-def _ignore(group: Group) -> None:
-    """Do nothing about the agent's end: the lock outlives a restart of the agent."""
 
 
 def _lock_out(client: Client, lease: Lease, query: LockQuery) -> None:

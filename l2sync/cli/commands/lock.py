@@ -13,7 +13,7 @@ from l2sync.cli.base.connection import agent, ask_patiently, named, socket_optio
 from l2sync.cli.base.output import say
 from l2sync.cli.base.parameters import Duration
 from l2sync.cli.base.process_group import Group
-from l2sync.cli.base.wrapped_command import Wrapper, run, wrapped
+from l2sync.cli.base.wrapped_command import Wrapper, wrapped
 from l2sync.client.blocking import Client
 from l2sync.client.errors import AgentError
 from l2sync.schema.quorum import LeaseQuery
@@ -79,15 +79,15 @@ def lock(
     COMMAND runs in its own process group, and the lock lasts as long as any process of that group. A process that
     should outlive the lock must leave the group, as by setsid(1). SIGTERM, SIGHUP and SIGINT are passed to the whole
     group; processes that remain five seconds after one of them has ended COMMAND are killed. If `l2sync lock` itself is
-    killed, the group is ended.
+    killed, COMMAND is ended. Whenever `l2sync lock` ends COMMAND, it also ends the processes that have left the group.
 
     Without `--quorum`, the lock is lost when the agent ends or restarts. Other nodes can get it ten seconds after they
     have noticed that. `--on-loss end` sends SIGTERM, and SIGKILL five seconds later.
 
     With `--quorum`, names can be locked besides paths, or instead of them. A later holder has a larger fencing token,
-    so a service that COMMAND writes to can refuse smaller ones. If renewal fails, the group gets SIGTERM, and SIGKILL
-    when `--ttl` is over; the exit status is then 3, as it is without a majority. A process that has left the group is
-    not ended. A restart of the agent does not end the lock if it takes less than half of `--ttl`.
+    so a service that COMMAND writes to can refuse smaller ones. If renewal fails, all its processes get SIGTERM, and
+    SIGKILL when `--ttl` is over; the exit status is then 3, as it is without a majority. A restart of the agent does
+    not end the lock if it takes less than half of `--ttl`.
     """
     command = wrapped(ctx)
     if not paths and not names:
@@ -116,17 +116,17 @@ def _given(ctx: click.Context, option: str) -> bool:
 
 def _run(command: Sequence[str], client: Client, on_loss: int | None) -> tuple[int, bool]:
     """Run the command. Returns its exit status, as a shell reports it, and whether the lock was lost meanwhile."""
-    losses = []
+    group = Group()
 
-    def lost(group: Group) -> None:
-        losses.append(group)
+    def lost() -> None:
         say("l2sync: the lock is lost, because the agent has ended; other nodes may change the paths now", err=True)
         if on_loss == _END:
             group.end()
         elif on_loss is not None:
             group.signal(on_loss)
 
-    return run(command, client.fileno(), lost), bool(losses)
+    group.on_readable[client.fileno()] = lost
+    return group.run(command), not group.on_readable
 
 
 def _holders(status: Status) -> list[str]:

@@ -21,7 +21,8 @@ from l2sync.cli.base.lease import LeaseLost
 from l2sync.cli.base.message_lease import MessageLease, free, new_holder, receive
 from l2sync.cli.base.output import printable, say, say_exactly, say_json
 from l2sync.cli.base.parameters import Duration
-from l2sync.cli.base.wrapped_command import Wrapper, check_program, given_command, run
+from l2sync.cli.base.process_group import Group
+from l2sync.cli.base.wrapped_command import Wrapper, check_program, given_command
 from l2sync.cli.status.queues import render_queues
 from l2sync.client.blocking import Client
 from l2sync.client.errors import AgentError, RequestFailed
@@ -194,7 +195,7 @@ def _run(command: list[str], client: Client, message: MessageInfo, query: Receiv
         with open(os.memfd_create("message"), "w+b") as stdin:
             stdin.write(message.payload)
             stdin.seek(0)
-            status = run(command, None, lambda group: None, lease, stdin.fileno())
+            status = Group(lease).run(command, stdin.fileno())
         if status == 0:
             _free(client, message, lease.ends_at)
             done = True

@@ -174,7 +174,7 @@ def guard(ctx: click.Context) -> None:
     except msgspec.DecodeError:
         raise Failure("the gate has not told what to run: only the gate can start this unit") from None
     os.environ |= {"L2SYNC_TOKEN": str(order.token), "L2SYNC_WORKLOAD": order.name}
-    words = command_line("l2sync.process.guard", "0", "0", order.directory, *wrapped(ctx))
+    words = command_line("l2sync.workloads.guard", "0", "0", order.directory, *wrapped(ctx))
     os.execv(sys.executable, words)
 
 

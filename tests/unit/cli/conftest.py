@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import os
 import socket
 import threading
 from collections.abc import Callable, Iterator
@@ -122,4 +123,4 @@ def renew_now(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> str:
         return 0 if (tmp_path / f"renew.{lock.token}").exists() else renew_at(lock)
 
     monkeypatch.setattr(HeldLock, "renew_at", property(when))
-    return f"touch {tmp_path}/renew.$L2SYNC_TOKEN; kill -CHLD $PPID"
+    return f"touch {tmp_path}/renew.$L2SYNC_TOKEN; kill -CHLD {os.getpid()}"

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from l2sync.cli.base import process_group
+from l2sync.process import guard
 from l2sync.process.boot_clock import boot_time
 from l2sync.schema.quorum import (
     GetSettingQuery,
@@ -114,7 +114,7 @@ def test_a_command_is_killed_when_the_lock_cannot_be_renewed(
         if not isinstance(query, LeaseQuery):
             return failure("no_majority", NO_MAJORITY)
         ends_at = boot_time() + int(query.ttl_s * 10**9)
-        monkeypatch.setattr(process_group, "boot_time", lambda: min(boot_time(), ends_at))
+        monkeypatch.setattr(guard, "boot_time", lambda: min(boot_time(), ends_at))
         return lease(17)
 
     agent.answer = answer
@@ -131,7 +131,7 @@ def test_a_command_is_ended_when_the_host_wakes_up_after_its_lock_has_ended(
     """While the host is suspended, the clock of `select` stands still."""
     slept = mmap.mmap(-1, 8)
     hour = (3600 * 10**9).to_bytes(8, "big")
-    monkeypatch.setattr(process_group, "boot_time", lambda: boot_time() + int.from_bytes(slept[:8], "big"))
+    monkeypatch.setattr(guard, "boot_time", lambda: boot_time() + int.from_bytes(slept[:8], "big"))
     agent.answer = lambda query: lease(17)
     waking = threading.Timer(0.5, lambda: slept.write(hour))
     waking.start()

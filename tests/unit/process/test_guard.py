@@ -12,10 +12,10 @@ from pathlib import Path
 
 import pytest
 
-from l2sync.process import guard
 from l2sync.process.boot_clock import boot_time
 from l2sync.process.entry_point import command_line
 from l2sync.process.guard import END_TIMES
+from l2sync.workloads import guard
 from tests.rig.agents import wait
 
 pytestmark = pytest.mark.slow
@@ -125,7 +125,7 @@ def test_it_ends_its_command_when_the_gate_is_gone(tmp_path: Path) -> None:
         assert (tmp_path / "told").exists()
 
 
-def test_a_command_dies_with_its_runner(tmp_path: Path) -> None:
+def test_a_command_dies_with_its_guard(tmp_path: Path) -> None:
     with running(f"echo $$ >{tmp_path}/new; mv {tmp_path}/new {tmp_path}/pid; exec sleep 100") as process:
         assert wait((tmp_path / "pid").exists, 30)
         pid = int((tmp_path / "pid").read_text())

@@ -1,0 +1,40 @@
+"""The guard process of a workload: a `Guard` that applies resource limits. The gate writes to its standard input."""
+
+from __future__ import annotations
+
+import os
+import random
+import resource
+
+from l2sync.process.descendants import forbid_new_privileges
+from l2sync.process.guard import END_TIMES, Deadlines, Guard
+
+
+class _WorkloadGuard(Guard):
+    def __init__(self, memory: int, cpus: int, directory: str) -> None:
+        super().__init__()
+        self._memory, self._cpus, self._directory = memory, cpus, directory
+
+    def prepare_child(self) -> None:
+        super().prepare_child()
+        forbid_new_privileges()
+        os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
+        os.chdir(self._directory)
+        if self._memory:
+            resource.setrlimit(resource.RLIMIT_DATA, (self._memory, self._memory))
+        if self._cpus:
+            usable = sorted(os.sched_getaffinity(0))
+            os.sched_setaffinity(0, random.sample(usable, min(self._cpus, len(usable))))
+
+
+def main(memory: str, cpus: str, directory: str, *command: str) -> int:
+    """Run the command; returns its exit status, or 127. ``memory``: bytes for each process. A limit of 0 is none."""
+    guard = _WorkloadGuard(int(memory), int(cpus), directory)
+    try:
+        # The gate may stall from now on, so nothing starts before its deadlines are known.
+        if len(first := os.read(0, END_TIMES.size)) < END_TIMES.size:
+            return 0
+        return guard.run(command, Deadlines(*END_TIMES.unpack(first))) or 0
+    except OSError as error:
+        guard.on_exec_error(error, command[0])
+        return 127
