@@ -120,7 +120,8 @@ class ZookeeperClient:
             raise Unavailable(f"ZooKeeper refuses this host's entries: {reason}") from None
         except KazooException as error:
             if isinstance(error, AuthFailedError | ConnectionClosedError):
-                self._refused |= isinstance(error, AuthFailedError)
+                # Only a request that was pending gets AuthFailedError. Later ones find that kazoo has closed itself.
+                self._refused |= isinstance(error, AuthFailedError) or self._login is not None
                 self._restart()
                 if self._refused:
                     raise Unavailable("ZooKeeper refuses zookeeper_user, or its password") from None

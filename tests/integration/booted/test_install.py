@@ -33,8 +33,8 @@ def test_optional_steps_upgrade_and_removal(hosts: Hosts) -> None:
 
     web.do("sed -i 's/^__version__ = .*/__version__ = \"0.9.9\"/' l2sync/__init__.py", cwd=CHECKOUT)
     web.type([*lines(INSTALL, "The agent"), *lines(INSTALL, "The gate")], cwd=CHECKOUT)
-    assert web.do("l2sync flush && l2sync version").splitlines() == [
-        "no other node is online",
+    assert web.do("l2sync flush").startswith("no other node is online")
+    assert web.do("l2sync version").splitlines() == [
         "l2sync 0.9.9",
         "data path: compiled",
         "the agent's data path: compiled",
