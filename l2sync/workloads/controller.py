@@ -21,7 +21,7 @@ from l2sync.schema.quorum import GetSettingQuery, SetSettingQuery, SettingInfo
 from l2sync.schema.requests import FlushQuery
 from l2sync.schema.workloads import DECLARED, LAST_RUN, Engine, Workload
 
-from .engine import Running, WorkloadEngine
+from .engine import RunningWorkload, WorkloadEngine
 from .instance import Phase, Step, WorkloadInstance
 from .lease import Lease
 from .placement import PlacementInput
@@ -48,7 +48,7 @@ class WorkloadController:
         flush_limiter: trio.CapacityLimiter,
     ) -> None:
         self.instance = WorkloadInstance()
-        self.running: Running | None = None
+        self.running: RunningWorkload | None = None
         self._closing = False
         self._name = name
         self._agent = agent
@@ -182,7 +182,7 @@ class WorkloadController:
         tree = self._get_snapshot().tree(workload.tree)
         return os.path.abspath(tree.path) if tree else "/"
 
-    async def _watch(self, running: Running) -> None:
+    async def _watch(self, running: RunningWorkload) -> None:
         """Wait for the end of the command. If the lock is lost meanwhile, it ends in time by itself."""
         with trio.CancelScope(shield=True):
             exit_reason = await running.wait()
@@ -192,7 +192,7 @@ class WorkloadController:
             self.instance.ended(boot_time(), exit_reason)
         self.wake()
 
-    async def _sample_usage(self, running: Running) -> None:
+    async def _sample_usage(self, running: RunningWorkload) -> None:
         """Sample resource usage. Only large changes are recorded: each is a write by all members of the quorum."""
         last = None
         while self.running is running:

@@ -1,4 +1,4 @@
-"""What runs workloads: the interface of all engines, and the one that runs a command as a child of the gate."""
+"""The engine interface, and the process engine, which runs a command as a child of the gate."""
 
 from __future__ import annotations
 
@@ -21,19 +21,19 @@ from l2sync.schema.workloads import Workload
 
 from .usage import Meter, Usage
 
-_READ = 16 << 10
-_LATE = 250_000_000
-"""A guard that has not killed its command so long after the time for it (ns) does not work: it is killed."""
+_READ_SIZE = 16 << 10
+_GUARD_GRACE = 250_000_000
+"""A guard that is still running this long after the kill deadline (ns) is stuck, and is killed itself."""
 
 
-class Running(Protocol):
-    """A workload that runs. It ends by itself at the times that it was told last, whatever happens to the gate."""
+class RunningWorkload(Protocol):
+    """A handle on a started workload. It ends at the deadlines that were set last, whatever happens to the gate."""
 
     def end_at(self, terminate_at: int, kill_at: int) -> None:
-        """Set when it has to end (`boot_time`)."""
+        """Set the SIGTERM and SIGKILL deadlines (`boot_time`)."""
 
     async def wait(self) -> str:
-        """Wait until nothing of it is left; returns how it has ended, for people."""
+        """Wait until all its processes have ended; returns the exit reason, for users."""
 
     async def measure(self) -> Usage | None:
         """What it has used since the last measurement; None: unknown."""
@@ -58,64 +58,64 @@ class NotStarted:
 class WorkloadEngine(Protocol):
     """One way to run workloads."""
 
-    async def start(self, workload: Workload, token: int, directory: str, output: Output) -> Running:
+    async def start(self, workload: Workload, token: int, directory: str, output: Output) -> RunningWorkload:
         """Start a workload in this directory. If it can't run, it ends at once, and its output says why."""
 
 
 class ProcessEngine:
-    """Runs commands with the gate's own rights, each under a `guard`."""
+    """Runs commands as the gate's user, each under a deadline guard."""
 
-    async def start(self, workload: Workload, token: int, directory: str, output: Output) -> Running:
+    async def start(self, workload: Workload, token: int, directory: str, output: Output) -> RunningWorkload:
         """Start the command in this directory. If it can't run, it ends at once, and its output says why."""
         limits = [str(workload.memory), str(math.ceil(workload.cpu))]
         command = command_line("l2sync.workloads.guard", *limits, directory, *workload.command)
         run_id = uuid.uuid4().hex  # unlike the token, no process of another cluster on this host has it
         environment = os.environ | {"L2SYNC_TOKEN": str(token), "L2SYNC_WORKLOAD": workload.name, "L2SYNC_RUN": run_id}
-        theirs, ours = os.pipe2(os.O_CLOEXEC)
+        read_fd, write_fd = os.pipe2(os.O_CLOEXEC)
         try:
             process = await trio.lowlevel.open_process(
                 command,
-                stdin=theirs,
+                stdin=read_fd,
                 stdout=subprocess.PIPE,
                 stderr=subprocess.STDOUT,
                 env=environment,
                 start_new_session=True,
             )
         except OSError as error:
-            os.close(ours)
+            os.close(write_fd)
             return NotStarted(f"its command can't be started: {error.strerror}")
         except BaseException:
-            os.close(ours)
+            os.close(write_fd)
             raise
         finally:
-            os.close(theirs)
-        os.set_blocking(ours, False)  # a guard that was stopped by a signal does not read
-        return _RunningProcess(process, ours, output, f"L2SYNC_RUN={run_id}".encode())
+            os.close(read_fd)
+        os.set_blocking(write_fd, False)  # a guard that was stopped by a signal does not read
+        return _RunningProcess(process, write_fd, output, f"L2SYNC_RUN={run_id}".encode())
 
 
 class _RunningProcess:
-    """``mark``: an entry of its environment, by which its processes are found if its guard is killed."""
+    """A command under its guard. ``marker``: an environment entry that finds its processes if the guard is killed."""
 
-    def __init__(self, process: trio.Process, times: int, output: Output, mark: bytes) -> None:
-        self._process, self._times, self._output, self._mark = process, times, output, mark
+    def __init__(self, process: trio.Process, deadline_fd: int, output: Output, marker: bytes) -> None:
+        self._process, self._deadline_fd, self._output, self._marker = process, deadline_fd, output, marker
         self._meter = Meter()
         self._kill_at: int | None = None
 
     def end_at(self, terminate_at: int, kill_at: int) -> None:
         self._kill_at = kill_at
         with contextlib.suppress(OSError):  # it has ended
-            os.write(self._times, END_TIMES.pack(terminate_at, kill_at))
+            os.write(self._deadline_fd, END_TIMES.pack(terminate_at, kill_at))
 
     async def wait(self) -> str:
         try:
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(self._read)
+                nursery.start_soon(self._read_output)
                 status = await self._wait_for_guard()
-                while status < 0 and (left := with_environment(self._mark)):
+                while status < 0 and (left := with_environment(self._marker)):
                     send_signal(left, signal.SIGKILL)  # the guard was killed, so nobody else ends them
                     await trio.sleep(KILL_INTERVAL_S)
         finally:
-            os.close(self._times)  # so that the guard ends it, if we don't wait any longer
+            os.close(self._deadline_fd)  # so that the guard ends it, if we don't wait any longer
         if status < 0:
             return f"its guard was ended by signal {-status}"
         if status > 128:
@@ -126,13 +126,13 @@ class _RunningProcess:
         while True:
             with trio.move_on_after(POLL_S):
                 return await self._process.wait()
-            if self._kill_at is not None and boot_time() > self._kill_at + _LATE:
+            if self._kill_at is not None and boot_time() > self._kill_at + _GUARD_GRACE:
                 self._process.kill()
 
-    async def _read(self) -> None:
+    async def _read_output(self) -> None:
         assert self._process.stdout is not None
         async with self._process.stdout as stream:
-            while part := await stream.receive_some(_READ):
+            while part := await stream.receive_some(_READ_SIZE):
                 self._output.add(bytes(part))
 
     async def measure(self) -> Usage | None:

@@ -15,7 +15,7 @@ from l2sync.process.output import Output
 from l2sync.schema.workloads import Workload, unit_of
 
 from . import domain
-from .engine import ProcessEngine, Running
+from .engine import ProcessEngine, RunningWorkload
 from .usage import Usage
 
 _DEFAULT_URI = "qemu:///system"
@@ -29,7 +29,7 @@ class LibvirtEngine:
         self._processes = ProcessEngine()
         self._uri = os.environ.get("LIBVIRT_DEFAULT_URI", _DEFAULT_URI)
 
-    async def start(self, workload: Workload, token: int, directory: str, output: Output) -> Running:
+    async def start(self, workload: Workload, token: int, directory: str, output: Output) -> RunningWorkload:
         """Start the machine. Its definition says how much processors and memory it has."""
         name = unit_of(workload)
         command = (sys.executable, "-I", domain.__file__, self._uri, name)
@@ -42,7 +42,7 @@ class LibvirtEngine:
 class _RunningDomain:
     """A running VM, controlled through the `domain` helper process that owns it."""
 
-    def __init__(self, helper: Running, uri: str, name: str) -> None:
+    def __init__(self, helper: RunningWorkload, uri: str, name: str) -> None:
         self.end_at, self.wait = helper.end_at, helper.wait
         self._command = ["virsh", "--connect", uri, "domstats", "--cpu-total", "--balloon", name]
         self._measured = time.monotonic(), 0

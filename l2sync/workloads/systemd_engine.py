@@ -19,7 +19,7 @@ from l2sync.process.guard import END_TIMES
 from l2sync.process.output import Output
 from l2sync.schema.workloads import UNIT, Workload, unit_of
 
-from .engine import NotStarted, Running
+from .engine import NotStarted, RunningWorkload
 from .usage import Usage
 
 _SOCKET_DIR = Path("/run/l2sync-gate")
@@ -40,7 +40,7 @@ class StartOrder(msgspec.Struct, frozen=True):
 class SystemdEngine:
     """Starts units through systemctl. A rule of polkit allows that."""
 
-    async def start(self, workload: Workload, token: int, directory: str, output: Output) -> Running:
+    async def start(self, workload: Workload, token: int, directory: str, output: Output) -> RunningWorkload:
         """Start the unit."""
         unit = unit_of(workload)
         socket_path = _SOCKET_DIR / unit.removeprefix(UNIT).removesuffix(".service")
