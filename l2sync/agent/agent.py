@@ -31,14 +31,15 @@ from .host.capabilities import warn_without_leases
 from .host.clocks import Clocks
 from .host.coalesced_timers import CoalescedTimers
 from .host.control_group import control_group_id
+from .host.entropy import fresh
 from .host.instance_lock import only_agent
 from .host.key_file import read_keys
+from .host.key_steps import load_steps
 from .host.machine_identity import claim_state
 from .host.malloc_tuning import give_back, tame_allocator, tame_collector
 from .host.systemd import Notifier
-from .joined_segment import join_segment
 from .log.logging import set_up_logs, warn_of_unlisted
-from .node_runtime import NodeRuntime, build
+from .node_runtime import NodeRuntime, SessionInputs, build
 from .runtime.open_link import open_link
 from .stored_formats import format_faults
 
@@ -111,8 +112,7 @@ class Agent:
         self.config = config
         self.keys = keys
         self.notifier = Notifier()
-        self.control = ControlServer(Path(config.node.control_socket), control_group_id(config))
-        self.control.reload = self._reload
+        self.control = ControlServer(Path(config.node.control_socket), control_group_id(config), self._reload)
         self.coalesced_timers = CoalescedTimers()
         self._reloads = ReloadState()
         self._log = structlog.get_logger()
@@ -190,18 +190,16 @@ class Agent:
         config, keys = self.config, self.keys
         self._wait_for("starting")
         gate = GateLink(UNHURRIED) if config.cluster.segment else None
-        link = await self._open_link(gate)
+        steps = load_steps(Path(config.node.state_dir))
+        link, keyring = await self._open_link(gate, steps.apply(keys))
         try:
             self._wait_for("reading the indexes")
             session, nonce = secrets.randbits(64), secrets.token_bytes(8)
-            running = await build(
-                config, keys, link, session, nonce, random.Random(secrets.randbits(128)), self.coalesced_timers
-            )
+            of_agent = self.control.group, self.coalesced_timers, self._reloads, self.sessions_failed
+            inputs = SessionInputs(config, keys, steps, keyring, link, gate, *of_agent)
+            running = await build(inputs, session, nonce, random.Random(secrets.randbits(128)))
             try:
-                join_segment(running, config, gate, self.control.group)
                 self._running, self._lived = running, True
-                running.control_service.reloads = self._reloads
-                running.control_service.agent_status.sessions_failed = self.sessions_failed
                 # The configuration may have been reloaded while the indexes were read. If this node can take the new
                 # settings, it gets them now. If not, its scope was cancelled, and it ends at the next checkpoint.
                 if goes_on(config, self.config):
@@ -275,13 +273,13 @@ class Agent:
                 remedy="if there is a copy of this host, switch it off; if not, replace the key: a ban does not help",
             )
 
-    async def _open_link(self, gate: GateLink | None) -> PacketLink | MultiLink:
+    async def _open_link(self, gate: GateLink | None, keys: dict[int, bytes]) -> tuple[PacketLink | MultiLink, Keyring]:
         cluster = self.config.cluster
-        tag = Keyring(cluster.name, self.keys, next(iter(self.keys))).tag
         told = ""
         while True:
+            keyring = Keyring(cluster.name, keys, next(iter(keys)), fresh, bool(cluster.segment))
             try:
-                return open_link(cluster.interfaces, cluster.ethertype, tag, gate)
+                return open_link(cluster.interfaces, cluster.ethertype, keyring, gate), keyring
             except LinkDown as down:
                 if told != str(down):
                     told = str(down)

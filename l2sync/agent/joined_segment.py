@@ -2,56 +2,48 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
 
 from l2sync.frames import UNHURRIED, Keyring, cluster_tag, group_address
 from l2sync.link import GateLink, SegmentTap
+from l2sync.node.node import Node
 from l2sync.schema.overlay import BridgeInfo
 
 from .config.file import Config
-from .control.overlay_requests import OverlayRequests
-from .node_runtime import NodeRuntime
+from .runtime.key_rotation import KeyRotation
 from .runtime.segment_bridge import SegmentBridge
 
 SOCKET_NAME = "frames.sock"
 
 
-def join_segment(running: NodeRuntime, config: Config, gate: GateLink | None, group: int | None) -> None:
-    """Let the gate ask what it has to know, and, if there is a link to it, get and bring frames.
+def bridge_info(config: Config) -> BridgeInfo:
+    """What the gate has to know of this host to join its segment to others."""
+    cluster, name = config.cluster, config.node.name
+    if not cluster.segment:
+        return BridgeInfo("", cluster.name, name)
+    return BridgeInfo(
+        "", cluster.name, name, cluster.segment, str(_socket(config)), has_interface=bool(cluster.interfaces)
+    )
 
-    ``group``: who may do so besides root.
-    """
-    cluster, keys = config.cluster, running.key_rotation
-    socket = Path(config.node.control_socket).with_name(SOCKET_NAME)
-    info = BridgeInfo("", cluster.name, config.node.name)
-    if gate is not None:
-        interfaces = bool(cluster.interfaces)
-        info = BridgeInfo("", cluster.name, config.node.name, cluster.segment, str(socket), has_interface=interfaces)
-    requests = running.control_service.overlay = OverlayRequests(info, keys.keys.values(), time.monotonic_ns)
-    requests.status = running.control_service.status
-    requests.hears_far_nodes = lambda: any(peer.far for peer in running.node.cluster.cluster_state.online())
-    keys.renewed = lambda renewed: requests.renew(renewed.values())
-    if gate is None:
-        return
-    bridge = SegmentBridge(
-        socket,
+
+def segment_bridge(config: Config, gate: GateLink, group: int | None, node: Node, keys: KeyRotation) -> SegmentBridge:
+    """The bridge by which the gate gets and brings frames. ``group``: who may do so besides root."""
+    cluster = config.cluster
+    return SegmentBridge(
+        _socket(config),
         group,
         _taps(cluster.interfaces, cluster.ethertype, cluster.name),
         gate,
         lambda: Keyring(cluster.name, keys.keys, next(iter(keys.keys))),
-        lambda: running.node.cluster.source_id,
-        running.node.cluster.session,
+        lambda: node.cluster.source_id,
+        node.cluster.session,
     )
 
-    def renew(renewed: dict[int, bytes]) -> None:
-        requests.renew(renewed.values())
-        bridge.renew(renewed, next(iter(renewed)))
 
-    keys.renewed = renew
-    running.tasks.append(bridge.run)
+def _socket(config: Config) -> Path:
+    return Path(config.node.control_socket).with_name(SOCKET_NAME)
 
 
 def _taps(interfaces: Sequence[str], ethertype: int, cluster: str) -> list[partial[SegmentTap]]:

@@ -7,10 +7,11 @@ import os
 import random
 import secrets
 import sqlite3
-from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
 from functools import partial
 from pathlib import Path
+from time import monotonic_ns
+from typing import NamedTuple
 
 import structlog
 import trio
@@ -18,11 +19,13 @@ from msgspec.structs import astuple
 
 from l2sync.base.values import parse_rate_limit
 from l2sync.cluster import FanOut
+from l2sync.consensus import Envelope, Send
 from l2sync.frames import Keyring
-from l2sync.link import MultiLink
+from l2sync.link import GateLink
 from l2sync.modtree import ModTree
 from l2sync.node.api import NodeSettings, TreeSetup
 from l2sync.node.node import Node
+from l2sync.schema.status import Status
 from l2sync.schema.wording import headway
 from l2sync.store import (
     Debouncer,
@@ -42,18 +45,21 @@ from .config.host_identity import options_on_host
 from .config.tree_settings import limits, shared_options, tree_options
 from .control.change_log import ChangeLog
 from .control.event_journal import EventJournal
-from .control.event_source import EventSource
 from .control.gate_requests import GateRequests
+from .control.overlay_requests import OverlayRequests
+from .control.path_names import PathNames
 from .control.queue_feeds import QueueFeeds
 from .control.queue_requests import QueueRequests
 from .control.quorum_requests import QuorumRequests
+from .control.reload_state import ReloadState
 from .control.service import ControlService
 from .host.attendance import Attendance
 from .host.coalesced_timers import CoalescedTimers
-from .host.entropy import fresh
-from .host.key_steps import load_steps, save_steps
+from .host.key_steps import KeySteps, save_steps
 from .host.node_ids import bans_at_start, load_registry, save_bans, save_registry
+from .joined_segment import bridge_info, segment_bridge
 from .quorum.client import QuorumClient
+from .quorum.common_settings import CommonSettings
 from .quorum.gate_carrier import GateCarrier
 from .quorum.member import QuorumMember
 from .quorum.obedience import Obedience
@@ -61,13 +67,15 @@ from .quorum.queue_client import QueueClient
 from .quorum.tunnel import Tunnel
 from .quorum.tunnel_seal import TunnelSeal
 from .runtime.crash_marker import CrashMarker, Work
+from .runtime.disk_jobs import DiskJobs
 from .runtime.driver import Driver
+from .runtime.effect_runner import EffectHandlers
 from .runtime.interfaces import SocketLink
 from .runtime.key_rotation import KeyRotation
-from .runtime.open_link import ping_opener
 from .runtime.pending_scans import PendingScans
 from .runtime.rate_limit import RateLimit
-from .runtime.tree_executor import TreeExecutor, kept_back
+from .runtime.tree_executor import kept_back
+from .runtime.tree_scans import NodeView
 from .runtime.tree_watch import TreeWatch
 from .runtime.worker import Worker
 
@@ -77,30 +85,113 @@ CHANGES_S = 5.0
 """How often the change log is written (s)."""
 
 
+class SessionInputs(NamedTuple):
+    """What the agent gives to the node of one session."""
+
+    config: Config
+    keys: Mapping[int, bytes]
+    """Those of the key file. ``keyring`` has them after the ``steps`` of a key rotation."""
+    steps: KeySteps
+    keyring: Keyring
+    link: SocketLink
+    gate: GateLink | None
+    """The link to other segments; None if the cluster has one segment."""
+    control_group: int | None
+    coalesced_timers: CoalescedTimers
+    reloads: ReloadState
+    sessions_failed: int
+
+
+class _OpenTree(NamedTuple):
+    """A tree whose index is open. Only the thread of ``worker`` uses ``store``."""
+
+    section: TreeSection
+    store: TreeStore
+    worker: Worker
+    at_work: CrashMarker
+    setup: TreeSetup
+
+
 class NodeRuntime:
-    """One node with all that it needs to run. `build` makes it, and `close` ends it."""
+    """One node with all that it needs to run. `build` makes it, and `close` ends it.
+
+    Each part gets its dependencies as arguments. If it needs a part that is made later, it gets a method of this class.
+    """
 
     def __init__(
-        self,
-        node: Node,
-        driver: Driver,
-        watches: Mapping[str, TreeWatch],
-        control_service: ControlService,
-        quorum: QuorumMember,
-        rate_limit: RateLimit,
-        key_rotation: KeyRotation,
-        feeds: QueueFeeds | None = None,
+        self, inputs: SessionInputs, node: Node, trees: Sequence[_OpenTree], looker: Worker, change_log: ChangeLog
     ) -> None:
-        self.node = node
-        self.driver = driver
-        self.watches = watches
-        self.control_service = control_service
-        self.quorum = quorum
-        self.rate_limit = rate_limit
-        self.key_rotation = key_rotation
-        self.feeds = feeds
-        self.tasks: list[Callable[[], Awaitable[None]]] = []
-        """What else runs beside the node."""
+        config, timers, state_dir = inputs.config, inputs.coalesced_timers, Path(inputs.config.node.state_dir)
+        self.node, self._looker = node, looker
+        attendance = Attendance(state_dir, config.cluster.expect, config.cluster.min_nodes)
+        savers = partial(save_registry, state_dir), partial(save_bans, state_dir)
+        handlers = EffectHandlers(*savers, attendance.forget, self._quorum_message, self._quorum_peer_lost)
+        self.driver = driver = Driver(node, inputs.link, handlers, timers)
+        self.watches = {tree.section.name: _connect(tree, node, driver, looker) for tree in trees}
+        self.rate_limit = RateLimit(node.outgoing_batches.pacing.limit, parse_rate_limit(config.cluster.max_rate))
+        save = partial(save_steps, state_dir)
+        self.key_rotation = keys = KeyRotation(node, inputs.keys, inputs.steps, save, self._away, self._renewed, timers)
+        link = inputs.gate
+        self._bridge = None if link is None else segment_bridge(config, link, inputs.control_group, node, keys)
+        applier = Obedience(node, driver, self.rate_limit, keys)
+        common_settings, rng = CommonSettings(applier.obey, applier.ban), random.Random(secrets.randbits(128))
+        distrusted = _OUTDATED if any(tree.store.outdated for tree in trees) else None
+        self.quorum = QuorumMember(
+            config.node.name, state_dir, self, self._online, common_settings, rng, distrusted=distrusted
+        )
+        seal = TunnelSeal(config.cluster.name, config.node.name, lambda: keys.keys.values())
+        is_banned = node.cluster.cluster_state.bans.banned
+        self._tunnel = Tunnel(self.quorum, driver, seal, self._is_near, is_banned) if config.cluster.segment else None
+        self._carrier = GateCarrier(self.quorum, self._tunnel or driver)
+        client, gate = QuorumClient(self.quorum), GateRequests(self._carrier, config.cluster.name, self._tunnel)
+        queues, roots = QueueClient(client), {tree.name: Path(tree.path) for tree in config.trees}
+        self.control_service = ControlService(
+            driver,
+            self.watches,
+            roots,
+            attendance=attendance,
+            change_log=change_log,
+            journal=EventJournal(state_dir),
+            quorum=QuorumRequests(client, config.cluster.name, PathNames(roots), self._away, gate, applier.prepare),
+            queues=QueueRequests(queues),
+            overlay=OverlayRequests(
+                bridge_info(config), keys.keys.values(), self._status, self._hears_far, monotonic_ns
+            ),
+            reloads=inputs.reloads,
+            hooks=len(config.hooks),
+            sessions_failed=inputs.sessions_failed,
+        )
+        self._feeds = QueueFeeds(config.feeds, config.node.name, self.control_service.events, queues)
+
+    def send_quorum(self, messages: Sequence[Send]) -> None:
+        """Carry messages of this host's member of the quorum."""
+        self._carrier.send_quorum(messages)
+
+    def _quorum_message(self, envelope: Envelope, size: int) -> None:
+        self.quorum.receive(envelope, size)
+
+    def _quorum_peer_lost(self, name: str) -> None:
+        (self._tunnel or self.quorum).peer_lost(name)
+
+    def _renewed(self, keys: dict[int, bytes]) -> None:
+        self.control_service.overlay.renew(keys.values())
+        if self._bridge is not None:
+            self._bridge.renew(keys, next(iter(keys)))
+
+    def _status(self) -> Status:
+        return self.control_service.status()
+
+    def _away(self) -> list[str]:
+        return [one.name for one in self._status().attendance.away]
+
+    def _online(self) -> tuple[str, ...]:
+        return tuple(peer.name for peer in self.node.ctx.online())
+
+    def _is_near(self, name: str) -> bool:
+        return any(peer.name == name and not peer.far for peer in self.node.ctx.online())
+
+    def _hears_far(self) -> bool:
+        return any(peer.far for peer in self.node.cluster.cluster_state.online())
 
     async def run(self) -> None:
         """Run until cancelled."""
@@ -109,14 +200,14 @@ class NodeRuntime:
             nursery.start_soon(self.driver.run)
             nursery.start_soon(self._tell_wall)
             nursery.start_soon(self._write_changes)
-            if self.control_service.events is not None:
-                nursery.start_soon(self.control_service.events.run)
-            if self.feeds is not None:
-                nursery.start_soon(self.feeds.run)
+            nursery.start_soon(self.control_service.events.run)
+            nursery.start_soon(self._feeds.run)
             nursery.start_soon(self.quorum.run)
             nursery.start_soon(self.key_rotation.run)
-            for task in (*self.tasks, *(watch.run for watch in self.watches.values())):
-                nursery.start_soon(task)
+            if self._bridge is not None:
+                nursery.start_soon(self._bridge.run)
+            for watch in self.watches.values():
+                nursery.start_soon(watch.run)
 
     async def _tell_wall(self) -> None:
         while True:
@@ -129,7 +220,7 @@ class NodeRuntime:
     async def _write_changes(self) -> None:
         """Write the change log in batches, when the agent is awake for something else."""
         change_log = self.control_service.change_log
-        while change_log is not None:
+        while True:
             await self.driver.coalesced_timers.sleep(CHANGES_S)
             if change_log.due:
                 await trio.to_thread.run_sync(change_log.write)
@@ -141,8 +232,7 @@ class NodeRuntime:
 
     def enrol(self, config: Config) -> None:
         """Let the feeds and hooks of a reloaded configuration have all events from now on."""
-        if self.control_service.events is not None:
-            self.control_service.events.enrol(config.feeds, config.hooks)
+        self.control_service.events.enrol(config.feeds, config.hooks)
 
     def describe(self) -> str:
         """The status in one line. Every user of the host may read it, so it gives no reasons: these may name paths."""
@@ -163,62 +253,32 @@ class NodeRuntime:
             tree_executor.jobs.end()
         with trio.CancelScope(shield=True):
             await self._remember_who()
-            if self.control_service.change_log is not None:
-                await trio.to_thread.run_sync(self.control_service.change_log.write)
+            await trio.to_thread.run_sync(self.control_service.change_log.write)
             for tree_executor in self.driver.tree_executors.values():
                 await _close(tree_executor.store, tree_executor.worker)
-            if (events := self.control_service.events) is not None:
-                await trio.to_thread.run_sync(events.journal.end)
-            for looker in {
-                tree_executor.looker
-                for tree_executor in self.driver.tree_executors.values()
-                if tree_executor.looker is not None
-            }:
-                await looker.finish(lambda: None)
-                await looker.close()
+            await trio.to_thread.run_sync(self.control_service.events.journal.end)
+            await self._looker.finish(lambda: None)
+            await self._looker.close()
 
 
-@dataclass(frozen=True, slots=True)
-class _OpenTree:
-    """A tree whose index is open. Only the thread of ``worker`` uses ``store``."""
+async def build(inputs: SessionInputs, session: int, nonce: bytes, rng: random.Random) -> NodeRuntime:
+    """Open all trees' indexes and build the node. Raises ConfigError if an index or the ban list can't be used."""
+    config, state_dir = inputs.config, Path(inputs.config.node.state_dir)
+    opened, change_log = list[_OpenTree](), ChangeLog(state_dir)
 
-    section: TreeSection
-    store: TreeStore
-    worker: Worker
-    at_work: CrashMarker
-    setup: TreeSetup
+    def fail(error: Exception) -> None:
+        running.driver.fail(error)  # until it exists, the workers' jobs have no callbacks that could fail
 
-
-async def build(
-    config: Config,
-    keys: Mapping[int, bytes],
-    link: SocketLink,
-    session: int,
-    nonce: bytes,
-    rng: random.Random,
-    coalesced_timers: CoalescedTimers | None = None,
-) -> NodeRuntime:
-    """Open all trees' indexes and build the node. ``keys``: those of the key file.
-
-    Raises ConfigError if an index, the ban list or the steps of a key rotation can't be used.
-    """
-    state_dir = Path(config.node.state_dir)
-    steps = load_steps(state_dir)
-    in_force = steps.apply(keys)
-    keyring = Keyring(config.cluster.name, in_force, next(iter(in_force)), fresh, bool(config.cluster.segment))
-    if isinstance(link, MultiLink):
-        link.prove = ping_opener(keyring)
-    opened = list[_OpenTree]()
     try:
-        for section in config.trees:
-            opened.append(await _open_index(config, section, state_dir))  # one by one: what is open has to be closed
+        for section in config.trees:  # one by one: what is open has to be closed
+            opened.append(await _open_index(config, section, state_dir, Worker(section.name, fail)))
         node = Node(
             name=config.node.name,
             session=session,
             nonce=nonce,
             trees=[tree.setup for tree in opened],
-            keyring=keyring,
-            mtu=link.mtu,
+            keyring=inputs.keyring,
+            mtu=inputs.link.mtu,
             registry=load_registry(state_dir),
             rng=rng,
             bans=bans_at_start(state_dir, config.file),
@@ -226,44 +286,22 @@ async def build(
             settings=NodeSettings(
                 most_rate=parse_rate_limit(config.cluster.max_rate), remote_wait=int(config.cluster.remote_wait_s * 1e9)
             ),
+            listeners={tree.name: partial(change_log.note, tree.name) for tree in config.trees},
         )
+        running = NodeRuntime(inputs, node, opened, Worker("look", fail), change_log)
     except BaseException:
         with trio.CancelScope(shield=True):
             for tree in opened:
                 await _close(tree.store, tree.worker)
         raise
-    driver = Driver(node, link, partial(save_registry, state_dir), remember_bans=partial(save_bans, state_dir))
-    driver.coalesced_timers = coalesced_timers or driver.coalesced_timers
-    looker = Worker("look")
-    watches = {tree.section.name: _connect(tree, node, driver, looker) for tree in opened}
-    control_service = _control_service(config, state_dir, node, driver, watches)
-    outdated = any(tree.store.outdated for tree in opened)
-    if control_service.events is not None:
-        with trio.CancelScope(shield=True):  # whoever is cancelled here would leave the trees open
-            await control_service.events.begin(outdated)
-    rate_limit = RateLimit(node.outgoing_batches.pacing.limit, parse_rate_limit(config.cluster.max_rate))
-
-    def away() -> list[str]:
-        return [one.name for one in control_service.status().attendance.away]
-
-    key_rotation = KeyRotation(node, keys, steps, partial(save_steps, state_dir), away, driver.coalesced_timers)
-    quorum, gate_requests = _quorum_member(config, node, driver, key_rotation, outdated)
-    obedience = Obedience(node, driver, rate_limit, key_rotation)
-    quorum.common_settings.obey, quorum.common_settings.ban = obedience.obey, obedience.ban
-    client = QuorumClient(quorum)
-    queues = QueueClient(client)
-    control_service.queues = QueueRequests(queues)
-    events = control_service.events
-    feeds = None if events is None else QueueFeeds(config.feeds, config.node.name, events, queues)
-    control_service.quorum = QuorumRequests(
-        client, config.cluster.name, control_service.naming, away, gate_requests, obedience.prepare
-    )
-    return NodeRuntime(node, driver, watches, control_service, quorum, rate_limit, key_rotation, feeds)
+    running.enrol(config)
+    with trio.CancelScope(shield=True):  # whoever is cancelled here would leave the trees open
+        await running.control_service.events.begin(any(tree.store.outdated for tree in opened))
+    return running
 
 
-async def _open_index(config: Config, tree: TreeSection, state_dir: Path) -> _OpenTree:
+async def _open_index(config: Config, tree: TreeSection, state_dir: Path, worker: Worker) -> _OpenTree:
     """Read a tree's index in the tree's own thread. Raises ConfigError if it can't be used."""
-    worker = Worker(tree.name)
     try:
         os.makedirs(state_dir / "trees", mode=0o700, exist_ok=True)
         at_work = CrashMarker(state_dir / "trees" / f"{tree.name}.atwork")
@@ -279,81 +317,27 @@ async def _open_index(config: Config, tree: TreeSection, state_dir: Path) -> _Op
 
 def _connect(tree: _OpenTree, node: Node, driver: Driver, looker: Worker) -> TreeWatch:
     """Have the driver carry out the node's disk work on a tree. Returns the watch that reports the tree's changes."""
-    section, store = tree.section, tree.store
-    pending = PendingScans(Debouncer(store.options.settle_ns, store.options.settle_most_ns))
-    tree_executor = driver.tree_executors[section.name] = TreeExecutor(
-        section.name, store, tree.worker, driver.report, pending=pending, at_work=tree.at_work
+    name, store = tree.section.name, tree.store
+    watch = TreeWatch(
+        DiskJobs(name, store, tree.worker, driver.report, tree.at_work),
+        looker,
+        PendingScans(Debouncer(store.options.settle_ns, store.options.settle_most_ns)),
+        NodeView(
+            partial(_has_unsent_changes, node, name),
+            lambda: bool(node.trees[name].found),
+            partial(node.being_sent, name),
+        ),
+        partial(_watch, tree.section, store),
+        tree.section.rescan_s,
+        driver.coalesced_timers,
     )
+    driver.tree_executors[name] = watch.tree_executor
     if tree.setup.outage is not None:
-        tree_executor.withhold(tree.setup.outage)
-    tree_executor.looker = looker
-    tree.worker.failed = looker.failed = driver.fail
-    tree_executor.scans.being_sent = partial(node.being_sent, section.name)
-    tree_executor.scans.backlog = lambda: bool(node.trees[section.name].found)
-    tree_executor.scans.every_look = partial(_has_secrets, node, section.name)
-    return TreeWatch(
-        tree_executor, partial(_watch, section, store), section.rescan_s, coalesced_timers=driver.coalesced_timers
-    )
+        watch.tree_executor.withhold(tree.setup.outage)
+    return watch
 
 
-def _control_service(
-    config: Config, state_dir: Path, node: Node, driver: Driver, watches: dict[str, TreeWatch]
-) -> ControlService:
-    """What answers the command, with the records that it shows: who changed what, and who was online."""
-    change_log = ChangeLog(state_dir)
-    for name, shared in node.trees.items():
-        shared.on_change = partial(change_log.note, name)
-    attendance = Attendance(state_dir, config.cluster.expect, config.cluster.min_nodes)
-    driver.effect_runner.departed = attendance.forget
-    roots = {tree.name: Path(tree.path) for tree in config.trees}
-    service = ControlService(
-        driver, watches, roots, attendance=attendance, change_log=change_log, hooks=len(config.hooks)
-    )
-    journal = EventJournal(state_dir)
-    service.events = EventSource(
-        journal, driver.tree_executors, service.look, service.agent_status.glance, driver.coalesced_timers
-    )
-    service.events.enrol(config.feeds, config.hooks)
-    return service
-
-
-def _tunnel(config: Config, node: Node, driver: Driver, key_rotation: KeyRotation) -> Tunnel:
-    """The quorum's way to its members on other segments."""
-    return Tunnel(
-        driver,
-        TunnelSeal(config.cluster.name, config.node.name, lambda: key_rotation.keys.values()),
-        lambda name: any(peer.name == name and not peer.far for peer in node.ctx.online()),
-        node.cluster.cluster_state.bans.banned,
-    )
-
-
-def _quorum_member(
-    config: Config, node: Node, driver: Driver, key_rotation: KeyRotation, outdated: bool
-) -> tuple[QuorumMember, GateRequests]:
-    """This host's member of the quorum, and its ways through the gate.
-
-    ``outdated``: the state directory was restored from a backup.
-    """
-    tunnel = _tunnel(config, node, driver, key_rotation) if config.cluster.segment else None
-    carrier = GateCarrier(tunnel or driver)
-    rng = random.Random(secrets.randbits(128))
-    member = QuorumMember(
-        config.node.name,
-        Path(config.node.state_dir),
-        carrier,
-        lambda: tuple(peer.name for peer in node.ctx.online()),
-        rng,
-    )
-    carrier.member = member
-    if tunnel is not None:
-        tunnel.member = member
-    if outdated:
-        member.distrusted = "the state directory is older than a tree, as after a restore from a backup"
-    driver.effect_runner.quorum_message = member.receive
-    driver.effect_runner.quorum_peer_lost = (tunnel or member).peer_lost
-    return member, GateRequests(carrier, config.cluster.name, tunnel)
-
-
+_OUTDATED = "the state directory is older than a tree, as after a restore from a backup"
 _APPROVE = "see why (memory, the kernel's log), then l2sync approve TREE"
 _REMEDY = "repair the state directory, or remove this index: the tree is then scanned again"
 
@@ -419,8 +403,7 @@ def _setup(tree: TreeSection, store: TreeStore, suspicion: str | None) -> TreeSe
     )
 
 
-def _has_secrets(node: Node, tree: str) -> bool:
-    """Whether the tree may have local changes that are not sent. Then a scan that finds none is news to the node."""
+def _has_unsent_changes(node: Node, tree: str) -> bool:
     shared = node.trees[tree]
     return shared.receives_only or bool(shared.local_only.known)
 

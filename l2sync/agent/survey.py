@@ -29,7 +29,7 @@ def visit(config: Config, tree: str, options: TreeOption) -> SurveyClient:
     keys = read_keys(Path(config.cluster.key_file))
     ring = Keyring(config.cluster.name, keys, next(iter(keys)), fresh)
     try:
-        link = open_link(config.cluster.interfaces, config.cluster.ethertype, ring.tag, unhurried=b"")
+        link = open_link(config.cluster.interfaces, config.cluster.ethertype, ring, unhurried=b"")
     except LinkDown as error:
         raise CannotSurvey(str(error)) from None
     except PermissionError:

@@ -63,7 +63,7 @@ class HookService:
 
     def __init__(self, config: Config, hooks: tuple[HookSection, ...], directory: Path, socket: Path) -> None:
         self._config, self._hooks = config, hooks
-        self._launcher = Launcher(directory)
+        self._launcher = Launcher(directory, {tree.name: tree.path for tree in config.trees})
         self._agent = TrioClient(socket, MOST_HOOKS + 1)
         self._states = HookStates(directory / _STATES)
         self._workers: dict[str, HookWorker] = {}

@@ -66,10 +66,11 @@ class MultiLink:
         gate: Port | None = None,
         changed: Callable[[str, str | None], None] = lambda name, reason: None,
         clock: Callable[[], int] = time.monotonic_ns,
+        prove: Callable[[bytes], ProvenPing | None] = lambda payload: None,
     ) -> None:
         self.faults: dict[str, str] = {}
         """By name of the interface, why a port does not work."""
-        self.prove: Callable[[bytes], ProvenPing | None] = lambda payload: None
+        self.prove = prove
         """Opens a ping. It returns None for all other frames. Without it, all frames go by all ports."""
         self._gate = gate
         self._everywhere = frozenset(everywhere)

@@ -12,6 +12,7 @@ from collections.abc import Iterable, Mapping
 from functools import partial
 from operator import attrgetter
 from random import Random
+from types import MappingProxyType
 
 from l2sync import __version__
 from l2sync.base.wakeups import Urgency, Wake
@@ -27,6 +28,7 @@ from .base.frame_output import FrameSender
 from .components import Components
 from .dispatch import MessageDispatcher
 from .frame_input import DataFrameReceiver, Frames
+from .tree.change_history import Listener
 from .tree.conflict_copies import Conflict, conflicts_in
 from .tree.local_only import LocalChange
 from .tree.shared_tree import SharedTree
@@ -57,6 +59,7 @@ class Node:
         cluster_settings: ClusterSettings | None = None,
         bans: Iterable[BanRecord] = (),
         destination: FanOut = FanOut.BROADCAST,
+        listeners: Mapping[str, Listener] = MappingProxyType({}),
     ) -> None:
         chosen = settings or NodeSettings()
         self.keyring = keyring
@@ -76,7 +79,7 @@ class Node:
         )
         self.cluster.liveness.version = __version__.encode()
         self.keys_changed()
-        shared = {setup.name: SharedTree(setup, chosen) for setup in trees}
+        shared = {setup.name: SharedTree(setup, chosen, on_change=listeners.get(setup.name)) for setup in trees}
         self.ctx = Context(name, self.cluster, shared, chosen, rng)
         self.counters = self.ctx.counters
         self.frame_sender = FrameSender(self.ctx, keyring)

@@ -16,6 +16,7 @@ from l2sync.native import DATA_PATH
 from l2sync.schema.status import ProblemInfo, Status, TreeInfo
 
 from .health import judge
+from .quorum_requests import QuorumRequests
 
 _STARTED = int(time.time())
 """When this process started, roughly (s since 1970)."""
@@ -30,19 +31,17 @@ class AgentStatus:
         driver: Driver,
         watches: Mapping[str, TreeWatch],
         attendance: Attendance,
-        quorum_problem: Callable[[], str | None],
-        quorum_counters: Callable[[], Mapping[str, int]],
+        quorum: QuorumRequests,
+        sessions_failed: int,
         clock: Callable[[], int],
     ) -> None:
-        """``quorum_problem`` tells why this host's member of the quorum can't do its work; None if it can."""
         self.attendance = attendance
         """Which nodes were online, and when."""
-        self.sessions_failed = 0
+        self.sessions_failed = sessions_failed
         """The number of this agent's earlier sessions that an error has ended."""
         self._driver = driver
         self._watches = watches
-        self._quorum_problem = quorum_problem
-        self._quorum_counters = quorum_counters
+        self._quorum = quorum
         self._clock = clock
         self._port_faults: list[str] = []
         self._ports_checked_at: int | None = None
@@ -59,7 +58,7 @@ class AgentStatus:
             "link_reopened": link.reopened,
             "frames_failed_on": self._driver.reader.faults,
             "sessions_failed": self.sessions_failed,
-            **self._quorum_counters(),
+            **self._quorum.counters,
         }
         banned = [ban.name for ban in status.bans]
         owed = {tree.name: self.owed(tree) for tree in status.trees}
@@ -77,7 +76,7 @@ class AgentStatus:
         others = [
             ProblemInfo("interface", text) for text in (*self._enslaved_interfaces(), *self._failing_interfaces())
         ]
-        if (problem := self._quorum_problem()) is not None:
+        if (problem := self._quorum.problem()) is not None:
             others.append(ProblemInfo("quorum", problem))
         return judge(told, (*self._hindrances(status), *unseen), warnings=others)
 

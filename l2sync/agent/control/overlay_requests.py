@@ -35,12 +35,16 @@ _NO_GATE = "no gate runs on this host to join its segment to others: systemctl s
 class OverlayRequests:
     """``info``: what the gate gets to know, but for version and secrets. Without a segment there are none."""
 
-    def __init__(self, info: BridgeInfo, keys: Iterable[bytes], clock: Callable[[], int]) -> None:
-        """``keys``: those of the cluster, the one in use first."""
-        self.status: Callable[[], Status] = Status
-        """Tells which nodes are online, and which are away."""
-        self.hears_far_nodes: Callable[[], bool] = lambda: False
-        """Tells whether a bridge brings nodes of other segments."""
+    def __init__(
+        self,
+        info: BridgeInfo,
+        keys: Iterable[bytes],
+        status: Callable[[], Status],
+        hears_far_nodes: Callable[[], bool],
+        clock: Callable[[], int],
+    ) -> None:
+        """``keys``: the cluster's, the one in use first. ``hears_far_nodes``: whether a bridge brings any."""
+        self._status, self._hears_far_nodes = status, hears_far_nodes
         self._known = KnownSegments()
         self._clock = clock
         self._told = SegmentsInfo()
@@ -76,7 +80,7 @@ class OverlayRequests:
                     raise Refusal("failed", "this host knows one segment only: `segment` is not set under [cluster]")
                 if self._silent():
                     raise Refusal("failed", _NO_GATE)
-                return self._known.checked(self._told, self._info.segment, self._info.node, self.status())
+                return self._known.checked(self._told, self._info.segment, self._info.node, self._status())
 
     def completed(self, status: Status) -> Status:
         """The same status with the segments of far nodes, and with the problems of this room."""
@@ -87,7 +91,7 @@ class OverlayRequests:
         """Why this segment is not joined to the others. The sync on the segment does not depend on it."""
         if self._info.segment and self._silent() and self._clock() - self._since > SILENT_NS:
             # A host needs no gate while another one is the bridge. But a gate that has ended is missed.
-            if self._told_at is not None or not self.hears_far_nodes():
+            if self._told_at is not None or not self._hears_far_nodes():
                 yield ProblemInfo("segments", _NO_GATE)
         elif self._info.segment and not self._silent() and self._told.problem:
             yield ProblemInfo("segments", self._told.problem)

@@ -82,8 +82,8 @@ class QuorumRequests:
         cluster: str,
         naming: PathNames,
         away: Callable[[], list[str]],
-        gate: GateRequests | None = None,
-        prepare: Callable[[str, bytes], bytes] = lambda name, value: value,
+        gate: GateRequests,
+        prepare: Callable[[str, bytes], bytes],
     ) -> None:
         self._client = client
         self._cluster = cluster
@@ -128,8 +128,6 @@ class QuorumRequests:
         try:
             if not isinstance(query, GateQuery):
                 return success(await self._answer(query))
-            if self._gate is None:
-                raise Refusal("failed", "this agent has no members at URLs")
             return success(await self._gate.answer(query))
         except QuorumError as error:
             # A request for a lock that may have been queued all the same ends by itself.
@@ -174,13 +172,13 @@ class QuorumRequests:
         """Add a member. If it is at a URL and can't be reached, say why."""
         if "://" in node and not is_url(node):
             raise Refusal("failed", f"{node} is no URL of a host, such as http://10.0.0.9:10000, without a path")
-        if is_url(node) and self._gate and not self._gate.carrier.has_gate and self._calls(node):
+        if is_url(node) and not self._gate.carrier.has_gate and self._calls(node):
             raise QuorumError(f"{node}: {self._gate.carrier.problem(node)}")
         try:
             await self._client.add(node, timeout_s)
         except QuorumError as error:
             status = self._client.member.status()
-            if not is_url(node) or self._gate is None or status is None:
+            if not is_url(node) or status is None:
                 raise
             if status.role != "master":
                 if status.master is None:
@@ -286,7 +284,7 @@ class QuorumRequests:
     def _notes(self, status: QuorumStatus) -> Iterable[str]:
         """What users have to know about members at URLs."""
         for one in status.members:
-            if not self._gate or not is_url(one.address):
+            if not is_url(one.address):
                 continue
             # What hindered this host before is no news once the master hears the member.
             of_interest = one.address not in status.here or not self._gate.carrier.has_gate

@@ -87,7 +87,7 @@ class ControlServer:
     While there is no control service, requests wait if the agent will answer soon. Otherwise they fail.
     """
 
-    def __init__(self, path: Path, group: int | None = None) -> None:
+    def __init__(self, path: Path, group: int | None, reload: Callable[[], list[str]]) -> None:
         self.path = path
         self.group = group
         self.control_service: ControlService | None = None
@@ -105,7 +105,7 @@ class ControlServer:
         self.unsent = 0
         """The bytes of all answers that are being sent."""
         self._turn = trio.Lock()
-        self.reload: Callable[[], list[str]] = list
+        self.reload = reload
         """Reloads the configuration; returns the lines that say what was not applied. Raises Refusal if nothing was."""
         self._log = structlog.get_logger()
 
@@ -296,9 +296,8 @@ class _Conversation:
     def _not_taken(self, line: bytes, reply: Reply) -> None:
         """The client has gone before it got this answer. A message that it has received is given back."""
         service = self._server.control_service
-        queues = None if service is None else service.queues
-        if reply.ok and queues is not None and isinstance(decode_query(line), ReceiveMessageQuery):
-            queues.not_taken(reply)
+        if reply.ok and service is not None and isinstance(decode_query(line), ReceiveMessageQuery):
+            service.queues.not_taken(reply)
 
     def _count(self, size: int) -> None:
         self._unanswered += size

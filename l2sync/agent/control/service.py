@@ -8,6 +8,7 @@ import time
 from collections.abc import Callable, Mapping
 from functools import partial
 from pathlib import Path
+from typing import assert_never
 
 import trio
 from msgspec.structs import replace
@@ -41,6 +42,7 @@ from l2sync.schema.requests import (
     Named,
     PauseQuery,
     Query,
+    ReloadQuery,
     Reply,
     Rescanned,
     RescanQuery,
@@ -48,6 +50,7 @@ from l2sync.schema.requests import (
     ResolveQuery,
     RestoreQuery,
     ResumeQuery,
+    StatusQuery,
     UnlockQuery,
     VersionsQuery,
     WhyQuery,
@@ -60,6 +63,7 @@ from .agent_status import AgentStatus
 from .change_log import ChangeLog
 from .client_locks import ClientLocks, Held
 from .conflicts import copies_of, copy_named, names_copy_area, settle, wanted
+from .event_journal import EventJournal
 from .event_source import EventSource
 from .flush import flush
 from .hook_reports import HookReports
@@ -90,29 +94,29 @@ class ControlService:
         driver: Driver,
         watches: Mapping[str, TreeWatch],
         roots: Mapping[str, Path],
+        *,
+        attendance: Attendance,
+        change_log: ChangeLog,
+        journal: EventJournal,
+        quorum: QuorumRequests,
+        queues: QueueRequests,
+        overlay: OverlayRequests,
+        reloads: ReloadState,
+        hooks: int,
+        sessions_failed: int,
         clock: Callable[[], int] = time.monotonic_ns,
-        attendance: Attendance | None = None,
-        change_log: ChangeLog | None = None,
-        hooks: int = 0,
     ) -> None:
         self.driver = driver
-        self.agent_status = AgentStatus(
-            driver, watches, attendance or Attendance(), self._quorum_problem, self._quorum_counters, clock
-        )
+        self.agent_status = AgentStatus(driver, watches, attendance, quorum, sessions_failed, clock)
         self.change_log = change_log
         self.watches = watches
         self.roots = roots
         self.naming = PathNames(roots)
         self.locks = ClientLocks(driver, watches, self.naming, self.agent_status)
-        self.reloads = ReloadState()
-        self.events: EventSource | None = None
-        """Tells what happens."""
-        self.quorum: QuorumRequests | None = None
-        """Answers requests to the quorum."""
-        self.queues: QueueRequests | None = None
-        """Answers requests to its message queues."""
-        self.overlay: OverlayRequests | None = None
-        """Answers the gate's requests about the segments of the cluster."""
+        self.quorum, self.queues, self.overlay, self.reloads = quorum, queues, overlay, reloads
+        self.events = EventSource(
+            journal, driver.tree_executors, self.look, self.agent_status.glance, driver.coalesced_timers
+        )
         self.hook_reports = HookReports(hooks, clock)
         self._threads = RequestThreads(MAX_FILE_READERS)
 
@@ -120,19 +124,15 @@ class ControlService:
         """The status of the agent now."""
         status = self.agent_status.take()
         problems = (*status.problems, *self.hook_reports.problems(), *self.reloads.problems())
-        status = replace(status, hooks=self.hook_reports.hooks(), problems=problems)
-        if self.overlay is not None:
-            status = self.overlay.completed(status)
-        if self.events is not None:
-            journal = self.events.journal
-            status = replace(status, latest=journal.latest, happened=dict(journal.happened))
-        if self.quorum is not None:
-            status = replace(status, workloads=self.quorum.workloads())
-        return status if self.queues is None else replace(status, queues=self.queues.figures())
+        status = self.overlay.completed(replace(status, hooks=self.hook_reports.hooks(), problems=problems))
+        status = replace(status, latest=self.events.journal.latest, happened=dict(self.events.journal.happened))
+        return replace(status, workloads=self.quorum.workloads(), queues=self.queues.figures())
 
     async def answer(self, query: Query, held: Held) -> Reply:
         """Carry out a request, and wait for its end. ``held``: the client's locks. Raises Refusal."""
         match query:
+            case StatusQuery():
+                return success(self.status())
             case FlushQuery():
                 return success(text=await self._flush(query))
             case LockQuery(paths, wait):
@@ -169,30 +169,17 @@ class ControlService:
                 return success(await self._changes(query))
             case SubscribeQuery():
                 return success(await self._subscribe(query))
+            case ReloadQuery():
+                raise AssertionError("the server answers this itself, as a reload needs no running node")
             case _ if isinstance(query, QuorumQuery | GateQuery):
-                return await self._quorum(query)
+                return await self.quorum.answer(query)
             case _ if isinstance(query, OverlayQuery):
-                if self.overlay is None:
-                    raise Refusal("failed", "this agent joins no segments")
                 return success(await self.overlay.answer(query))
             case _ if isinstance(query, QueueQuery):
-                if self.queues is None:
-                    raise Refusal("failed", "this agent runs no member of a quorum")
                 return await self.queues.answer(query)
             case _:
-                return success(self.status())
+                assert_never(query)
         return success()
-
-    def _quorum_problem(self) -> str | None:
-        return None if self.quorum is None else self.quorum.problem()
-
-    def _quorum_counters(self) -> Mapping[str, int]:
-        return {} if self.quorum is None else self.quorum.counters
-
-    async def _quorum(self, query: QuorumQuery | GateQuery) -> Reply:
-        if self.quorum is None:
-            raise Refusal("failed", "this agent runs no member of a quorum")
-        return await self.quorum.answer(query)
 
     async def be_done(self) -> None:
         """Return when the trees' threads have done all jobs that were queued before."""
@@ -283,20 +270,16 @@ class ControlService:
     async def _changes(self, query: LogQuery) -> ChangesTold:
         if query.tree is not None:
             self.naming.trees(query.tree)
-        if (change_log := self.change_log) is None:
-            return ChangesTold(())
-        return await self._threads.run(lambda: change_log.read(query.tree, query.since, query.after))
+        return await self._threads.run(lambda: self.change_log.read(query.tree, query.since, query.after))
 
     async def _subscribe(self, query: SubscribeQuery) -> EventsTold:
         if query.tree:
             self.naming.trees(query.tree)
-        if self.events is None:
-            raise Refusal("failed", "this agent keeps no journal of events")
         return await self.events.answer(query)
 
     async def repeatable(self, query: Query) -> Query:
         """The same request as it can be repeated in the agent's next session: no event in between may be missed."""
-        if isinstance(query, SubscribeQuery) and query.after is None and self.events is not None:
+        if isinstance(query, SubscribeQuery) and query.after is None:
             with contextlib.suppress(Refusal):  # the answer says so, if it lasts
                 return replace(query, after=await self.events.start(query) or None)
         return query
@@ -309,8 +292,7 @@ class ControlService:
             for tree in status.trees
             if 0 < tree.conflicts <= MOST_NAMED
         }
-        master = None if self.quorum is None else self.quorum.master()
-        return Look(status, self.agent_status.in_sync(status), conflicts, master)
+        return Look(status, self.agent_status.in_sync(status), conflicts, self.quorum.master())
 
     def _local(self, tree: str | None) -> list[LocalChange]:
         self.driver.catch_up()

@@ -5,7 +5,7 @@ A wake-up of a sleeping agent costs more than most of this work.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import math
 
 import trio
 
@@ -15,10 +15,10 @@ from l2sync.base.wakeups import Wake
 class CoalescedTimers:
     """All coalesced timers of one agent. Code that has just been woken up calls `awake`."""
 
-    def __init__(self, put_off: Callable[[], bool] = lambda: False) -> None:
-        """While ``put_off`` returns True, `awake` lets no timer go on: somebody waits for the agent's other work."""
-        self._put_off = put_off
+    def __init__(self) -> None:
         self._due: dict[trio.Event, float] = {}
+        self._first_due = math.inf
+        """No timer is due before this. It spares `awake` a pass over all timers for each batch of frames."""
 
     @property
     def sleeping(self) -> int:
@@ -29,7 +29,7 @@ class CoalescedTimers:
         """Return at the first wake-up after ``seconds``, but at most ``slack`` seconds later."""
         event = trio.Event()
         due = trio.current_time() + seconds
-        self._due[event] = due
+        self._due[event], self._first_due = due, min(due, self._first_due)
         try:
             with trio.move_on_at(due + slack):
                 await event.wait()
@@ -38,9 +38,9 @@ class CoalescedTimers:
 
     def awake(self) -> None:
         """Let all timers that are due go on, because the loop is awake."""
-        if self._put_off():
+        if (now := trio.current_time()) < self._first_due:
             return
-        now = trio.current_time()
+        self._first_due = min((due for due in self._due.values() if due > now), default=math.inf)
         for event, due in self._due.items():
             if due <= now:
                 event.set()

@@ -90,9 +90,8 @@ class CommonSettings:
     could lift a ban.
     """
 
-    def __init__(self) -> None:
-        self.obey: Callable[[Mapping[str, bytes]], None] = lambda settings: None
-        self.ban: Callable[[frozenset[str]], None] = lambda names: None
+    def __init__(self, obey: Callable[[Mapping[str, bytes]], None], ban: Callable[[frozenset[str]], None]) -> None:
+        self._obey, self._ban = obey, ban
         self._known: dict[str, bytes] | None = None
         self._latest = 0, 0
         """The number of the quorum, and the version, that they are of."""
@@ -150,7 +149,7 @@ class CommonSettings:
         known = {one.name: one.value for one in told.settings}
         if known != self._known:
             self._known = known
-            self.obey(known)
+            self._obey(known)
 
     def spread(
         self, quorum: Quorum, state: ReplicatedState, peers: Callable[[], Iterable[str]], now: int
@@ -173,7 +172,7 @@ class CommonSettings:
             for name in sorted(spared):
                 remedy = f"first run l2sync quorum remove {quote(name)}"
                 structlog.get_logger().warning("member_not_banned", node=name, setting=BAN + name, remedy=remedy)
-        self.ban(frozenset(names - members))
+        self._ban(frozenset(names - members))
 
 
 def _obeyed(state: ReplicatedState) -> Settings:

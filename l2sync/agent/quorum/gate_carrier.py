@@ -65,10 +65,8 @@ class GateCarrier:
     be on the segment.
     """
 
-    def __init__(self, segment: Carrier) -> None:
-        self._segment = segment
-        self.member: QuorumMember
-        """This host's member. It is set before anything is carried."""
+    def __init__(self, member: QuorumMember, segment: Carrier) -> None:
+        self._member, self._segment = member, segment
         self._waiting: deque[Outgoing] = deque()
         self._waiting_bytes = 0
         self._more = trio.Event()
@@ -150,24 +148,24 @@ class GateCarrier:
         if isinstance(told, Promise) and self._is_foreign(sender):
             # It does not know what is decided. So nobody may tell us in its name, and change our state by it.
             told = Promise(told.instance, told.accepted, told.probe, fault=told.fault)
-        self.member.receive(Envelope(group, sender, told), size)
+        self._member.receive(Envelope(group, sender, told), size)
 
     def _is_foreign(self, sender: Member) -> bool:
         """Whether a member is foreign, by what the gate says or by the member list."""
-        status = self.member.status()
+        status = self._member.status()
         return is_foreign(sender) or (status is not None and Member(sender.address) in status.members)
 
     # --- in --------------------------------------------------------------------------------------
 
     async def ask(self, envelope: Envelope, size: int) -> Envelope | None:
         """Have our member answer another member's request; None: it doesn't in time. Raises NotBelieved."""
-        status = self.member.status()
+        status = self._member.status()
         address, asked = envelope.sender.address, envelope.message
         if isinstance(asked, Promise | Accepted | Submitted):
             raise NotBelieved("this is no request")
         if is_foreign(envelope.sender):
             instance, is_master = (status.instance, status.role == "master") if status else (0, False)
-            return Envelope(0, Member(self.member.name), refuse(asked, instance, is_master))
+            return Envelope(0, Member(self._member.name), refuse(asked, instance, is_master))
         if not is_url(address) or status is None or envelope.sender not in status.members:
             raise NotBelieved(f"{address or 'the sender'} is no member of this quorum that is reached over HTTP")
         if len(self._incoming) >= _MOST_REQUESTS:
@@ -175,7 +173,7 @@ class GateCarrier:
         waiter = _Incoming(address, asked, None, trio.Event())
         self._incoming.append(waiter)
         try:
-            self.member.receive(envelope, size)
+            self._member.receive(envelope, size)
             with trio.move_on_after(_ANSWER_S):
                 await waiter.answered.wait()
         finally:

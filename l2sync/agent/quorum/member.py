@@ -91,12 +91,14 @@ class QuorumMember:
         state_dir: Path,
         carrier: Carrier,
         peers: Callable[[], tuple[str, ...]],
+        common_settings: CommonSettings,
         rng: Random,
         clock: Callable[[], int] = boot_time,
         settings: QuorumSettings | None = None,
+        distrusted: str | None = None,
     ) -> None:
         self.name = name
-        self.distrusted: str | None = None
+        self.distrusted = distrusted
         """A reason why the log may be older than it was, if the agent knows one. It is then not used."""
         self.lost: str | None = None
         """Why this host has lost its log, until the quorum has added it again."""
@@ -133,7 +135,7 @@ class QuorumMember:
         self._wake = trio.Event()
         self._news = trio.Event()
         """Set, and replaced, when the state has changed here."""
-        self.common_settings = CommonSettings()
+        self.common_settings = common_settings
         """The settings that all agents obey."""
         self.settings_changed_at = 0
         """The revision of the last change of a setting."""

@@ -35,10 +35,14 @@ class Tunnel:
     """
 
     def __init__(
-        self, segment: Carrier, seal: TunnelSeal, is_near: Callable[[str], bool], is_banned: Callable[[str], bool]
+        self,
+        member: QuorumMember,
+        segment: Carrier,
+        seal: TunnelSeal,
+        is_near: Callable[[str], bool],
+        is_banned: Callable[[str], bool],
     ) -> None:
-        self.member: QuorumMember
-        """This host's member. It is set before anything is carried."""
+        self._member = member
         self._segment, self._seal, self._is_near, self._is_banned = segment, seal, is_near, is_banned
         self._heard_at = BoundedDict[str, float](_MOST_HOSTS)
         self._waiting = deque[SealedMessage]()
@@ -64,7 +68,7 @@ class Tunnel:
     def peer_lost(self, name: str) -> None:
         """A peer is offline. If only a bridge has failed, that is no reason for an election."""
         if not self._works(name):
-            self.member.peer_lost(name)
+            self._member.peer_lost(name)
 
     async def take(self, wait_s: float) -> list[SealedMessage]:
         """The messages for the gate. If there are none, wait for some."""
@@ -80,7 +84,7 @@ class Tunnel:
         """Take what the gate has brought. What is not a new message of a node of the cluster is counted and dropped."""
         opened = self._seal.open(sealed)
         if opened is None or self._is_banned(opened.sender):
-            self.member.counters["quorum_refused"] += 1
+            self._member.counters["quorum_refused"] += 1
         elif opened.answer is not None:
             self._put(opened.sender, opened.answer)
         elif opened.content:
@@ -91,17 +95,17 @@ class Tunnel:
             group, incarnation, content = _decode(packed)
             message = unpack_message(content)
         except msgspec.DecodeError:
-            self.member.counters["quorum_refused"] += 1
+            self._member.counters["quorum_refused"] += 1
             return
         self._heard_at[sender] = trio.current_time()
-        self.member.receive(Envelope(group, Member(sender, incarnation), message), len(content))
+        self._member.receive(Envelope(group, Member(sender, incarnation), message), len(content))
 
     def _works(self, name: str) -> bool:
         return trio.current_time() < self._heard_at.get(name, -math.inf) + _WORKS_S
 
     def _is_member(self, name: str) -> bool:
-        status = self.member.status()
-        return name in (self.member.contacts if status is None else [one.address for one in status.members])
+        status = self._member.status()
+        return name in (self._member.contacts if status is None else [one.address for one in status.members])
 
     def _put(self, host: str, sealed: bytes) -> None:
         """Keep a message for the gate. The quorum sends again what matters, so the oldest are dropped."""

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 
 import structlog
@@ -17,11 +17,10 @@ import trio
 from l2sync.agent.host.coalesced_timers import CoalescedTimers
 from l2sync.base.error_text import reason_of
 from l2sync.base.wakeups import Urgency, Wake
-from l2sync.cluster import BanRecord
 from l2sync.consensus import Send as SendToQuorum
 from l2sync.node import api
 
-from .effect_runner import EffectRunner, any_slow
+from .effect_runner import EffectHandlers, EffectRunner, any_slow
 from .frame_reader import FrameReader
 from .interfaces import NodePort, SocketLink
 from .standby_pings import standby_pings
@@ -41,29 +40,24 @@ _NO_DEADLINE = -1
 
 
 class Driver:
-    """Runs one node on one link, in the thread of trio's loop. Effects are carried out in the node's order.
-
-    ``remember`` saves the registry of node ids, ``remember_bans`` the ban list. Both run in a thread, and may block.
-    """
+    """Runs one node on one link, in the thread of trio's loop. Effects are carried out in the node's order."""
 
     def __init__(
         self,
         node: NodePort,
         link: SocketLink,
-        remember: Callable[[Mapping[str, int]], None],
+        handlers: EffectHandlers,
+        coalesced_timers: CoalescedTimers,
         clock: Callable[[], int] = time.monotonic_ns,
-        remember_bans: Callable[[tuple[BanRecord, ...]], None] = lambda records: None,
     ) -> None:
-        self.coalesced_timers = CoalescedTimers(lambda: node.hurries(clock()))
+        self.coalesced_timers = coalesced_timers
         """Timers of other tasks, which run when the driver is awake anyway."""
         self.node = node
         self.link = link
         self.tree_executors: dict[str, TreeExecutor] = {}
-        self.reader = FrameReader(node, link, clock, self.coalesced_timers, self._frame_failed)
+        self.reader = FrameReader(node, link, clock, self._run_timers, self._frame_failed)
         """Reads the incoming frames."""
-        self.effect_runner = EffectRunner(
-            link, self.tree_executors, remember, remember_bans, self._answered, self._contain
-        )
+        self.effect_runner = EffectRunner(link, self.tree_executors, handlers, self._answered, self._contain)
         self._failure: Exception | None = None
         self._clock = clock
         self._wake = trio.Event()
@@ -332,8 +326,13 @@ class Driver:
             if self.node.ping_urgency is Urgency.SOON:
                 self.reader.catch_up()
             if timed_out:  # else it was woken for work that somebody waits for
-                self.coalesced_timers.awake()
+                self._run_timers()
             turn = self._clock()
+
+    def _run_timers(self) -> None:
+        """Let the coalesced timers that are due run, unless somebody waits for a small change."""
+        if not self.node.hurries(self._clock()):
+            self.coalesced_timers.awake()
 
     def _rest(self, now: int) -> float:
         """The time until the driver has to wake up by itself (s). The caller makes that the end of the nap."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from typing import NamedTuple
 
 import structlog
 import trio
@@ -29,6 +30,19 @@ def any_slow(effects: Sequence[api.Effect]) -> bool:
     return not SLOW.isdisjoint(map(type, effects))
 
 
+class EffectHandlers(NamedTuple):
+    """The handlers of effects that concern neither the link nor a tree. The two that save run in a thread."""
+
+    save_registry: Callable[[Mapping[str, int]], None]
+    save_bans: Callable[[tuple[BanRecord, ...]], None]
+    departed: Callable[[str, str], None]
+    """Called with the name of a node that will not return, and the node where that was ordered."""
+    quorum_message: Callable[[Envelope, int], None]
+    """Called with each message from a peer's member of the quorum, and its size in bytes."""
+    quorum_peer_lost: Callable[[str], None]
+    """Called with the name of a peer that is offline."""
+
+
 class EffectRunner:
     """Carries out effects: sends frames, writes what must be durable, and gives disk work to the tree's executor.
 
@@ -39,8 +53,7 @@ class EffectRunner:
         self,
         link: SocketLink,
         tree_executors: Mapping[str, TreeExecutor],
-        remember: Callable[[Mapping[str, int]], None],
-        remember_bans: Callable[[tuple[BanRecord, ...]], None],
+        handlers: EffectHandlers,
         answered: Callable[[api.Answer], None],
         contain: Callable[[Exception, str | None], None],
     ) -> None:
@@ -50,16 +63,9 @@ class EffectRunner:
         """
         self.stuck: str | None = None
         """The reason why the next effects wait, if an index can't be written."""
-        self.departed: Callable[[str, str], None] = lambda name, by: None
-        """Called with the name of a node that will not return, and the node where that was ordered."""
-        self.quorum_message: Callable[[Envelope, int], None] = lambda envelope, size: None
-        """Called with each message from a peer's member of the quorum, and its size in bytes."""
-        self.quorum_peer_lost: Callable[[str], None] = lambda name: None
-        """Called with the name of a peer that is offline."""
         self._link = link
         self._tree_executors = tree_executors
-        self._remember = remember
-        self._remember_bans = remember_bans
+        self._handlers = handlers
         self._answered = answered
         self._contain = contain
         self._log = structlog.get_logger()
@@ -93,9 +99,10 @@ class EffectRunner:
             case api.Persist():
                 await self._persist(effect)
             case api.RememberIds(registry):
-                await self._until_durable(None, lambda: trio.to_thread.run_sync(self._remember, dict(registry)))
+                save = self._handlers.save_registry
+                await self._until_durable(None, lambda: trio.to_thread.run_sync(save, dict(registry)))
             case api.RememberBans(records):
-                await self._until_durable(None, lambda: trio.to_thread.run_sync(self._remember_bans, records))
+                await self._until_durable(None, lambda: trio.to_thread.run_sync(self._handlers.save_bans, records))
             case api.ReplaceReplicaId(tree, replica, counter):
                 tree_executor = self._tree_executors[tree]
                 await self._until_durable(
@@ -114,13 +121,13 @@ class EffectRunner:
             case api.Hear(sessions):
                 self._hear(sessions)
             case api.ForgetNode(name, by):
-                self.departed(name, by)
+                self._handlers.departed(name, by)
             case api.QuorumMessage(envelope, size):
                 with self.quorum_contained():
-                    self.quorum_message(envelope, size)
+                    self._handlers.quorum_message(envelope, size)
             case api.QuorumPeerLost(name):
                 with self.quorum_contained():
-                    self.quorum_peer_lost(name)
+                    self._handlers.quorum_peer_lost(name)
             case api.Answer():
                 self._answered(effect)
             case api.Persist() | api.RememberIds() | api.RememberBans() | api.ReplaceReplicaId():

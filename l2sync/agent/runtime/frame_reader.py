@@ -7,7 +7,6 @@ from collections.abc import Callable, Sequence
 import structlog
 import trio
 
-from l2sync.agent.host.coalesced_timers import CoalescedTimers
 from l2sync.frames import FRAME_KINDS, Kind
 from l2sync.link import LinkDown, Received, ReceivedRun, frame_count
 
@@ -98,10 +97,10 @@ class FrameReader:
         node: NodePort,
         link: SocketLink,
         clock: Callable[[], int],
-        coalesced_timers: CoalescedTimers,
-        failed: Callable[[Exception], None] = lambda error: None,
+        awake: Callable[[], None],
+        failed: Callable[[Exception], None],
     ) -> None:
-        """``failed`` is called with each error that the node raises on a frame."""
+        """``awake`` lets due timers run. ``failed`` is called with each error that the node raises on a frame."""
         self.link_down: str | None = None
         """The reason why the link is down; None if it is up."""
         self.faults = 0
@@ -109,7 +108,7 @@ class FrameReader:
         self._node = node
         self._link = link
         self._clock = clock
-        self._coalesced_timers = coalesced_timers
+        self._awake = awake
         self._failed = failed
         self._pings: list[Received] = []
         """Pings that were read, but not passed to the node yet."""
@@ -139,7 +138,7 @@ class FrameReader:
             handed_over()
             pause = flow.pause(batch, now - before, self._node.expected_bytes) if frame_count(batch) < _BATCH else None
             if pause is not None or _AWAITED.isdisjoint(map(_kind, batch)):
-                self._coalesced_timers.awake()
+                self._awake()
             if pause is not None:
                 # Data is streaming. A wake-up costs more than a frame, so we let some frames collect.
                 await trio.sleep(pause / 1e9)

@@ -21,6 +21,7 @@ class KeyRotation:
     """Takes a step when it cuts off no online node, and tries again until then.
 
     ``save`` makes steps durable. ``away`` names the nodes that are expected and offline.
+    ``renewed`` is called with the keys when they have changed, the one in use first.
     """
 
     def __init__(
@@ -30,6 +31,7 @@ class KeyRotation:
         steps: KeySteps,
         save: Callable[[KeySteps], None],
         away: Callable[[], Sequence[str]],
+        renewed: Callable[[dict[int, bytes]], None],
         coalesced_timers: CoalescedTimers,
     ) -> None:
         self._node = node
@@ -37,14 +39,13 @@ class KeyRotation:
         self._steps = steps
         self._save = save
         self._away = away
+        self._renewed = renewed
         self._coalesced_timers = coalesced_timers
         self._use: str | None = None
         self._drop: str | None = None
         self._ordered = False
         """Whether settings have been heard. Before that, the steps stay as they were saved."""
         self._news = trio.Event()
-        self.renewed: Callable[[dict[int, bytes]], None] = lambda keys: None
-        """Called with the keys when they have changed, the one in use first."""
 
     @property
     def keys(self) -> dict[int, bytes]:
@@ -139,5 +140,5 @@ class KeyRotation:
         keys = self._steps.apply(self._in_file)
         self._node.keyring.renew(keys, next(iter(keys)))
         self._node.keys_changed()
-        self.renewed(keys)
+        self._renewed(keys)
         return keys

@@ -33,7 +33,7 @@ Pings show which interfaces work, and nobody knows where strangers are."""
 
 
 def open_link(
-    interfaces: Sequence[str], ethertype: int, tag: bytes, gate: Port | None = None, unhurried: bytes = UNHURRIED
+    interfaces: Sequence[str], ethertype: int, keyring: Keyring, gate: Port | None = None, unhurried: bytes = UNHURRIED
 ) -> PacketLink | MultiLink:
     """Open the interfaces with these names. ``gate``: the link to other segments, if there is one.
 
@@ -42,11 +42,13 @@ def open_link(
     """
 
     def opener(interface: str) -> PacketLink:
-        return PacketLink(interface, ethertype, tag, group_address(tag), unhurried, FROM_ANYBODY)
+        return PacketLink(interface, ethertype, keyring.tag, group_address(keyring.tag), unhurried, FROM_ANYBODY)
 
     if len(interfaces) == 1 and gate is None:
         return opener(interfaces[0])
-    return MultiLink({name: partial(opener, name) for name in interfaces}, EVERYWHERE, gate, _tell)
+    return MultiLink(
+        {name: partial(opener, name) for name in interfaces}, EVERYWHERE, gate, _tell, prove=ping_opener(keyring)
+    )
 
 
 def _tell(interface: str, reason: str | None) -> None:

@@ -28,6 +28,9 @@ _TICK = 10_000_000
 _MAX_UNREAD = 10_000_000_000
 """How old a change can be that the watcher reports only after a scan has begun (ns), generously."""
 
+AfterEvents = Callable[[Callable[[], None]], None]
+"""Calls its argument when the watcher has reported all events up to now."""
+
 
 class Scans(Protocol):
     """The scans of the tree."""
@@ -92,10 +95,11 @@ class OrderedReports:
     Call `advance` after each `add`, and whenever a scan has ended.
     """
 
-    def __init__(self, jobs: DiskJobs, pending: PendingScans, scans: Scans, clock: Callable[[], int]) -> None:
+    def __init__(
+        self, jobs: DiskJobs, pending: PendingScans, scans: Scans, after_events: AfterEvents, clock: Callable[[], int]
+    ) -> None:
         self.name_events = NameEvents()
-        self.after_events: Callable[[Callable[[], None]], None] = lambda callback: callback()
-        """Calls its argument when the watcher has reported all events up to now."""
+        self._after_events = after_events
         self.blind_since: int | None = None
         """When a scan of the whole tree began during which the watcher doesn't report all changes (ns)."""
         self._jobs, self._pending, self._scans, self._clock = jobs, pending, scans, clock
@@ -144,7 +148,7 @@ class OrderedReports:
         """Report what may go on, and ask for what the rest waits for."""
         if self._results and not (last := self._results[-1]).asked and not all(one.heard for one in self._results):
             last.asked = True
-            self.after_events(partial(self._heard, list(self._results)))
+            self._after_events(partial(self._heard, list(self._results)))
             return
         while self._results and self._results[0].heard:
             self._sort_in(self._results.popleft())

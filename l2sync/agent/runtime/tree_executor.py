@@ -6,7 +6,6 @@ A failure is reported too, so the node never waits in vain.
 from __future__ import annotations
 
 import stat
-import time
 from collections.abc import Awaitable, Callable
 from typing import NamedTuple, TypeVar
 
@@ -18,11 +17,10 @@ from l2sync.modtree import Kind, TreePath
 from l2sync.node import api
 from l2sync.store import Seen, TreeOptions, TreeStore
 
-from .crash_marker import CrashMarker, Work
-from .disk_jobs import DiskJobs, Report
+from .crash_marker import Work
+from .disk_jobs import DiskJobs
 from .long_preparations import LongPreparations
 from .own_writes import OwnWrites
-from .pending_scans import PendingScans
 from .tree_scans import TreeScans
 from .worker import Worker
 
@@ -65,25 +63,22 @@ class TreeExecutor:
 
     def __init__(
         self,
-        name: str,
-        store: TreeStore,
-        worker: Worker,
-        report: Report,
-        clock: Callable[[], int] = time.monotonic_ns,
-        pending: PendingScans | None = None,
-        at_work: CrashMarker | None = None,
+        jobs: DiskJobs,
+        scans: TreeScans,
+        looker: Worker,
+        on_placing: Callable[[bool], None],
+        clock: Callable[[], int],
     ) -> None:
-        """``at_work`` records the current kind of work, so that the next agent knows what this one was killed at."""
-        self.jobs = DiskJobs(name, store, worker, report, at_work)
-        self.scans = TreeScans(self.jobs, pending or PendingScans(), clock)
+        """``looker``: a second thread for short questions that must not wait for a long scan.
+
+        ``on_placing`` gets True before a small batch is committed, and False before its result is reported.
+        """
+        self.jobs, self.scans = jobs, scans
+        self._looker, self.on_placing = looker, on_placing
         self.own_writes = OwnWrites(clock)
-        self.looker: Worker | None = None
-        """A second thread for short questions that must not wait for a long scan. Else ``worker`` answers."""
         self.in_use = trio.Event()
         """Set unless the tree is withheld: then nothing may be done with it."""
         self.in_use.set()
-        self.on_placing: Callable[[bool], None] = lambda placing: None
-        """Called with True before a small batch is committed, and with False before its result is reported."""
         self.not_set_aside: dict[TreePath, str] = {}
         """The paths that the last `SetAside` has left in the tree, with the reason. Set in the tree's thread."""
         self._long_preparations = LongPreparations(self.jobs, self.carry_out)
@@ -308,4 +303,4 @@ class TreeExecutor:
             unfinished = self.scans.unfinished(effect.path)
             self.jobs.report(api.Explained(self.name, effect.token, seen.ignored, look, seen.error, unfinished))
 
-        (self.looker or self.worker).post(lambda: self.store.explain(effect.path), finish)
+        self._looker.post(lambda: self.store.explain(effect.path), finish)

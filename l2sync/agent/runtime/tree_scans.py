@@ -17,7 +17,7 @@ from l2sync.store import ScanResult
 
 from .crash_marker import Work
 from .disk_jobs import DiskJobs
-from .ordered_reports import OrderedReports
+from .ordered_reports import AfterEvents, OrderedReports
 from .pending_scans import PendingScans, Scan
 
 Done = Callable[[int | Exception], None]
@@ -39,6 +39,17 @@ class Look(NamedTuple):
     hashing: Set[TreePath]
     """The files that are read in the background, or may be waiting for their turn."""
     details: ScanResult
+
+
+class NodeView(NamedTuple):
+    """What scans need to know of the node's state of their tree."""
+
+    has_unsent_changes: Callable[[], bool]
+    """Whether the tree may have local changes that are not sent. Then a scan that finds none is news to the node."""
+    has_backlog: Callable[[], bool]
+    """Whether results of scans wait for their versions, and so are not in the index yet."""
+    being_sent: Callable[[], Sequence[Sequence[Entry]]]
+    """The entries of the batches that a peer has yet to commit."""
 
 
 @dataclass(slots=True)
@@ -64,7 +75,16 @@ class TreeScans:
     Invariant: a path that is owed a scan stays in ``pending`` until the node has the result.
     """
 
-    def __init__(self, jobs: DiskJobs, pending: PendingScans, clock: Callable[[], int]) -> None:
+    def __init__(
+        self,
+        jobs: DiskJobs,
+        pending: PendingScans,
+        node: NodeView,
+        after_events: AfterEvents,
+        on_pending: Callable[[], None],
+        clock: Callable[[], int],
+    ) -> None:
+        """``on_pending`` is called when paths have to be scanned again."""
         self._jobs = jobs
         self._store = jobs.store
         self._log = jobs.log
@@ -73,18 +93,11 @@ class TreeScans:
         """Paths that have to be scanned."""
         self.under_way = 0
         """The number of scans that were requested and have not ended."""
-        self.every_look: Callable[[], bool] = lambda: False
-        """Tells whether scans that find nothing are reported to the node, too."""
-        self.backlog: Callable[[], bool] = lambda: False
-        """Tells whether results of scans wait for their versions, and so are not in the index yet."""
-        self.on_pending: Callable[[], None] = lambda: None
-        """Called when paths have to be scanned again."""
-        self.being_sent: Callable[[], Sequence[Sequence[Entry]]] = tuple
-        """Gives the entries of the batches that a peer has yet to commit."""
+        self._node, self.on_pending = node, on_pending
         self._store.hashing.background.on_done = partial(jobs.worker.call_in_loop, self._hashed)
         self._hashed_paths: set[TreePath] = set()
         """Paths whose readings in the background have ended while a scan was under way."""
-        self.reports = OrderedReports(jobs, pending, self, clock)
+        self.reports = OrderedReports(jobs, pending, self, after_events, clock)
         """The results on their way to the node."""
         self._portions: _Portions | None = None
         self._unreadable: dict[TreePath, str] = {}
@@ -229,7 +242,7 @@ class TreeScans:
                 # nobody waits for the disk.
                 self._jobs.attempt("free", self._store.freeing.finish)
 
-        self._store.hashing.busy.under_way = self.being_sent()
+        self._store.hashing.busy.under_way = self._node.being_sent()
         self._jobs.post(Work.SCAN, look, finished)
 
     def _tell(
@@ -245,7 +258,7 @@ class TreeScans:
         The last part of a scan is always news (``ends_parts``), because the node waits for it.
         """
         news = number or look.found or whole or look.more or ends_parts
-        news = news or look.unreadable != self._unreadable or self.every_look()
+        news = news or look.unreadable != self._unreadable or self._node.has_unsent_changes()
         if self._jobs.paused_reason is None and news:
             self._unreadable = look.unreadable
             if looked is not None:

@@ -15,7 +15,11 @@ from l2sync.base.wakeups import Wake
 from l2sync.modtree import TreePath
 from l2sync.store import Touched, Watcher
 
+from .disk_jobs import DiskJobs
+from .pending_scans import PendingScans
 from .tree_executor import TreeExecutor
+from .tree_scans import NodeView, TreeScans
+from .worker import Worker
 
 HEALTH_S = 5.0
 PAUSED_S = 1.0
@@ -40,24 +44,29 @@ _ECHO = Wake.OWN_SCAN.delay
 class TreeWatch:
     """Watches one tree, has its changes scanned, and pauses it when its root can't be used.
 
-    If the kernel can't report all changes, the whole tree is scanned at intervals.
+    If the kernel can't report all changes, the whole tree is scanned at intervals. It owns the tree's executor.
     """
 
     def __init__(
         self,
-        tree_executor: TreeExecutor,
+        jobs: DiskJobs,
+        looker: Worker,
+        pending: PendingScans,
+        node: NodeView,
         open_watcher: Callable[[], Watcher],
         rescan_s: float,
+        coalesced_timers: CoalescedTimers,
         clock: Callable[[], int] = time.monotonic_ns,
-        coalesced_timers: CoalescedTimers | None = None,
     ) -> None:
-        self.tree_executor = tree_executor
-        self.pending = tree_executor.scans.pending
+        scans = TreeScans(jobs, pending, node, self._after_events, self._awake, clock)
+        self.tree_executor = TreeExecutor(jobs, scans, looker, self._mute, clock)
+        self.pending = pending
+        self._node = node
         self.rescan_s = rescan_s
         self.watcher: Watcher | None = None
         self._open_watcher = open_watcher
         self._clock = clock
-        self._coalesced_timers = coalesced_timers or CoalescedTimers()
+        self._coalesced_timers = coalesced_timers
         self._wake = trio.Event()
         self._reading = trio.Lock()
         self._opened = trio.Event()
@@ -68,10 +77,7 @@ class TreeWatch:
         self._listeners: list[Callable[[], None]] = []
         """Callbacks that wait until the kernel's reports have been read."""
         self._listener_added = trio.Event()
-        tree_executor.scans.reports.after_events = self._after_events
-        tree_executor.scans.on_pending = self._awake
-        tree_executor.on_placing = self._mute
-        self._log = structlog.get_logger().bind(tree=tree_executor.name)
+        self._log = structlog.get_logger().bind(tree=jobs.name)
 
     @property
     def way(self) -> str:
@@ -330,7 +336,7 @@ class TreeWatch:
 
     def _whole_waits(self) -> bool:
         """Whether a scan of the whole tree waits for the index: it would read again all that the index lacks."""
-        return self.pending.whole_due(self._clock()) and self.tree_executor.scans.backlog()
+        return self.pending.whole_due(self._clock()) and self._node.has_backlog()
 
     def _due(self, now: int) -> list[TreePath]:
         due = self.pending.due(now)
@@ -349,7 +355,7 @@ class TreeWatch:
                 self._clock() - last < every * SECOND
                 or self.tree_executor.jobs.paused_reason is not None
                 or self.tree_executor.scans.under_way
-                or self.tree_executor.scans.backlog()
+                or self._node.has_backlog()
             ):
                 continue
             last = self._clock()

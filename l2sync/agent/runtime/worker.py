@@ -24,20 +24,24 @@ class Ending(Exception):
     """The job was never begun, because the agent has ended its work on the tree."""
 
 
+def _log_error(error: Exception) -> None:
+    structlog.get_logger().error("result_not_taken", exc_info=error)
+
+
 class Worker:
     """A thread with a queue of jobs, done one after another.
 
     Call its methods in the thread of trio's loop. ``done`` callbacks run there, too.
     """
 
-    def __init__(self, name: str) -> None:
+    def __init__(self, name: str, failed: Callable[[Exception], None] = _log_error) -> None:
         self._token = trio.lowlevel.current_trio_token()
         self._jobs: queue.SimpleQueue[Job | None] = queue.SimpleQueue()
         self._last: Callable[[], Any] | None = None
         """Set by `finish`: from then on, this is the only job that is still begun."""
         self.waiting = 0
         """The number of jobs whose results have not been passed on yet."""
-        self.failed: Callable[[Exception], None] = _raised
+        self._failed = failed
         """Called with an error that a ``done`` callback raises. Without it, the error would end trio's loop."""
         self._closed = False
         self._thread = threading.Thread(target=self._work, name=f"l2sync-{name}", daemon=True)
@@ -72,7 +76,7 @@ class Worker:
                 if not self._closed and self._last is None:
                     call(argument)
             except Exception as error:
-                self.failed(error)
+                self._failed(error)
 
         with suppress(trio.RunFinishedError):
             self._token.run_sync_soon(guarded)
@@ -154,12 +158,8 @@ class Worker:
             try:
                 done(result)
             except Exception as error:
-                self.failed(error)
+                self._failed(error)
 
 
 def _not_begun() -> None:
     raise Ending("the agent ends its work on this tree")
-
-
-def _raised(error: Exception) -> None:
-    structlog.get_logger().error("result_not_taken", exc_info=error)

@@ -20,7 +20,7 @@ import trio.testing
 from l2sync.agent.config.errors import ConfigError
 from l2sync.agent.config.file import TreeSection, parse_config
 from l2sync.agent.control.server import ControlServer
-from l2sync.agent.control.service import ControlService
+from l2sync.agent.host.coalesced_timers import CoalescedTimers
 from l2sync.agent.node_runtime import open_tree
 from l2sync.agent.runtime.driver import Driver
 from l2sync.base.formats import LaterFormat
@@ -33,6 +33,7 @@ from l2sync.schema.status import NodeInfo, Status
 from l2sync.store import Paused, TreeStore, is_damage
 from l2sync.store.ignore.patterns import LONGEST_LINE, MOST_BYTES, MOST_LINES, read_patterns
 from l2sync.store.ignore.rule_set import Rules
+from tests.rig.agent_parts import control_service_of
 
 
 def config(data: bytes) -> None:
@@ -83,6 +84,7 @@ class _Answers:
     def __init__(self) -> None:
         self.node = self.link = self.reader = self.effect_runner = self
         self.stuck = self.link_down = None
+        self.coalesced_timers = CoalescedTimers()
         self.faults = self.kernel_drops = self.refused = self.reopened = 0
         history = SimpleNamespace(versions=lambda path: [], restore=lambda path, version: ([path], {}))
         store = SimpleNamespace(warnings=(), history=history, allow_mount=lambda place: "it is right")
@@ -148,13 +150,14 @@ class _Seen:
 
 def control(data: bytes) -> None:
     """What a client sends: each line is answered with one line, and nothing of it ends the server."""
-    trio.run(_converse, data, clock=trio.testing.MockClock(autojump_threshold=0))
+    with tempfile.TemporaryDirectory(prefix="l2s-fuzz-") as state_dir:
+        trio.run(_converse, data, Path(state_dir), clock=trio.testing.MockClock(autojump_threshold=0))
 
 
-async def _converse(data: bytes) -> None:
+async def _converse(data: bytes, state_dir: Path) -> None:
     answers = _Answers()
-    control_service = ControlService(cast(Driver, answers), cast(Any, {"t": _Seen()}), {"t": Path("/srv/t")})
-    server = ControlServer(Path("/run/nowhere"))
+    control_service = control_service_of(cast(Driver, answers), {"t": _Seen()}, {"t": Path("/srv/t")}, state_dir)
+    server = ControlServer(Path("/run/nowhere"), None, list)
     server.control_service = control_service
     ours, theirs = trio.testing.memory_stream_pair()
     near, far = socket.socketpair()

@@ -198,7 +198,7 @@ async def test_the_control_group_gets_through_to_the_socket_and_nobody_else(grou
         runtime = Path(made) / "l2sync"
         runtime.mkdir()
         runtime.chmod(int(setting("RuntimeDirectoryMode")[0], 8))
-        server = ControlServer(runtime / "control.sock", 4242)
+        server = ControlServer(runtime / "control.sock", 4242, list)
         async with trio.open_nursery() as nursery:
             await nursery.start(server.serve)
             command = ["/usr/bin/python3", "-c", _CONNECT, str(server.path)]

@@ -10,11 +10,12 @@ from typing import Any
 import trio
 
 from l2sync.agent.control.server import ControlServer
-from l2sync.agent.control.service import ControlService
+from l2sync.agent.host.coalesced_timers import CoalescedTimers
 from l2sync.agent.runtime.driver import Driver
 from l2sync.agent.runtime.pending_scans import PendingScans
 from l2sync.client.blocking import Client
 from l2sync.node import api
+from tests.rig.agent_parts import NO_HANDLERS, control_service_of
 
 from .fakes import FakeLink, FakeNode
 
@@ -52,11 +53,13 @@ class ControlBench:
         self.node, self.link, self.watch = FakeNode(), FakeLink(), Watch()
         self.root = tmp_path / "root"
         self.root.mkdir()
-        self.driver = Driver(self.node, self.link, lambda registry: None)
+        self.driver = Driver(self.node, self.link, NO_HANDLERS, CoalescedTimers())
         watches: dict[str, Any] = {"t": self.watch}
-        self.control_service = ControlService(self.driver, watches, {"t": self.root})
+        state_dir = tmp_path / "agent-state"
+        state_dir.mkdir(exist_ok=True)
+        self.control_service = control_service_of(self.driver, watches, {"t": self.root}, state_dir)
         self.path = tmp_path / "run" / "control.sock"
-        self.server = ControlServer(self.path)
+        self.server = ControlServer(self.path, None, list)
         self.server.open(self.control_service)
 
     def of(self, kind: type) -> list[Any]:

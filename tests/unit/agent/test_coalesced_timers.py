@@ -31,15 +31,15 @@ async def test_a_chore_waits_no_longer_than_its_slack(autojump_clock: object):
     assert told == [start + 7]
 
 
-async def test_a_chore_is_put_off_while_somebody_waits_for_other_work(autojump_clock: object):
-    told, start = list[float](), trio.current_time()
-    coalesced_timers = CoalescedTimers(lambda: trio.current_time() < start + 3)
+async def test_each_timer_ends_at_the_first_wake_up_after_its_own_time(autojump_clock: object):
+    coalesced_timers, ends, start = CoalescedTimers(), list[float](), trio.current_time()
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(ended, coalesced_timers, 1, 10, told)
+        for seconds in (5, 1, 3):
+            nursery.start_soon(ended, coalesced_timers, seconds, 10, ends)
         for _ in range(3):
             await trio.sleep(2)
             coalesced_timers.awake()
-    assert told == [start + 4]
+    assert ends == [start + 2, start + 4, start + 6]
 
 
 async def test_a_cancelled_chore_is_forgotten(autojump_clock: object):

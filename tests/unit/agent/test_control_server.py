@@ -111,7 +111,7 @@ async def test_long_lines_are_for_the_gate_and_wait_for_each_other(tmp_path: Pat
         async with await trio.open_unix_socket(d.path) as stream:
             await stream.send_all(long[:size])
             if size == len(long):
-                assert b'"failed"' in await stream.receive_some(), "this agent has no quorum"
+                assert b"can't be decoded" in await stream.receive_some(), "the zeros are no message"
 
     async with agent(tmp_path) as d:
         await send(d, 2 << 20)  # a client that goes away gives its turn back
@@ -324,7 +324,7 @@ async def test_a_reload_waits_for_looks_by_the_former_options(tmp_path: Path):
 async def test_a_second_agent_does_not_take_the_socket_over(tmp_path: Path):
     async with agent(tmp_path) as d:
         with pytest.RaisesGroup(ConfigError, flatten_subgroups=True, allow_unwrapped=True):
-            await ControlServer(d.path).serve()
+            await ControlServer(d.path, None, list).serve()
         assert (await d.ask(StatusQuery(), dict))["in_sync"]
 
 
@@ -338,7 +338,7 @@ async def test_a_dead_socket_is_replaced_and_another_file_is_not(tmp_path: Path)
         assert (await d.ask(StatusQuery(), dict))["in_sync"]
     (tmp_path / "file").write_text("mine")
     with pytest.raises(ConfigError):
-        await ControlServer(tmp_path / "file").serve()
+        await ControlServer(tmp_path / "file", None, list).serve()
     assert (tmp_path / "file").read_text() == "mine"
 
 

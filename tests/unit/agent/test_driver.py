@@ -12,7 +12,9 @@ import trio
 import trio.lowlevel
 from trio.testing import wait_all_tasks_blocked
 
+from l2sync.agent.host.coalesced_timers import CoalescedTimers
 from l2sync.agent.runtime import frame_reader, standby_pings
+from l2sync.agent.runtime.disk_jobs import DiskJobs
 from l2sync.agent.runtime.driver import CHANGES_PER_PING, Driver
 from l2sync.agent.runtime.tree_executor import TreeExecutor
 from l2sync.base.wakeups import Urgency
@@ -23,6 +25,7 @@ from l2sync.modtree import Kind as EntryKind
 from l2sync.modtree import Observation, TreePath
 from l2sync.node import api
 from l2sync.store import Paused, TreeStore
+from tests.rig.agent_parts import NO_HANDLERS, ignore, watch_of
 
 from .fakes import FakeLink, FakeNode, until
 
@@ -35,7 +38,13 @@ class Bench:
         self.remembered: list[Mapping[str, int]] = []
         self.clock: Callable[[], int] = time.monotonic_ns
         self.remember: Callable[[Mapping[str, int]], None] = self.remembered.append
-        self.driver = Driver(self.node, self.link, lambda registry: self.remember(registry), lambda: self.clock())
+        self.quorum: Callable[..., None] = ignore
+        handlers = NO_HANDLERS._replace(
+            save_registry=lambda registry: self.remember(registry),
+            quorum_message=lambda envelope, size: self.quorum(envelope, size),
+            quorum_peer_lost=lambda name: self.quorum(name),
+        )
+        self.driver = Driver(self.node, self.link, handlers, CoalescedTimers(), lambda: self.clock())
 
     def poke(self, *effects: api.Effect) -> None:
         self.node.effects += effects
@@ -483,7 +492,9 @@ async def test_a_new_replica_is_written_to_the_index(tmp_path):
         store = await worker.run(
             lambda: TreeStore.open("t", tmp_path / "root", tmp_path / "state", TreeOptions(), "me")
         )
-        b.driver.tree_executors["t"] = TreeExecutor("t", store, worker, b.driver.report)
+        b.driver.tree_executors["t"] = watch_of(
+            DiskJobs("t", store, worker, b.driver.report), pytest.fail
+        ).tree_executor
         b.poke(api.ReplaceReplicaId("t", 77, 5))
         b.poke(api.Send(b"after", None))
         await until(lambda: b.link.sent)
@@ -527,7 +538,7 @@ async def test_an_error_in_the_quorum_does_not_stop_the_sync(monkeypatch: pytest
             raise RuntimeError("a bug")
 
         b.node.contains = False
-        b.driver.effect_runner.quorum_message = b.driver.effect_runner.quorum_peer_lost = fail
+        b.quorum = fail
         monkeypatch.setattr(b.node, "send_quorum", fail)
         message = Envelope(0, Member("web1"), Submit(1, 2, b""))
         b.poke(api.QuorumMessage(message, 1), api.QuorumPeerLost("web1"), api.Send(b"after", None))

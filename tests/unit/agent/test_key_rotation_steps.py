@@ -16,6 +16,7 @@ from l2sync.agent.host.coalesced_timers import CoalescedTimers
 from l2sync.agent.host.key_steps import NAME, KeySteps, check_of, load_steps, save_steps
 from l2sync.agent.runtime.key_rotation import KeyRotation
 from l2sync.frames import NOID, Keyring, KnownKey, key_check
+from tests.rig.agent_parts import ignore
 
 OLD, NEW, OTHER = b"o" * 32, b"n" * 32, b"x" * 32
 IN_FILE = {1: OLD, 2: NEW}
@@ -43,7 +44,7 @@ class Host:
             keys_changed=lambda: None,
         )
         self.rotation = KeyRotation(
-            node, keys, steps, lambda steps: save_steps(state_dir, steps), lambda: self.away, CoalescedTimers()
+            node, keys, steps, lambda steps: save_steps(state_dir, steps), lambda: self.away, ignore, CoalescedTimers()
         )
 
     def keys(self) -> list[int]:

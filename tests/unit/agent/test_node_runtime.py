@@ -9,7 +9,6 @@ import pytest
 
 from l2sync.agent.control.health import judge
 from l2sync.agent.node_runtime import NodeRuntime
-from l2sync.agent.runtime.rate_limit import RateLimit
 from l2sync.schema.status import AttendanceInfo, FailureInfo, NodeInfo, ProgressInfo, Status, TreeInfo
 
 SECRET = "payroll"
@@ -25,14 +24,6 @@ def test_no_path_is_in_what_systemd_shows_to_every_user(progress: ProgressInfo |
     status = judge(Status(NodeInfo(0, "web1", "0", "0"), (), (tree,), False, (reason,), (), {}, attendance=attendance))
     control_service = SimpleNamespace(status=lambda: status)
     # When the agent describes itself for systemd
-    told = NodeRuntime(
-        cast(Any, None),
-        cast(Any, None),
-        {},
-        cast(Any, control_service),
-        cast(Any, None),
-        RateLimit(lambda rate: None, None),
-        cast(Any, None),
-    ).describe()
+    told = NodeRuntime.describe(cast(Any, SimpleNamespace(control_service=control_service)))
     # Then it says how things stand, and names none
     assert told.startswith("NOT IN SYNC, 2 of 2 hosts online: www ") and SECRET not in told

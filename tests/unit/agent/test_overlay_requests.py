@@ -24,7 +24,7 @@ RACK = BridgeInfo("", "web", "web1", "rack1", "/run/l2sync/frames.sock")
 
 
 async def test_a_gate_gets_secrets_of_each_key_that_reveal_nothing_of_it() -> None:
-    requests = OverlayRequests(RACK, KEYS, lambda: 0)
+    requests = OverlayRequests(RACK, KEYS, Status, bool, lambda: 0)
     told = await requests.answer(BridgeQuery())
     assert isinstance(told, BridgeInfo) and (told.segment, told.socket) == (RACK.segment, RACK.socket)
     secrets = [secret for pair in told.secrets for secret in (pair.server, pair.client)]
@@ -36,7 +36,7 @@ async def test_a_gate_gets_secrets_of_each_key_that_reveal_nothing_of_it() -> No
 
 async def test_without_a_segment_there_is_no_secret_and_no_problem() -> None:
     now = 0
-    requests = OverlayRequests(BridgeInfo("", "web", "web1"), KEYS, lambda: now)
+    requests = OverlayRequests(BridgeInfo("", "web", "web1"), KEYS, Status, bool, lambda: now)
     now = MINUTE
     told = await requests.answer(BridgeQuery())
     assert isinstance(told, BridgeInfo) and (told.segment, told.secrets) == ("", ())
@@ -47,7 +47,7 @@ async def test_without_a_segment_there_is_no_secret_and_no_problem() -> None:
 
 async def test_a_gate_can_wait_for_a_change(autojump_clock: trio.testing.MockClock) -> None:
     # given a gate that knows the present answer
-    requests, answers = OverlayRequests(RACK, KEYS[:1], lambda: 0), list[object]()
+    requests, answers = OverlayRequests(RACK, KEYS[:1], Status, bool, lambda: 0), list[object]()
     first = await requests.answer(BridgeQuery())
     assert isinstance(first, BridgeInfo)
 
@@ -69,7 +69,7 @@ async def test_a_gate_can_wait_for_a_change(autojump_clock: trio.testing.MockClo
 
 async def test_a_gate_that_is_silent_or_has_a_problem_is_told_of() -> None:
     now = 0
-    requests = OverlayRequests(RACK, KEYS, lambda: now)
+    requests = OverlayRequests(RACK, KEYS, Status, bool, lambda: now)
     assert not list(requests.problems()), "it may start a moment later"
     with pytest.raises(Refusal, match="systemctl start l2sync-gate"):
         await requests.answer(SegmentsQuery())
@@ -93,7 +93,7 @@ async def test_users_of_the_control_socket_see_the_segments_and_the_problem(tmp_
     async with agent(tmp_path) as d:
         with pytest.raises(RequestFailed):
             await d.ask(SegmentsQuery())
-        d.control_service.overlay = OverlayRequests(RACK, KEYS, lambda: 0)
+        d.control_service.overlay = OverlayRequests(RACK, KEYS, Status, bool, lambda: 0)
         assert (await d.ask(BridgeQuery(), BridgeInfo)).segment == "rack1"
         told = SegmentsInfo(role="standby", problem="no host of another segment can be reached")
         await d.ask(TellSegmentsQuery(told))

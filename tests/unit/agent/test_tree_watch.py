@@ -16,14 +16,14 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 
 from l2sync.agent.runtime import own_writes, pending_scans, tree_watch
-from l2sync.agent.runtime.pending_scans import PendingScans
-from l2sync.agent.runtime.tree_executor import TreeExecutor
+from l2sync.agent.runtime.disk_jobs import DiskJobs
 from l2sync.agent.runtime.tree_watch import TreeWatch
 from l2sync.agent.runtime.worker import Worker
 from l2sync.modtree import Kind, Observation, Target, TreePath, to_entry
 from l2sync.node import api
-from l2sync.store import Debouncer, Touched, TreeOptions, TreeStore, Watcher, open_watcher
+from l2sync.store import Touched, TreeOptions, TreeStore, Watcher, open_watcher
 from l2sync.store.watch.inotify import InotifyWatcher
+from tests.rig.agent_parts import watch_of
 
 from .fakes import until
 
@@ -38,15 +38,15 @@ class Tree:
         self.root.mkdir()
         self.events: list[api.DiskEvent] = []
         self.seen: dict[bytes, Observation] = {}
+        self.backlog = False
 
     async def open(self, watcher: Callable[[], Watcher] | None = None, rescan_s: float = 3600) -> TreeWatch:
         self.worker = Worker("t")
         options = TreeOptions(settle_ns=5 * MS)
         self.store = await self.worker.run(lambda: TreeStore.open("t", self.root, self.state, options, "me"))
-        self.tree_executor = TreeExecutor(
-            "t", self.store, self.worker, self.report, pending=PendingScans(Debouncer(5 * MS))
-        )
-        self.watch = TreeWatch(self.tree_executor, watcher or self.watcher, rescan_s)
+        jobs = DiskJobs("t", self.store, self.worker, self.report)
+        self.watch = watch_of(jobs, watcher or self.watcher, rescan_s, lambda: self.backlog)
+        self.tree_executor = self.watch.tree_executor
         return self.watch
 
     def watcher(self) -> Watcher:
@@ -201,15 +201,15 @@ class Overflowing(InotifyWatcher):
 
 async def test_overflows_share_one_scan_which_waits_until_the_index_has_the_last_results(tmp_path: Path):
     async with tree(tmp_path, lambda t: _watching(Overflowing(t.root))) as t:
-        watcher, before, backlog = t.watch.watcher, t.whole(), [True]
+        watcher, before = t.watch.watcher, t.whole()
         assert isinstance(watcher, Overflowing)
-        t.tree_executor.scans.backlog = lambda: backlog[0]
+        t.backlog = True
         for number in range(5):
             os.symlink("target", t.root / str(number))
             await until(lambda number=number: watcher.overflows > number)
         await t.worker.run(lambda: None)
         assert t.whole() == before and t.watch.pending.owes()
-        backlog[0] = False
+        t.backlog = False
         await until(lambda: b"4" in t.seen)
         assert t.whole() <= before + 2  # the last overflow may be handled after the first scan has begun
 

@@ -10,13 +10,12 @@ from typing import TypeVar
 import pytest
 import trio
 
-from l2sync.agent.runtime.pending_scans import PendingScans
-from l2sync.agent.runtime.tree_executor import TreeExecutor
-from l2sync.agent.runtime.tree_watch import TreeWatch
+from l2sync.agent.runtime.disk_jobs import DiskJobs
 from l2sync.agent.runtime.worker import Worker
 from l2sync.modtree import Observation, to_entry
 from l2sync.node import api
-from l2sync.store import Debouncer, TreeOptions, TreeStore, open_watcher
+from l2sync.store import TreeOptions, TreeStore, open_watcher
+from tests.rig.agent_parts import watch_of
 
 from .fakes import until
 
@@ -32,8 +31,9 @@ class WatchedTree:
     def __init__(self, root: Path, store: TreeStore, worker: Worker, way: str) -> None:
         self.root, self.store, self.worker = root, store, worker
         self.events: list[api.DiskEvent] = []
-        self.executor = TreeExecutor("t", store, worker, self._report, pending=PendingScans(Debouncer(5 * MS)))
-        self.watch = TreeWatch(self.executor, lambda: open_watcher(root, store.ignored, way, pytest.skip), 3600)
+        jobs = DiskJobs("t", store, worker, self._report)
+        self.watch = watch_of(jobs, lambda: open_watcher(root, store.ignored, way, pytest.skip))
+        self.executor = self.watch.tree_executor
 
     def _report(self, event: api.DiskEvent) -> None:
         self.events.append(event)

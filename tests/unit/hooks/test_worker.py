@@ -25,7 +25,7 @@ async def test_a_new_hook_is_ready_only_when_its_position_is_durable(tmp_path: P
         worker.close()
 
     hook = HookSection(("true",), name="new")
-    worker = HookWorker(hook, TrioClient(agent.path), Launcher(tmp_path), HookStates(file), tell)
+    worker = HookWorker(hook, TrioClient(agent.path), Launcher(tmp_path, {}), HookStates(file), tell)
     with trio.fail_after(60):
         await worker.run()
     agent.stop()

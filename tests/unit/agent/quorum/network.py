@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
 from random import Random
@@ -11,12 +11,14 @@ from typing import TypeVar
 import trio
 
 from l2sync.agent.quorum.client import QuorumClient
+from l2sync.agent.quorum.common_settings import CommonSettings
 from l2sync.agent.quorum.member import QuorumMember
 from l2sync.consensus import Envelope, Send, pack_message, unpack_message
 from l2sync.replicated import (
     GetSetting,
     Setting,
 )
+from tests.rig.agent_parts import ignore
 
 SECOND = 1_000_000_000
 
@@ -51,6 +53,8 @@ class Host:
         self.name = name
         self.scope = trio.CancelScope()
         self.ended = trio.Event()
+        self.obey: Callable[[Mapping[str, bytes]], None] = ignore
+        self.ban: Callable[[frozenset[str]], None] = ignore
         self.member: QuorumMember
         self.client: QuorumClient
         self.begin()
@@ -65,6 +69,7 @@ class Host:
             lambda: tuple(
                 name for name in self.net.hosts if name != self.name and not {name, self.name} & self.net.cut
             ),
+            CommonSettings(lambda settings: self.obey(settings), lambda names: self.ban(names)),
             Random(self.name),
             lambda: int(trio.current_time() * SECOND),
         )

@@ -9,8 +9,7 @@ import pytest
 import trio
 
 from l2sync.agent.control.gate_requests import GateRequests
-from l2sync.agent.control.path_names import PathNames, Refusal
-from l2sync.agent.control.quorum_requests import QuorumRequests
+from l2sync.agent.control.path_names import Refusal
 from l2sync.agent.quorum.gate_carrier import GateCarrier, NotBelieved
 from l2sync.agent.quorum.member import QuorumError
 from l2sync.consensus import Envelope, Fault, Member, Message, QuorumStatus, Send
@@ -29,6 +28,7 @@ from l2sync.consensus.messages import (
 from l2sync.schema.gate import CarriedMessage, GateAnswerQuery
 from l2sync.schema.quorum import QuorumMemberQuery
 from l2sync.schema.requests import decode_query, encode_line
+from tests.rig.agent_parts import quorum_requests_of
 
 WITNESS, FOREIGN = Member("http://10.0.0.9:10000", 9), Member("http://10.0.0.8:9000")
 ME, NEAR = Member("web1", 1), Member("web2", 2)
@@ -73,9 +73,7 @@ def member() -> FakeMember:
 
 @pytest.fixture
 async def carrier(segment: Segment, member: FakeMember) -> GateCarrier:
-    carrier = GateCarrier(segment)
-    carrier.member = member
-    return carrier
+    return GateCarrier(member, segment)
 
 
 def message(address: str, content: Message) -> Send:
@@ -142,8 +140,7 @@ async def test_an_answer_to_an_earlier_session_counts_for_nobody(segment: Segmen
     """Given a gate that outlives its agent, then no answer is taken for that of another member."""
     numbers = []
     for address in (WITNESS.address, FOREIGN.address):
-        carrier = GateCarrier(segment)
-        carrier.member = member
+        carrier = GateCarrier(member, segment)
         await carrier.take(0, {})
         carrier.send_quorum([message(address, Prepare(7, 3))])
         numbers += [one.number for one in await carrier.take(0, {})]
@@ -264,7 +261,7 @@ async def test_who_adds_a_member_that_does_not_answer_learns_why(
     await trio.sleep(10)
     member.role = role
     gate = GateRequests(carrier, "web")
-    requests = QuorumRequests(FakeClient(member), "web", PathNames({}), list, gate)
+    requests = quorum_requests_of(FakeClient(member), list, gate)
     with pytest.raises(Refusal, match=told):
         await requests.answer(QuorumMemberQuery(node, True))
 
@@ -274,7 +271,7 @@ async def test_where_no_gate_runs_no_user_waits_for_a_member_at_a_url(
 ) -> None:
     await trio.sleep(10)
     member.role, began = "master", trio.current_time()
-    requests = QuorumRequests(FakeClient(member), "web", PathNames({}), list, GateRequests(carrier, "web"))
+    requests = quorum_requests_of(FakeClient(member), list, GateRequests(carrier, "web"))
     with pytest.raises(Refusal, match=r"http://10.0.0.7:10000: no gate runs here, .* systemctl start l2sync-gate"):
         await requests.answer(QuorumMemberQuery("http://10.0.0.7:10000", True))
     assert trio.current_time() == began

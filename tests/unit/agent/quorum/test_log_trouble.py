@@ -9,8 +9,6 @@ import pytest
 import trio
 from structlog.testing import capture_logs
 
-from l2sync.agent.control.path_names import PathNames
-from l2sync.agent.control.quorum_requests import QuorumRequests
 from l2sync.agent.quorum.member import QuorumError
 from l2sync.consensus import DurableState, Envelope, Member, Send
 from l2sync.consensus.messages import Accept, Prepare
@@ -19,6 +17,7 @@ from l2sync.replicated import (
     GetSetting,
     SetSetting,
 )
+from tests.rig.agent_parts import quorum_requests_of
 
 from .network import setting, three
 
@@ -139,7 +138,7 @@ async def test_an_error_in_the_quorum_is_a_problem_and_not_the_end_of_the_status
         raise RuntimeError("a bug")
 
     async with three(tmp_path, 1) as hosts:
-        requests = QuorumRequests(hosts[0].client, "web", PathNames({}), list)
+        requests = quorum_requests_of(hosts[0].client)
         assert requests.problem() is None
         monkeypatch.setattr(hosts[0].member, "problem", fail)
         assert requests.problem() == "an error in the quorum: a bug"
@@ -160,7 +159,7 @@ async def test_rare_errors_do_not_keep_a_member_away_for_longer_each_time(
 
 async def test_a_member_counts_what_it_does(autojump_clock: object, tmp_path: Path) -> None:
     async with three(tmp_path, 1) as hosts:
-        requests = QuorumRequests(hosts[0].client, "web", PathNames({}), list)
+        requests = quorum_requests_of(hosts[0].client)
         before = dict(requests.counters)
         await hosts[0].client.change(SetSetting("x", b"1"), 5)
         hosts[0].member.receive(Envelope(0, Member("web2", 1), Accept(None, None)), 1)
@@ -168,4 +167,4 @@ async def test_a_member_counts_what_it_does(autojump_clock: object, tmp_path: Pa
         told = requests.counters
         assert before["quorum_masters"] == 1 and told["quorum_masters"] == 2
         assert told["quorum_writes"] > before["quorum_writes"] and told["quorum_failed"] == 1
-        assert QuorumRequests(hosts[1].client, "web", PathNames({}), list).counters == {}
+        assert quorum_requests_of(hosts[1].client).counters == {}

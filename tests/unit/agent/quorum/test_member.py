@@ -9,8 +9,6 @@ import msgspec
 import pytest
 import trio
 
-from l2sync.agent.control.path_names import PathNames
-from l2sync.agent.control.quorum_requests import QuorumRequests
 from l2sync.agent.quorum.member import QuorumError
 from l2sync.consensus import Send
 from l2sync.replicated import (
@@ -25,6 +23,7 @@ from l2sync.replicated import (
 )
 from l2sync.schema.quorum import LeaseQuery, QuorumInfo, QuorumStatusQuery
 from l2sync.schema.requests import success
+from tests.rig.agent_parts import quorum_requests_of
 
 from .network import SECOND, setting, three
 
@@ -141,7 +140,7 @@ async def test_a_host_that_is_no_member_sees_who_is_master_and_who_has_which_loc
     autojump_clock: object, tmp_path: Path
 ) -> None:
     async with three(tmp_path, 2) as hosts:
-        requests = [QuorumRequests(host.client, "web", PathNames({}), list) for host in hosts]
+        requests = [quorum_requests_of(host.client) for host in hosts]
         await requests[0].answer(LeaseQuery(60, ("backup",), (), (), "tar"))
         await trio.sleep(10)
         told = msgspec.json.decode((await requests[2].answer(QuorumStatusQuery())).data, type=QuorumInfo)

@@ -8,8 +8,7 @@ import pytest
 import trio
 from structlog.testing import capture_logs
 
-from l2sync.agent.control.path_names import PathNames, Refusal
-from l2sync.agent.control.quorum_requests import QuorumRequests
+from l2sync.agent.control.path_names import Refusal
 from l2sync.agent.quorum.common_settings import BAN, DROP_KEY, MAX_RATE, USE_KEY
 from l2sync.consensus import Envelope, Member, Send
 from l2sync.consensus.messages import Submitted
@@ -21,6 +20,7 @@ from l2sync.replicated import (
     pack,
 )
 from l2sync.schema.quorum import SetSettingQuery
+from tests.rig.agent_parts import quorum_requests_of
 
 from .network import NAMES, three
 
@@ -29,7 +29,7 @@ async def test_all_hosts_obey_what_the_quorum_has_set_members_or_not(autojump_cl
     async with three(tmp_path, 2) as hosts:
         obeyed: dict[str, list[bytes | None]] = {host.name: [] for host in hosts}
         for host in hosts:
-            host.member.common_settings.obey = lambda now, name=host.name: obeyed[name].append(now.get(MAX_RATE))
+            host.obey = lambda now, name=host.name: obeyed[name].append(now.get(MAX_RATE))
         await hosts[0].client.change(SetSetting(MAX_RATE, b"200Mbit"), 5)
         await trio.sleep(1)
         assert obeyed == {key: [b"200Mbit"] for key in NAMES}
@@ -45,7 +45,7 @@ async def test_all_hosts_obey_what_the_quorum_has_set_members_or_not(autojump_cl
         await trio.sleep(1)
         await hosts[1].end()
         hosts[1].begin()
-        hosts[1].member.common_settings.obey = lambda now: obeyed["web2"].append(now[MAX_RATE])
+        hosts[1].obey = lambda now: obeyed["web2"].append(now[MAX_RATE])
         await trio.sleep(1)
         assert obeyed["web2"][-2:] == [b"100Mbit", b"100Mbit"]
 
@@ -61,7 +61,7 @@ async def test_a_member_obeys_what_was_decided_whatever_another_host_claims(
     async with three(tmp_path, 2) as hosts:
         obeyed: dict[str, list[bytes | None]] = {host.name: [] for host in hosts}
         for host in hosts:
-            host.member.common_settings.obey = lambda now, name=host.name: obeyed[name].append(now.get(MAX_RATE))
+            host.obey = lambda now, name=host.name: obeyed[name].append(now.get(MAX_RATE))
         await hosts[0].client.change(SetSetting(MAX_RATE, b"200Mbit"), 5)
         await trio.sleep(1)
         for version in range(1 << 40, (1 << 40) + 10):
@@ -79,7 +79,7 @@ async def test_a_host_that_becomes_a_member_forgets_what_it_was_told_before(
 ) -> None:
     async with three(tmp_path, 1) as hosts:
         obeyed: list[bytes | None] = []
-        hosts[1].member.common_settings.obey = lambda now: obeyed.append(now.get(MAX_RATE))
+        hosts[1].obey = lambda now: obeyed.append(now.get(MAX_RATE))
         hosts[2].send_quorum(
             [Send("web2", Envelope(hosts[0].net.group, Member("web3", 1), made_up(b"1Mbit", 1 << 40)))]
         )
@@ -94,14 +94,14 @@ async def test_a_restarted_member_learns_that_nothing_is_set(autojump_clock: obj
         await hosts[1].end()
         hosts[1].begin()
         obeyed: list[dict[str, bytes]] = []
-        hosts[1].member.common_settings.obey = lambda now: obeyed.append(dict(now))
+        hosts[1].obey = lambda now: obeyed.append(dict(now))
         await trio.sleep(12)
         assert obeyed == [{}]
 
 
 async def test_a_setting_that_no_agent_could_obey_is_refused(autojump_clock: object, tmp_path: Path) -> None:
     async with three(tmp_path, 1) as hosts:
-        requests = QuorumRequests(hosts[0].client, "web", PathNames({}), list)
+        requests = quorum_requests_of(hosts[0].client)
         for name, value, told in (
             (MAX_RATE, b"200", "'200' is not a rate, as it may mean bits or bytes: write 200Mbit or 200MB/s"),
             (MAX_RATE, b"500kbit", "below the lowest rate"),
@@ -118,7 +118,7 @@ async def test_the_master_bans_the_nodes_that_settings_name_but_no_member(
     async with three(tmp_path, 2) as hosts:
         ordered: dict[str, list[frozenset[str]]] = {host.name: [] for host in hosts}
         for host in hosts:
-            host.member.common_settings.ban = ordered[host.name].append
+            host.ban = ordered[host.name].append
         with capture_logs() as logs:
             for name in ("web3", "web2"):
                 await hosts[2].client.change(SetSetting(BAN + name, b"broken"), 5)
@@ -143,7 +143,7 @@ async def test_a_ban_that_could_not_hold_is_refused(autojump_clock: object, tmp_
                 raise ValueError("no node of this name")
             return value
 
-        requests = QuorumRequests(hosts[0].client, "web", PathNames({}), list, prepare=prepare)
+        requests = quorum_requests_of(hosts[0].client, prepare=prepare)
         for name, value, told in (
             ("web2", b"broken", "first run l2sync quorum remove web2"),
             ("web33", b"broken", "no node of this name"),
@@ -160,7 +160,7 @@ async def test_a_key_is_not_dropped_while_a_host_is_away_that_may_use_it(
 ) -> None:
     async with three(tmp_path, 1) as hosts:
         away = ["web2"]
-        requests = QuorumRequests(hosts[0].client, "web", PathNames({}), lambda: away)
+        requests = quorum_requests_of(hosts[0].client, lambda: away)
         await requests.answer(SetSettingQuery(USE_KEY, b"2"))
         with pytest.raises(Refusal, match="web2 may still use this key"):
             await requests.answer(SetSettingQuery(DROP_KEY, b"1"))
@@ -175,7 +175,7 @@ async def test_settings_that_mean_nothing_are_not_sent_to_all_hosts(autojump_clo
     """A member at a URL can write any setting, past the checks of the command."""
     async with three(tmp_path, 1) as hosts:
         obeyed: list[dict[str, bytes]] = []
-        hosts[2].member.common_settings.obey = lambda now: obeyed.append(dict(now))
+        hosts[2].obey = lambda now: obeyed.append(dict(now))
         for name in (MAX_RATE, "l2sync/other", BAN + "x"):
             await hosts[0].client.change(SetSetting(name, b"1" * 60_000), 5)
         await hosts[0].client.change(SetSetting(USE_KEY, b"0a1b2c3d"), 5)

@@ -73,8 +73,7 @@ class End:
         self.near, self.banned, self.counters = set[str](), set[str](), Counter[str]()
         self.on_segment, self.received, self.lost = list[Send](), list[Envelope](), list[str]()
         self.peer_lost = self.lost.append
-        self.tunnel = Tunnel(self, seal_of(name), self.near.__contains__, self.banned.__contains__)
-        self.tunnel.member = self
+        self.tunnel = Tunnel(self, self, seal_of(name), self.near.__contains__, self.banned.__contains__)
 
     def status(self) -> None:
         return None

@@ -10,8 +10,7 @@ import msgspec
 import pytest
 import trio
 
-from l2sync.agent.control.path_names import PathNames, Refusal
-from l2sync.agent.control.quorum_requests import QuorumRequests
+from l2sync.agent.control.path_names import Refusal
 from l2sync.bridge.coordinator.base import HostRecord, Unreachable
 from l2sync.bridge.coordinator.quorum import QuorumRegistry
 from l2sync.bridge.coordinator.quorum_access import COORDINATE, QuorumAccess, QuorumProxy
@@ -31,6 +30,7 @@ from l2sync.schema.quorum import (
     SetSettingQuery,
 )
 from l2sync.schema.requests import Query, Reply, decode_reply, encode_line, success
+from tests.rig.agent_parts import quorum_requests_of
 from tests.unit.agent.quorum.network import Host, three
 
 FAR = HostRecord("far1", "afar", ("10.0.2.1:5557",))
@@ -41,7 +41,7 @@ class Agent(TrioClient):
 
     def __init__(self, host: Host | None) -> None:
         super().__init__(Path("/run/l2sync/sock"))
-        self.requests = None if host is None else QuorumRequests(host.client, "web", PathNames({}), list)
+        self.requests = None if host is None else quorum_requests_of(host.client)
 
     async def request(self, query: Query, within_s: float = math.inf) -> Reply:
         if self.requests is None:

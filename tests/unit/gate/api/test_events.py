@@ -197,6 +197,6 @@ async def test_a_listener_is_told_that_events_are_left_out(tmp_path: Path) -> No
         bench.agent.control_service.events = source
         journal.note([Event(0, 1, "peer", "web2 is online")], b"")
         await source.write()
-        async with listening(bench, **{"Last-Event-ID": f"1-{journal.last + 7}"}) as listener:
+        async with listening(bench, **{"Last-Event-ID": f"{10**17}-{journal.last + 7}"}) as listener:
             kinds = [(await listener.next())[0] for _ in range(4)]
             assert sorted(kinds) == ["event", "missed", "missed_events", "status"]
