@@ -62,4 +62,4 @@ def take_up(running: NodeRuntime, old: Config, new: Config) -> None:
         watch.rescan_s = tree.rescan_s
         options = options_on_host(new, tree)
         watch.pending.settler.change(options.settle_ns, options.settle_most_ns)
-        tree_executor.take_up(options, look=any(getattr(tree, key) != getattr(before, key) for key in _SEEN))
+        tree_executor.reconfigure(options, look=any(getattr(tree, key) != getattr(before, key) for key in _SEEN))

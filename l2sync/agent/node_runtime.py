@@ -62,8 +62,8 @@ from .quorum.client import QuorumClient
 from .quorum.common_settings import CommonSettings
 from .quorum.gate_carrier import GateCarrier
 from .quorum.member import QuorumMember
-from .quorum.obedience import Obedience
 from .quorum.queue_client import QueueClient
+from .quorum.settings_applier import ClusterSettingsApplier
 from .quorum.tunnel import Tunnel
 from .quorum.tunnel_seal import TunnelSeal
 from .runtime.crash_marker import CrashMarker, Work
@@ -133,7 +133,7 @@ class NodeRuntime:
         self.key_rotation = keys = KeyRotation(node, inputs.keys, inputs.steps, save, self._away, self._renewed, timers)
         link = inputs.gate
         self._bridge = None if link is None else segment_bridge(config, link, inputs.control_group, node, keys)
-        applier = Obedience(node, driver, self.rate_limit, keys)
+        applier = ClusterSettingsApplier(node, driver, self.rate_limit, keys)
         common_settings, rng = CommonSettings(applier.obey, applier.ban), random.Random(secrets.randbits(128))
         distrusted = _OUTDATED if any(tree.store.outdated for tree in trees) else None
         self.quorum = QuorumMember(

@@ -14,7 +14,7 @@ from l2sync.base.deadlines import earliest
 from l2sync.frames import Verdict
 from l2sync.modtree import ModTree
 
-from .api import Answer, DecideRequest, DiskEvent, Request, TakenUp, TakeUp, TreeSetup
+from .api import Answer, DecideRequest, DiskEvent, ReloadIndex, Request, TakenUp, TreeSetup
 from .base.component import Component
 from .base.context import Context
 from .batches.incoming_batch import IncomingBatch
@@ -107,7 +107,7 @@ class TreeOutages(Component):
         for name, outage in self._tree_outages.items():
             if outage.retry_at is not None and outage.retry_at <= now:
                 outage.retry_at = None
-                self.ctx.emit(TakeUp(name))
+                self.ctx.emit(ReloadIndex(name))
 
     def next_deadline(self) -> int | None:
         """When the next tree is to be taken up (ns); None if none waits."""

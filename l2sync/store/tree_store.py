@@ -108,7 +108,7 @@ class TreeStore:
             raise
         return store
 
-    def take_up(self, options: TreeOptions) -> None:
+    def reconfigure(self, options: TreeOptions) -> None:
         """Change the options, except `receive`, `owners_by_name`, `cross_mounts` and `copies_aside`."""
         if options.privileged != self.options.privileged:
             self.trust.configure(options.privileged)

@@ -47,6 +47,7 @@ from l2sync.node.api import (
     Prepared,
     ReadChunks,
     RecordInSync,
+    ReloadIndex,
     RememberKept,
     ReplaceReplicaId,
     Rescan,
@@ -54,7 +55,6 @@ from l2sync.node.api import (
     Store,
     Stored,
     TakenUp,
-    TakeUp,
     TreeSetup,
     WritersChecked,
 )
@@ -241,7 +241,7 @@ class SimDisk:
                 self.replica, self.counter = replica, counter
             case Rescan(_, paths, number):
                 return replace(self.scan(paths), number=number)
-            case TakeUp():
+            case ReloadIndex():
                 self.staged.clear()
                 known = ModTree(self.index.values())
                 return TakenUp(

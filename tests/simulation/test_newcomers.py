@@ -21,7 +21,7 @@ def comes(world: LinkedWorld, base: Path, tree: dict[str, str]) -> Path:
     disk = RealDisk(base, host.name, len(world.hosts))
     world.disks.append(disk)
     host.disk = disk
-    disk.store.take_up(TreeOptions(privileged=True))  # it takes another owner of its root
+    disk.store.reconfigure(TreeOptions(privileged=True))  # it takes another owner of its root
     disk.root.chmod(0o755)
     for path, text in tree.items():
         (disk.root / path).parent.mkdir(exist_ok=True)

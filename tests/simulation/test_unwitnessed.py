@@ -57,7 +57,7 @@ def test_where_only_one_host_ignores_it_takes_what_others_change_unless_it_was_c
 ) -> None:
     """As the table in docs/ignoring.md says."""
     here, there, _ = (disk.root for disk in world.disks)
-    ignores = world.disks[0].store.take_up
+    ignores = world.disks[0].store.reconfigure
     ignores(TreeOptions(ignore=("*.iso",)))
     (there / "a.iso").write_text("a there")
     (there / "new.iso").write_text("new")

@@ -210,14 +210,14 @@ class ControlService:
     async def _rescan(self, tree: str | None) -> Rescanned:
         changes = {}
         for name in self.naming.trees(tree):
-            await self._take_up(name)
+            await self._resume(name)
             try:
                 changes[name] = await self.watches[name].scan(None)
             except Exception as error:
                 raise Refusal("failed", f"{name} cannot be scanned: {reason_of(error)}") from error
         return Rescanned(changes)
 
-    async def _take_up(self, name: str) -> None:
+    async def _resume(self, name: str) -> None:
         """Restart a tree that the node has left alone since an error, and wait until it is in use again."""
         if self.driver.node.is_out(name):
             await self._decide(name, Verdict.APPROVE)

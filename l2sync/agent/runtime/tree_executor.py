@@ -40,7 +40,7 @@ DiskRequest = (
     | api.ReadChunks
     | api.Rescan
     | api.ContinueScan
-    | api.TakeUp
+    | api.ReloadIndex
     | api.Explain
     | api.CheckWriters
 )
@@ -122,8 +122,8 @@ class TreeExecutor:
                 self.scans.begin(paths, number=number)
             case api.ContinueScan():
                 self.scans.go_on()
-            case api.TakeUp():
-                self._take_up()
+            case api.ReloadIndex():
+                self._reload_index()
             case api.Explain():
                 self._explain(effect)
             case api.CheckWriters(tree, paths):
@@ -147,9 +147,9 @@ class TreeExecutor:
             case api.KeepDeleted(_, on):
                 self.jobs.attempt("keep_deleted", lambda: self.store.history.keep_deleted(on))
 
-    def take_up(self, options: TreeOptions, look: bool) -> None:
+    def reconfigure(self, options: TreeOptions, look: bool) -> None:
         """Apply new options. ``look``: then scan the whole tree."""
-        self.jobs.attempt("take_up", lambda: self.store.take_up(options))
+        self.jobs.attempt("take_up", lambda: self.store.reconfigure(options))
         if look:
             self.scans.begin(None)
 
@@ -157,7 +157,7 @@ class TreeExecutor:
         """Leave the tree alone until the node asks to take it up again."""
         self.jobs.paused_reason, self.in_use = reason, trio.Event()
 
-    def _take_up(self) -> None:
+    def _reload_index(self) -> None:
         """Read the index again, and report all entries: the node has dropped its state of the tree."""
 
         def read() -> api.TakenUp:

@@ -29,6 +29,7 @@ from .effects import (
     QuorumPeerLost,
     ReadChunks,
     RecordInSync,
+    ReloadIndex,
     RememberBans,
     RememberIds,
     RememberKept,
@@ -38,7 +39,6 @@ from .effects import (
     SendRun,
     SetAside,
     Store,
-    TakeUp,
 )
 from .events import (
     Adopted,
@@ -117,6 +117,7 @@ __all__ = [
     "QuorumPeerLost",
     "ReadChunks",
     "RecordInSync",
+    "ReloadIndex",
     "RememberBans",
     "RememberIds",
     "RememberKept",
@@ -129,7 +130,6 @@ __all__ = [
     "SetAside",
     "Store",
     "Stored",
-    "TakeUp",
     "TakenUp",
     "TreePaused",
     "TreeResumed",

@@ -170,7 +170,7 @@ class CheckWriters:
 
 
 @dataclass(frozen=True, slots=True)
-class TakeUp:
+class ReloadIndex:
     """Drop all unfinished work of this tree and read its index again. Answer: `TakenUp`; a full scan follows."""
 
     duty: ClassVar = Duty.DISK
@@ -350,7 +350,7 @@ Effect: TypeAlias = (
     | ReadChunks
     | Rescan
     | ContinueScan
-    | TakeUp
+    | ReloadIndex
     | Explain
     | CheckWriters
     | ReplaceReplicaId

@@ -126,7 +126,7 @@ class WritersChecked:
 
 @dataclass(frozen=True, slots=True)
 class TakenUp:
-    """Answer to `TakeUp`: what the index holds, as in `TreeSetup`; or, in ``error``, why it can't be read."""
+    """Answer to `ReloadIndex`: what the index holds, as in `TreeSetup`; or, in ``error``, why it can't be read."""
 
     tree: str
     known: ModTree = field(default_factory=ModTree)

@@ -67,7 +67,7 @@ class TreeSetup:
     direction: Direction = "both"
     """Whether changes are sent to others ("send"), taken from them ("receive"), or both."""
     outage: str | None = None
-    """Why the tree has stopped, with its index unread, until `TakeUp`; None if it works."""
+    """Why the tree has stopped, with its index unread, until `ReloadIndex`; None if it works."""
     kept: KeptBack | None = None
     """The deletions that were held when the last run ended."""
     options: TreeOption = NO_OPTIONS

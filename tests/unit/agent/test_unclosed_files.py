@@ -114,9 +114,9 @@ async def test_a_new_log_is_reported_after_the_limit_and_then_as_it_grows(tmp_pa
             log.write(b"line")
             await t.watch.catch_up()
             assert not t.sizes("log")
-            t.executor.take_up(replace(t.store.options, close_wait_ns=50_000_000), look=False)
+            t.executor.reconfigure(replace(t.store.options, close_wait_ns=50_000_000), look=False)
             await until(lambda: t.sizes("log"))
-            t.executor.take_up(replace(t.store.options, close_wait_ns=HOUR), look=False)
+            t.executor.reconfigure(replace(t.store.options, close_wait_ns=HOUR), look=False)
             log.write(b"line")
             await t.watch.see_all()
             assert t.sizes("log") == [4, 8]
@@ -126,9 +126,9 @@ async def test_a_log_that_was_silent_during_its_wait_has_a_successor_that_does_n
     async with tree(tmp_path) as t:
         with FileIO(t.root / "log", "ab"):
             await t.watch.catch_up()
-            t.executor.take_up(replace(t.store.options, close_wait_ns=1), look=False)
+            t.executor.reconfigure(replace(t.store.options, close_wait_ns=1), look=False)
             await t.watch.see_all()
-            t.executor.take_up(replace(t.store.options, close_wait_ns=HOUR), look=False)
+            t.executor.reconfigure(replace(t.store.options, close_wait_ns=HOUR), look=False)
             (t.root / "log").rename(t.root / "log.1")
             with FileIO(t.root / "log", "ab") as successor:
                 successor.write(b"new")

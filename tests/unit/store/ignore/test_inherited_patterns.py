@@ -70,7 +70,7 @@ def test_a_withheld_path_is_no_pattern(replica: Make, name: str) -> None:
         (a.root / one).write_text("")
     assert seen(a) == {b"plain", b"a"}
     assert not a.store.ignore_rules.expendable(TreePath(name.encode()), False)
-    a.store.take_up(TreeOptions())
+    a.store.reconfigure(TreeOptions())
     assert name.encode() in seen(a)
 
 

@@ -157,7 +157,7 @@ def test_a_large_file_waits_longer_while_a_peer_has_not_committed_it(
 def hashed(a: Replica, monkeypatch: pytest.MonkeyPatch) -> SimpleQueue[TreePath]:
     """The image is large enough for the background. Gets its path when a reading has ended."""
     a.scan()
-    a.store.take_up(replace(a.store.options, settle_ns=0))
+    a.store.reconfigure(replace(a.store.options, settle_ns=0))
     monkeypatch.setattr(file_hasher, "BACKGROUND", CHUNK)
     done = SimpleQueue[TreePath]()
     a.store.hashing.background.on_done = done.put

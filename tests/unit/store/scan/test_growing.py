@@ -136,7 +136,7 @@ def test_a_large_file_that_is_being_written_is_told_of_less_often_but_at_once_to
 @pytest.fixture
 def slow_to_settle(a: Replica) -> Replica:
     """Every file was written less than the settle time ago."""
-    a.store.take_up(replace(a.store.options, settle_ns=3600 * 10**9))
+    a.store.reconfigure(replace(a.store.options, settle_ns=3600 * 10**9))
     return a
 
 
@@ -145,7 +145,7 @@ def test_a_large_file_waits_while_its_ctime_shows_that_it_is_being_copied(slow_t
     a = slow_to_settle
     assert LOG not in {one.path for one in a.store.look_at([LOG])[0]}
     assert a.store.unsettled == {LOG}
-    a.store.take_up(replace(a.store.options, settle_ns=0))
+    a.store.reconfigure(replace(a.store.options, settle_ns=0))
     assert LOG in {one.path for one in a.store.look_at([LOG])[0]}
 
 
@@ -190,5 +190,5 @@ def test_a_directory_is_not_opened_before_a_file_in_it_that_waits(slow_to_settle
     (a.root / "closed/log").write_bytes(os.urandom(SIZE // 2))
     (a.root / "closed").chmod(0o755)
     assert a.store.look_at([path])[0] == []
-    a.store.take_up(replace(a.store.options, settle_ns=0))
+    a.store.reconfigure(replace(a.store.options, settle_ns=0))
     assert [one.path for one in a.store.look_at(a.store.unsettled)[0]] == [path, b"closed/log"]

@@ -17,7 +17,7 @@ from l2sync.node.queries.requests import not_to_ban
 from .common_settings import BAN, DROP_KEY, MAX_RATE, USE_KEY, key_of, rate_of
 
 
-class Obedience:
+class ClusterSettingsApplier:
     """Carries out the settings that `CommonSettings` reports."""
 
     def __init__(self, node: Node, driver: Driver, rate_limit: RateLimit, key_rotation: KeyRotation) -> None:
