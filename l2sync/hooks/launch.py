@@ -46,8 +46,8 @@ class Outcome:
 class Launcher:
     """Starts commands. A process has one of these at the most. ``directory``: the place for their locks."""
 
-    def __init__(self, directory: Path, roots: dict[str, str] | None = None) -> None:
-        self.roots = roots or {}
+    def __init__(self, directory: Path, roots: dict[str, str]) -> None:
+        self.roots = roots
         """The root of each tree."""
         self._directory = directory
         self._guards = set[int]()
