@@ -36,7 +36,7 @@ from l2sync.hooks.schedule import Work
 from l2sync.process.descendants import adopt_orphans
 adopt_orphans()
 hook = HookSection(tuple(sys.argv[2:]), name="a", user=getpass.getuser(), timeout=float(sys.argv[1]))
-trio.run(Launcher(pathlib.Path.cwd()).run, hook, Work(), print)
+trio.run(Launcher(pathlib.Path.cwd(), {}).run, hook, Work(), print)
 """
 WORKLOAD = """
 import sys, trio
