@@ -17,10 +17,6 @@ class TreeOptions:
 
     ignore: tuple[str, ...] = ()
     """Patterns in the language of `.gitignore`, besides those in the tree's own ``.l2syncignore``."""
-    withheld: tuple[TreePath, ...] = ()
-    """The agent's own files in the tree: they are not scanned, and other hosts' changes of them are refused."""
-    warnings: tuple[str, ...] = ()
-    """What the status says about these options."""
     ignore_file: Obeyed = "root"
     """Which ``.l2syncignore`` files count."""
     devices: bool = False
@@ -47,6 +43,10 @@ class TreeOptions:
     """Whether conflict copies are stored in `.l2sync/conflicts`, and not beside their files."""
     owners_by_name: bool = False
     """Whether entries name their users and groups. Else they have this host's numbers."""
+    withheld: tuple[TreePath, ...] = ()
+    """The agent's own files in the tree: they are not scanned, and other hosts' changes of them are refused."""
+    warnings: tuple[str, ...] = ()
+    """What the status says about these options."""
 
     @property
     def patterns(self) -> tuple[str, ...]:

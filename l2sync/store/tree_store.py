@@ -121,6 +121,9 @@ class TreeStore:
         self._versions.keep_ns, self._versions.most = options.keep_versions_ns, options.keep_versions_bytes
         self._versions.deleted_ns = options.keep_deleted_ns
 
+    take_up = reconfigure
+    """The name under which it was released."""
+
     def _relieve(self, beneath: Beneath) -> None:
         """The file system is full: free what is kept only for a while."""
         self._versions.give_up(beneath)

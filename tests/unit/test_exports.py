@@ -1,30 +1,54 @@
-"""What a release's top-level packages exported is still there."""
+"""What a release's top-level packages exported is still there, and takes the arguments that it took."""
 
 from __future__ import annotations
 
-import ast
+import json
+import subprocess
+import sys
 import tarfile
-from importlib import import_module
 from pathlib import Path
 
 import pytest
 
-ARCHIVES = Path(__file__).parents[1] / "integration" / "released"
+ROOT = Path(__file__).parents[2]
+LIST_EXPORTS = """
+import importlib, inspect, json, pathlib
+found = {}
+for file in pathlib.Path("l2sync").glob("*/__init__.py"):
+    package = importlib.import_module(f"l2sync.{file.parent.name}")
+    for name in getattr(package, "__all__", ()):
+        value = getattr(package, name)
+        members = [one for one in dir(value) if one[0] != "_"] if inspect.isclass(value) else []
+        for key, one in [(name, value), *((f"{name}.{one}", getattr(value, one, None)) for one in members)]:
+            try:
+                parameters = inspect.signature(one).parameters.values()
+            except (TypeError, ValueError):
+                parameters = ()
+            found[f"{package.__name__}.{key}"] = [
+                (p.name, p.default is not p.empty or p.kind in (p.VAR_POSITIONAL, p.VAR_KEYWORD)) for p in parameters
+            ]
+print(json.dumps(found))
+"""
 
 
-def exports(release):
-    with tarfile.open(ARCHIVES / f"{release}.tar.xz") as archive:
-        for member in archive:
-            parts = Path(member.name).parts
-            if len(parts) == 3 and parts[2] == "__init__.py":
-                for node in ast.parse(archive.extractfile(member).read()).body:
-                    if isinstance(node, ast.Assign) and getattr(node.targets[0], "id", "") == "__all__":
-                        yield from ((f"l2sync.{parts[1]}", name) for name in ast.literal_eval(node.value))
+def exports(checkout):
+    """Each exported name and public member, with its parameters: their names, and whether they are optional."""
+    return json.loads(subprocess.check_output([sys.executable, "-c", LIST_EXPORTS], cwd=checkout))
+
+
+def accepts(new, old):
+    same = [name for name, _ in new[: len(old)]] == [name for name, _ in old]
+    still_optional = all(now >= before for (_, now), (_, before) in zip(new, old, strict=False))
+    return same and still_optional and all(optional for _, optional in new[len(old) :])
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("release", ["e8db0998"])
-def test_each_exported_name_is_still_importable(release):
-    names = list(exports(release))
-    assert len(names) > 100
-    assert [f"{package}.{name}" for package, name in names if not hasattr(import_module(package), name)] == []
+def test_exports_of_the_last_release_keep_working(tmp_path):
+    with tarfile.open(ROOT / "tests/integration/released/e8db0998.tar.xz") as archive:
+        for member in archive:
+            if member.isfile():
+                (tmp_path / member.name).parent.mkdir(parents=True, exist_ok=True)
+                (tmp_path / member.name).write_bytes(archive.extractfile(member).read())
+    old, new = exports(tmp_path), exports(ROOT)
+    assert "l2sync.store.TreeStore.take_up" in old and "l2sync.store.TreeStore.reconfigure" not in old
+    assert [name for name in old if name not in new or not accepts(new[name], old[name])] == []
