@@ -23,6 +23,7 @@ from .lock.lock_manager import LockManager
 from .lock.lock_table import LockTable
 from .membership.bans import Bans
 from .membership.join import Membership, SelfState
+from .membership.liveness import LivenessCallbacks
 from .membership.registrar import Registrar
 from .paths.path_mtu import PathMtu
 from .paths.reachability import Reachability
@@ -65,8 +66,12 @@ class Cluster:
         self.cluster_state = ClusterState(
             name, session, nonces, room, rng, chosen, known, bans=BanList(bans), way=destination, group=group
         )
-        self.messenger = Messenger(self.cluster_state)
-        self.membership = Membership(self.cluster_state, self.messenger)
+        self.messenger = Messenger(self.cluster_state, on_silent=self._silent)
+        self.relay_routes = RelayRoutes(self.cluster_state)
+        callbacks = LivenessCallbacks(
+            on_meet=self._meet, on_offline=self._part, on_look=self._look, vouched=self.relay_routes.vouched
+        )
+        self.membership = Membership(self.cluster_state, self.messenger, callbacks)
         self.registrar = Registrar(self.cluster_state, self.messenger, self.membership)
         self.liveness = self.membership.liveness
         self.liveness.mtu = mtu
@@ -74,7 +79,6 @@ class Cluster:
         self.reachability = Reachability(self.cluster_state)
         self.path_mtu = PathMtu(self.cluster_state, mtu)
         self.relay_chain = RelayChain(self.cluster_state, self.messenger)
-        self.relay_routes = RelayRoutes(self.cluster_state)
         self.lock_manager = LockManager(
             self.cluster_state, self.messenger, self.membership.doubts, lambda: self.id != NOID
         )
@@ -84,7 +88,7 @@ class Cluster:
         self._heard_mark = (-1, 0)
 
     def _connect(self) -> None:
-        """Put the components in their order, and have membership call those that depend on who is online."""
+        """Put the components in their order, and create the dispatcher that passes frames to them."""
         self.components: tuple[Component, ...] = (
             self.membership,
             self.lock_manager,
@@ -107,11 +111,6 @@ class Cluster:
             self.reachability,
             self.components,
         )
-        self.liveness.on_meet = self._meet
-        self.liveness.on_offline = self._part
-        self.liveness.on_look = self._look
-        self.liveness.vouched = self.relay_routes.vouched
-        self.messenger.on_silent = self._silent
 
     # --- state ------------------------------------------------------------------------------------
 

@@ -50,7 +50,6 @@ class Batches:
         ignore: IgnoreMatcher,
         versions: Versions,
         scans: ScanSession,
-        freeing: DeferredFree,
     ) -> None:
         self._index = index
         self._guard = guard
@@ -58,14 +57,14 @@ class Batches:
         self._ignore = ignore
         self._versions = versions
         self._scans = scans
-        self._freeing = freeing
         self._staged: dict[BatchKey, StagedBatch] = {}
         self._reusable_staging = ReusableStaging(index)
         self.waiting = WaitingPaths(index, scans.placed)
         """The paths that wait for a file to be closed."""
         self.spares = SpareFiles(index)
         """Replaced copies of large busy files."""
-        freeing.recycle = self.spares.adopt
+        self.freeing = DeferredFree(self.spares.adopt)
+        """Removes the files that commits replace."""
         self.interrupted = InterruptedCommits(index, versions)
         """The commits that ended half-way."""
 
@@ -136,7 +135,7 @@ class Batches:
         try:
             with self._versions.keeping(beneath) as keeping:
                 rules, note = self._ignore, self._guard.note
-                applier = Applier(beneath, self._index, rules, special, batch, note, keeping, self._freeing)
+                applier = Applier(beneath, self._index, rules, special, batch, note, keeping, self.freeing)
                 result, records = applier.run(targets)
             refreshed = applier.refreshed
             if tick := beneath.long_tick:

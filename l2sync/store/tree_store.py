@@ -29,7 +29,6 @@ from .root.root_guard import Paused, RootGuard
 from .scan.explain import Seen, look_at
 from .scan.scan_result import ScanResult
 from .scan.scan_session import ScanSession
-from .staging.deferred_free import DeferredFree
 from .staging.prepare import StagingResult
 from .tree_access import TreeAccess
 from .tree_history import TreeHistory
@@ -50,11 +49,6 @@ class TreeStore:
         """Whether the index was older than the tree when it was opened: it was restored from a backup, for instance."""
         self.notes: tuple[str, ...] = ()
         """Warnings about the opening of the tree. They are part of `warnings`."""
-        self.freeing = DeferredFree()
-        """Large files that commits have replaced or removed, and whose space is still to be freed.
-
-        Every operation that writes frees them first (decision 46).
-        """
         self.index = index
         """All entries that the agent knows of the tree, with the signatures of their files."""
         self.guard = guard
@@ -65,7 +59,6 @@ class TreeStore:
         """Decides which entries of other hosts are refused."""
         self._mounts = Mounts(name, guard.root, index, options.cross_mounts)
         self._versions = Versions(options.keep_versions_ns, options.keep_versions_bytes, options.keep_deleted_ns)
-        guard.relieve = self._relieve
         self._scans = ScanSession(index, guard, self._mounts, self.ignore_rules, options.devices, self._versions)
         self._scans.receive = options.receive
         self.open_files = self._scans.open_files
@@ -75,7 +68,13 @@ class TreeStore:
         """Busy files, and readings in the background."""
         self.ignored = self._scans.ignored
         """The ignored directories, for the watcher."""
-        self._batches = Batches(index, guard, self.trust, self.ignore_rules, self._versions, self._scans, self.freeing)
+        self._batches = Batches(index, guard, self.trust, self.ignore_rules, self._versions, self._scans)
+        self.freeing = self._batches.freeing
+        """Large files that commits have replaced or removed, and whose space is still to be freed.
+
+        Every operation that writes frees them first (decision 46).
+        """
+        guard.subscribe(self._relieve)
         self._databases = LiveDatabases(index, self.ignore_rules)
         self._access = TreeAccess(
             index, guard, self._mounts, self.trust, self.ignored, self._batches, options.copies_aside
@@ -490,7 +489,7 @@ class TreeStore:
 
     def close(self) -> None:
         """Close everything. Unfinished batches stay in the journal and on disk, for the next start."""
-        self.hashing.background.on_done = None
+        self.hashing.background.unsubscribe()
         self.hashing.clear()
         self._batches.close()
         self.freeing.finish()

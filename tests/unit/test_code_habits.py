@@ -65,14 +65,13 @@ def silent_defaults(source: str) -> Iterator[str]:
 
 
 SILENT_DEFAULTS = {
-    "bridge": ("arrived", "closed", "connected", "take"),
-    "cli": ("also",),
-    "cluster": ("on_look", "on_meet", "on_offline", "on_silent", "vouched"),
-    "link": ("changed", "prove"),
-    "modtree": ("kept",),
-    "store": ("ignored", "listener", "recycle", "refused", "relieve", "renew"),
+    "l2sync/link/multi.py: changed": "l2sync.link.MultiLink was released with it optional",
+    "l2sync/link/multi.py: prove": "l2sync.link.MultiLink was released without it; all frames then go by all ports",
+    "l2sync/modtree/trust.py: kept": "l2sync.modtree.refusal was released with it optional",
+    "l2sync/store/watch/choice.py: refused": "l2sync.store.open_watcher was released with it optional",
+    "l2sync/store/watch/watcher.py: ignored": "l2sync.store.Watcher was released with it optional",
 }
-"""Exceptions, by package: optional arguments of public names, and wiring inside a package. Add none."""
+"""The exceptions, each with its reason."""
 
 
 @pytest.mark.parametrize(
@@ -90,11 +89,13 @@ def test_each_form_of_a_silent_default_is_found(source: str) -> None:
 
 
 def test_no_callback_defaults_to_doing_nothing() -> None:
-    """Whoever forgets to pass it would get no error. Make it a required argument of the constructor."""
+    """Whoever forgets to pass it would get no error. Make it a required argument of the constructor.
+
+    An observer that is created after its subject calls a `subscribe` method. A stale exception fails, too.
+    """
     found = [
         f"{file.relative_to(ROOT)}: {name}"
         for file in sorted((ROOT / "l2sync").rglob("*.py"))
         for name in silent_defaults(file.read_text())
-        if name not in SILENT_DEFAULTS.get(file.relative_to(ROOT).parts[1], ())
     ]
-    assert found == []
+    assert sorted(found) == sorted(SILENT_DEFAULTS)

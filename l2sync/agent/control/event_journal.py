@@ -126,7 +126,7 @@ class EventJournal:
         self._reached.pop(tree, None)
         for batch in outbox.after(taken):
             self._note(tree, outbox, batch)
-        outbox.listener = lambda batch: self._note(tree, outbox, batch)
+        outbox.subscribe(lambda batch: self._note(tree, outbox, batch))
 
     def _note(self, tree: str, outbox: Outbox, batch: Batch) -> None:
         with self._guard:

@@ -94,7 +94,7 @@ class TreeScans:
         self.under_way = 0
         """The number of scans that were requested and have not ended."""
         self._node, self.on_pending = node, on_pending
-        self._store.hashing.background.on_done = partial(jobs.worker.call_in_loop, self._hashed)
+        self._store.hashing.background.subscribe(partial(jobs.worker.call_in_loop, self._hashed))
         self._hashed_paths: set[TreePath] = set()
         """Paths whose readings in the background have ended while a scan was under way."""
         self.reports = OrderedReports(jobs, pending, self, after_events, clock)

@@ -152,7 +152,7 @@ def wait_until_agreed(
     nodes: Sequence[DemoNode],
     seconds: float,
     watched: Callable[[Snapshot], None],
-    also: Callable[[Snapshot], bool] = lambda snapshot: True,
+    also: Callable[[Snapshot], bool],
 ) -> None:
     """Poll until the running agents agree and ``also`` is true. ``watched`` gets each snapshot. Raises Failure."""
     deadline = time.monotonic() + seconds

@@ -43,11 +43,11 @@ class Messenger(Component):
     Queues and counts are kept by receiver: the session of one peer, or None for the broadcast stream.
     """
 
-    def __init__(self, cluster_state: ClusterState) -> None:
+    def __init__(self, cluster_state: ClusterState, on_silent: Callable[[Peer, int], None]) -> None:
+        """``on_silent`` is called for each peer that has not acked a message in time."""
         self.cluster_state = cluster_state
         self.tracker = AckTracker()
-        self.on_silent: Callable[[Peer, int], None] = lambda peer, now: None
-        """Called for each peer that has not acked a message in time."""
+        self._on_silent = on_silent
         self._queues: dict[int | None, deque[OutstandingFragment]] = {}
         self._flying: dict[int | None, int] = {}
         self._messages = 0
@@ -319,7 +319,7 @@ class Messenger(Component):
             if pending.unacked_by:
                 self._transmit(pending, now)
         for peer in lost.values():
-            self.on_silent(peer, now)
+            self._on_silent(peer, now)
 
     def next_deadline(self) -> int | None:
         """When `handle_timer` has to be called next (ns); None if nothing is due."""

@@ -35,7 +35,7 @@ from l2sync.frames import (
     Welcome,
 )
 
-from .liveness import Liveness
+from .liveness import Liveness, LivenessCallbacks
 from .peer_table import PeerTable
 from .pending_peers import PendingPeers
 from .registration_batch import RegistrationBatch, filled
@@ -76,12 +76,13 @@ class Membership(Component):
 
     messages = (Ping, Bye)
 
-    def __init__(self, cluster_state: ClusterState, messenger: Messenger) -> None:
+    def __init__(self, cluster_state: ClusterState, messenger: Messenger, callbacks: LivenessCallbacks) -> None:
+        self._on_meet = callbacks.on_meet
         self.cluster_state = cluster_state
         self.messenger = messenger
         self.registration_batch = RegistrationBatch(cluster_state)
         self.pending_peers = PendingPeers(cluster_state, self.registration_batch)
-        self.liveness = Liveness(cluster_state, messenger, self.pending_peers)
+        self.liveness = Liveness(cluster_state, messenger, self.pending_peers, callbacks)
         self.peer_table = PeerTable(cluster_state, self.pending_peers, self.liveness)
         self.state = SelfState.IDLE
         self._offered = NOID
@@ -303,7 +304,7 @@ class Membership(Component):
             self.liveness.online(peer, told.base, now)
             self.messenger.tell_base(peer, now)
         elif doubted:
-            self.liveness.on_meet(peer, now)
+            self._on_meet(peer, now)
         self._settle(now)
 
     def doubts(self, peer: Peer) -> bool:

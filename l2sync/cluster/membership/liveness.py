@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import NamedTuple
 
 from l2sync.base.deadlines import earliest
 from l2sync.cluster.base.events import PeerOffline, PeerOnline, PeerPinged
@@ -19,13 +20,30 @@ _MOST_KEYS = 16
 _MOST_VERSION = 64
 
 
+class LivenessCallbacks(NamedTuple):
+    """What `Liveness` calls in the rest of the cluster."""
+
+    on_meet: Callable[[Peer, int], None]
+    """Called for each peer that comes online, or has forgotten us."""
+    on_offline: Callable[[Peer, int], None]
+    """Called for each peer that goes offline."""
+    on_look: Callable[[int], None]
+    """Called once in each ping interval, and twice while a peer is silent."""
+    vouched: Callable[[Peer], bool]
+    """Tells whether other nodes hear a peer that we don't hear."""
+
+
 class Liveness:
-    """Tracks which known peers are online, and pings.
+    """Tracks which known peers are online, and pings."""
 
-    It calls `on_meet` for each peer that comes online, or has forgotten us, and `on_offline` for each that goes.
-    """
-
-    def __init__(self, cluster_state: ClusterState, messenger: Messenger, pending_peers: PendingPeers) -> None:
+    def __init__(
+        self,
+        cluster_state: ClusterState,
+        messenger: Messenger,
+        pending_peers: PendingPeers,
+        callbacks: LivenessCallbacks,
+    ) -> None:
+        self._callbacks = callbacks
         self.cluster_state = cluster_state
         self.messenger = messenger
         self._pending_peers = pending_peers
@@ -37,12 +55,6 @@ class Liveness:
         """The keys that this node has, for its pings."""
         self.version = b""
         """The version of this agent, for its pings."""
-        self.on_meet: Callable[[Peer, int], None] = lambda peer, now: None
-        self.on_offline: Callable[[Peer, int], None] = lambda peer, now: None
-        self.on_look: Callable[[int], None] = lambda now: None
-        """Called once in each ping interval, and twice while a peer is silent."""
-        self.vouched: Callable[[Peer], bool] = lambda peer: False
-        """Tells whether other nodes hear a peer that we don't hear."""
         self._told_hears = 0
         self._ping_at: int | None = None
         self._pinged_last = -(1 << 60)
@@ -68,7 +80,7 @@ class Liveness:
         self.cluster_state.view ^= peer.session & 0xFFFFFFFF
         self.messenger.meet(peer)
         self.cluster_state.report(PeerOnline(peer.id))
-        self.on_meet(peer, now)
+        self._callbacks.on_meet(peer, now)
         self._ping_at = now if self._ping_at is None else min(self._ping_at, self._ping_soon(now))
 
     def _ping_soon(self, now: int) -> int:
@@ -85,7 +97,7 @@ class Liveness:
         peer.pinged, peer.trees = False, ()
         self.cluster_state.view ^= peer.session & 0xFFFFFFFF
         self.messenger.forget(peer, now)
-        self.on_offline(peer, now)
+        self._callbacks.on_offline(peer, now)
         self.cluster_state.report(PeerOffline(peer.id, peer.session, peer.name, reason, orderly))
         if self._ping_at is not None:  # soon, because locks are granted only when all agree on who is online
             self._ping_at = min(self._ping_at, self._ping_soon(now))
@@ -146,10 +158,10 @@ class Liveness:
             silent_for = self.cluster_state.stalls.running_time(peer.last_seen, now)
             if peer.state is PeerState.OFFLINE or silent_for <= limit:
                 pass
-            elif silent_for > 2 * limit or not self.vouched(peer):
+            elif silent_for > 2 * limit or not self._callbacks.vouched(peer):
                 self.offline(peer, f"silent for {limit // 1_000_000} ms", now)
             self.cluster_state.end_doubt(peer, now)
-        self.on_look(now)
+        self._callbacks.on_look(now)
         self._pending_peers.forget(now)
 
     def handle_timer(self, now: int) -> None:

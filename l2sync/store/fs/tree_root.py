@@ -161,8 +161,8 @@ class Beneath:
         self._tops: dict[TreePath, System] = {}
         self._closed: dict[TreePath, str] = {}
         self._above: frozenset[TreePath] = frozenset()
-        self.renew: Callable[[], None] = lambda: None
-        """Reads the mounts again if they have changed. Called during long scans."""
+        self.renew: Callable[[], None] | None = None
+        """What `subscribe` was given, for scans to call. None: nobody tracks the mounts below this root."""
         self.copies_aside = False
         """Whether new conflict copies go to the copy area."""
         self.has_unscanned_copy = False
@@ -182,6 +182,10 @@ class Beneath:
     def long_tick(self) -> int:
         """The longest `System.long_tick` of the tree's file systems."""
         return max(system.long_tick for system in self.systems) if self._tops else self.home.long_tick
+
+    def subscribe(self, renew: Callable[[], None]) -> None:
+        """Have ``renew`` called during long scans, to read the mounts again. It replaces an earlier subscriber."""
+        self.renew = renew
 
     def attach(self, tops: dict[TreePath, System], closed: dict[TreePath, str]) -> None:
         """Set what is mounted within the tree.

@@ -42,8 +42,8 @@ class Outbox:
         self.identity = identity
         self.taken = 0
         """The last batch that is durable elsewhere. Any thread may set it. The next transaction deletes it."""
-        self.listener: Callable[[Batch], None] = lambda batch: None
-        """Called with each batch after its transaction. It must not wait or raise."""
+        self.listener: Callable[[Batch], None] | None = None
+        """What `subscribe` was given. Batches from before that are read with `after`."""
         self._last: int | None = None
         self._waiting = 0
         self._waiting_since = 0
@@ -57,6 +57,13 @@ class Outbox:
             self._last, self._waiting = map(int, self._database.execute(query).fetchone())
             self._waiting_since = self._last
         return self._last
+
+    def subscribe(self, listener: Callable[[Batch], None]) -> None:
+        """Have ``listener`` called with each batch after its transaction. It replaces an earlier subscriber.
+
+        It must not wait or raise.
+        """
+        self.listener = listener
 
     def read_again(self) -> None:
         """Forget what was read: the file was opened anew."""
@@ -79,7 +86,8 @@ class Outbox:
     def committed(self, batch: Batch) -> None:
         """The transaction of a batch has ended well."""
         self._last = batch.number
-        self.listener(batch)
+        if self.listener is not None:
+            self.listener(batch)
 
     def after(self, taken: int) -> list[Batch]:
         """The batches after the number ``taken``, oldest first.

@@ -98,7 +98,7 @@ class Mounts:
 
     def enter(self, beneath: Beneath) -> None:
         """Read what is mounted now, and open the file systems of the tree until `leave`. Raises no OSError."""
-        beneath.renew = partial(self._renew, beneath)
+        beneath.subscribe(partial(self._renew, beneath))
         if self.stale:
             self._unseen = False
             self._points, self._users = mount_points(self._root)

@@ -121,13 +121,16 @@ class RootGuard:
         """Free and total bytes of the root's file system, as of the last check."""
         self.news: list[str] = []
         """What somebody did to the private directory, and how it was repaired. For the log."""
-        self.relieve: Callable[[Beneath], None] = lambda beneath: None
-        """Called to free space on a full file system."""
+        self._on_full: list[Callable[[Beneath], None]] = []
         self._marked: Beneath | None = None
         """The open root that was last found to be the tree."""
         self._noted = 0
         self._may_have_former = True
         """False if the root is known to have no former markers."""
+
+    def subscribe(self, on_full: Callable[[Beneath], None]) -> None:
+        """Have ``on_full`` called to free space, in each check while the file system is full."""
+        self._on_full.append(on_full)
 
     def check(self) -> Beneath:
         """Check the tree, and return its root. Raises Paused."""
@@ -135,7 +138,8 @@ class RootGuard:
         self._check_private(beneath)
         self._check_marker(beneath)
         if self._full:
-            self.relieve(beneath)
+            for on_full in self._on_full:
+                on_full(beneath)
             self._check_room(beneath)
         return beneath
 

@@ -34,7 +34,7 @@ class BackgroundReads:
 
     def __init__(self) -> None:
         self.on_done: Callable[[TreePath], None] | None = None
-        """Called in a reading's thread when it has ended: the path is to be scanned. None: start no readings."""
+        """What `subscribe` was given. While it is None, scans read all files themselves."""
         self._jobs: dict[TreePath, _Job] = {}
 
     def __contains__(self, path: TreePath) -> bool:
@@ -49,6 +49,14 @@ class BackgroundReads:
     def full(self) -> bool:
         """Whether no further reading may start now."""
         return sum(not job.result.done() for job in self._jobs.values()) >= MAX_RUNNING
+
+    def subscribe(self, on_done: Callable[[TreePath], None]) -> None:
+        """Allow readings. ``on_done`` is called in a reading's thread when it has ended: the path is to be scanned."""
+        self.on_done = on_done
+
+    def unsubscribe(self) -> None:
+        """Allow no more readings, and don't report those that are under way."""
+        self.on_done = None
 
     def start(self, path: TreePath, directory: int, reading: Reading) -> None:
         """Begin to read a file. Raises OSError."""

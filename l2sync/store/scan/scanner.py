@@ -357,7 +357,8 @@ class Scanner:
         return directory in self._conclusions.found.unreadable and directory not in self._known and directory != ROOT
 
     def _next(self, listing: Iterator[tuple[TreePath, os.stat_result]]) -> list[tuple[TreePath, os.stat_result]]:
-        self._beneath.renew()  # a file system that was mounted since must not be read (decision 50)
+        if (renew := self._beneath.renew) is not None:
+            renew()  # a file system that was mounted since must not be read (decision 50)
         return list(islice(listing, AT_ONCE))
 
     def _nothing_known_in(self, directory: TreePath) -> bool:

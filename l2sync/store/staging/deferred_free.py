@@ -25,10 +25,10 @@ _HOLD = os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC
 class DeferredFree:
     """Removes files, and holds the large ones open until `finish`. After a crash the kernel frees them."""
 
-    def __init__(self) -> None:
+    def __init__(self, recycle: Callable[[bytes, int, os.stat_result], bool]) -> None:
+        """``recycle`` is offered each large file first, as in `remove`. It returns whether it has moved it away."""
         self._held: list[int] = []
-        self.recycle: Callable[[bytes, int, os.stat_result], bool] = lambda child, directory, status: False
-        """Is offered each large file first, with the arguments of `remove`. Returns whether it has moved it away."""
+        self._recycle = recycle
 
     @property
     def waiting(self) -> bool:
@@ -37,7 +37,7 @@ class DeferredFree:
 
     def remove(self, child: bytes, directory: int, status: os.stat_result) -> None:
         """Remove a file or link from an open directory. ``status``: what stat shows of it. Raises OSError."""
-        if status.st_size >= LARGE and self.recycle(child, directory, status):
+        if status.st_size >= LARGE and self._recycle(child, directory, status):
             return
         if not stat.S_ISREG(status.st_mode) or status.st_size < LARGE or len(self._held) >= MOST:
             os.unlink(child, dir_fd=directory)

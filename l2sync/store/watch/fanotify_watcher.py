@@ -44,7 +44,7 @@ class FileSystemWatcher(Watcher):
     way = "fanotify"
     queue_limit = "fs.fanotify.max_queued_events"
 
-    def __init__(self, root: Path, ignored: Callable[[TreePath], bool] = lambda path: False) -> None:
+    def __init__(self, root: Path, ignored: Callable[[TreePath], bool]) -> None:
         """Start watching. Raises OSError if the root can't be opened, or the kernel refuses."""
         super().__init__(root, ignored)
         try:

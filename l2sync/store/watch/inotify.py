@@ -54,7 +54,7 @@ class InotifyWatcher(Watcher):
     def __init__(
         self,
         root: Path,
-        ignored: Callable[[TreePath], bool] = lambda path: False,
+        ignored: Callable[[TreePath], bool],
         many: int | None = None,
         mounts: Callable[[], View] = View,
     ) -> None:

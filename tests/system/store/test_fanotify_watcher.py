@@ -154,7 +154,7 @@ def test_a_tree_behind_a_bind_mount_hears_of_what_is_done_at_the_other_end(base:
     (base / "bound").mkdir()
     subprocess.run(["mount", "--bind", base / "t", base / "bound"], check=True)
     try:
-        watcher = FileSystemWatcher(base / "bound")
+        watcher = FileSystemWatcher(base / "bound", lambda path: False)
         (base / "t" / "d" / "f").touch()
         (base / "elsewhere").touch()
         assert watcher.read().paths == {b"d/f"}

@@ -188,7 +188,7 @@ def quiet(tmp_path: Path) -> Iterator[Path]:
 def test_watching_does_not_ask_it(quiet: Path, serve: Serve, kind: type[InotifyWatcher]) -> None:
     (quiet / "m/d").mkdir(parents=True)
     server = serve(quiet / "m")
-    watcher = kind(quiet)
+    watcher = kind(quiet, lambda path: False)
     watcher.watch()
     (quiet / "new").mkdir()
     assert b"new" in watcher.read().paths and server.asked == []

@@ -147,7 +147,7 @@ class Deaf(InotifyWatcher):
 @pytest.mark.slow
 async def test_beyond_the_kernels_limit_the_tree_is_looked_at_time_and_again(tmp_path: Path):
     def exhausted(t: Tree) -> Watcher:
-        watcher = Deaf(t.root)
+        watcher = Deaf(t.root, t.store.ignored)
         watcher.exhausted = True
         return watcher
 
@@ -200,7 +200,7 @@ class Overflowing(InotifyWatcher):
 
 
 async def test_overflows_share_one_scan_which_waits_until_the_index_has_the_last_results(tmp_path: Path):
-    async with tree(tmp_path, lambda t: _watching(Overflowing(t.root))) as t:
+    async with tree(tmp_path, lambda t: _watching(Overflowing(t.root, t.store.ignored))) as t:
         watcher, before = t.watch.watcher, t.whole()
         assert isinstance(watcher, Overflowing)
         t.backlog = True
@@ -215,7 +215,7 @@ async def test_overflows_share_one_scan_which_waits_until_the_index_has_the_last
 
 
 async def test_after_an_overflow_the_whole_tree_is_looked_at(tmp_path: Path):
-    async with tree(tmp_path, lambda t: _watching(Overflowing(t.root))) as t:
+    async with tree(tmp_path, lambda t: _watching(Overflowing(t.root, t.store.ignored))) as t:
         before = t.whole()
         (t.root / "lost event").write_text("x")
         await until(lambda: t.whole() > before and b"lost event" in t.seen)
@@ -410,7 +410,7 @@ async def test_a_flush_that_is_given_up_takes_no_report_with_it(tmp_path: Path):
                 trio.from_thread.run_sync(asking.cancel)
             return super().read()
 
-    async with tree(tmp_path, lambda t: _watching(Interrupted(t.root))) as t:
+    async with tree(tmp_path, lambda t: _watching(Interrupted(t.root, t.store.ignored))) as t:
         await t.watch.see_all()
         with asking:
             os.makedirs(t.root / "new/inner")

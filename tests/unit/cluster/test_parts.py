@@ -172,7 +172,7 @@ def test_an_answer_goes_along_with_the_next_message_and_is_not_lost_where_it_can
     cluster_state = ClusterState("web0", 1, b"nonce123", 400, Random(1), ClusterSettings(), {}, id=3)
     peer = Peer(5, "web1", 2, b"nonce456", RoundTrip(cluster_state.settings), state=PeerState.ONLINE)
     cluster_state.peers[5] = cluster_state.sessions[2] = peer
-    messenger = Messenger(cluster_state)
+    messenger = Messenger(cluster_state, on_silent=lambda peer, now: None)
     messenger.owe_ack(peer, 7, Kind.UPDTREE, 0)
     cluster_state.id = NOID
     messenger.send(Kind.DONE, b"one", MS, peer)
@@ -195,7 +195,12 @@ def test_a_claim_that_waits_until_all_know_the_same_nodes_is_not_held_without_en
     cluster_state = ClusterState("web0", 1, b"nonce123", 400, Random(1), ClusterSettings(), {}, id=3)
     peer = Peer(5, "web1", 2, b"nonce456", RoundTrip(cluster_state.settings), state=PeerState.ONLINE)
     cluster_state.peers[5] = cluster_state.sessions[2] = peer
-    claims = LockManager(cluster_state, Messenger(cluster_state), doubts=lambda peer: False, joined=lambda: True)
+    claims = LockManager(
+        cluster_state,
+        Messenger(cluster_state, on_silent=lambda peer, now: None),
+        doubts=lambda peer: False,
+        joined=lambda: True,
+    )
     claims.table.add(LockEntry(2, 1, 5, 1, 0, Purpose.BATCH, (b"file",)))
     # Given nodes that come and go, so that again and again not all know the same ones
     for second in range(1, 120):

@@ -53,7 +53,7 @@ def calls_beside(replica: Make, count: int) -> dict[tuple[str, str], int]:
     (a.root / "big").chmod(0o755)
     b.scan()
     b.mirror(a)
-    watchers = InotifyWatcher(a.root), InotifyWatcher(b.root)
+    watchers = InotifyWatcher(a.root, lambda path: False), InotifyWatcher(b.root, lambda path: False)
     calls, entries = {}, list[Entry]()
 
     def send() -> None:

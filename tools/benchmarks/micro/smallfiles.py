@@ -100,7 +100,7 @@ def main() -> None:
     tame_collector()
     try:
         origin, store = opened(base, "a"), opened(base, "b")
-        watcher = InotifyWatcher(base / "b")
+        watcher = InotifyWatcher(base / "b", lambda path: False)
         watcher.watch()
         make_tree(base / "a" / "tree", files, max(1, files * 800 // 10_000), 10_000, 2)
         seen = [one for one in clock("origin: scan", lambda: looked_at(origin)) if one.path]

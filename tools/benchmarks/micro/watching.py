@@ -38,7 +38,7 @@ def read_after(watcher: Watcher, paths: list[Path]) -> tuple[int, float]:
 def measure(way: type[Watcher], root: Path, elsewhere: Path) -> None:
     """Print what one way costs."""
     memory, start = resident(), time.process_time()
-    watcher = way(root)
+    watcher = way(root, lambda path: False)
     watcher.watch()
     took = time.process_time() - start
     print(f"{way.way}: {took:.3f} s to begin, {resident() - memory:.1f} MB")

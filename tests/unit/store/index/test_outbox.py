@@ -20,7 +20,7 @@ def entry(name: str, mode: int = 0o644, kind: Kind = Kind.FILE) -> tuple[Entry, 
 
 def test_what_changes_is_in_the_outbox_and_given_to_the_listener(tmp_path: Path) -> None:
     index, heard = Index(tmp_path / "i.db"), list[outbox.Batch]()
-    index.outbox.listener = heard.append
+    index.outbox.subscribe(heard.append)
     index.put([entry("a"), entry("b")])
     index.put([entry("a")])  # nothing that a user sees has changed
     index.put([entry("b", 0o600), entry("gone", kind=Kind.TOMBSTONE)])
@@ -34,7 +34,7 @@ def test_what_changes_is_in_the_outbox_and_given_to_the_listener(tmp_path: Path)
 
 def test_a_failed_transaction_leaves_no_trace(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     index, heard = Index(tmp_path / "i.db"), list[outbox.Batch]()
-    index.outbox.listener = heard.append
+    index.outbox.subscribe(heard.append)
     with monkeypatch.context() as patch:
         patch.setattr(index.outbox, "write", lambda paths: 1 / 0)
         with pytest.raises(ZeroDivisionError):

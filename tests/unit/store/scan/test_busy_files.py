@@ -160,7 +160,7 @@ def hashed(a: Replica, monkeypatch: pytest.MonkeyPatch) -> SimpleQueue[TreePath]
     a.store.reconfigure(replace(a.store.options, settle_ns=0))
     monkeypatch.setattr(file_hasher, "BACKGROUND", CHUNK)
     done = SimpleQueue[TreePath]()
-    a.store.hashing.background.on_done = done.put
+    a.store.hashing.background.subscribe(done.put)
     return done
 
 

@@ -122,7 +122,7 @@ def test_exhausted_watches_are_told_with_their_remedy(root: Path, monkeypatch: p
         raise OSError(errno.ENOSPC, "No space left on device")
 
     monkeypatch.setattr(INotify, "add_watch", refuse)
-    watcher = InotifyWatcher(root)
+    watcher = InotifyWatcher(root, lambda path: False)
     assert watcher.watch() == [] and watcher.exhausted
     assert "fs.inotify.max_user_watches" in (watcher.warning or "")
     watcher.close()
