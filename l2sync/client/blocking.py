@@ -17,6 +17,8 @@ from l2sync.schema.requests import OVERLOADED, Query, Reply, StatusQuery, decode
 
 from .errors import NoAgent, RequestFailed, Unresponsive
 
+PROBE_S = 20.0
+"""After this time without a reply, a client checks that the agent is responsive, and gives it as long for that."""
 _T = TypeVar("_T")
 _LONG_S = 3.0
 
@@ -59,7 +61,7 @@ class Client:
             self._socket.connect(str(path))
         except BlockingIOError:
             self._socket.close()
-            raise self._unresponsive() from None
+            raise Unresponsive(self._path, self._probe_s) from None
         except OSError as error:
             self._socket.close()
             raise NoAgent(_explain(path, error)) from None
@@ -85,9 +87,9 @@ class Client:
         self._socket.close()
 
     def request(self, query: Query, waiting: Callable[[], None] | None = None) -> Reply:
-        """Send a request, and wait for the answer without a time-out. Raises RequestFailed, NoAgent.
+        """Send a request, and wait for the reply without a timeout. Raises RequestFailed, NoAgent.
 
-        ``waiting`` is called once if the answer takes more than 3 s.
+        ``waiting`` is called once if the reply takes more than 3 s.
         """
         self.send(query)
         if waiting is not None and not select.select([self._socket], (), (), _LONG_S)[0]:
@@ -95,21 +97,21 @@ class Client:
         return self.receive()
 
     def send(self, query: Query) -> None:
-        """Send a request without waiting. The descriptor is readable when the answer comes.
+        """Send a request without waiting. The descriptor is readable when the reply comes.
 
         Raises NoAgent, and RequestFailed if the request is too large.
         """
         try:
             self._socket.sendall(encode_request(query))
         except BlockingIOError:
-            raise self._unresponsive() from None
+            raise Unresponsive(self._path, self._probe_s) from None
         except OSError as error:
             with contextlib.suppress(OSError, msgspec.DecodeError):  # the agent may have said why it has closed
                 check_reply(decode_reply(self._socket.recv(1 << 16, socket.MSG_DONTWAIT)))
             raise NoAgent(f"the agent at {self._path} went away: {error.strerror or error}") from None
 
     def receive(self) -> Reply:
-        """Wait for the answer to the request that was sent. Raises RequestFailed, NoAgent."""
+        """Wait for the reply to the request that was sent. Raises RequestFailed, NoAgent."""
         try:
             reply = decode_reply(self._line())
         except OSError as error:
@@ -119,11 +121,11 @@ class Client:
         return check_reply(reply)
 
     def ask(self, query: Query, kind: type[_T]) -> _T:
-        """Send a request; returns the answer's data as an object of type ``kind``. Raises RequestFailed, NoAgent."""
+        """Send a request; returns the reply's data as an object of type ``kind``. Raises RequestFailed, NoAgent."""
         return self.decode(self.request(query), kind)
 
     def decode(self, reply: Reply, kind: type[_T]) -> _T:
-        """Decode an answer's data as an object of type ``kind``. Raises NoAgent if it has another form."""
+        """Decode a reply's data as an object of type ``kind``. Raises NoAgent if it has another form."""
         try:
             return msgspec.json.decode(reply.data, type=kind)
         except msgspec.DecodeError as error:
@@ -154,17 +156,11 @@ class Client:
                 ready.register(other, select.POLLIN)
                 ready.register(self, select.POLLIN)
                 if not ready.poll(self._probe_s * 1000):
-                    raise self._unresponsive()
+                    raise Unresponsive(self._path, self._probe_s)
         except Unresponsive:
             raise
         except NoAgent:
             pass  # it is overloaded, or has ended; the latter shows on this connection, too
-
-    def _unresponsive(self) -> Unresponsive:
-        return Unresponsive(
-            f"the agent at {self._path} has not responded for {self._probe_s:g} s: it is stopped, or hangs; "
-            "see systemctl status l2sync"
-        )
 
 
 def _explain(path: Path, error: OSError) -> str:

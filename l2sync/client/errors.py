@@ -1,5 +1,7 @@
 """The errors of both clients."""
 
+from pathlib import Path
+
 
 class AgentError(Exception):
     """A request to the agent has failed, for any reason. The text is for people."""
@@ -11,6 +13,12 @@ class NoAgent(AgentError):
 
 class Unresponsive(NoAgent):
     """The agent's socket is there, but the agent is stopped or hangs."""
+
+    def __init__(self, path: Path, silence_s: float) -> None:
+        super().__init__(
+            f"the agent at {path} has not responded for {silence_s:g} s: it is stopped, or hangs; "
+            "see systemctl status l2sync"
+        )
 
 
 class RequestFailed(AgentError):

@@ -1,4 +1,4 @@
-"""Turns for what only a few requests may do at a time, shared fairly among callers."""
+"""A concurrency limit that is shared fairly among callers."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ import trio
 from .errors import RequestFailed
 
 MAX_WAIT_S = 20.0
-"""How long a caller waits for a turn before the request is refused."""
+"""How long a caller waits for a slot before the request is refused."""
 caller_name: ContextVar[str] = ContextVar("caller_name", default="")
 """Whose request the current task answers; empty: it works for the service itself."""
 only_reads: ContextVar[bool] = ContextVar("only_reads", default=False)
@@ -20,28 +20,28 @@ only_reads: ContextVar[bool] = ContextVar("only_reads", default=False)
 
 
 class FairLimiter:
-    """No caller gets more than half of ``most`` turns. So nobody keeps the others waiting by what takes long.
+    """A semaphore with ``limit`` slots, of which one caller gets at most half, so that nobody starves the others.
 
-    All callers together who may only read get three quarters. So however many they are, those who act are served.
-    A caller waits up to ``max_wait_s`` for a turn, and the service itself without a limit.
+    All read-only callers together get three quarters, so that writers are always served.
+    A caller waits up to ``max_wait_s`` for a slot, and the service itself without a limit.
     """
 
-    def __init__(self, most: int, max_wait_s: float = MAX_WAIT_S) -> None:
+    def __init__(self, limit: int, max_wait_s: float = MAX_WAIT_S) -> None:
         self._max_wait_s = max_wait_s
-        self._turns = trio.CapacityLimiter(most)
-        self._of_readers = trio.CapacityLimiter(max(1, most * 3 // 4))
+        self._slots = trio.CapacityLimiter(limit)
+        self._reader_slots = trio.CapacityLimiter(max(1, limit * 3 // 4))
         self._shares: dict[str, trio.CapacityLimiter] = {}
-        """The turns of each caller who has or awaits one."""
+        """The slots of each caller who has or awaits one."""
 
     @asynccontextmanager
     async def take(self) -> AsyncIterator[None]:
-        """Wait for a turn, and keep it within this context. Raises RequestFailed with the code ``busy``."""
-        name, most = caller_name.get(), self._turns.total_tokens
-        share = self._shares.setdefault(name, trio.CapacityLimiter(max(1, most // 2) if name else most))
+        """Wait for a slot, and keep it within this context. Raises RequestFailed with the code ``busy``."""
+        name, limit = caller_name.get(), self._slots.total_tokens
+        share = self._shares.setdefault(name, trio.CapacityLimiter(max(1, limit // 2) if name else limit))
         deadline = trio.current_time() + self._max_wait_s if name else math.inf
         try:
             with ExitStack() as taken:
-                for limiter in (share, self._of_readers, self._turns) if only_reads.get() else (share, self._turns):
+                for limiter in (share, self._reader_slots, self._slots) if only_reads.get() else (share, self._slots):
                     await _acquire(limiter, deadline, "this caller has" if limiter is share else "the gate has")
                     taken.callback(limiter.release)
                 yield

@@ -12,9 +12,9 @@ from l2sync.agent.config import file as config
 from l2sync.agent.config import toml_text
 from l2sync.agent.config.hooks import MOST_HOOKS
 from l2sync.agent.control import change_log, event_journal, queue_requests, request_threads, server, service
-from l2sync.cli.base.connection import PROBE_S
 from l2sync.client import fair_limiter as shared_turns
 from l2sync.client import trio_client as agent_link
+from l2sync.client.blocking import PROBE_S
 from l2sync.cluster import MAX_BANS_BY_ONE
 from l2sync.cluster.base.settings import ClusterSettings
 from l2sync.cluster.lock.lock_table import LockTable

@@ -12,7 +12,7 @@ from typing import TypeVar
 import click
 
 from l2sync.agent.config.default_paths import DEFAULT_CONFIG, DEFAULT_SOCKET
-from l2sync.client.blocking import Client
+from l2sync.client.blocking import PROBE_S, Client
 from l2sync.client.errors import AgentError, NoAgent, RequestFailed, Unresponsive
 from l2sync.schema.requests import Named, Query, Reply, StatusQuery
 from l2sync.schema.status import Status
@@ -22,8 +22,6 @@ from .exit_codes import Code, Failure
 from .output import say
 from .parameters import HomePath
 
-PROBE_S = 20.0
-"""After this time without a reply, a command checks that the agent is responsive, and gives it as long for that."""
 _Command = TypeVar("_Command", bound=Callable[..., object])
 _CODES = {"timeout": Code.TIMEOUT, "no_majority": Code.TIMEOUT, "unknown_tree": Code.USAGE, "outside": Code.USAGE}
 

@@ -43,7 +43,7 @@ async def test_who_waits_first_gets_the_first_message(tmp_path: Path) -> None:
 
 
 async def test_who_waits_in_vain_is_told_in_time(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(receiving, "LONG_S", 60)
+    monkeypatch.setattr(receiving, "LONG_POLL_S", 60)
     monkeypatch.setattr(receiving, "GRACE_S", 60)
     async with broker(tmp_path) as bench:
         began = time.monotonic()
@@ -75,16 +75,16 @@ async def test_hundreds_of_waiting_clients_keep_nobody_waiting(tmp_path: Path) -
             nursery.start_soon(lambda number=number: bench.ask("RECV", number % 10, wait_ms=60000))
         await until(lambda: len(bench.agent.asked) >= 300 + 10, 60)
         await until(lambda: bench.agent.connections == 10)
-        with trio.fail_after(receiving.LONG_S / 2):  # well before a waiting client's turn ends
+        with trio.fail_after(receiving.LONG_POLL_S / 2):  # well before a waiting client's turn ends
             await bench.ask("SEND", 1, 5000, payload="x")
             assert (await bench.ask("RECV", 5000))["payload"] == "x"
         nursery.cancel_scope.cancel()
 
 
 async def test_clients_of_many_queues_take_turns(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(receiving, "MOST_WAITING", 8)
-    monkeypatch.setattr(receiving, "CROWD", 2)
-    monkeypatch.setattr(receiving, "SHORT_S", 0.05)
+    monkeypatch.setattr(receiving, "MAX_WAITING", 8)
+    monkeypatch.setattr(receiving, "MANY_QUEUES", 2)
+    monkeypatch.setattr(receiving, "SHORT_POLL_S", 0.05)
     async with broker(tmp_path) as bench, trio.open_nursery() as nursery:
         got: list[str] = []
 
@@ -134,7 +134,7 @@ async def test_no_message_is_held_for_a_client_that_has_gone(tmp_path: Path, see
 async def test_clients_that_wait_do_not_keep_the_gate_from_its_end(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(receiving, "LONG_S", 60)
+    monkeypatch.setattr(receiving, "LONG_POLL_S", 60)
     async with running(tmp_path / "sock") as agent, trio.open_nursery() as nursery:
         waits = QueueReceiver(tmp_path / "sock")
         nursery.start_soon(waits.run)
