@@ -14,6 +14,7 @@ import structlog
 import trio
 from msgspec.structs import replace
 
+from l2sync.base.backoff import Backoff
 from l2sync.base.error_text import reason_of
 from l2sync.base.transitions import observed
 from l2sync.frames import UNHURRIED, Keyring
@@ -121,7 +122,7 @@ class Agent:
         self._next = Next.AGAIN
         self._lived = False
         """Whether a node has been started, which shows that the configuration can be used."""
-        self._failures = 0
+        self._backoff = Backoff(2.0, AGAIN_MOST_S)
         """The number of sessions in a row that an error has ended."""
         self.sessions_failed = 0
         """The number of all sessions that an error has ended."""
@@ -173,14 +174,13 @@ class Agent:
             if self._next is Next.END or (not self._lived and config_faults(error)):
                 raise
             if trio.current_time() - began > LONG_S:
-                self._failures = 0
-            self._failures += 1
+                self._backoff.reset()
             self.sessions_failed += 1
-            wait = min(2.0**self._failures, AGAIN_MOST_S)
+            wait = self._backoff.fail()
             faults = config_faults(error)
             reason = "; ".join(map(str, faults)) or _reason(error)
             self._log.error("session_failed", reason=reason, again_s=wait, exc_info=None if faults else error)
-        told = f"an error ended the session ({self._failures} in a row), and the next one begins in {wait:g} s"
+        told = f"an error ended the session ({self._backoff.failures} in a row), and the next one begins in {wait:g} s"
         self._wait_for(f"{told}: {reason}", soon=False)
         with trio.CancelScope() as self._scope:
             await trio.sleep(wait)

@@ -20,6 +20,11 @@ class Backoff(Generic[_Time]):
         """The delay after so many failures in a row, for callers that count them."""
         return min(self.first * (1 << min(failures, 64) >> 1), self.limit)
 
+    @property
+    def next_delay(self) -> _Time:
+        """What `fail` will return."""
+        return self.delay(self.failures + 1)
+
     def fail(self) -> _Time:
         """Count a failure; returns the delay before the next attempt."""
         self.failures += 1

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import math
+from functools import partial
 from pathlib import Path
 
 import structlog
 import trio
 
-from l2sync.client.errors import AgentError
+from l2sync.client.retry import retry
 from l2sync.client.trio_client import TrioClient
 from l2sync.schema.overlay import BridgeInfo, BridgeQuery
 
@@ -83,11 +84,10 @@ class Overlay:
     async def _wait_for_info(self, known: str) -> BridgeInfo:
         """Long-poll the agent until its `BridgeInfo` has another version than ``known``."""
         while True:
-            try:
-                info = await self._agent.ask(BridgeQuery(known, _LONG_POLL_S if known else 0), BridgeInfo, math.inf)
-            except AgentError:  # the quorum's HTTP transport logs that the agent is away
-                await trio.sleep(_RETRY_DELAY_S)
-                continue
+            info = await retry(
+                partial(self._agent.ask, BridgeQuery(known, _LONG_POLL_S if known else 0), BridgeInfo, math.inf),
+                _RETRY_DELAY_S,
+            )
             if info.version != known:
                 return info
 

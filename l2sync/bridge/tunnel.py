@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from collections import Counter
 from contextlib import suppress
+from functools import partial
 
 import msgspec
 import trio
 
 from l2sync.base.decoders import msgpack_decoder
 from l2sync.client.errors import AgentError
+from l2sync.client.retry import retry
 from l2sync.client.trio_client import TrioClient
 from l2sync.schema.gate import SealedMessage, TunnelBringQuery, TunnelTakeQuery
 
@@ -41,11 +43,7 @@ class QuorumTunnel:
         """Send the agent's messages until cancelled."""
         async with trio.open_nursery() as nursery:
             while True:
-                try:
-                    messages = await self._agent.ask(TunnelTakeQuery(), list[SealedMessage])
-                except AgentError:  # the quorum's HTTP transport logs that the agent is away
-                    await trio.sleep(_RETRY_DELAY_S)
-                    continue
+                messages = await retry(partial(self._agent.ask, TunnelTakeQuery(), list[SealedMessage]), _RETRY_DELAY_S)
                 for message in messages:
                     is_large = len(message.sealed) > _LARGE_BYTES
                     if self._in_flight[message.host, is_large] < (1 if is_large else _MAX_IN_FLIGHT):

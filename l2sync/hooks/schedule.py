@@ -11,6 +11,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from enum import Enum, auto
 
+from l2sync.base.backoff import Backoff
 from l2sync.base.display_path import printable
 from l2sync.schema.events import Event, EventsTold
 
@@ -152,7 +153,7 @@ class Schedule:
         assert self.work is not None
         if not succeeded:
             self.failures += 1
-            self.due = now + min(LAST_RETRY_S, FIRST_RETRY_S * 2 ** min(self.failures - 1, 10))
+            self.due = now + Backoff(FIRST_RETRY_S, LAST_RETRY_S).delay(self.failures)
             return
         self.failures, self.position, self.work = 0, self.work.last, None
         self._absorb(now)

@@ -17,7 +17,7 @@ from l2sync.agent.host.instance_lock import only_agent
 from l2sync.agent.host.malloc_tuning import tame_allocator
 from l2sync.agent.host.systemd import Notifier
 from l2sync.agent.log.logging import set_up_logs
-from l2sync.client.errors import AgentError
+from l2sync.client.retry import retry
 from l2sync.client.trio_client import TrioClient
 from l2sync.process.descendants import adopt_orphans
 from l2sync.schema.requests import HooksQuery
@@ -167,12 +167,10 @@ class HookService:
     async def _hold(self, hooks: tuple[HookInfo, ...], fault: str) -> None:
         """Let the agent know this until cancelled, and reload whenever it has."""
         while True:
-            try:
-                self._revision = await self._agent.ask(HooksQuery(hooks, fault, self._revision), str)
-            except AgentError:
-                await trio.sleep(_TELL_AGAIN_S)
-            else:
-                signal.raise_signal(signal.SIGHUP)
+            self._revision = await retry(
+                lambda: self._agent.ask(HooksQuery(hooks, fault, self._revision), str), _TELL_AGAIN_S
+            )
+            signal.raise_signal(signal.SIGHUP)
 
 
 async def _next_end(signals: AsyncIterator[int], patience: trio.CancelScope) -> None:

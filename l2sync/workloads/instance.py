@@ -6,6 +6,7 @@ import enum
 
 from msgspec.structs import replace
 
+from l2sync.base.backoff import Backoff
 from l2sync.base.time_units import SECOND
 from l2sync.base.transitions import Transitions
 from l2sync.schema.workloads import Run
@@ -22,7 +23,7 @@ _MOVE_TIMEOUT = 20 * SECOND
 """A move is abandoned if its target is not ready within this time (ns)."""
 _MAX_REPLICA_LAG = 5 * SECOND
 """An online node counts as a replica for this long after its tree was last in sync (ns)."""
-_MIN_RESTART_DELAY, _MAX_RESTART_DELAY = SECOND, 60 * SECOND
+_RESTART_DELAY = Backoff(SECOND, 60 * SECOND)
 """Bounds of the exponential back-off before a command is restarted (ns)."""
 _STABLE_RUN_TIME = 60 * SECOND
 """A run of this length (ns) resets the back-off."""
@@ -89,7 +90,6 @@ class WorkloadInstance:
         self._free_since: int | None = None
         """Since when this host could start it, and nobody has it (ns)."""
         self._retry_at = 0
-        self._delay = _MIN_RESTART_DELAY
         self._restarts, self._problem = 0, ""
         self._generation = 0
         """The generation of the workload that has run here last."""
@@ -169,7 +169,7 @@ class WorkloadInstance:
         if workload is None or workload.wanted == "stopped" or start_blocker(inputs):
             return self._release()
         if workload.generation != self._generation:
-            self._generation, self._failures, self._delay = workload.generation, 0, _MIN_RESTART_DELAY
+            self._generation, self._failures = workload.generation, 0
         self.record = Run(
             host=inputs.host,
             token=self._token,
@@ -273,7 +273,7 @@ class WorkloadInstance:
         self._token = token
         self._restarts, self._problem, self._gives_up = 0, "", False
         self.cpu_used = self.memory_used = None
-        self._retry_at = now if token else now + _MIN_RESTART_DELAY
+        self._retry_at = now if token else now + _RESTART_DELAY.first
         self._enter(Phase.RECORDING if token else Phase.ABSENT, now)
 
     def started(self, now: int) -> None:
@@ -285,11 +285,8 @@ class WorkloadInstance:
         if self.phase is Phase.ENDING:
             self._settle(now)
             return
-        if now - self._since >= _STABLE_RUN_TIME:
-            self._delay, self._failures = _MIN_RESTART_DELAY, 0
-        else:
-            self._delay, self._failures = min(2 * self._delay, _MAX_RESTART_DELAY), self._failures + 1
-        self._retry_at = now + self._delay
+        self._failures = 0 if now - self._since >= _STABLE_RUN_TIME else self._failures + 1
+        self._retry_at = now + _RESTART_DELAY.delay(self._failures + 1)
         self._restarts, self._problem = self._restarts + 1, exit_reason
         self._enter(Phase.PAUSING, now)
 

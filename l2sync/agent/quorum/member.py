@@ -16,6 +16,7 @@ import structlog
 import trio
 
 from l2sync.agent.runtime.worker import Worker
+from l2sync.base.backoff import Backoff
 from l2sync.base.error_text import reason_of
 from l2sync.base.time_units import SECOND
 from l2sync.consensus import (
@@ -183,7 +184,7 @@ class QuorumMember:
 
     async def run(self) -> None:
         """Run until cancelled. An error ends only what the member knows in memory, as a crash would."""
-        wait = _RETRY_S
+        backoff = Backoff(_RETRY_S, _RETRY_MOST_S)
         try:
             while True:
                 began = trio.current_time()
@@ -192,12 +193,11 @@ class QuorumMember:
                 except Exception as error:
                     self.counters["quorum_failed"] += 1
                     if trio.current_time() > began + _RETRY_MOST_S:
-                        wait = _RETRY_S  # it has worked since the last error
+                        backoff.reset()  # it has worked since the last error
                     self._failure = reason_of(error)
-                    self._log.error("quorum_failed", reason=str(error), again_s=wait, exc_info=error)
+                    self._log.error("quorum_failed", reason=str(error), again_s=backoff.next_delay, exc_info=error)
                 self._give_up()
-                await trio.sleep(wait)
-                wait = min(2 * wait, _RETRY_MOST_S)
+                await trio.sleep(backoff.fail())
         finally:
             with trio.CancelScope(shield=True):
                 await self._close()

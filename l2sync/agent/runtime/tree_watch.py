@@ -10,6 +10,7 @@ import structlog
 import trio
 
 from l2sync.agent.host.coalesced_timers import CoalescedTimers
+from l2sync.base.backoff import Backoff
 from l2sync.base.time_units import SECOND
 from l2sync.base.wakeups import Wake
 from l2sync.modtree import TreePath
@@ -93,18 +94,19 @@ class TreeWatch:
 
     async def run(self) -> None:
         """Watch until cancelled. The whole tree is scanned first. After an error the watch is started again."""
-        wait = AGAIN_S
+        backoff = Backoff(AGAIN_S, _AGAIN_MOST_S)
         while True:
             await self.tree_executor.in_use.wait()
             began = self._clock()
             try:
                 await self._watch()
             except Exception as error:
-                self._log.error("watching_failed", exc_info=error, again_s=wait)
+                self._log.error("watching_failed", exc_info=error, again_s=backoff.next_delay)
             # Changes during the wait are not reported, so the whole tree has to be scanned.
             self.pending.report_all(self._clock())
-            await trio.sleep(wait)
-            wait = min(2 * wait, _AGAIN_MOST_S) if self._clock() - began < _LONG else AGAIN_S
+            await trio.sleep(backoff.fail())
+            if self._clock() - began >= _LONG:
+                backoff.reset()
 
     async def _watch(self) -> None:
         try:

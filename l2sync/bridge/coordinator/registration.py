@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
-import math
 from collections import deque
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
 import trio
 
+from l2sync.base.backoff import Backoff
 from l2sync.base.held_lock import HeldLock
 from l2sync.base.time_units import SECOND
+from l2sync.client.lease import RenewalPolicy
+from l2sync.client.retry import retry
+from l2sync.client.trio_lease import TrioLease
 from l2sync.process.boot_clock import boot_time
 
 from .base import HostRecord, View
@@ -19,13 +22,14 @@ from .registry import Candidate, Registry, Snapshot, Unavailable, checked_number
 _MAX_CANDIDATES = 3
 """So many hosts of a segment hold the lock of its bridge, or wait for it. More would only cost renewals."""
 _RETRY_DELAY_S = 0.5
-_RENEW_RETRY_DELAY_S = 0.2
 _POLL_INTERVAL_S = 2.0
 _FULL_RATE_HOSTS = 45
 """Above this number of hosts, each waits longer after a change. Otherwise the answers to all would grow too fast."""
 _RELEASE_TIMEOUT_S = 1.0
 _FLAPPING = 60 * SECOND
-_MAX_PAUSE_S = 8.0
+_PAUSE_S = Backoff(1.0, 8.0)
+_HOST_POLICY = RenewalPolicy(retry=SECOND // 5, max_wait=0)
+_BRIDGE_POLICY = RenewalPolicy(retry=SECOND // 5, max_wait=2 * SECOND)
 
 
 class RegistryCoordinator:
@@ -112,11 +116,11 @@ class _Registration:
     async def keep_registered(self) -> None:
         """Keep this host registered, until cancelled."""
         while True:
-            lock = await self._request(self._registry.register, self._registry.host_ttl_s)
+            lease = await self._request(self._registry.register, self._registry.host_ttl_s, _HOST_POLICY)
             self._changed.set()
-            while await self._renew(lock) is not None:
-                await _until(lock.renew_at)
-            self._tokens.discard(lock.token)
+            while not lease.ended:
+                await lease.renew(self._registry.renew, Unavailable)
+            self._tokens.discard(lease.token)
 
     async def campaign(self) -> None:
         """Queue for the bridge's lock and hold it, again after each loss, until cancelled."""
@@ -125,9 +129,9 @@ class _Registration:
                 await self._polled.wait()
             if self._rivals():
                 await trio.sleep(self._pause())
-            lock = await self._request(self._registry.campaign, self._registry.bridge_ttl_s)
-            await self._keep(lock)
-            self._tokens.discard(lock.token)
+            lease = await self._request(self._registry.campaign, self._registry.bridge_ttl_s, _BRIDGE_POLICY)
+            await self._keep(lease)
+            self._tokens.discard(lease.token)
 
     def _is_eligible(self) -> bool:
         """Whether this host may be the bridge. One without an interface would cut off those that have one."""
@@ -142,23 +146,21 @@ class _Registration:
     def _pause(self) -> float:
         """How long to leave the lock to others, after it was lost (s). It grows if that happens again and again."""
         recent = sum(at > boot_time() - _FLAPPING for at in self._lost)
-        return min(_MAX_PAUSE_S, 2.0 ** (recent - 1)) if recent else 0.0
+        return _PAUSE_S.delay(recent)
 
-    async def _keep(self, lock: HeldLock) -> None:
+    async def _keep(self, lease: TrioLease) -> None:
         """Renew the lock of the bridge, whether it is held or waited for, until it has gone."""
         was_held = False
-        while (held := await self._renew(lock, self._held is None)) is not None:
-            if not self._is_eligible():
+        while not lease.ended:
+            replied = await lease.renew(self._registry.renew, Unavailable)
+            if replied and not lease.ended and not self._is_eligible():
                 self._hold(None)
-                await self._release(lock.token)
+                await self._release(lease.token)
                 return
-            was_held |= held
-            self._hold(lock if held else None)
-            if held:  # otherwise the next renewal waits until it is
-                await _until(lock.renew_at)
+            was_held |= lease.valid
+            self._hold(lease.lock if lease.valid else None)
         if was_held:
             self._lost.append(boot_time())
-        self._hold(None)
 
     def _hold(self, lock: HeldLock | None) -> None:
         if lock is not self._held:
@@ -166,39 +168,18 @@ class _Registration:
             self._changed.set()
             self._report_changes()
 
-    async def _request(self, request: Callable[[HostRecord], Awaitable[int]], time_s: float) -> HeldLock:
-        """Request a lock, until there is an answer. It may have to wait for it: see `_renew`."""
-        while True:
+    async def _request(
+        self, request: Callable[[HostRecord], Awaitable[int]], time_s: float, policy: RenewalPolicy
+    ) -> TrioLease:
+        """Request a lock until there is a reply. The first renewal shows whether it is held."""
+
+        async def attempt() -> TrioLease:
             asked_at = boot_time()
-            with suppress(Unavailable):
-                token = await request(self._here)
-                self._tokens.add(token)
-                return HeldLock(token, int(time_s * SECOND), asked_at)
-            await trio.sleep(_RETRY_DELAY_S)
+            token = await request(self._here)
+            self._tokens.add(token)
+            return TrioLease(HeldLock(token, int(time_s * SECOND), asked_at), policy, held=False)
 
-    async def _renew(self, lock: HeldLock, waits: bool = False) -> bool | None:
-        """Renew a lock; returns whether it is held, or None if it has gone. ``waits``: wait a moment until it is held.
-
-        While the coordinator does not answer, the lock may end here. It is still this host's if a later renewal
-        succeeds.
-        """
-        while True:
-            asked_at = boot_time()
-            wait_s = min(lock.time / 3 / SECOND, _POLL_INTERVAL_S) if waits else 0
-            # There may be another way to the coordinator, so one request does not get all the time that is left.
-            within_s = min(lock.time / 2 / SECOND + wait_s, self._rest(lock))
-            with suppress(Unavailable):
-                held = await self._registry.renew(lock.token, wait_s, within_s)
-                if held is not None:
-                    lock.renewed(asked_at)
-                return held and boot_time() < lock.ends_at
-            await trio.sleep(min(_RENEW_RETRY_DELAY_S, self._rest(lock)))
-            if self._held is lock and boot_time() >= lock.ends_at:
-                self._hold(None)
-
-    def _rest(self, lock: HeldLock) -> float:
-        """How long this host is the bridge without a renewal (s)."""
-        return max(0.0, (lock.ends_at - boot_time()) / SECOND) if self._held is lock else math.inf
+        return await retry(attempt, _RETRY_DELAY_S, Unavailable)
 
     async def release_all(self) -> None:
         """Release all locks."""
@@ -210,7 +191,3 @@ class _Registration:
     async def _release(self, token: int) -> None:
         with suppress(Unavailable):
             await self._registry.release(token)
-
-
-async def _until(at: int) -> None:
-    await trio.sleep(max(0.0, (at - boot_time()) / SECOND))

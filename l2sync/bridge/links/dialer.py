@@ -8,6 +8,7 @@ import msgspec
 import trio
 import zmq
 
+from l2sync.base.backoff import Backoff
 from l2sync.schema.overlay import OverlaySecret
 from l2sync.system.settings import SettingsError, split_address
 
@@ -44,14 +45,13 @@ class Dialer:
 
     async def run(self) -> None:
         """Keep the connection until cancelled. Pauses grow while nobody answers."""
-        pause = _MIN_PAUSE_S
+        backoff = Backoff(_MIN_PAUSE_S, _MAX_PAUSE_S)
         with self._scope:
             for address in itertools.cycle(self.addresses):
                 while await self._connect(address):  # the address that has worked is the most likely one
-                    pause = _MIN_PAUSE_S
-                    await trio.sleep(pause)
-                await trio.sleep(_PAUSE_FOR_SELF_S if self.is_self else pause)
-                pause = min(2 * pause, _MAX_PAUSE_S)
+                    backoff.reset()
+                    await trio.sleep(backoff.first)
+                await trio.sleep(_PAUSE_FOR_SELF_S if self.is_self else backoff.fail())
 
     async def _connect(self, address: str) -> bool:
         """Keep one connection until it ends. Returns whether there was one.

@@ -7,6 +7,7 @@ import secrets
 import time
 
 from l2sync.client.blocking import Client
+from l2sync.client.blocking_lease import BlockingLease
 from l2sync.client.errors import AgentError, RequestFailed
 from l2sync.process.boot_clock import boot_time
 from l2sync.schema.queues import (
@@ -18,12 +19,10 @@ from l2sync.schema.queues import (
     ReturnMessageQuery,
 )
 
-from .lease import Lease
-
 _AGAIN_S = 0.5
 
 
-class MessageLease(Lease):
+class MessageLease(BlockingLease):
     """``message``: the message."""
 
     what = "the message"
@@ -35,17 +34,18 @@ class MessageLease(Lease):
         super().__init__(own, message.token, lease_s, asked_at)
         self.message = message
 
-    def _renewal(self) -> RenewMessageQuery:
+    def _renew_query(self) -> RenewMessageQuery:
         return RenewMessageQuery(self.token)
 
-    def _take(self, client: Client) -> None:
+    def _receive(self, client: Client) -> bool:
         try:
             client.receive()
         except RequestFailed as error:
             self.ended = error.code == "failed"
             raise
+        return True
 
-    def _end(self) -> ReturnMessageQuery:
+    def _release_query(self) -> ReturnMessageQuery:
         return ReturnMessageQuery(self.token)
 
 

@@ -15,11 +15,11 @@ import time
 from collections.abc import Callable, Sequence
 from typing import NoReturn
 
+from l2sync.client.blocking_lease import BlockingLease
 from l2sync.process.descendants import KILL_INTERVAL_S, adopt_orphans, descendants, in_group, kill_and_reap, send_signal
 from l2sync.process.guard import END_TIMES, POLL_S, STOP_SIGNALS, Deadlines, Guard, shell_status, signal_pipe
 
 from .exit_codes import Code, Failure
-from .lease import Lease
 from .output import say
 
 _NOTICE_AFTER_S = 1.0
@@ -81,7 +81,7 @@ class Group:
     ``lease`` is renewed while it runs. ``wait_for_daemons``: also wait for processes that have left the group.
     """
 
-    def __init__(self, lease: Lease | None = None, wait_for_daemons: bool = False) -> None:
+    def __init__(self, lease: BlockingLease | None = None, wait_for_daemons: bool = False) -> None:
         self._lease, self._wait_for_daemons = lease, wait_for_daemons
         self.on_readable: dict[int, Callable[[], None]] = {}
         """Descriptors to watch meanwhile, each with a function that is called once."""
@@ -142,7 +142,7 @@ class Group:
         while not self._only_daemons_left(lease):
             replies = set() if lease is None else self._renew(lease)
             timeouts = [POLL_S] if self._status is not None else []
-            timeouts += [lease.rest()] if lease is not None and not lease.lost else []
+            timeouts += [lease.timeout_s()] if lease is not None and not lease.lost else []
             # Signals and losses wait until there is a group to pass them to.
             watched = {events} | replies | ({signals, *self.on_readable} if self._leader else set())
             ready = select.select(watched, (), (), min(timeouts, default=None))[0]
@@ -158,7 +158,7 @@ class Group:
             for descriptor in self.on_readable.keys() & ready:
                 self.on_readable.pop(descriptor)()
             if lease is not None and replies.intersection(ready):
-                lease.answered()
+                lease.read_reply()
             if self._status is not None and self._signalled:
                 self.end()
             if self._pipe is not None and time.monotonic() >= self._notice_at:
@@ -180,7 +180,7 @@ class Group:
                 _set_foreground(self._terminal, self._leader)
             self.signal(signal.SIGCONT)
 
-    def _only_daemons_left(self, lease: Lease | None) -> bool:
+    def _only_daemons_left(self, lease: BlockingLease | None) -> bool:
         if self._status is None or self._wait_for_daemons or self._pipe is None or (lease is not None and lease.lost):
             return False
         try:
@@ -189,13 +189,13 @@ class Group:
             return error.errno == errno.ESRCH
         return False
 
-    def _renew(self, lease: Lease) -> set[int]:
+    def _renew(self, lease: BlockingLease) -> set[int]:
         """Renew the lease if that is due, and send its deadlines to the guard. Returns the reply's descriptor."""
         if lease.ended:
             self.end()  # others may have the lock already, so the deadlines don't count
         if lease.lost:
             return set()
-        lease.turn()
+        lease.renew_if_due()
         if self._pipe is not None and self._deadlines.kill_at != lease.ends_at:
             self._deadlines = Deadlines(lease.stop_at, lease.ends_at)
             os.write(self._pipe, END_TIMES.pack(*self._deadlines))

@@ -13,13 +13,14 @@ import click
 
 from l2sync.cli.base.connection import agent, socket_option
 from l2sync.cli.base.exit_codes import Code, Failure
-from l2sync.cli.base.lease import Lease, LeaseLost
+from l2sync.cli.base.lease import LeaseLost
 from l2sync.cli.base.lock_lease import acquire
 from l2sync.cli.base.output import say
 from l2sync.cli.base.parameters import Duration
 from l2sync.cli.base.process_group import Group
 from l2sync.cli.base.wrapped_command import Wrapper, wrapped
 from l2sync.client.blocking import Client
+from l2sync.client.blocking_lease import BlockingLease
 from l2sync.client.errors import AgentError
 from l2sync.schema.quorum import LeaseQuery
 from l2sync.schema.requests import LockQuery, UnlockQuery
@@ -98,18 +99,18 @@ def run_leased(
     return status
 
 
-def _lock_out(client: Client, lease: Lease, query: LockQuery) -> None:
+def _lock_out(client: Client, lease: BlockingLease, query: LockQuery) -> None:
     """Wait for the lock of the nodes that are online, and renew the quorum's lock meanwhile."""
     client.send(query)
     while True:
         if lease.lost:
             raise LeaseLost("the lock is lost", lease.problem)
-        lease.turn()
+        lease.renew_if_due()
         descriptor = lease.fileno()
         answers = [] if descriptor is None else [descriptor]
-        ready, _, _ = select.select([client.fileno(), *answers], (), (), min(1.0, lease.rest()))
+        ready, _, _ = select.select([client.fileno(), *answers], (), (), min(1.0, lease.timeout_s()))
         if descriptor in ready:
-            lease.answered()
+            lease.read_reply()
         if client.fileno() in ready:
             client.receive()
             return

@@ -181,12 +181,12 @@ def guard(ctx: click.Context) -> None:
 def _ask(socket: Path | None, act: Callable[[WorkloadStore], Awaitable[_T]]) -> _T:
     """Ask this host's agent. Raises Failure."""
     with agent(socket):
-        return trio.run(act, WorkloadStore(TrioClient(control_socket(socket))))
+        return trio.run(act, WorkloadStore(TrioClient(control_socket(socket), interactive=True)))
 
 
 def _look(socket: Path | None) -> list[WorkloadInfo]:
     with agent(socket):
-        return trio.run(list_workloads, TrioClient(control_socket(socket)), time.time())
+        return trio.run(list_workloads, TrioClient(control_socket(socket), interactive=True), time.time())
 
 
 def _report(socket: Path | None, name: str, state: str, no_wait: bool, node: str = "") -> None:

@@ -11,6 +11,7 @@ import structlog
 import trio
 
 from l2sync.client.errors import AgentError
+from l2sync.client.retry import retry
 from l2sync.client.trio_client import TrioClient
 from l2sync.schema.dimint_settings import ForeignNode
 from l2sync.schema.quorum import LeaseInfo, LeaseQuery, ReleaseLeaseQuery, RenewLeaseQuery
@@ -48,10 +49,7 @@ class NodeHealthChecker:
         """Work until cancelled."""
         try:
             while True:
-                try:
-                    await self._run_round()
-                except AgentError:  # there may be no quorum now
-                    await trio.sleep(_RETRY_DELAY_S)
+                await retry(self._run_round, _RETRY_DELAY_S)  # there may be no quorum now
         finally:
             with trio.move_on_after(1, shield=True):
                 await self._release()

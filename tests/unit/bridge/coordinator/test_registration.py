@@ -10,6 +10,7 @@ import trio
 from l2sync.bridge.coordinator import registration
 from l2sync.bridge.coordinator.base import HostRecord, View
 from l2sync.bridge.coordinator.registry import Candidate, Snapshot, Unavailable
+from l2sync.client import trio_lease
 
 HERE = HostRecord("web1", "rack")
 TOKEN = 7
@@ -55,7 +56,8 @@ async def test_a_bridge_stays_in_its_own_view_if_the_coordinator_fails_before_th
     former: tuple[Candidate, ...], autojump_clock: object, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A view that named the former bridge again would fence the new one, and cut the segment off."""
-    monkeypatch.setattr(registration, "boot_time", lambda: int(trio.current_time() * registration.SECOND))
+    for module in (registration, trio_lease):
+        monkeypatch.setattr(module, "boot_time", lambda: int(trio.current_time() * registration.SECOND))
     views = list[View]()
     with trio.move_on_after(10):
         await registration.RegistryCoordinator(Failing(former)).run(HERE, views.append)
