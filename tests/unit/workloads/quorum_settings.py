@@ -61,7 +61,7 @@ class QuorumSettings:
         """This was the last run of `shop`."""
         self.state.apply(pack(SetSetting(f"{LAST_RUN}shop", msgspec.json.encode(run))))
 
-    async def ask(self, query: Any, kind: Any) -> Any:
+    async def ask(self, query: Any, kind: Any, within_s: float = 0) -> Any:
         """As `TrioClient.ask`. A request that would wait for a change takes a moment."""
         await trio.sleep(0.02 if isinstance(query, SettingsQuery) and query.wait_s else 0)
         if isinstance(query, SetSettingQuery) and self.before_write:

@@ -183,7 +183,7 @@ async def test_many_workloads_that_end_at_once_leave_connections_to_renew_their_
                 return self.locks[-1]
             return super().answer(query)
 
-        async def ask(self, query: Any, kind: Any) -> Any:
+        async def ask(self, query: Any, kind: Any, within_s: float = 0) -> Any:
             if not isinstance(query, FlushQuery):
                 return await super().ask(query, kind)
             self.flushes += 1
