@@ -72,6 +72,7 @@ class Guard:
             self._leader = self._spawn(command)
             sources = {self._pipe, signals}
             while self._reap():
+                self.on_poll()
                 for source in select.select(sources, (), (), self._timeout())[0]:
                     data = os.read(source, 4096)
                     if source == signals:
@@ -101,6 +102,9 @@ class Guard:
     def on_stop_signal(self) -> None:
         """The guard has received one of `STOP_SIGNALS`."""
         self.shut_down()
+
+    def on_poll(self) -> None:
+        """Descendants are left. Called after each wake-up, so at least every `POLL_S`."""
 
     def on_state_change(self) -> None:
         """The command has exited or, if `status` is None, was stopped. By default, what it leaves behind is ended."""

@@ -25,7 +25,7 @@ from .output import say
 _NOTICE_AFTER_S = 1.0
 _EVENT = struct.Struct("=ii")
 """A report of the guard: its kind, and a process id, an errno or an exit status."""
-_STARTED, _EXEC_FAILED, _STOPPED, _EXITED = range(4)
+_STARTED, _EXEC_FAILED, _STOPPED, _EXITED, _GROUP_ENDED = range(5)
 
 
 class _JobGuard(Guard):
@@ -34,6 +34,7 @@ class _JobGuard(Guard):
     def __init__(self, pipe: int, events: int, terminal: int | None, stdin: int | None) -> None:
         super().__init__(pipe)
         self._events, self._terminal, self._stdin = events, terminal, stdin
+        self._group_ended = False
 
     def main(self, command: Sequence[str], deadlines: Deadlines) -> NoReturn:
         """Be the guard, in a forked process."""
@@ -67,6 +68,16 @@ class _JobGuard(Guard):
     def on_stop_signal(self) -> None:
         """Ignore it: a service manager signals all processes, and the command may need long to shut down."""
 
+    def on_poll(self) -> None:
+        if self.status is None or self._group_ended:
+            return
+        try:
+            # Not killpg(0), which also finds the zombies that a daemon never reaps.
+            os.waitid(os.P_PGID, self._leader, os.WEXITED | os.WNOHANG | os.WNOWAIT)
+        except ChildProcessError:
+            self._group_ended = True
+            self._report(_GROUP_ENDED, 0)
+
     def on_state_change(self) -> None:
         self._report(_STOPPED if self.status is None else _EXITED, self.status or 0)
 
@@ -92,7 +103,7 @@ class Group:
         self._deadlines = Deadlines(lease.stop_at, lease.ends_at) if lease else Deadlines()
         self._status: int | None = None
         self._notice_at = float("inf")
-        self._signalled = False
+        self._signalled = self._group_ended = False
 
     def run(self, command: Sequence[str], stdin: int | None = None) -> int:
         """Run the command, and wait for its group. Returns its exit status. Raises Failure if it can't be run."""
@@ -173,6 +184,8 @@ class Group:
             self._errno = value
         elif kind == _EXITED:
             self._status, self._notice_at = value, time.monotonic() + _NOTICE_AFTER_S
+        elif kind == _GROUP_ENDED:
+            self._group_ended = True
         elif self._terminal is not None:  # as by Ctrl-Z: stop too, so that the shell continues
             _set_foreground(self._terminal, os.getpgrp())
             os.kill(os.getpid(), signal.SIGSTOP)
@@ -181,13 +194,8 @@ class Group:
             self.signal(signal.SIGCONT)
 
     def _only_daemons_left(self, lease: BlockingLease | None) -> bool:
-        if self._status is None or self._wait_for_daemons or self._pipe is None or (lease is not None and lease.lost):
-            return False
-        try:
-            os.killpg(self._leader, 0)
-        except OSError as error:
-            return error.errno == errno.ESRCH
-        return False
+        ending = self._pipe is None or (lease is not None and lease.lost)
+        return self._group_ended and not self._wait_for_daemons and not ending
 
     def _renew(self, lease: BlockingLease) -> set[int]:
         """Renew the lease if that is due, and send its deadlines to the guard. Returns the reply's descriptor."""

@@ -160,6 +160,11 @@ def test_a_daemon_outlives_a_lock_that_ends_normally(owner: str, tmp_path: Path)
         assert run.owner.wait(60) == 5 and runs(run.daemon) and not runs(run.guard)
 
 
+def test_a_zombie_that_a_daemon_has_left_in_the_group_does_not_keep_the_lock(tmp_path: Path) -> None:
+    with started("quorum", tmp_path, "(sleep 1 & exec setsid sleep 300) & exit 5") as run:
+        assert run.owner.wait(60) == 5
+
+
 def test_a_daemon_keeps_the_lead(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
     with started("lead", tmp_path, "exit 5") as run:
         assert wait(lambda: "still run" in capfd.readouterr().err, 60) and run.owner.poll() is None
