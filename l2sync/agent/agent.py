@@ -24,7 +24,7 @@ from .config.ambiguities import ambiguities
 from .config.errors import ConfigError, Fault
 from .config.file import Config, load_config
 from .config.host_identity import identity_faults
-from .config_reload import goes_on, take_up
+from .config_reload import apply_config, goes_on
 from .control.path_names import Refusal
 from .control.reload_state import ReloadState
 from .control.server import ControlServer
@@ -203,7 +203,7 @@ class Agent:
                 # The configuration may have been reloaded while the indexes were read. If this node can take the new
                 # settings, it gets them now. If not, its scope was cancelled, and it ends at the next checkpoint.
                 if goes_on(config, self.config):
-                    take_up(running, config, self.config)
+                    apply_config(running, config, self.config)
                 if keys is not self.keys:
                     running.key_rotation.renew(self.keys)
                 self._log.info("started", node=config.node.name, session=f"{session:016x}", interface=link.interface)
@@ -364,7 +364,7 @@ class Agent:
             self._wait_for("beginning anew")
             self._scope.cancel()
         elif self._running is not None:
-            take_up(self._running, old, self.config)
+            apply_config(self._running, old, self.config)
             if renewed:
                 self._running.key_rotation.renew(keys)
 

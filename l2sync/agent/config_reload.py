@@ -47,7 +47,7 @@ def _fixed(config: Config) -> tuple[object, ...]:
     return cluster, config.node, trees, config.feeds
 
 
-def take_up(running: NodeRuntime, old: Config, new: Config) -> None:
+def apply_config(running: NodeRuntime, old: Config, new: Config) -> None:
     """Apply a new configuration to a running node. `goes_on` must have allowed it."""
     running.rate_limit.set_own(parse_rate_limit(new.cluster.max_rate))
     attendance = running.control_service.agent_status.attendance

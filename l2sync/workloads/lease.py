@@ -38,8 +38,8 @@ class Lease(TrioLease):
         """Request the lock of a workload; None: somebody else has it. Raises RequestFailed, NoAgent."""
         asked_at = boot_time()
         query = LeaseQuery(TIME_S, (LOCK + name,), (), (), f"workload {name}")
-        told = await agent.ask(query, LeaseInfo)
-        lease = cls(agent, HeldLock(told.token, TIME_S * SECOND, asked_at), told.held)
+        info = await agent.ask(query, LeaseInfo)
+        lease = cls(agent, HeldLock(info.token, TIME_S * SECOND, asked_at), info.held)
         if lease.check():
             return lease
         await lease.release()
