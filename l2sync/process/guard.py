@@ -76,8 +76,8 @@ class Guard:
                 for source in select.select(sources, (), (), self._timeout())[0]:
                     data = os.read(source, 4096)
                     if source == signals:
-                        if set(data).intersection(STOP_SIGNALS):
-                            self.on_stop_signal()
+                        for number in set(data).intersection(STOP_SIGNALS):
+                            self.on_stop_signal(number)
                     elif data:
                         self._renew(Deadlines(*END_TIMES.unpack(data[-END_TIMES.size :])))
                     else:
@@ -99,7 +99,7 @@ class Guard:
         reason = f"{getattr(error, 'filename', None) or program}: {getattr(error, 'strerror', None) or error}\n"
         os.write(2, reason.encode(errors="backslashreplace"))
 
-    def on_stop_signal(self) -> None:
+    def on_stop_signal(self, number: int) -> None:
         """The guard has received one of `STOP_SIGNALS`."""
         self.shut_down()
 

@@ -5,8 +5,9 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from l2sync.testing.fuzzing.frame_seeds import conversation, node_seeds, parser_seeds
-from l2sync.testing.fuzzing.frame_targets import TARGETS, Attack, packed_step, steps
+
+from tests.rig.fuzzing.frame_seeds import conversation, node_seeds, parser_seeds
+from tests.rig.fuzzing.frame_targets import TARGETS, Attack, packed_step, steps
 
 CORPUS = Path(__file__).parent / "corpus"
 

@@ -34,7 +34,7 @@ class _JobGuard(Guard):
     def __init__(self, pipe: int, events: int, terminal: int | None, stdin: int | None) -> None:
         super().__init__(pipe)
         self._events, self._terminal, self._stdin = events, terminal, stdin
-        self._group_ended = False
+        self._owner, self._group_ended = os.getppid(), False
 
     def main(self, command: Sequence[str], deadlines: Deadlines) -> NoReturn:
         """Be the guard, in a forked process."""
@@ -65,8 +65,10 @@ class _JobGuard(Guard):
     def on_exec_error(self, error: BaseException, program: str) -> None:
         self._report(_EXEC_FAILED, getattr(error, "errno", None) or errno.ENOENT)
 
-    def on_stop_signal(self) -> None:
-        """Ignore it: a service manager signals all processes, and the command may need long to shut down."""
+    def on_stop_signal(self, number: int) -> None:
+        """Pass it to the owner, as `kill $PPID` means it. Set no deadline: the command may need long to shut down."""
+        if os.getppid() == self._owner:
+            send_signal([self._owner], number)
 
     def on_poll(self) -> None:
         if self.status is None or self._group_ended:

@@ -128,7 +128,7 @@ def _carry(lines: Sequence[Sequence[Sequence[str]]], seed: int) -> None:
         for end in (0, 1):
             way = _Direction(ends[end], ends[1 - end], Random(f"{seed} {number} {end}"))
             ways[number, end] = sources[ends[end]] = way
-    print("ready", flush=True)
+    os.write(1, b"ready\n")
     orders = sys.stdin.fileno()
     while True:
         left = min(way.due for way in sources.values()) - time.monotonic()

@@ -165,6 +165,11 @@ def test_a_zombie_that_a_daemon_has_left_in_the_group_does_not_keep_the_lock(tmp
         assert run.owner.wait(60) == 5
 
 
+def test_a_signal_to_the_parent_reaches_the_command(tmp_path: Path) -> None:
+    with started("quorum", tmp_path, "trap 'exit 9' TERM; kill $PPID; sleep 300 & wait") as run:
+        assert run.owner.wait(60) == 9
+
+
 def test_a_daemon_keeps_the_lead(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
     with started("lead", tmp_path, "exit 5") as run:
         assert wait(lambda: "still run" in capfd.readouterr().err, 60) and run.owner.poll() is None
