@@ -44,8 +44,8 @@ class Log:
         """A snapshot that is not written yet."""
         self.log_replaced = False
         """Whether the entries that were written before have to be deleted."""
-        self._proportion = 1
-        """How many times the usual number of entries is kept, because the state is large."""
+        self._kept_entries, self._kept_bytes = settings.log_entries, settings.log_bytes
+        """What a compaction keeps. The next one is due at twice as much. Both grow with the state."""
         self._packed: Snapshot | None = None
         """A snapshot of the current state."""
         self._install(snapshot)
@@ -90,23 +90,25 @@ class Log:
         self.entries.append(entry)
         self.unsaved_entries.append(entry)
         self._size += _size(entry)
-        most = 2 * self._proportion
-        if len(self.entries) >= most * self._settings.log_entries or self._size >= most * self._settings.log_bytes:
+        if len(self.entries) >= 2 * self._kept_entries or self._size >= 2 * self._kept_bytes:
             self._shorten()
         elif self.machine.version != version:
             # An earlier version of this program must not go on without the changes that it does not know.
             self.new_snapshot = self.snapshot()
 
     def _measure(self, snapshot: Snapshot) -> None:
-        self._proportion = max(1, len(snapshot.state) // self._settings.log_bytes)
+        size, settings = len(snapshot.state), self._settings
+        self._kept_bytes = settings.log_bytes * max(1, size // settings.log_bytes)
+        # By default 512 bytes of snapshot for each entry, which is little beside the pages of the entry's own write.
+        self._kept_entries = max(settings.log_entries, 4 * settings.log_entries * size // settings.log_bytes)
 
     def _shorten(self) -> None:
         """Take a snapshot, and drop the older entries (compaction)."""
         self.new_snapshot = self.snapshot()
         self._measure(self.new_snapshot)
-        gone = max(0, len(self.entries) - self._proportion * self._settings.log_entries)
+        gone = max(0, len(self.entries) - self._kept_entries)
         self._size -= sum(map(_size, self.entries[:gone]))
-        while self._size > self._proportion * self._settings.log_bytes:
+        while self._size > self._kept_bytes:
             self._size -= _size(self.entries[gone])
             gone += 1
         del self.entries[:gone]

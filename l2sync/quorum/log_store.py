@@ -27,7 +27,15 @@ _SCHEMA = """
 CREATE TABLE IF NOT EXISTS state (name TEXT PRIMARY KEY, body BLOB NOT NULL, checksum BLOB NOT NULL) WITHOUT ROWID;
 CREATE TABLE IF NOT EXISTS entries (sequence INTEGER PRIMARY KEY, body BLOB NOT NULL, checksum BLOB NOT NULL);
 """
-FORMAT = DatabaseFormat("the log of the quorum", (_SCHEMA,), ("state", "entries"))
+# To compare a key of a WITHOUT ROWID table, SQLite reads the whole row, so each write of the ballot read the snapshot.
+# The columns stay the same: releases without format versions still read and write the table.
+_STATE_WITH_ROWID = """
+ALTER TABLE state RENAME TO old_state;
+CREATE TABLE state (name TEXT PRIMARY KEY NOT NULL, body BLOB NOT NULL, checksum BLOB NOT NULL);
+INSERT INTO state SELECT * FROM old_state;
+DROP TABLE old_state;
+"""
+FORMAT = DatabaseFormat("the log of the quorum", (_SCHEMA, _STATE_WITH_ROWID), ("state", "entries"))
 """It also covers the values in the tables, and the file `COUNT_NAME`."""
 _pack = msgspec.msgpack.Encoder().encode
 _ballot = msgspec.msgpack.Decoder(Ballot).decode
@@ -170,7 +178,12 @@ class LogStore:
         if told.snapshot is not None:
             state["snapshot"] = _pack(told.snapshot)
         rows = [(name, body, _checksum(name.encode(), body)) for name, body in state.items()]
-        db.executemany("INSERT OR REPLACE INTO state VALUES (?, ?, ?)", rows)
+        # An update stays in its page. REPLACE would move the row, and rebalance the pages around the snapshot.
+        db.executemany(
+            "INSERT INTO state VALUES (?, ?, ?) "
+            "ON CONFLICT (name) DO UPDATE SET body = excluded.body, checksum = excluded.checksum",
+            rows,
+        )
         if told.replaces_log:
             db.execute("DELETE FROM entries")
         elif told.first:
