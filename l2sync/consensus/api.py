@@ -206,6 +206,8 @@ class QuorumStatus:
     """At the master: the commit point of each member."""
     here_surely: bool = False
     """Whether ``here`` has all members that the master hears. Without a master, nobody hears all."""
+    incompatible: tuple[str, ...] = ()
+    """At the master: foreign members that answer heartbeats, but can't decode changes. They are not ``here``."""
 
     @property
     def needed(self) -> int:

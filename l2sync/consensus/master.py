@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 
+from .change_probes import PROBE
 from .client_sessions import Outcome
 from .foreign import is_foreign
 from .leases import Leases
@@ -204,8 +205,13 @@ class Master:
 
     def answered(self, sender: Member, told: Accepted, now: int) -> None:
         """Take a member's answer to accept or start. The caller has checked that it names no later instance."""
+        probes = self._shared.probes
+        if told.instance == PROBE.instance:
+            probes.handle_reply(sender.address)
         if told.instance != self.ballot:
             return
+        if is_foreign(sender) and probes.is_due(sender.address, now, restarted=told.fault is Fault.STATE):
+            self._shared.send(sender.address, PROBE)
         self._membership.versions[sender] = told.version
         self._membership.go_on(sender, told, self.round, now)
         if told.fault is Fault.STATE:

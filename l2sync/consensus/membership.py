@@ -65,6 +65,8 @@ class Membership:
         if len(asked.body) > _LONGEST or len(self._callers) > _MOST_CALLERS or (is_full and asked.what == "add"):
             self._reply(asked, Fault.STATE)
         elif asked.what == "add" and not there:
+            if address not in self._invited:
+                self._shared.probes.forget(address)
             self._invited[address] = now + _CALLS
         elif asked.what == "remove" and (there or address in log.awaited):
             self._invited.pop(address, None)
@@ -148,6 +150,9 @@ class Membership:
         elif not is_foreign(sender) and self.versions.get(sender, 0) < log.machine.version:
             if self._invited.pop(sender.address, None):
                 self._deny(sender.address, Fault.ENCODING)
+        elif is_foreign(sender) and not self._shared.probes.has_passed(sender.address):
+            if self._shared.probes.has_failed(sender.address) and self._invited.pop(sender.address, None):
+                self._deny(sender.address, Fault.GAP)  # it would lack every entry
         elif sender.address in self._invited or sender.address in log.awaited:
             self._want(AddMember(sender))
 

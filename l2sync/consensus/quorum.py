@@ -186,7 +186,17 @@ class Quorum:
         if name and not mastership and (told := self.shared.here_by_master):
             here, surely = tuple(one.address for one in log.members if one.address in (*told, name)), True
         return QuorumStatus(
-            acceptor.cluster, role, acceptor.instance, name, log.decided, log.members, log.awaited, here, known, surely
+            acceptor.cluster,
+            role,
+            acceptor.instance,
+            name,
+            log.decided,
+            log.members,
+            log.awaited,
+            here,
+            known,
+            surely,
+            incompatible=self.shared.incompatible(now),
         )
 
     # --- messages --------------------------------------------------------------------------------

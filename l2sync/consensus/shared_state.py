@@ -7,6 +7,8 @@ from random import Random
 
 from .acceptor import Acceptor
 from .api import Effect, QuorumSettings, Send
+from .change_probes import ChangeProbes
+from .foreign import is_foreign
 from .log import Log
 from .messages import Accept, Envelope, Member, Message
 
@@ -27,6 +29,10 @@ class SharedState:
     after_persist: list[Effect] = field(default_factory=list)
     to_self: list[Message] = field(default_factory=list)
     """The master's answers to requests of this host."""
+    probes: ChangeProbes = field(init=False)
+
+    def __post_init__(self) -> None:
+        self.probes = ChangeProbes(self.settings.retry_interval)
 
     @property
     def me(self) -> Member:
@@ -56,6 +62,15 @@ class SharedState:
         return [member for member in self.log.members if member != self.me]
 
     def here(self, now: int) -> tuple[str, ...]:
-        """The addresses of members that were heard within two election time-outs, this one included."""
+        """The addresses of members that were heard lately and can acknowledge entries, this one included."""
+        return tuple(
+            m.address for m in self._heard_lately(now) if not is_foreign(m) or self.probes.has_passed(m.address)
+        )
+
+    def incompatible(self, now: int) -> tuple[str, ...]:
+        """The addresses of foreign members that were heard lately, but can't decode changes."""
+        return tuple(m.address for m in self._heard_lately(now) if is_foreign(m) and self.probes.has_failed(m.address))
+
+    def _heard_lately(self, now: int) -> list[Member]:
         since = now - 2 * self.settings.election_timeout
-        return tuple(m.address for m in self.log.members if m == self.me or self.heard.get(m.address, since) > since)
+        return [m for m in self.log.members if m == self.me or self.heard.get(m.address, since) > since]

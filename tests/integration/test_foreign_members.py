@@ -49,12 +49,13 @@ class Site:
         self.gates[agent.number] = self._run(agent.host, log, *words)
         assert wait(lambda: "gate_started" in log.read_text()), log.read_text()
 
-    def start_foreign(self, address: str, *options: str) -> None:
+    def start_foreign(self, address: str, *options: str) -> subprocess.Popen[Any]:
         """Start a foreign member."""
         host = self.foreign[address]
         log = self.cluster.place / f"foreign{host.number}.log"
-        self._run(host, log, written_protocol.__file__, address, "test", *options)
+        process = self._run(host, log, written_protocol.__file__, address, "test", *options)
         assert wait(lambda: self.state(address) != {})
+        return process
 
     def _run(self, host: Host, log: Path, *words: object) -> subprocess.Popen[Any]:
         with open(log, "ab") as file:
@@ -106,6 +107,28 @@ def test_a_foreign_member_votes_when_the_master_fails(place: Path) -> None:
         assert run(second, "setting", "set", "a", "2").returncode == 0
         (address,) = site.foreign
         assert f"{address}: a program that is not l2sync" in run(second, "quorum", "status").stdout
+
+
+def test_a_program_that_cannot_decode_changes_is_not_added_and_does_not_count(place: Path) -> None:
+    cluster = Cluster(2, place)
+    cluster.lab.addresses = True
+    with cluster:
+        site = Site(cluster, 1)
+        (agent,), (address,) = site.agents, site.foreign
+        found_quorum(cluster, 1)
+        site.start_gate(agent)
+        program = site.start_foreign(address, "--strict")
+        assert wait(lambda: "was not added: it answers heartbeats" in poll(agent, "quorum", "add", address).stderr)
+        assert len(quorum_info(agent).members) == 1
+        program.kill()
+        program.wait()
+        program = site.start_foreign(address)
+        add_at_url(agent, address)
+        assert wait(lambda: "2 of 2 members are here" in poll(agent, "quorum", "status").stdout)
+        program.kill()
+        program.wait()
+        site.start_foreign(address, "--strict")
+        assert wait(lambda: f"{address} does not count" in poll(agent, "quorum", "status").stdout)
 
 
 def test_programs_behind_foreign_members_do_not_disturb_the_quorum(place: Path) -> None:

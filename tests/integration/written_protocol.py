@@ -245,8 +245,8 @@ def lower_case(pairs: list[tuple[str, Any]]) -> Answer:
     return {name.lower(): value for name, value in pairs}
 
 
-def serve(original: Original, port: int) -> None:
-    """Answer HTTP requests for ever."""
+def serve(original: Original, port: int, strict: bool) -> None:
+    """Answer HTTP requests for ever. ``strict``: hang up on a change of another form than the example program's."""
 
     class Handler(BaseHTTPRequestHandler):
         protocol_version = "HTTP/1.1"
@@ -259,8 +259,12 @@ def serve(original: Original, port: int) -> None:
             _, _, place = self.path.partition(f"/_clusterc/{original.cluster}/")
             if not place:
                 self._reply(404, {})
+                return
+            request = json.loads(body, object_pairs_hook=lower_case)
+            if strict and any(base64.b64decode(one).count(SIGN) < 2 for one in request.get("changes") or ()):
+                self.close_connection = True
             else:
-                self._reply(200, original.answer(place, json.loads(body, object_pairs_hook=lower_case)))
+                self._reply(200, original.answer(place, request))
 
         def _reply(self, status: int, told: Answer) -> None:
             body = json.dumps(told).encode()
@@ -280,10 +284,13 @@ def main() -> None:
     parser.add_argument("address")
     parser.add_argument("cluster")
     parser.add_argument("--submit", action="store_true")
+    parser.add_argument("--strict", action="store_true")
     parser.add_argument("--lead", nargs="+")
     options = parser.parse_args()
     original = Original(options.address, options.cluster)
-    server = threading.Thread(target=serve, args=(original, urlsplit(options.address).port), daemon=True)
+    server = threading.Thread(
+        target=serve, args=(original, urlsplit(options.address).port, options.strict), daemon=True
+    )
     server.start()
     if options.lead:
         original.lead(options.lead)

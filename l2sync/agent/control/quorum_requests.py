@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from shlex import quote
 
-from l2sync.agent.quorum.client import QuorumClient
+from l2sync.agent.quorum.client import INCOMPATIBLE, IncompatibleMember, QuorumClient
 from l2sync.agent.quorum.common_settings import BAN, DROP_KEY, objection
 from l2sync.agent.quorum.member import QuorumError
 from l2sync.base.error_text import reason_of
@@ -178,7 +178,7 @@ class QuorumRequests:
             await self._client.add(node, timeout_s)
         except QuorumError as error:
             status = self._client.member.status()
-            if not is_url(node) or status is None:
+            if not is_url(node) or status is None or isinstance(error, IncompatibleMember):
                 raise
             if status.role != "master":
                 if status.master is None:
@@ -288,7 +288,9 @@ class QuorumRequests:
                 continue
             # What hindered this host before is no news once the master hears the member.
             of_interest = one.address not in status.here or not self._gate.carrier.has_gate
-            if of_interest and (problem := self._gate.carrier.problem(one.address)):
+            if one.address in status.incompatible:
+                yield f"{one.address} does not count: it {INCOMPATIBLE}"
+            elif of_interest and (problem := self._gate.carrier.problem(one.address)):
                 yield f"{one.address}: {problem}"
         if foreign := [one.address for one in status.members if is_foreign(one)]:
             yield f"{', '.join(foreign)}: {_FOREIGN}"

@@ -23,6 +23,11 @@ from .member import QuorumError, QuorumMember
 _START_S = 5.0
 _NEWS_S = 1.0
 """A member hears within this time what was decided."""
+INCOMPATIBLE = "answers heartbeats, but acknowledges no change; its program has to accept arbitrary bytes as changes"
+
+
+class IncompatibleMember(QuorumError):
+    """A foreign program that was to be added can't decode changes."""
 
 
 class QuorumClient:
@@ -54,6 +59,8 @@ class QuorumClient:
             raise QuorumError(f"{node} is a member of another quorum")
         if answer.fault is Fault.ENCODING:
             raise QuorumError(f"{node} runs an earlier version, which knows no message queues: update its agent first")
+        if answer.fault is Fault.GAP:
+            raise IncompatibleMember(f"{node} was not added: it {INCOMPATIBLE}")
         status = self.member.status()
         if answer.fault is Fault.MAJORITY and status is not None and len(status.here) >= status.needed:
             raise QuorumError(f"{node} does not answer: its agent has to run, and to be online")

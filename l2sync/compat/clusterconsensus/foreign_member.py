@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Awaitable, Callable
 
+from l2sync.consensus.change_probes import PROBE
 from l2sync.consensus.messages import Accept, Accepted, Envelope, Fault, Prepare, Start
 
 _SEQUENCE = re.compile(r"Sequence \d+ less than current \((\d{1,18})\)")
@@ -23,7 +24,7 @@ class ForeignMember:
     async def request(self, envelope: Envelope, post: Post) -> Envelope:
         """Post a request; returns the reply."""
         message = envelope.message
-        if isinstance(message, Accept) and message.instance != self._prepared:
+        if isinstance(message, Accept) and message.instance not in (self._prepared, PROBE.instance):
             # clusterconsensus learns the master only from a prepare, and may have missed the election. If it follows
             # an unknown master, it crashes at its next own submit.
             await post(envelope._replace(message=Prepare(message.instance)))

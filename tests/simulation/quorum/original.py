@@ -79,8 +79,10 @@ class OriginalMember:
 class Original(OriginalMember):
     """Takes the place of a host of a quorum. Its carrier fills in the fields that its protocol does not have."""
 
-    def __init__(self, world: World, address: str) -> None:
+    def __init__(self, world: World, address: str, decodes: bool = True) -> None:
         super().__init__(address)
+        self.decodes = decodes
+        """False: like the library's example, it fails on each request with a change of ours, and does not answer."""
         self.world = world
         self.snapshot = b""
         self.changes: list[bytes] = []
@@ -93,6 +95,8 @@ class Original(OriginalMember):
         if isinstance(told, Prepare) and not told.probe:
             answer = Promise(told.instance, self.vote(envelope.sender.address, told))
         elif isinstance(told, Accept):
+            if not self.decodes and isinstance(told.value, Changes) and told.value.changes:
+                return
             fault = self.accept(told)
             if not fault and isinstance(told.value, Changes):
                 self.world.judge.wrote(Member(self.address), told.sequence, told.value)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from random import Random
 
 import msgspec
+import pytest
 
 from l2sync.consensus import (
     Envelope,
@@ -81,3 +82,34 @@ def test_a_member_follows_a_master_that_knows_the_written_protocol_only() -> Non
     assert isinstance(other, Accepted) and other.fault is Fault.DENIED, "a decided place never changes"
     assert machine.revision == 3
     assert [member.address for member in quorum.status(1).members] == ["theirs", "ours", "third"]
+
+
+@pytest.mark.parametrize("members", [1, 2])
+def test_a_program_that_acknowledges_no_change_is_not_added(members: int) -> None:
+    world, hosts = quorum_of(members)
+    Original(world, "theirs", decodes=False)
+    assert ask(world, hosts[-1], "add", "theirs").fault is Fault.GAP
+    assert len(hosts[0].quorum.status(hosts[0].now).members) == members
+    assert ask(world, hosts[-1], "change", pack(SetSetting("x", b"1"))).fault is Fault.NONE
+    mended = Original(world, "theirs")
+    assert ask(world, hosts[-1], "add", "theirs").fault is Fault.NONE
+    world.run(world.now + 2 * SECOND)
+    assert "theirs" in hosts[-1].quorum.status(hosts[-1].now).here
+    assert not mended.changes, "a probe is never applied"
+
+
+def test_a_member_counts_only_while_it_can_acknowledge_changes() -> None:
+    world, hosts = quorum_of(2)
+    Original(world, "theirs")
+    assert ask(world, hosts[0], "add", "theirs").fault is Fault.NONE
+    for decodes in (False, True, False):
+        Original(world, "theirs", decodes)  # another program at its address
+        world.run(world.now + 5 * SECOND)
+        assert ["theirs" in host.quorum.status(host.now).here for host in hosts] == [decodes] * 2
+        assert hosts[0].quorum.status(hosts[0].now).incompatible == (() if decodes else ("theirs",))
+    assert ask(world, hosts[0], "remove", "h1").fault is Fault.DENIED, "the rest could decide nothing"
+    hosts[0].crash()
+    world.run(world.now + 3 * SECOND)
+    for _ in range(10):
+        world.run(world.now + SECOND)
+        assert hosts[1].quorum.status(hosts[1].now).here == ("h1",)
