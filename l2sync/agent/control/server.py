@@ -19,6 +19,7 @@ from msgspec.structs import replace
 
 from l2sync.agent.host.local_socket import listen
 from l2sync.base.display_path import printable_text
+from l2sync.process.rights import peer_rights
 from l2sync.schema.events import SubscribeQuery
 from l2sync.schema.queues import QueueQuery, ReceiveMessageQuery
 from l2sync.schema.quorum import LeaseQuery, QuorumStartQuery, SetSettingQuery
@@ -47,6 +48,7 @@ from l2sync.schema.requests import (
 )
 
 from .path_names import Refusal
+from .request_rights import rights_refusal
 from .service import ControlService
 
 _LONG_LINES = 2
@@ -195,6 +197,7 @@ class _Conversation:
     def __init__(self, stream: trio.SocketStream, server: ControlServer, is_root: bool) -> None:
         self._stream = stream
         self._is_root = is_root
+        self._rights = peer_rights(stream.socket)
         self._server = server
         self._locks: list[tuple[str, int]] = []
         self._control_service: ControlService | None = None
@@ -314,6 +317,8 @@ class _Conversation:
             query = decode_query(line)
         except msgspec.DecodeError as error:
             return failure("bad_request", f"not a request that this agent understands: {error}")
+        if (forbidden := rights_refusal(query, self._rights)) is not None:
+            return forbidden
         if isinstance(query, StatusQuery):
             control_service = self._server.control_service
             if control_service is None:

@@ -8,6 +8,7 @@ import struct
 from pathlib import Path
 
 from l2sync.agent.config.errors import ConfigError, Fault
+from l2sync.process.rights import Rights, peer_rights
 
 MODE = 0o660
 _BACKLOG = 2048
@@ -62,7 +63,9 @@ def _answers(path: Path, kind: socket.SocketKind) -> bool:
 
 
 def may_use(client: socket.socket, group: int | None) -> bool:
-    """Whether the process that has connected was root's, or in the group."""
+    """Whether the process that has connected was root's, or in the group, and no confined workload."""
+    if peer_rights(client) < Rights.ADMIN:
+        return False
     _, user, own_group = struct.unpack("=3i", client.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))
     if user == 0:
         return True

@@ -17,6 +17,7 @@ _STATUSES = {
     "changed": 409,
     "exists": 409,
     "not_found": 404,
+    "not_here": 404,
     "timeout": 409,
 }
 """The statuses of the agent's codes. All others are 503: the same request may succeed later."""

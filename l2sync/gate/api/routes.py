@@ -30,6 +30,7 @@ from .status_source import StatusSource
 
 PLACE = "/l2sync/v1"
 _METHODS = ("GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS", "TRACE")
+_FOR_WORKLOADS = ("/status", "/flush")
 MAX_LOCKS = 64
 """The most locks on paths that clients hold or wait for."""
 MAX_WAITERS = 64
@@ -80,7 +81,8 @@ class Api:
         operations, endpoints = self.operations(), Endpoints()
         places: dict[str, dict[str, Endpoint]] = {}
         for one in operations:
-            places.setdefault(one.path, {})[one.method] = needs(one.role, endpoints.endpoint(one), one.routine)
+            endpoint = needs(one.role, endpoints.endpoint(one), one.routine, one.path in _FOR_WORKLOADS)
+            places.setdefault(one.path, {})[one.method] = endpoint
 
         @cache
         def described() -> bytes:

@@ -16,6 +16,7 @@ from starlette.routing import BaseRoute, Match
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from l2sync.base.addresses import is_loopback, network_of, plain_address
+from l2sync.process.rights import Rights
 
 from .failed_attempts import FailedAttempts
 from .local_users import LocalUsers, user_name
@@ -30,6 +31,7 @@ _UNKNOWN = (
     "who are you? Send a token (Authorization: Bearer ..., see l2sync token), use a certificate of this host's CA, or "
     "call from this host as root or as a member of the agent's control_group"
 )
+_WORKLOAD_ROLES = {Rights.BASIC: Role.NONE, Rights.READ: Role.READ, Rights.OPERATE: Role.OPERATE}
 _ELSEWHERE = "a page of another site has sent this"
 _NAME = "the request names this host by a name that it does not know: use its address, or add the name to names"
 
@@ -41,12 +43,14 @@ class Caller(NamedTuple):
     ``addresses``: those that a foreign member may have.
     ``granted``: the role of all others.
     ``name``: for the log.
+    ``is_workload``: a confined workload of this host, which may get the status and flush whatever its role.
     """
 
     trusted: bool
     addresses: tuple[str, ...] = ()
     granted: Role = Role.NONE
     name: str = "unknown"
+    is_workload: bool = False
 
     @property
     def is_host(self) -> bool:
@@ -158,6 +162,9 @@ class Authentication:
         """A user of this host, or a foreign member. Raises Refused."""
         host, user = _host(connection), await _local_user(connection)
         if user is not None and await self._users.may_control(user):
+            peer = _peer(connection)
+            if peer is not None and (rights := await self._users.rights(user, peer)) < Rights.ADMIN:
+                return Caller(False, granted=_WORKLOAD_ROLES[rights], name="a workload", is_workload=True)
             return Caller(trusted=True, name=user_name(user))
         if addresses := tuple(url for url in self._settings.foreign if _is_at(url, host)):
             return Caller(False, addresses, name=addresses[0])

@@ -39,23 +39,25 @@ class Role(enum.IntEnum):
 _public: WeakSet[Endpoint] = WeakSet()
 
 
-def needs(role: Role, endpoint: Endpoint, routine: bool = False) -> Endpoint:
+def needs(role: Role, endpoint: Endpoint, routine: bool = False, for_workloads: bool = False) -> Endpoint:
     """An endpoint for callers with this role, or a higher one. Others get status 403.
 
     With `Role.NONE`, it answers everybody, also callers that nobody knows. Each request that needs more than
     `Role.READ` is logged: who has sent it, and what came of it. With ``routine``, there may be thousands, and only
-    those that fail are logged, but for wrong ones and those of clients that have gone (status 400).
+    those that fail are logged, but for wrong ones and those of clients that have gone (status 400). With
+    ``for_workloads``, it also answers every workload of this host.
     """
 
     async def checked(request: Request) -> Response:
         caller = request.state.caller
         caller_name.set(caller.name)
         only_reads.set(caller.role <= Role.READ)
+        allowed = caller.role >= role or (for_workloads and caller.is_workload)
         if role <= Role.READ:
-            return await endpoint(request) if caller.role >= role else _forbidden(caller.role, role)
+            return await endpoint(request) if allowed else _forbidden(caller.role, role)
         status = 0  # if the service ends before it has answered
         try:
-            response = await endpoint(request) if caller.role >= role else _forbidden(caller.role, role)
+            response = await endpoint(request) if allowed else _forbidden(caller.role, role)
             status = response.status_code
             return response
         except HTTPException as error:

@@ -26,7 +26,7 @@ from .body_limit import BodyLimit
 from .connections import Connections
 from .local_users import LocalUsers
 from .roles import is_public
-from .settings import PRIVATE_CA_VERIFY_FLAGS, HttpSettings
+from .settings import PRIVATE_CA_VERIFY_FLAGS, GateSettings, HttpSettings
 
 _HANDSHAKE_S = 5
 
@@ -38,7 +38,8 @@ def build_app(routes: Iterable[BaseRoute], settings: HttpSettings, control_socke
     """
     routes = list(routes)
     public = [route for route in routes if isinstance(route, Route) and is_public(route.endpoint)]
-    access = Middleware(Authentication, settings=settings, users=LocalUsers(control_socket), public=public)
+    users = LocalUsers(control_socket, isinstance(settings, GateSettings) and "process" in settings.workloads)
+    access = Middleware(Authentication, settings=settings, users=users, public=public)
     layers = [access, Middleware(BodyLimit)]
     if origins := settings.allowed_origins():  # it tells their browsers that their pages may read the answers
         methods, headers = ("GET", "POST", "DELETE"), ("Authorization", "Content-Type")

@@ -11,7 +11,9 @@ from pathlib import Path
 import trio
 
 from l2sync.base.addresses import network_of
+from l2sync.process.rights import Rights
 
+from .socket_query import Owner
 from .socket_table import SocketTable
 
 _ESTABLISHED = 1
@@ -26,6 +28,10 @@ class Peer:
         self._ours = ours
         self.tls: trio.SSLStream[trio.SocketStream] | None = None
         self._owner: int | None = None
+        self.inode = 0
+        """Of the client's socket, once `owner` has found it."""
+        self.rights: Rights | None = None
+        """Those of the local process that has that socket, once they are known."""
         self._network = network_of(ours.socket.getpeername()[0])
         self.known_as = ""
         """The name of the caller, once it has sent a request with the right to do so."""
@@ -60,14 +66,14 @@ class Peer:
                 state = self._ours.socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 1)
             except OSError:
                 return None
-            if state[0] == _ESTABLISHED and found != overflow_user():
-                self._owner = found
+            if state[0] == _ESTABLISHED and found is not None and found.user != overflow_user():
+                self._owner, self.inode = found
         return self._owner
 
-    async def _find(self, client: tuple[str, int], server: tuple[str, int]) -> int | None:
+    async def _find(self, client: tuple[str, int], server: tuple[str, int]) -> Owner | None:
         for _ in range(_ATTEMPTS):  # while the table changes, a look may miss a row
             if owner := await _table.find(client, server):
-                return owner.user
+                return owner
         return None
 
 

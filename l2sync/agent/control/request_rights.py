@@ -1,0 +1,24 @@
+"""The rights that a workload needs for each request on the control socket. They follow the roles of the HTTP API."""
+
+from __future__ import annotations
+
+from l2sync.process.rights import Rights
+from l2sync.schema.requests import Query, Reply, failure
+
+_ALLOWED = {
+    Rights.BASIC: "status flush",
+    Rights.READ: "conflicts local why versions log subscribe segments quorum_status locks get_setting settings queues",
+    Rights.OPERATE: "lock unlock lease renew_lease release_lease rescan resolve restore decide pause resume queue_send "
+    "queue_receive queue_renew queue_free queue_free_id queue_return queue_leave queue_name",
+}
+NEEDED = {request: rights for rights, requests in _ALLOWED.items() for request in requests.split()}
+"""By the request's tag. All others, also future ones, need `Rights.ADMIN`."""
+
+
+def rights_refusal(query: Query, rights: Rights) -> Reply | None:
+    """The reply to a request that these rights don't allow; None if they do."""
+    needed = NEEDED.get(str(query.__struct_config__.tag), Rights.ADMIN)
+    if rights >= needed:
+        return None
+    has, needs = rights.name.lower(), needed.name.lower()
+    return failure("forbidden", f"a workload with the rights {has} may not do this: declare it with --rights {needs}")
