@@ -58,6 +58,8 @@ class Guard:
         """The command's exit status, as a shell reports it."""
         self.interrupted = False
         """Whether the guard has ended the command, which may have done only a part of its work."""
+        self.killed = False
+        """Whether a descendant was left at the deadline for SIGKILL."""
         self._pipe, self._leader, self._terminated = pipe, 0, False
         self._lease = self._shutdown = Deadlines()
         """The owner's latest deadlines, and those of `shut_down`. The earlier ones count."""
@@ -136,6 +138,7 @@ class Guard:
     def _enforce(self, now: int) -> None:
         if now >= min(self._lease.kill_at, self._shutdown.kill_at):
             self.interrupted |= self.status is None
+            self.killed = True
             self._signal_all(signal.SIGKILL)
             kill_children()
         elif now >= min(self._lease.terminate_at, self._shutdown.terminate_at) and not self._terminated:

@@ -26,6 +26,19 @@ _GUARD_GRACE = 250_000_000
 """A guard that is still running this long after the kill deadline (ns) is stuck, and is killed itself."""
 
 
+def exit_reason(status: int) -> str:
+    """How a workload has ended, for users. ``status``: that of its guard; negative: the signal that has ended that."""
+    if status < 0:
+        return f"its guard was ended by signal {-status}"
+    if status > 128:
+        return f"it was ended by signal {status - 128}"
+    return f"it has ended with status {status}"
+
+
+KILL_REASONS = frozenset((exit_reason(128 + signal.SIGKILL), exit_reason(-signal.SIGKILL)))
+"""The exit reasons of a workload that had no chance to finish."""
+
+
 class RunningWorkload(Protocol):
     """A handle on a started workload. It ends at the deadlines that were set last, whatever happens to the gate."""
 
@@ -116,11 +129,7 @@ class _RunningProcess:
                     await trio.sleep(KILL_INTERVAL_S)
         finally:
             os.close(self._deadline_fd)  # so that the guard ends it, if we don't wait any longer
-        if status < 0:
-            return f"its guard was ended by signal {-status}"
-        if status > 128:
-            return f"it was ended by signal {status - 128}"
-        return f"it has ended with status {status}"
+        return exit_reason(status)
 
     async def _wait_for_guard(self) -> int:
         while True:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import random
 import resource
+import signal
 
 from l2sync.process.descendants import forbid_new_privileges
 from l2sync.process.guard import END_TIMES, Deadlines, Guard
@@ -14,6 +15,11 @@ class _WorkloadGuard(Guard):
     def __init__(self, memory: int, cpus: int, directory: str) -> None:
         super().__init__()
         self._memory, self._cpus, self._directory = memory, cpus, directory
+
+    def on_state_change(self) -> None:
+        # A wrapper script dies of SIGTERM at once. The program below it still gets the whole stop timeout.
+        if not self.interrupted:
+            super().on_state_change()
 
     def prepare_child(self) -> None:
         super().prepare_child()
@@ -28,13 +34,17 @@ class _WorkloadGuard(Guard):
 
 
 def main(memory: str, cpus: str, directory: str, *command: str) -> int:
-    """Run the command; returns its exit status, or 127. ``memory``: bytes for each process. A limit of 0 is none."""
+    """Run the command. ``memory``: bytes for each process. A limit of 0 is none.
+
+    Returns its exit status; 127 if it can't run; 137 if it was stopped, and any of its processes had to be killed.
+    """
     guard = _WorkloadGuard(int(memory), int(cpus), directory)
     try:
         # The gate may stall from now on, so nothing starts before its deadlines are known.
         if len(first := os.read(0, END_TIMES.size)) < END_TIMES.size:
             return 0
-        return guard.run(command, Deadlines(*END_TIMES.unpack(first))) or 0
+        status = guard.run(command, Deadlines(*END_TIMES.unpack(first)))
+        return 128 + signal.SIGKILL if guard.interrupted and guard.killed else status or 0
     except OSError as error:
         guard.on_exec_error(error, command[0])
         return 127

@@ -19,7 +19,7 @@ from l2sync.process.guard import END_TIMES
 from l2sync.process.output import Output
 from l2sync.schema.workloads import UNIT, Workload, unit_of
 
-from .engine import NotStarted, RunningWorkload
+from .engine import NotStarted, RunningWorkload, exit_reason
 from .usage import Usage
 
 _SOCKET_DIR = Path("/run/l2sync-gate")
@@ -83,9 +83,11 @@ class _RunningUnit:
             await trio.lowlevel.wait_readable(ended.fileno())
         # If its guard was killed, systemd ends what is left.
         while True:
-            properties = await self._show("ActiveState", "ExecMainStatus")
+            properties = await self._show("ActiveState", "ExecMainCode", "ExecMainStatus")
             if properties.get("ActiveState") in _ENDED_STATES:
-                return f"it has ended with status {properties.get('ExecMainStatus')}"
+                status = int(properties.get("ExecMainStatus") or 0)
+                signalled = int(properties.get("ExecMainCode") or 0) in (os.CLD_KILLED, os.CLD_DUMPED)
+                return exit_reason(-status if signalled else status)
             await trio.sleep(_POLL_INTERVAL_S)
 
     async def measure(self) -> Usage | None:
