@@ -90,6 +90,8 @@ class _Server:
             while True:
                 async with trio.open_nursery() as nursery:
                     urls = await nursery.start(self._gate.run, self._sockets, self._broker_sockets)
+                    for reason, remedy in self.settings.token_warnings():
+                        self._log.warning("token_unsafe", reason=reason, remedy=remedy)
                     self._log.info("gate_started", urls=", ".join(urls))
                     async for number in signals:
                         if number != signal.SIGHUP:

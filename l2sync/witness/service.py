@@ -36,6 +36,8 @@ def run_witness(file: Path) -> None:
     settings.token()
     settings.client_tls()  # the server needs the same files
     set_up_logs()
+    for reason, remedy in settings.token_warnings():
+        structlog.get_logger().warning("token_unsafe", reason=reason, remedy=remedy)
     state_dir = Path(settings.state_dir)
     with only_agent(state_dir, str(file), "state_dir", "witness"):
         try:

@@ -110,6 +110,8 @@ def _http_faults(file: Path) -> Iterator[Fault]:
     settings = read_gate_settings(file)
     for key, reason in settings.warnings():
         yield Fault(str(file), f"gate.{key}", reason, _REMEDIES[f"gate.{key}"], fatal=False)
+    for reason, remedy in settings.token_warnings():
+        yield Fault(str(file), "gate.token_file", reason, remedy, fatal=False)
     yield from _file_faults(file, "gate", settings.token, settings.client_tls)
     try:
         read_tokens(Path(settings.tokens))

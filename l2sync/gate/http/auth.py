@@ -24,7 +24,8 @@ from .problems import problem
 from .roles import Role
 from .settings import HttpSettings
 from .socket_owner import Peer
-from .tokens import TokenFile
+from .token_strength import is_weak
+from .tokens import PREFIX, TokenFile
 from .web_pages import has_own_name, is_from_elsewhere, is_of_another_site
 
 _UNKNOWN = (
@@ -87,6 +88,9 @@ class Authentication:
         self._origins = settings.allowed_origins()
         token = settings.token()
         self._hosts_token = token.encode() if token else None
+        self._is_weak = token is not None and is_weak(token)
+        self._hosts: set[str] = set()
+        """The addresses that have sent a weak token of our hosts."""
         self._tokens = TokenFile(Path(settings.tokens))
         self._failed = FailedAttempts()
 
@@ -140,23 +144,49 @@ class Authentication:
         return Caller(True, name=named) if role is None else Caller(False, granted=Role[role.upper()], name=named)
 
     async def _by_token(self, connection: HTTPConnection) -> Caller:
-        """Raises Refused if the token is wrong.
+        """Raises Refused if the token is wrong, or if it may be one guess too many at a weak one.
 
-        A right one counts however many wrong ones its sender has sent: a user of a host could else keep out its gate.
+        A token that can't be guessed counts however many wrong ones its sender has sent: a user of a host could else
+        keep out its gate. A weak one is not even compared while its sender has to wait, since any difference in the
+        reply would show that a guess is right.
         """
         kind, _, given = connection.headers["authorization"].partition(" ")
         given = given.strip() if kind.lower() == "bearer" else ""
-        if self._hosts_token and hmac.compare_digest(given.encode(), self._hosts_token):
-            return Caller(trusted=True, name=f"a host at {_host(connection)}")
+        host, peer = _host(connection), _peer(connection)
+        as_host = Caller(trusted=True, name=f"a host at {host}")
+        is_proven = peer is not None and peer.known_as == as_host.name
+        if (is_proven or not self._is_weak) and self._is_hosts_token(given):
+            return as_host
         if found := self._tokens.find(given):
             name, role = found
             return Caller(False, granted=Role[role.upper()], name=f"token {name}")
-        sender = await _sender(connection)
-        if wait_s := self._failed.wait_s(sender):
+        if peer is not None and is_proven:
+            peer.known_as = ""  # a proxy may pass on the requests of many over one connection
+        sender = await self._sender(connection)
+        # A program that keeps sending a removed token must not use up the attempts of its host.
+        account = f"{sender} {PREFIX}" if given.startswith(PREFIX) else sender
+        # No checkpoint from here on, so parallel connections get no more attempts than one.
+        if wait_s := self._failed.wait_s(account):
             raise Refused(429, "too_many_attempts", f"too many wrong tokens: try again in {wait_s} s", wait_s)
-        self._failed.add(sender)
+        if self._is_hosts_token(given):
+            self._hosts.add(host)
+            return as_host
+        self._failed.add(account)
         structlog.get_logger().warning("token_refused", sender=sender)
         raise Refused(401, "unauthorized", _UNKNOWN)
+
+    def _is_hosts_token(self, given: str) -> bool:
+        return self._hosts_token is not None and hmac.compare_digest(given.encode(), self._hosts_token)
+
+    async def _sender(self, connection: HTTPConnection) -> str:
+        """Whose attempts are counted together: those of a user of this host, of an address, or of a network of IPv6.
+
+        One of our hosts is counted apart from its network, in which there may be strangers.
+        """
+        host, user = _host(connection), await _local_user(connection)
+        if user is not None:
+            return user_name(user)
+        return host if host in self._hosts else network_of(host)
 
     async def _by_address(self, connection: HTTPConnection) -> Caller:
         """A user of this host, or a foreign member. Raises Refused."""
@@ -197,12 +227,6 @@ async def _local_user(connection: HTTPConnection) -> int | None:
         return None
     peer = _peer(connection)
     return os.geteuid() if peer is None else await peer.owner()  # without a connection, this process calls itself
-
-
-async def _sender(connection: HTTPConnection) -> str:
-    """Whose attempts are counted together: those of a user of this host, of an address, or of a network of IPv6."""
-    user = await _local_user(connection)
-    return network_of(_host(connection)) if user is None else user_name(user)
 
 
 def _is_at(url: str, host: str) -> bool:

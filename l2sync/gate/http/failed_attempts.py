@@ -1,4 +1,4 @@
-"""Counts wrong tokens, so that nobody fills the log with them."""
+"""Counts wrong tokens, to limit the rate of guesses and of their log lines."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ _MOST_CALLERS = 4096
 
 
 class FailedAttempts:
-    """Counts wrong tokens of each caller. Beyond `MOST`, he is told to wait, and his attempts are not logged."""
+    """Counts wrong tokens of each caller, over all its connections. Beyond `MOST`, it has to wait."""
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self._clock = clock

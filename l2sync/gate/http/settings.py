@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import os
 import re
 import ssl
+import stat
 from collections.abc import Iterator
+from contextlib import suppress
 from shlex import quote
 from typing import Literal, NoReturn
 from urllib.parse import urlsplit
@@ -17,6 +20,7 @@ from l2sync.consensus.foreign import is_url
 from l2sync.schema.workloads import Engine
 from l2sync.system.settings import SettingsError, SettingsFileError, read_named_file, split_address
 
+from .token_strength import is_weak
 from .tokens import RoleName
 
 _LEAST_TOKEN = 16
@@ -105,6 +109,22 @@ class HttpSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
             return token
         remedy = f"copy it from another host, or make one for all with: openssl rand -hex 32 >{quote(self.token_file)}"
         raise SettingsFileError("token_file", self.token_file, reason, remedy)
+
+    def token_warnings(self) -> Iterator[tuple[str, str]]:
+        """Why others could get a token that is accepted: reasons with remedies. `token` reports unusable ones."""
+        file = self.token_file
+        with suppress(OSError, SettingsFileError):
+            if not file or not stat.S_ISREG(mode := os.stat(file).st_mode):
+                return  # a pipe can be read only once
+            if is_weak(self.token() or ""):
+                reason = f"{file}: the token is weak (short, repetitive or made of words), and gives a host's rights"
+                yield reason, f"make a new one, and copy it to all hosts: openssl rand -hex 32 >{quote(file)}"
+            if mode & (stat.S_IROTH | stat.S_IWOTH):
+                access = "read" if mode & stat.S_IROTH else "change"
+                reason = (
+                    f"{file}: all users can {access} it (mode {stat.S_IMODE(mode):04o}), and so get a host's rights"
+                )
+                yield reason, f"give it the service's group (chgrp l2sync), and run: chmod 640 {quote(file)}"
 
     def client_tls(self) -> ssl.SSLContext:
         """For requests to other hosts. The server uses the same files. Raises SettingsFileError."""

@@ -16,7 +16,7 @@ from l2sync.base.formats import JsonFormat
 from l2sync.system.text_file import MissingFileError, TextFileError, read_text_file
 
 RoleName: TypeAlias = Literal["read", "operate", "admin"]
-_PREFIX = "l2sync_"
+PREFIX = "l2sync_"
 """Programs that look for leaked secrets know them by their beginning."""
 
 
@@ -36,7 +36,7 @@ def new_token(role: RoleName, since: str) -> tuple[str, Token]:
 
     The text has 256 random bits. So a plain hash is enough, and anybody may see it.
     """
-    text = _PREFIX + secrets.token_urlsafe(32)
+    text = PREFIX + secrets.token_urlsafe(32)
     return text, Token(role, _hash(text), since)
 
 

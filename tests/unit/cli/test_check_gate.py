@@ -49,6 +49,7 @@ def follow(fault: Fault) -> None:
 def test_check_and_gate_refuse_a_token_alike(
     tmp_path: Path, l2sync: Run, agent: FakeAgent, content: str, reason: str
 ) -> None:
+    (tmp_path / "a token").touch(0o600)
     (tmp_path / "a token").write_text(content)
     file = configure(tmp_path, f'token_file = "{tmp_path}/a token"')
     (fault,) = gate_faults(file)
@@ -57,6 +58,20 @@ def test_check_and_gate_refuse_a_token_alike(
     assert l2sync("gate", "--config", file)[::2] == (78, f"l2sync: {fault.reason}; {fault.remedy}\n")
     follow(fault)
     assert not gate_faults(file) and read_gate_settings(file).token()
+
+
+@pytest.mark.system
+def test_a_weak_token_that_all_can_read_is_a_warning(tmp_path: Path, l2sync: Run) -> None:
+    (tmp_path / "a token").write_text("passwordpassword")
+    (tmp_path / "a token").chmod(0o644)
+    file = configure(tmp_path, f'token_file = "{tmp_path}/a token"')
+    weak, readable = gate_faults(file)
+    assert "is weak" in weak.reason and "all users can read it (mode 0644)" in readable.reason
+    said = l2sync("check", "--config", file)[2]
+    assert f"warning: {weak}" in said and f"warning: {readable}" in said and "passwordpassword" not in said
+    follow(weak)
+    follow(readable)
+    assert not gate_faults(file)
 
 
 @pytest.mark.parametrize(
@@ -171,6 +186,7 @@ def test_a_reload_of_the_gate_applies_a_renewed_token(tmp_path: Path, agent: Fak
     with open(tmp_path / "log", "w") as log, subprocess.Popen(command, stderr=log) as gate:
         try:
             assert wait(lambda: "gate_started" in (tmp_path / "log").read_text())
+            assert "the token is weak" in (tmp_path / "log").read_text()
             (tmp_path / "token").write_text("short")
             gate.send_signal(signal.SIGHUP)
             assert wait(lambda: "16 letters" in (tmp_path / "log").read_text())
