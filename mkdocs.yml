@@ -67,6 +67,7 @@ nav:
   - Cluster services:
       - quorum.md
       - workloads.md
+      - floating-address.md
       - queues.md
       - segments.md
       - gate.md
