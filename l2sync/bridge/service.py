@@ -17,7 +17,7 @@ from .coordinator.base import View
 from .coordinator.listing import ListingFactory
 from .links import JsonHandler
 from .session import OverlaySession
-from .settings import OverlaySettings
+from .settings import NO_SEGMENT, OverlaySettings
 
 _LONG_POLL_S = 60
 _RETRY_DELAY_S = 1.0
@@ -53,7 +53,10 @@ class Overlay:
         info = await self._wait_for_info("")
         while True:
             if not info.segment or not info.secrets:
-                info = await self._wait_for_info(info.version)
+                if not info.segment and self._settings.coordinator == "zookeeper":
+                    self._log.warning("coordinator_idle", reason=NO_SEGMENT, remedy="set segment under [cluster]")
+                with trio.CancelScope() as self._scope:
+                    info = await self._wait_for_info(info.version)
                 continue
             with trio.CancelScope() as self._scope:
                 async with trio.open_nursery() as nursery:

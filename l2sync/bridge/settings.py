@@ -12,6 +12,8 @@ from l2sync.base.values import parse_rate_limit, value_faults
 from l2sync.system.settings import SettingsError, SettingsFileError, read_named_file, split_address
 
 _CLIENTS = ("127.0.0.1:5556",)
+NO_ZOOKEEPER = "DiMint's node program needs a ZooKeeper server, and exits with 'bad hostname' if it is sent none"
+NO_SEGMENT = "the gate neither connects to ZooKeeper nor lists this host there, because the host has no segment"
 
 
 class OverlaySettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -31,11 +33,14 @@ class OverlaySettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
     prints their keys. The default is dropped if another setting needs its port.
     """
     foreign_nodes: tuple[str, ...] = ()
-    """Where DiMint nodes reach this host, without encryption. They get a role, but neither files nor frames."""
+    """Where DiMint nodes reach this host, without encryption. They get a role, but neither files nor frames.
+
+    DiMint's node program also needs `zookeeper`.
+    """
     foreign_clients: tuple[str, ...] = ()
     """Where DiMint clients reach this host, without encryption."""
     coordinator: Literal["quorum", "zookeeper"] = "quorum"
-    """What elects the bridge of each segment."""
+    """What elects the bridge of each segment. It has no effect without `segment` under `[cluster]`."""
     zookeeper: tuple[str, ...] = ()
     """The ZooKeeper servers."""
     zookeeper_root: str = "/dimint"
@@ -67,6 +72,13 @@ class OverlaySettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
             missing = "zookeeper_password_file" if self.zookeeper_user else "zookeeper_user"
             yield missing, "it is missing, and the other one of the two is set"
         yield from value_faults("max_rate", parse_rate_limit, self.max_rate)
+
+    def warnings(self, has_segment: bool) -> Iterator[tuple[str, str]]:
+        """The missing settings without which others have no use, as pairs of section and key, and reason."""
+        if self.foreign_nodes and not self.zookeeper:
+            yield "overlay.zookeeper", f"it is empty, but foreign_nodes is set: {NO_ZOOKEEPER}"
+        if self.coordinator == "zookeeper" and not has_segment:
+            yield "cluster.segment", f'it is missing, but coordinator is "zookeeper": {NO_SEGMENT}'
 
     def files(self) -> dict[str, str]:
         """The files that are read at the start, by key."""

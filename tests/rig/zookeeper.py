@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import re
+import shutil
 import socket
 import subprocess
 from collections.abc import Sequence
@@ -82,3 +83,7 @@ class ZookeeperServers:
         process = self.processes.pop(member)
         process.kill()
         process.wait()
+
+    def wipe(self, member: int) -> None:
+        """Delete the data of a server that does not run."""
+        shutil.rmtree(self._home(member) / "version-2")

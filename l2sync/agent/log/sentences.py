@@ -91,6 +91,8 @@ _SAYINGS = {
     "foreign_nodes_gone": "{count} nodes of another system have gone",
     "foreign_request_failed": "a program at {client} has found a fault of the gate: {reason}",
     "overlord_failed": "an error has ended the service for another system; next try in {again_s} s: {reason}",
+    "coordinator_idle": "{reason}; {remedy}",
+    "node_without_zookeeper": "a node at {client} has got its role, but {reason}",
     "no_foreign": "the gate serves all but {whom} of another system: {reason}; {remedy}",
     "not_accepted": "the gate takes no new clients for a moment: {reason}",
     "stream_failed": "an error in the gate ended a stream of events: {reason}",

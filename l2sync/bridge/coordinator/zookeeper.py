@@ -205,6 +205,9 @@ class ZookeeperRegistry:
                 )
         except NoNodeError:
             raise Unavailable("this segment has no number yet") from None
+        if stat.czxid in self._entries and self._entries[stat.czxid].path != path:
+            # A ZooKeeper that was set up anew uses zxids again. The older entry goes with its next renewal.
+            raise Unavailable("an entry of this host from before ZooKeeper lost its data still ends")
         self._entries[stat.czxid] = _Entry(path, segment)
         return int(stat.czxid)
 

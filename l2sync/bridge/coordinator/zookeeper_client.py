@@ -26,6 +26,8 @@ from .registry import Unavailable
 
 _TIMEOUT_S = 5.0
 _RESTART_INTERVAL_S = 5.0
+_FORGET_ZXID_S = 10.0
+"""After so long without a connection, the client also accepts a server that is behind what it has seen."""
 _POLL_INTERVAL_S = 0.1
 _CLOSE_TIMEOUT_S = 1.0
 _MAX_PENDING = 32
@@ -52,7 +54,7 @@ class ZookeeperClient:
     def __init__(self, hosts: Sequence[str], session_s: float, login: Login | None = None) -> None:
         self._hosts, self._session_s, self._login = hosts, session_s, login
         self._client: Any = None
-        self._started_at = -math.inf
+        self._started_at = self._connected_at = -math.inf
         self._pending: list[Any] = []
         self._refused = False
         """Whether ZooKeeper has refused the login, and has answered nothing since."""
@@ -82,7 +84,7 @@ class ZookeeperClient:
                 options["auth_data"] = [("digest", f"{user}:{password}")]
                 own = make_digest_acl(user, password, all=True)
             options["default_acl"] = [own, make_acl("world", "anyone", read=True)]
-        self._started_at = trio.current_time()
+        self._started_at = self._connected_at = trio.current_time()
         self._client = KazooClient(
             ",".join(self._hosts),
             timeout=self._session_s,
@@ -104,6 +106,7 @@ class ZookeeperClient:
         Raises Unavailable, and kazoo's errors about a node that is not there, is there already, or was changed.
         """
         token, done = trio.lowlevel.current_trio_token(), trio.Event()
+        self._check_connection()
         try:
             with trio.move_on_after(within_s):
                 await self._wait_for_capacity()
@@ -127,6 +130,17 @@ class ZookeeperClient:
                     raise Unavailable("ZooKeeper refuses zookeeper_user, or its password") from None
             raise Unavailable(f"ZooKeeper at {', '.join(self._hosts)} can't be reached ({_describe(error)})") from None
         raise Unavailable(f"ZooKeeper at {', '.join(self._hosts)} does not answer, or has no majority")
+
+    def _check_connection(self) -> None:
+        """Let the client reconnect to a ZooKeeper that has lost its data.
+
+        A server refuses clients that have seen a later transaction (zxid) than it has, and kazoo would try for ever.
+        Unlike a new client, this keeps the session if the servers return with their data.
+        """
+        if self._client.connected:
+            self._connected_at = trio.current_time()
+        elif trio.current_time() > self._connected_at + _FORGET_ZXID_S:
+            self._client.last_zxid = 0
 
     async def _wait_for_capacity(self) -> None:
         while True:

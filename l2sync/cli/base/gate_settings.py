@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from l2sync.agent.config.default_paths import DEFAULT_CONFIG
 from l2sync.agent.config.errors import ConfigError, Fault
@@ -23,6 +23,7 @@ _Section = TypeVar("_Section", "GateSettings", "OverlaySettings")
 _CREDENTIALS = "/run/credentials/"
 """Where systemd puts a service's credentials, only while it runs, and perhaps for it alone."""
 _REMEDIES = {
+    "cluster.segment": 'name this host\'s segment, such as segment = "rack1", or remove coordinator',
     "gate": "write it as a table, beginning with [gate]",
     "gate.listen": 'give a list of IP addresses with ports, such as listen = ["0.0.0.0:10000"]',
     "gate.token_file": "give the path of the file with the token that all your hosts have",
@@ -40,6 +41,7 @@ _REMEDIES = {
     "gate.workloads": 'give a list of engines (process, systemd, libvirt), such as workloads = ["process"]',
     "gate.broker": 'give a list of IP addresses with ports, such as broker = ["127.0.0.1:8080"], or [] for none',
     "gate.allow_commands": 'give a list of command lines, such as allow_commands = ["/usr/local/bin/backup now"]',
+    "gate.compat_clients": 'give each client\'s address a role, such as compat_clients = { "10.0.0.7" = "operate" }',
     "overlay": "write it as a table, beginning with [overlay]",
     "overlay.listen": 'give a list of IP addresses with ports, such as listen = ["10.0.1.5:5557"], or [] for none',
     "overlay.overlords": 'give a list of IP addresses with ports, such as overlords = ["10.0.1.5:5557"]',
@@ -80,10 +82,15 @@ def read_overlay_settings(file: Path) -> OverlaySettings:
     return _read(file, "overlay", OverlaySettings)
 
 
-def _read(file: Path, name: str, kind: type[_Section]) -> _Section:
+def _document(file: Path) -> Mapping[str, Any]:
+    """The parsed file; empty if it is the default one, and missing. Raises ConfigError."""
     if file == DEFAULT_CONFIG and not file.exists():
-        return kind()
-    document = parse_toml(read_text(file, "create it with l2sync init"), str(file))
+        return {}
+    return parse_toml(read_text(file, "create it with l2sync init"), str(file))
+
+
+def _read(file: Path, name: str, kind: type[_Section]) -> _Section:
+    document = _document(file)
     reader = TableReader(str(file), {name: kind}, _REMEDIES)
     settings = reader.section(kind, name, document.get(name, {}))
     if settings is not None:
@@ -121,7 +128,11 @@ def _http_faults(file: Path) -> Iterator[Fault]:
 
 
 def _overlay_faults(file: Path) -> Iterator[Fault]:
-    yield from _file_faults(file, "overlay", read_overlay_settings(file).password)
+    settings = read_overlay_settings(file)
+    cluster = _document(file).get("cluster")
+    for key, reason in settings.warnings(has_segment=isinstance(cluster, dict) and bool(cluster.get("segment"))):
+        yield Fault(str(file), key, reason, _REMEDIES[key], fatal=False)
+    yield from _file_faults(file, "overlay", settings.password)
 
 
 def _file_faults(file: Path, section: str, *readers: Callable[[], object]) -> Iterator[Fault]:

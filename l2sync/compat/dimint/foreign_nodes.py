@@ -6,8 +6,11 @@ import secrets
 import socket
 from collections.abc import Iterator, Mapping, Sequence
 
+import structlog
+
 from l2sync.base.addresses import is_ip, is_loopback, plain_address
 from l2sync.bridge.links.base import Caller
+from l2sync.bridge.settings import NO_ZOOKEEPER
 from l2sync.schema.dimint_settings import ForeignNode
 
 from .messages import NOT_AVAILABLE, PARSE_ERROR, RequestError, decode_connect, decode_leave, encode
@@ -26,6 +29,8 @@ class ForeignNodes:
         self._table = table
         self._zookeeper = ",".join(zookeeper)
         self._max_slaves = max_slaves
+        self._has_warned = False
+        """Only the first node is logged, because anybody may connect."""
 
     async def connect(self, message: bytes, caller: Caller) -> Mapping[str, object]:
         """Admit a node, and reply with its role."""
@@ -42,7 +47,13 @@ class ForeignNodes:
             nodes = await self._table.update(lambda nodes: admit(nodes, new, self._max_slaves))
         except TooManyNodes as error:
             raise RequestError(NOT_AVAILABLE, str(error)) from None
-        return self._role_reply(nodes, new.id)
+        reply = self._role_reply(nodes, new.id)
+        if not self._zookeeper:  # no error, because other implementations of a node may do without
+            reply["warning"] = reason = f"{NO_ZOOKEEPER}; set zookeeper under [overlay] on the gate's host"
+            if not self._has_warned:
+                self._has_warned = True
+                structlog.get_logger().warning("node_without_zookeeper", client=ip, reason=reason)
+        return reply
 
     def _role_reply(self, nodes: Nodes, id_: str) -> dict[str, object]:
         """The reply with a node's role. Nodes that follow DiMint's specification know neither dumps nor ``tcp://``."""

@@ -113,6 +113,24 @@ def test_a_host_whose_session_has_expired_registers_again(hosts: Hosts, site: Zo
     assert wait(lambda: len(other.own().hosts) == 2 and other.own().bridge == one.name), hosts.report()
 
 
+def test_a_host_returns_to_a_zookeeper_that_was_set_up_anew(place: Path) -> None:
+    with ZookeeperSite(place, servers=1) as site:
+        hosts = Hosts(site, place)
+        try:
+            # The new server must not reach the zxid that the host has seen by this test's own requests.
+            _asked(site.lab.hosts[0], lambda client: client.ensure_path("/deep" * 100))
+            one = hosts.start("a")
+            hosts.bridge(one)
+            token = one.own().token
+            site.servers.kill(0)
+            site.servers.wipe(0)
+            site.come_back()
+            assert wait(lambda: one.leads() and one.own().token not in (0, token), 2 * PATIENCE_S), hosts.report()
+            assert wait(lambda: _id(one) in _tree(site, "/dimint/node/list"))
+        finally:
+            hosts.end()
+
+
 def test_a_host_makes_again_what_was_deleted(hosts: Hosts, site: ZookeeperSite) -> None:
     def delete(client: KazooClient) -> bool:
         """Delete all nodes, or none if the host has made one since they were listed."""

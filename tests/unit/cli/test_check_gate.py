@@ -113,10 +113,21 @@ def test_damaged_tokens_and_a_missing_password_are_reported(tmp_path: Path) -> N
     (tmp_path / "tokens").write_text("{")
     login = f'zookeeper = ["127.0.0.1:1"]\nzookeeper_user = "u"\nzookeeper_password_file = "{tmp_path}/password"'
     file = configure(tmp_path, f'[overlay]\ncoordinator = "zookeeper"\n{login}')
+    file.write_text(file.read_text().replace("[cluster]", '[cluster]\nsegment = "rack1"'))
     assert [fault.key for fault in gate_faults(file)] == ["gate.tokens", "overlay.zookeeper_password_file"]
     (tmp_path / "tokens").unlink()
     (tmp_path / "password").write_text("secret")
     assert not gate_faults(file)
+
+
+def test_settings_that_have_no_use_without_another_one_name_it(tmp_path: Path) -> None:
+    nodes = '[overlay]\nforeign_nodes = ["127.0.0.1:5559"]\n'
+    (fault,) = gate_faults(configure(tmp_path, nodes))
+    assert (fault.key, fault.fatal) == ("overlay.zookeeper", False)
+    nodes += 'zookeeper = ["127.0.0.1:1"]\n'
+    assert not gate_faults(configure(tmp_path, nodes))
+    (fault,) = gate_faults(configure(tmp_path, f'{nodes}coordinator = "zookeeper"'))
+    assert (fault.key, fault.fatal) == ("cluster.segment", False)
 
 
 def test_a_credential_of_the_service_is_not_expected_here(tmp_path: Path) -> None:

@@ -167,6 +167,12 @@ async def test_a_node_as_it_is_written_gets_an_answer_as_it_is_written(context: 
         assert slave == {**slave, "role": "slave", "master_addr": f"127.0.0.1:{first.port + 1}"}
 
 
+async def test_a_node_is_told_which_setting_is_missing(context: zmq.Context[Any]) -> None:
+    async with overlords("web1") as site:
+        reply = await Node(context, site.hosts[0].nodes).connect()
+        assert reply["role"] == "master" and "set zookeeper under [overlay]" in reply["warning"]
+
+
 async def test_a_node_can_not_have_the_gate_connect_to_another_host(context: zmq.Context[Any]) -> None:
     async with overlords("web1") as site:
         answer = await Node(context, site.hosts[0].nodes).connect(ip="192.0.2.9")
