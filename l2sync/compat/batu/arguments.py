@@ -86,10 +86,15 @@ def _decode(text: bytes, what: str) -> Any:
         raise BatuError(f"{what} is not JSON") from None
 
 
-def split_command(text: str) -> list[str]:
-    """The words of a command line, as a shell would read them. Raises Refusal."""
+def check_command_length(text: str) -> None:
+    """Raise BatuError if a command line is too long."""
     if len(text) > _MAX_COMMAND_LENGTH:
         raise BatuError(f"a command has at most {_MAX_COMMAND_LENGTH} characters")
+
+
+def split_command(text: str) -> list[str]:
+    """The words of a command line, as a shell would read them. Raises BatuError."""
+    check_command_length(text)
     try:
         return shlex.split(text)
     except ValueError as error:

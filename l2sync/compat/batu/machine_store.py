@@ -19,7 +19,8 @@ from l2sync.workloads.view import list_workloads
 
 from .arguments import BatuError, split_command
 from .group import has_quorum
-from .machines import to_machine, to_stats, to_workload
+from .machines import to_machine, to_stats, with_record
+from .start_command import CANNOT_START
 
 _INVALID_NAME_CHARS = re.compile(r"[^\w .@+-]")
 _MAX_NAME_LENGTH = 50
@@ -59,7 +60,7 @@ class MachineStore:
         """Declare a VM. Several may have the same nickname."""
         trees = (await self._agent.ask(StatusQuery(), Status)).trees
         # These clients know of no trees, and a VM must not start from an old image. So it belongs to the only tree.
-        new = to_workload(data, "vm", trees[0].name if len(trees) == 1 else "")
+        new = with_record(Workload(name="vm", tree=trees[0].name if len(trees) == 1 else "", wanted="stopped"), data)
         base_name = (
             _INVALID_NAME_CHARS.sub("-", str(new.extra["nickname"])).strip(" .@+-")[:_MAX_NAME_LENGTH] or new.name
         )
@@ -78,16 +79,10 @@ class MachineStore:
                     raise
 
     async def update(self, data: Any) -> None:
-        """Replace a VM's declaration without restarting it."""
-        new = to_workload(data, "vm", "")
+        """Change the fields of a VM's record without restarting it."""
+        with_record(Workload(name="vm"), data)  # an invalid record is refused before an unknown id
         before = await self.find(data.get("id"))
-
-        def change(old: Workload) -> Workload:
-            tree = new.tree if "tree" in data else old.tree
-            desired = {"wanted": old.wanted, "host": old.host, "forced": old.forced, "generation": old.generation}
-            return replace(new, tree=tree, **desired)
-
-        await self._workloads.change(before.name, change)
+        await self._workloads.change(before.name, lambda old: with_record(old, data))
 
     async def delete(self, where: Any) -> None:
         """Delete the VMs with this id, or with this nickname. It is no error if there are none."""
@@ -117,6 +112,8 @@ class MachineStore:
             await self._restore(found)
         elif action in _STOP:
             await self._workloads.stop(found.name)
+        elif CANNOT_START in found.extra:
+            raise BatuError(f"{found.name} can't be started: {found.extra[CANNOT_START]}")
         elif action in _RESTART:
             await self._workloads.restart(found.name)
         else:

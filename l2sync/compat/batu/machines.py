@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Mapping
 from typing import Any
 
 from msgspec.structs import replace
 
-from l2sync.schema.workloads import UNIT, Workload, WorkloadInfo
+from l2sync.schema.workloads import Workload, WorkloadInfo
 
-from .arguments import BatuError, split_command
+from .arguments import BatuError
 from .responses import timestamp
+from .start_command import command_of, with_command
 
 _GIB = 1 << 30
 _TEXTS = ("nickname", "start_command")
@@ -27,11 +27,12 @@ def to_machine(workload: Workload) -> dict[str, Any]:
         "id": workload.number,
         "nickname": extra.get("nickname", workload.name),
         "cpu_core": cores,
-        "cpu_physical_core": cores,
+        "cpu_physical_core": extra.get("cpu_physical_core", cores),
         "cpu_virtual_core": extra.get("cpu_virtual_core", cores),
-        "main_memory": _int_if_whole(workload.memory / _GIB),
+        "main_memory": extra.get("main_memory", _int_if_whole(workload.memory / _GIB)),
         "disk_memory": extra.get("disk_memory", 0),
-        "start_command": _command_of(workload),
+        "start_command": command_of(workload),
+        **({"tree": workload.tree} if workload.tree else {}),
         "createdAt": timestamp(int(workload.created_at * 1000)),
         "updatedAt": timestamp(int(workload.updated_at * 1000)),
     }
@@ -54,24 +55,21 @@ def to_stats(info: WorkloadInfo) -> dict[str, Any]:
     }
 
 
-def to_workload(data: Any, name: str, tree: str) -> Workload:
-    """The workload, initially stopped, for a VM record. ``name`` and ``tree`` are defaults. Raises BatuError."""
+def with_record(workload: Workload, data: Any) -> Workload:
+    """The workload with the fields of a VM record. All that batu does not know stays as it is. Raises BatuError."""
     fields = _required_fields(data)
-    texts = {key: str(fields[key]) for key in _TEXTS}
     numbers = {key: _number(key, fields[key]) for key in _NUMBERS if fields.get(key)}
     cores = numbers.get("cpu_core") or numbers["cpu_physical_core"]
-    extra: dict[str, int | float | str] = {"nickname": texts["nickname"], "disk_memory": numbers["disk_memory"]}
-    if "cpu_virtual_core" in numbers:
-        extra["cpu_virtual_core"] = numbers["cpu_virtual_core"]
-    workload = Workload(
-        name=name,
-        tree=str(fields.get("tree", tree)),
-        wanted="stopped",
-        cpu=float(cores),
-        memory=int(numbers["main_memory"] * _GIB),
-        extra=extra,
-    )
-    return _with_command(workload, texts["start_command"])
+    memory = int(numbers["main_memory"] * _GIB)
+    # ``extra`` keeps what was sent wherever the workload's own fields would not give it back.
+    implied = {"cpu_core": cores, "cpu_physical_core": cores, "main_memory": memory / _GIB}
+    zeros = {key: 0 for key in ("cpu_physical_core", "cpu_virtual_core") if fields.get(key) == 0}
+    extra = {key: value for key, value in workload.extra.items() if key not in _NUMBERS}
+    extra |= {key: value for key, value in (numbers | zeros).items() if value != implied.get(key)}
+    extra["nickname"] = str(fields["nickname"])
+    tree = str(fields.get("tree", workload.tree))
+    workload = replace(workload, tree=tree, cpu=float(cores), memory=memory, extra=extra)
+    return with_command(workload, str(fields["start_command"]))
 
 
 def _required_fields(data: Any) -> Mapping[str, Any]:
@@ -97,30 +95,3 @@ def _number(name: str, value: Any) -> int | float:
 def _int_if_whole(number: float) -> int | float:
     """The number as an integer if it is one, because clients compare it with what they have sent."""
     return int(number) if number == int(number) else number
-
-
-# --- commands --------------------------------------------------------------------------------------
-
-
-def _with_command(workload: Workload, text: str) -> Workload:
-    """The workload with this command. ``virsh start`` and ``systemctl start`` name a VM and a unit. Raises Refusal.
-
-    Such a command ends at once, while what it has started goes on. So it can't be the workload itself.
-    """
-    words = split_command(text)
-    match words:
-        case ["virsh", "start", name]:
-            return replace(workload, engine="libvirt", unit=name)
-        case ["systemctl", "start", unit] if unit.startswith(UNIT):
-            return replace(workload, engine="systemd", unit=unit.removeprefix(UNIT).removesuffix(".service"))
-    return replace(workload, engine="process", command=tuple(words))
-
-
-def _command_of(workload: Workload) -> str:
-    name = workload.unit or workload.name
-    match workload.engine:
-        case "libvirt":
-            return shlex.join(["virsh", "start", name])
-        case "systemd":
-            return shlex.join(["systemctl", "start", UNIT + name])
-    return shlex.join(workload.command)

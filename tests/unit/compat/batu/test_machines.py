@@ -100,6 +100,52 @@ async def test_a_command_that_only_starts_something_names_what_is_run(
     assert (await site.ask("GET", "/common/vm/list")).json()[0]["start_command"] == command
 
 
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"start_command": "시작 커멘드"},
+        {"start_command": ' serve  "a b"\n'},
+        {"start_command": "systemctl start l2sync-workload@a.service"},
+        {"cpu_core": 2, "cpu_physical_core": 4, "cpu_virtual_core": 0},
+        {"cpu_core": 0.5, "main_memory": 0.1, "disk_memory": 0.3, "tree": "www"},
+    ],
+)
+async def test_every_field_comes_back_as_it_was_sent(site: Site, fields: dict[str, Any]) -> None:
+    assert await post(site, "/common/vm/add", VM | fields) == (200, "ok")
+    (machine,) = (await site.ask("GET", "/common/vm/list")).json()
+    assert machine == machine | VM | fields
+    assert await post(site, "/common/vm/update", VM | {"id": machine["id"]}) == (200, "ok")
+    (machine,) = (await site.ask("GET", "/common/vm/list")).json()
+    assert machine == machine | VM | {"cpu_physical_core": 2, "cpu_virtual_core": 2}
+
+
+@pytest.mark.parametrize(
+    ("command", "reason"),
+    [
+        (r"C:\vm\start.bat win10", "backslash"),
+        ("./start 1 > /dev/null &", "'>'"),
+        ("virsh start $VM", "'$'"),
+        ('serve "$HOME"', "'$'"),
+        ("serve ~/vm", "'~'"),
+        ("PORT=80 serve", "PORT="),
+        ("one\ntwo", r"'\n'"),
+        ("serve 'a", "not closed"),
+    ],
+)
+async def test_a_command_that_needs_a_shell_is_kept_and_fails_at_the_start(
+    site: Site, agent: FakeAgent, command: str, reason: str
+) -> None:
+    assert await post(site, "/common/vm/add", VM | {"start_command": command}) == (200, "ok")
+    (machine,) = (await site.ask("GET", "/common/vm/list")).json()
+    assert machine["start_command"] == command
+    status, message = await post(site, "/common/vm/control", "start win10")
+    assert status == 400 and reason in message and "no shell" in message
+    mended = machine | {"start_command": r"sh -c 'serve $A > log' a\ b --c=d#e ';'"}
+    assert await post(site, "/common/vm/update", mended) == (200, "ok")
+    assert await post(site, "/common/vm/control", "start win10") == (200, "ok")
+    assert (await declared(agent))[0].command == ("sh", "-c", "serve $A > log", "a b", "--c=d#e", ";")
+
+
 async def test_a_workload_that_was_declared_elsewhere_is_a_vm(site: Site, agent: FakeAgent) -> None:
     await WorkloadStore(agent).add(Workload(name="shop", command=("serve", "a b")))
     (machine,) = (await site.ask("GET", "/common/vm/list")).json()
@@ -123,7 +169,10 @@ async def test_what_may_succeed_later_is_no_conflict(site: Site, agent: FakeAgen
 async def test_an_update_changes_what_was_declared_and_nothing_else(site: Site, agent: FakeAgent) -> None:
     store = WorkloadStore(agent)
     await post(site, "/common/vm/add", VM)
-    before = await store.change("win10", lambda one: replace(one, wanted="running", host="web2", forced=True))
+    before = await store.change(
+        "win10",
+        lambda one: replace(one, wanted="running", host="web2", forced=True, extra=one.extra | {"owner": "ann"}),
+    )
     data = VM | {"id": before.number, "nickname": "renamed", "cpu_core": 4}
     assert await post(site, "/common/vm/update", data) == (200, "ok")
     (after,) = await declared(agent)
