@@ -39,6 +39,7 @@ from l2sync.workloads.supervisor import Supervisor
 from .api.operations.queues import Queues
 from .api.operations.workloads import Workloads
 from .api.routes import Api
+from .http.auth import AddressGrants
 from .http.connections import MOST
 from .http.server import build_app, serve
 from .http.settings import GateSettings
@@ -157,18 +158,19 @@ class Gate:
         receiver = QueueReceiver(control_socket)
         queues = Queues(TrioClient(control_socket), receiver)
         api = Api(control_socket, [Workloads(TrioClient(control_socket), supervisor), queues])
+        batu = batu_routes(TrioClient(control_socket), settings.allow_commands)
         routes = [
             *consensus_routes(transport.handle_request, group_handlers),
             *command_routes(groups),
             *api.routes(),
-            *batu_routes(TrioClient(control_socket), settings.allow_commands),
+            *batu,
             *page_routes(),
         ]
         self._announce_address = partial(announce_address, TrioClient(control_socket))
         self._tasks = [transport.run, api.run, receiver.run, *(host.run for host in groups.values())]
-        self.app = build_app(routes, settings, control_socket)
-        broker = Broker(TrioClient(control_socket), receiver)
-        self.broker_app = build_app(broker_routes(broker), settings, control_socket)
+        self.app = build_app(routes, settings, control_socket, AddressGrants(batu, settings.compat_clients))
+        aizumi = broker_routes(Broker(TrioClient(control_socket), receiver))
+        self.broker_app = build_app(aizumi, settings, control_socket, AddressGrants(aizumi, settings.compat_clients))
 
     async def run(
         self,

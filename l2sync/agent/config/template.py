@@ -78,6 +78,8 @@ interface = {interface}
 #allow_commands = ["/usr/local/bin/backup now"]
 # Where clients of the broker aizumi find the queues; []: nowhere. See docs/compat/aizumi.md.
 #broker = ["127.0.0.1:8080"]
+# Clients of batu and aizumi that need no token, by address or network, and their roles. See docs/security.md.
+#compat_clients = {{ "10.0.0.7" = "operate" }}
 
 [overlay]
 # For `l2sync gate`, which joins this host's segment to others: see docs/segments.md. Where other hosts reach it.

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import hmac
 import os
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
+from ipaddress import ip_network
 from pathlib import Path
 from typing import NamedTuple
 from urllib.parse import urlsplit
@@ -15,7 +16,7 @@ from starlette.responses import Response
 from starlette.routing import BaseRoute, Match
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from l2sync.base.addresses import is_loopback, network_of, plain_address
+from l2sync.base.addresses import is_ip, is_loopback, network_of, plain_address
 from l2sync.process.rights import Rights
 
 from .failed_attempts import FailedAttempts
@@ -72,6 +73,24 @@ class Refused(Exception):
         self.status, self.code, self.wait_s = status, code, wait_s
 
 
+class AddressGrants:
+    """Roles that IP addresses have without a token, on some routes only. ``roles``: by address or network."""
+
+    def __init__(self, routes: Iterable[BaseRoute], roles: Mapping[str, str]) -> None:
+        self._routes = tuple(routes)
+        grants = [(ip_network(network), Role[role.upper()]) for network, role in roles.items()]
+        self._grants = sorted(grants, key=lambda grant: -grant[0].prefixlen)
+
+    def role(self, connection: HTTPConnection) -> Role | None:
+        """The role of the most specific network that has the caller; None: there is none, or it is another route."""
+        if not self._grants or not is_ip(host := _host(connection)):
+            return None
+        if not any(route.matches(connection.scope)[0] is Match.FULL for route in self._routes):
+            return None
+        address = plain_address(host)
+        return next((role for network, role in self._grants if address in network), None)
+
+
 class Authentication:
     """Middleware: sets ``request.state.caller``, or refuses the request before its body is read.
 
@@ -79,11 +98,19 @@ class Authentication:
     token of our own hosts can't be read.
     """
 
-    def __init__(self, app: ASGIApp, settings: HttpSettings, users: LocalUsers, public: Iterable[BaseRoute]) -> None:
+    def __init__(
+        self,
+        app: ASGIApp,
+        settings: HttpSettings,
+        users: LocalUsers,
+        public: Iterable[BaseRoute],
+        grants: AddressGrants | None = None,
+    ) -> None:
         self._app = app
         self._settings = settings
         self._users = users
         self._public = tuple(public)
+        self._grants = grants
         self._names = settings.own_names()
         self._origins = settings.allowed_origins()
         token = settings.token()
@@ -189,13 +216,15 @@ class Authentication:
         return host if host in self._hosts else network_of(host)
 
     async def _by_address(self, connection: HTTPConnection) -> Caller:
-        """A user of this host, or a foreign member. Raises Refused."""
+        """A user of this host, a client that is admitted by its address, or a foreign member. Raises Refused."""
         host, user = _host(connection), await _local_user(connection)
         if user is not None and await self._users.may_control(user):
             peer = _peer(connection)
             if peer is not None and (rights := await self._users.rights(user, peer)) < Rights.ADMIN:
                 return Caller(False, granted=_WORKLOAD_ROLES[rights], name="a workload", is_workload=True)
             return Caller(trusted=True, name=user_name(user))
+        if self._grants and (role := self._grants.role(connection)):
+            return Caller(False, granted=role, name=f"address {host}")
         if addresses := tuple(url for url in self._settings.foreign if _is_at(url, host)):
             return Caller(False, addresses, name=addresses[0])
         if user is not None and self._settings.others == "read":

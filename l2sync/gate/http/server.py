@@ -13,25 +13,32 @@ import trio
 from hypercorn.config import Config
 from hypercorn.typing import Framework
 from starlette.applications import Starlette
+from starlette.exceptions import HTTPException
 from starlette.middleware import Middleware
 from starlette.middleware.cors import CORSMiddleware
 from starlette.requests import ClientDisconnect, Request
-from starlette.responses import PlainTextResponse, Response
+from starlette.responses import Response
 from starlette.routing import BaseRoute, Route
 
 from l2sync.system.listeners import Listeners
 
-from .auth import Authentication
+from .auth import AddressGrants, Authentication
 from .body_limit import BodyLimit
 from .connections import Connections
 from .local_users import LocalUsers
+from .problems import problem
 from .roles import is_public
 from .settings import PRIVATE_CA_VERIFY_FLAGS, GateSettings, HttpSettings
 
 _HANDSHAKE_S = 5
 
 
-def build_app(routes: Iterable[BaseRoute], settings: HttpSettings, control_socket: Path | None = None) -> Starlette:
+def build_app(
+    routes: Iterable[BaseRoute],
+    settings: HttpSettings,
+    control_socket: Path | None = None,
+    grants: AddressGrants | None = None,
+) -> Starlette:
     """One app with these routes. Only callers that are known reach them, except for those that need no role.
 
     ``control_socket``: who may use it may use the app from this host. Raises SettingsError.
@@ -39,13 +46,13 @@ def build_app(routes: Iterable[BaseRoute], settings: HttpSettings, control_socke
     routes = list(routes)
     public = [route for route in routes if isinstance(route, Route) and is_public(route.endpoint)]
     users = LocalUsers(control_socket, isinstance(settings, GateSettings) and "process" in settings.workloads)
-    access = Middleware(Authentication, settings=settings, users=users, public=public)
+    access = Middleware(Authentication, settings=settings, users=users, public=public, grants=grants)
     layers = [access, Middleware(BodyLimit)]
     if origins := settings.allowed_origins():  # it tells their browsers that their pages may read the answers
         methods, headers = ("GET", "POST", "DELETE"), ("Authorization", "Content-Type")
         cors = Middleware(CORSMiddleware, allow_origins=origins, allow_methods=methods, allow_headers=headers)
         layers.insert(0, cors)
-    handlers: dict[Any, Any] = {Exception: _failed, ClientDisconnect: _gone}
+    handlers: dict[Any, Any] = {Exception: _failed, HTTPException: _refused, ClientDisconnect: _gone}
     return Starlette(routes=routes, middleware=layers, exception_handlers=handlers)
 
 
@@ -54,10 +61,18 @@ async def _gone(request: Request, error: Exception) -> Response:
     return Response(status_code=400)
 
 
+async def _refused(request: Request, error: HTTPException) -> Response:
+    """Answer an unknown route, a wrong method or a body that is too long in JSON, as all other errors."""
+    code = {404: "not_found", 405: "method_not_allowed", 413: "too_large"}.get(error.status_code, "bad_request")
+    response = problem(error.status_code, code, error.detail.strip())
+    response.headers.update(error.headers or {})
+    return response
+
+
 async def _failed(request: Request, error: Exception) -> Response:
     """Log an error in a route. The server would answer it without a word in the log."""
     structlog.get_logger().error("request_failed", path=request.scope["path"], reason=str(error), exc_info=error)
-    return PlainTextResponse("an error in the service, see its log\n", 500)
+    return problem(500, "internal_error", "an error in the service, see its log")
 
 
 def open_sockets(settings: HttpSettings) -> list[socket.socket]:

@@ -8,6 +8,7 @@ import ssl
 import stat
 from collections.abc import Iterator
 from contextlib import suppress
+from ipaddress import ip_network
 from shlex import quote
 from typing import Literal, NoReturn
 from urllib.parse import urlsplit
@@ -205,6 +206,21 @@ class GateSettings(HttpSettings, frozen=True, kw_only=True, forbid_unknown_field
     If one of the ports is in use, the gate runs without all of them. On loopback addresses they speak plain HTTP, even
     if `certificate` is set.
     """
+    compat_clients: dict[str, RoleName] = {}
+    """The roles of batu and aizumi clients that have no token, by IP address or network, such as `10.0.0.0/24`.
+
+    They hold on the routes of these two protocols only. aizumi needs `operate`. With `admin`, a client can run any
+    program on the hosts that have `workloads` (docs/security.md).
+    """
+
+    def warnings(self) -> Iterator[tuple[str, str]]:
+        """What is valid, but probably not what was intended, each with its key."""
+        yield from HttpSettings.warnings(self)
+        if self.compat_clients and self.ca:
+            yield "compat_clients", "it admits no other host, because with ca each client needs a certificate"
+        for network, role in self.compat_clients.items():
+            if not ip_network(network).prefixlen:
+                yield "compat_clients", f"{network} gives the role {role} to everybody who reaches the gate"
 
     def own_names(self) -> frozenset[str]:
         """The names that requests may give this host. Foreign members have some from ``members``."""
@@ -219,6 +235,11 @@ class GateSettings(HttpSettings, frozen=True, kw_only=True, forbid_unknown_field
                 split_address(address)
             except SettingsError as error:
                 yield "broker", str(error)
+        for network in self.compat_clients:
+            try:
+                ip_network(network)
+            except ValueError:
+                yield "compat_clients", f"{network!r} is neither an IP address nor a network such as 10.0.0.0/24"
         for name in self.groups:
             if not name or "/" in name:
                 yield "groups", f"{name!r} can't be a group's name, which is part of a path"

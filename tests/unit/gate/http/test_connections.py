@@ -196,7 +196,7 @@ async def test_an_answer_is_sent_in_one_piece(tmp_path: Path) -> None:
     async with served(tmp_path) as port, await trio.open_tcp_stream("127.0.0.1", port) as stream:
         for _ in range(2):
             await stream.send_all(REQUEST)
-            assert (await stream.receive_some()).endswith(b"\r\n\r\nNot Found")
+            assert (await stream.receive_some()).endswith(b'"message":"Not Found"}')
 
 
 @pytest.mark.parametrize("was_answered", [False, True])
@@ -240,7 +240,7 @@ async def test_a_connection_that_has_ended_leaves_no_garbage(tmp_path: Path, sen
 async def answered(stream: trio.SocketStream) -> None:
     """Read the answer to a request."""
     told = b""
-    while not told.endswith(b"Not Found"):
+    while not told.endswith(b'"message":"Not Found"}'):
         told += (part := await stream.receive_some())
         assert part
 
