@@ -36,6 +36,8 @@ from l2sync.schema.workloads import (
 
 from .placement import stale_reason
 
+CANNOT_START = "cannot_start"
+"""The key of a declaration's ``extra`` with the reason why it may be stored, but not started."""
 _MAX_ATTEMPTS = 20
 
 
@@ -196,6 +198,8 @@ def last_run(setting: SettingInfo, workload: Workload | None = None) -> Run:
 
 def _checked(workload: Workload) -> Workload:
     """The workload, if it can be one. Raises RequestFailed."""
+    if workload.wanted == "running" and CANNOT_START in workload.extra:
+        raise RequestFailed("bad_request", f"{workload.name} can't be started: {workload.extra[CANNOT_START]}")
     if reason := objection(workload):
         raise RequestFailed("bad_request", reason)
     try:

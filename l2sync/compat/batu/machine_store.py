@@ -20,7 +20,6 @@ from l2sync.workloads.view import list_workloads
 from .arguments import BatuError, split_command
 from .group import has_quorum
 from .machines import to_machine, to_stats, with_record
-from .start_command import CANNOT_START
 
 _INVALID_NAME_CHARS = re.compile(r"[^\w .@+-]")
 _MAX_NAME_LENGTH = 50
@@ -112,8 +111,6 @@ class MachineStore:
             await self._restore(found)
         elif action in _STOP:
             await self._workloads.stop(found.name)
-        elif CANNOT_START in found.extra:
-            raise BatuError(f"{found.name} can't be started: {found.extra[CANNOT_START]}")
         elif action in _RESTART:
             await self._workloads.restart(found.name)
         else:

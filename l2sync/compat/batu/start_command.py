@@ -8,11 +8,10 @@ import shlex
 from msgspec.structs import replace
 
 from l2sync.schema.workloads import UNIT, Workload
+from l2sync.workloads.store import CANNOT_START
 
 from .arguments import check_command_length
 
-CANNOT_START = "cannot_start"
-"""The key of a declaration's ``extra`` with the reason why it may be stored, but not started."""
 _SENT = "start_command"
 """The key of ``extra`` with the text as the client has sent it."""
 _TOKEN = re.compile(r"""'[^']*'|"(?:\\.|[^"\\])*"|\\\W|.""", re.DOTALL)

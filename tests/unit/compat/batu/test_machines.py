@@ -140,6 +140,8 @@ async def test_a_command_that_needs_a_shell_is_kept_and_fails_at_the_start(
     assert machine["start_command"] == command
     status, message = await post(site, "/common/vm/control", "start win10")
     assert status == 400 and reason in message and "no shell" in message
+    with pytest.raises(RequestFailed, match="no shell"):
+        await WorkloadStore(agent).start("win10")
     mended = machine | {"start_command": r"sh -c 'serve $A > log' a\ b --c=d#e ';'"}
     assert await post(site, "/common/vm/update", mended) == (200, "ok")
     assert await post(site, "/common/vm/control", "start win10") == (200, "ok")
