@@ -113,7 +113,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} messages of the queue {{ $labels.queue }} have failed too often"
-          remedy: "l2sync queue recv {{ $labels.queue }} --dead"
+          remedy: "l2sync queue redrive {{ $labels.queue }}"
       - alert: L2syncMessagesWait
         expr: time() - max by (queue) (l2sync_queue_oldest_time_seconds) > 3600
         for: 5m

@@ -153,7 +153,7 @@ class StateMachine(Protocol):
         """The version in force: all members know its changes."""
 
     def upgrade(self) -> bytes | None:
-        """The change that puts `VERSION` in force; None: nobody needs it, or it is in force."""
+        """The change that puts the next version in force; None: nobody needs it, or there is none."""
 
     def apply(self, change: bytes) -> bytes:
         """Make a change; returns its result. It is kept for a while, and passed to `answer`."""

@@ -142,7 +142,7 @@ class Master:
         if change is None:
             return None
         others = [member for member in self._shared.others() if not is_foreign(member)]
-        return Changes((change,)) if all(versions.get(one, 0) >= machine.VERSION for one in others) else None
+        return Changes((change,)) if all(versions.get(one, 0) > machine.version for one in others) else None
 
     def _propose(self, value: Value | None) -> bool:
         if value is None:

@@ -11,6 +11,8 @@ import msgspec
 from l2sync.base.time_units import SECOND
 
 from .queue_commands import (
+    Affected,
+    ClearQueue,
     Delivery,
     Done,
     FreeMessage,
@@ -22,6 +24,8 @@ from .queue_commands import (
     QueueResult,
     QueueState,
     ReceiveMessage,
+    RedriveQueue,
+    RetryMessage,
     ReturnMessage,
     SendMessage,
 )
@@ -48,10 +52,13 @@ class _Message(msgspec.Struct, array_like=True):
 
 
 class _Lease(msgspec.Struct, frozen=True, array_like=True):
-    """Who has which message, and for how long (ns). ``most``: see `ReceiveMessage`."""
+    """Who has which message, and for how long (ns). ``most``: see `ReceiveMessage`.
+
+    A retry delay is a lease without a holder. So the master times it like any other, and the state needs no clock.
+    """
 
     message: int
-    holder: str
+    holder: str | None
     time: int
     most: int
 
@@ -69,20 +76,22 @@ class QueuesState(msgspec.Struct, array_like=True):
 
 @dataclass(slots=True)
 class _Contents:
-    """What is in one place. ``waiting``: a heap of the messages that nobody has."""
+    """What is in one place. ``waiting``: a heap of the messages that nobody has, and that are due."""
 
     waiting: list[int] = field(default_factory=list)
     held: int = 0
+    delayed: dict[int, int] = field(default_factory=dict)
+    """The token of each retry delay, by message."""
 
     def __len__(self) -> int:
-        return len(self.waiting) + self.held
+        return len(self.waiting) + self.held + len(self.delayed)
 
 
 class MessageQueues:
     """Driven by the quorum's log: the same changes under the same numbers give the same state everywhere.
 
     Each change has a larger number than the one before. It is the message's place in its queue, or the token of a
-    delivery. A message waits, or one holder has it. A queue exists while it has messages.
+    delivery. A message waits, is delayed, or one holder has it. A queue exists while it has messages.
     """
 
     MAX_PAYLOAD = 64 << 10
@@ -94,11 +103,13 @@ class MessageQueues:
     """The bytes of a holder's name."""
     MIN_TIME = SECOND
     MAX_TIME = 86400 * SECOND
+    MAX_BACKOFF = 900 * SECOND
+    """A retry delay doubles up to this."""
 
     def __init__(self, state: QueuesState | None = None) -> None:
         """Take the state of a snapshot. Raises msgspec.DecodeError if it can't be one."""
         self.times: dict[int, int] = {}
-        """How long each delivery lasts (ns), by token, oldest first. `ReturnMessage` ends it."""
+        """How long each delivery or retry delay lasts (ns), by token, oldest first. `ReturnMessage` ends it."""
         self._messages: dict[int, _Message] = {}
         self._leases: dict[int, _Lease] = {}
         self._places: dict[Place, _Contents] = {}
@@ -128,6 +139,12 @@ class MessageQueues:
                 if not failed and token in self._leases:
                     self._messages[self._leases[token].message].deliveries -= 1
                 return self._return(token, failed)
+            case RetryMessage(token, delay):
+                return self._return(token, failed=True, backoff=(number, delay))
+            case ClearQueue(queue, dead):
+                return self._clear(self.place(queue, dead))
+            case RedriveQueue(queue):
+                return self._redrive(queue)
             case LeaveQueue(queue, holder):
                 for place in (self.place(queue), self.place(queue, dead=True)):
                     for token in [token for some in self._held_by(place, holder).values() for token in some]:
@@ -184,7 +201,8 @@ class MessageQueues:
         self._forget_if_empty(message.place)
         return Done()
 
-    def _return(self, token: int, failed: bool) -> Done:
+    def _return(self, token: int, failed: bool, backoff: tuple[int, int] | None = None) -> Done:
+        """End a delivery or a delay. ``backoff``: the token for a retry delay, and the time of the first one (ns)."""
         lease = self._let_go(token)
         if lease is None:
             return Done("this message is not held")
@@ -193,8 +211,44 @@ class MessageQueues:
         if failed and 0 < lease.most <= message.deliveries and len(self._places.get(dead, ())) < self.MAX_MESSAGES:
             place, message.place = message.place, dead
             self._forget_if_empty(place)
-        self._wait(lease.message)
+        if backoff is None or message.place.dead:
+            self._wait(lease.message)
+        else:
+            self._hold(backoff[0], _Lease(lease.message, None, self._delay(backoff[1], message.deliveries), 0))
         return Done()
+
+    def _delay(self, first: int, deliveries: int) -> int:
+        doubled = first << min(max(deliveries - 1, 0), 64)
+        return min(max(0, first, min(doubled, self.MAX_BACKOFF)), self.MAX_TIME)
+
+    def _clear(self, place: Place | None) -> Affected:
+        if place is None or place not in self._places:
+            return Affected()
+        there = self._places[place]
+        gone, there.waiting = [*there.waiting, *there.delayed], []
+        for token in list(there.delayed.values()):
+            self._let_go(token)
+        for number in gone:
+            self._size -= _size(self._messages.pop(number).sent)
+        self._forget_if_empty(place)
+        return Affected(len(gone))
+
+    def _redrive(self, queue: QueueKey | None) -> Affected:
+        places = list(self._places) if queue is None else [self.place(queue, dead=True)]
+        moved = left = 0
+        for place in places:
+            if place is None or not place.dead or place not in self._places:
+                continue
+            letters, target = self._places[place].waiting, Place(place.queue)
+            for _ in range(min(len(letters), self.MAX_MESSAGES - len(self._places.get(target, ())))):
+                number = heappop(letters)
+                message = self._messages[number]
+                message.place, message.deliveries = target, 0
+                self._wait(number)
+                moved += 1
+            left += len(letters)
+            self._forget_if_empty(place)
+        return Affected(moved, left)
 
     # --- who has what ----------------------------------------------------------------------------
 
@@ -210,7 +264,11 @@ class MessageQueues:
     def _hold(self, token: int, lease: _Lease) -> None:
         message = self._messages[lease.message]
         self._leases[token], self.times[token] = lease, lease.time
-        self._places.setdefault(message.place, _Contents()).held += 1
+        there = self._places.setdefault(message.place, _Contents())
+        if lease.holder is None:
+            there.delayed[lease.message] = token
+            return
+        there.held += 1
         self._held.setdefault((message.place, lease.holder), {}).setdefault(message.sent.id, {})[token] = None
 
     def _let_go(self, token: int) -> _Lease | None:
@@ -220,6 +278,9 @@ class MessageQueues:
             return None
         del self.times[token]
         message = self._messages[lease.message]
+        if lease.holder is None:
+            del self._places[message.place].delayed[lease.message]
+            return lease
         self._places[message.place].held -= 1
         held = self._held[message.place, lease.holder]
         del held[message.sent.id][token]
@@ -241,7 +302,7 @@ class MessageQueues:
         return None if number is None else Place(number, dead)
 
     def waiting(self, place: Place | None) -> int:
-        """How many messages there wait for a receiver."""
+        """How many messages there wait for a receiver, and are due."""
         there = None if place is None else self._places.get(place)
         return 0 if there is None else len(there.waiting)
 
@@ -257,9 +318,11 @@ class MessageQueues:
     def stat(self, queue: int) -> QueueState:
         """What a queue has."""
         there = self._places.get(Place(queue), _Contents())
-        oldest = self._messages[there.waiting[0]].sent.sent_at if there.waiting else 0
+        first = min((*there.waiting[:1], *there.delayed), default=None)
+        oldest = 0 if first is None else self._messages[first].sent.sent_at
         dead = len(self._places.get(Place(queue, dead=True), ()))
-        return QueueState(queue, len(there.waiting), there.held, dead, oldest, self._names.names.get(queue, ""))
+        name, delayed = self._names.names.get(queue, ""), len(there.delayed)
+        return QueueState(queue, len(there.waiting) + delayed, there.held, dead, oldest, name, delayed)
 
     def queues(self) -> list[int]:
         """The numbers of all queues that have a name or messages, also dead letters."""

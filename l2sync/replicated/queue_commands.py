@@ -84,8 +84,44 @@ class NameQueue(msgspec.Struct, frozen=True, omit_defaults=True, tag="name_queue
     number: int | None
 
 
+class RetryMessage(msgspec.Struct, frozen=True, omit_defaults=True, tag="retry"):
+    """Give back a message whose work has failed, with exponential backoff. Answered with `Done`.
+
+    Nobody gets it for ``delay`` ns after its first delivery, and twice as long after each further one. A message that
+    is a dead letter now is not delayed.
+    """
+
+    token: int
+    delay: int
+
+
+class ClearQueue(msgspec.Struct, frozen=True, omit_defaults=True, tag="clear"):
+    """Delete the messages of a queue, or its dead letters, that no receiver has. Answered with `Affected`."""
+
+    queue: QueueKey
+    dead: bool = False
+
+
+class RedriveQueue(msgspec.Struct, frozen=True, omit_defaults=True, tag="redrive"):
+    """Move the dead letters that no receiver has back to their queue, as far as it has room. Answered with `Affected`.
+
+    Their deliveries are counted anew. Without ``queue``: those of all queues.
+    """
+
+    queue: QueueKey | None = None
+
+
+Version2Change: TypeAlias = RetryMessage | ClearQueue | RedriveQueue
+"""The changes that need version 2 of the state. The others need version 1."""
 QueueChange: TypeAlias = (
-    SendMessage | ReceiveMessage | FreeMessage | FreeMessageById | ReturnMessage | LeaveQueue | NameQueue
+    SendMessage
+    | ReceiveMessage
+    | FreeMessage
+    | FreeMessageById
+    | ReturnMessage
+    | LeaveQueue
+    | NameQueue
+    | Version2Change
 )
 
 
@@ -127,6 +163,13 @@ class Done(msgspec.Struct, frozen=True, omit_defaults=True, tag="done"):
         return not self.reason
 
 
+class Affected(msgspec.Struct, frozen=True, omit_defaults=True, tag="affected"):
+    """How many messages were deleted or moved. ``left``: dead letters that stay, because their queue is full."""
+
+    count: int = 0
+    left: int = 0
+
+
 class Received(msgspec.Struct, frozen=True, omit_defaults=True, tag="received"):
     """What is kept of a `Delivery`, because payloads would fill the client sessions. ``token`` 0: there was none."""
 
@@ -161,7 +204,8 @@ class Delivery(msgspec.Struct, frozen=True, omit_defaults=True, tag="delivery"):
 class QueueState(msgspec.Struct, frozen=True, omit_defaults=True, tag="queue"):
     """The numbers of messages of a queue that wait, that holders have, and that are in its dead-letter queue.
 
-    ``oldest``: when the first of those that wait was sent (s since 1970); 0: none waits.
+    ``oldest``: when the first of those that wait was sent (s since 1970); 0: none waits. ``delayed``: how many
+    of those that wait have failed, and are not due yet.
     """
 
     queue: int
@@ -170,6 +214,7 @@ class QueueState(msgspec.Struct, frozen=True, omit_defaults=True, tag="queue"):
     dead: int = 0
     oldest: int = 0
     name: str = ""
+    delayed: int = 0
 
 
 class QueueStates(msgspec.Struct, frozen=True, omit_defaults=True, tag="queue_list"):
@@ -178,4 +223,4 @@ class QueueStates(msgspec.Struct, frozen=True, omit_defaults=True, tag="queue_li
     queues: tuple[QueueState, ...]
 
 
-QueueResult: TypeAlias = Done | Delivery
+QueueResult: TypeAlias = Done | Delivery | Affected

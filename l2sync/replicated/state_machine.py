@@ -45,6 +45,7 @@ from .queue_commands import (
     Received,
     RenewMessage,
     ReturnMessage,
+    Version2Change,
 )
 
 MAX_SETTINGS = 65536
@@ -57,12 +58,15 @@ class _State(msgspec.Struct, array_like=True):
 
 
 class _LaterState(_State, array_like=True):
-    """That of version 1."""
+    """That of versions 1 and 2."""
 
     queues: QueuesState = msgspec.field(default_factory=QueuesState)
 
 
 _NOT_YET = Refused("the quorum has no message queues yet: all its members have to be here, and of this version", True)
+NOT_UPGRADED = Refused(
+    "this needs all members of the quorum to be upgraded, and online once: see l2sync quorum status", True
+)
 _state = msgpack_decoder(_State)
 _later_state = msgpack_decoder(_LaterState)
 _received = msgpack_decoder(Received)
@@ -95,16 +99,16 @@ class _Leases(Mapping[int, int]):
 
 
 _LATER = b"\xc1"
-"""How a state of version 1 begins. An earlier version of this program can't decode it, so it does not go on with it."""
+"""A state begins with one of these for each version. An earlier release can't decode it, so does not go on with it."""
 
 
 class ReplicatedState:
     """Each change has a number, the revision. It is the version of the setting, or the token of the lock.
 
-    Version 1 has message queues.
+    Version 1 has message queues. Version 2 has retry delays, and clears or redrives a queue in one change.
     """
 
-    VERSION = 1
+    VERSION = 2
 
     MAX_NAME = 1024
     """The bytes of a setting's name."""
@@ -122,8 +126,8 @@ class ReplicatedState:
         self._locks = LockQueue()
         self.queues = MessageQueues()
         self.version = 0
-        self._upgrade_wanted = False
-        """Whether a change was refused because it is of a later version than the one in force."""
+        self._wanted_version = 0
+        """The next version, once a change was refused because it is of a later version than the one in force."""
 
     def take_news(self) -> list[Setting | LockState]:
         """The changes since the last call, in order. Call it after each entry, or they pile up.
@@ -155,16 +159,16 @@ class ReplicatedState:
             self.version = max(self.version, min(asked.version, self.VERSION))
             return pack(Done())
         if isinstance(asked, QueueChange):
-            if not self.version:
-                self._upgrade_wanted = True
-                return pack(_NOT_YET)
+            if self.version < (2 if isinstance(asked, Version2Change) else 1):
+                self._wanted_version = self.version + 1
+                return pack(NOT_UPGRADED if self.version else _NOT_YET)
             result = self.queues.apply(self.revision, asked)
             return pack(Received(self.revision, result.token) if isinstance(result, Delivery) else result)
         return pack(self._set(asked))
 
     def upgrade(self) -> bytes | None:
-        """The change that puts `VERSION` in force, if a change was refused for lack of it."""
-        return pack(Upgrade(self.VERSION)) if self._upgrade_wanted and self.version < self.VERSION else None
+        """The change that puts the next version in force, if a change was refused for lack of it."""
+        return pack(Upgrade(self.version + 1)) if self.version < self._wanted_version else None
 
     def answer(self, result: bytes) -> bytes:
         """The answer to a client whose change had this result."""
@@ -306,11 +310,13 @@ class ReplicatedState:
         """The whole state, for `install`."""
         if not self.version:
             return pack(_State(self.revision, self._settings, self._locks.requests))
-        return _LATER + pack(_LaterState(self.revision, self._settings, self._locks.requests, self.queues.state()))
+        state = _LaterState(self.revision, self._settings, self._locks.requests, self.queues.state())
+        return _LATER * self.version + pack(state)
 
     def install(self, state: bytes) -> None:
         """Replace the whole state. The differences are news."""
-        later = _later_state(state[len(_LATER) :]) if state.startswith(_LATER) else None
+        version = next(one for one in range(self.VERSION, -1, -1) if state.startswith(_LATER * one))
+        later = _later_state(state[version:]) if version else None
         told = later or (_state(state) if state else _State())
         locks = LockQueue()
         for token, request in told.requests.items():
@@ -320,7 +326,7 @@ class ReplicatedState:
         self.queues = MessageQueues(
             later.queues if later else None
         )  # it may raise, so it comes before anything is replaced
-        self.version = 1 if later else 0
+        self.version = version
         settings, requests = self._settings, self._locks.requests
         held = {token for token in requests if self._locks.waits_for(token) is None}
         self.revision, self._settings, self._locks = told.revision, told.settings, locks

@@ -15,6 +15,8 @@ from .named import Int64
 
 MAX_PAYLOAD = 64 << 10
 """The most bytes in a message."""
+RETRY_DELAY_S = 5
+"""The default delay after a first failure. It doubles, so five deliveries span 75 s."""
 Number = Annotated[int, msgspec.Meta(ge=-(2**31), lt=2**31)]
 QueueId: TypeAlias = Number | Annotated[str, msgspec.Meta(min_length=1, max_length=64)]
 """The number of a queue, or its name. A name that is new gets a number by itself."""
@@ -74,9 +76,33 @@ class FreeMessageByIdQuery(msgspec.Struct, frozen=True, tag="queue_free_id", tag
 
 
 class ReturnMessageQuery(msgspec.Struct, frozen=True, tag="queue_return", tag_field="request"):
-    """Gives a message back, because the work has failed. Code ``failed``: it is not held any more."""
+    """Gives a message back, because the work has failed. Code ``failed``: it is not held any more.
+
+    Nobody gets it for ``retry_delay_s`` after its first delivery, and twice as long after each further one, up to
+    15 minutes.
+    """
 
     token: Int64
+    retry_delay_s: _Seconds = 0
+
+
+class ClearQueueQuery(msgspec.Struct, frozen=True, tag="queue_clear", tag_field="request"):
+    """Deletes the messages of a queue, or its dead letters, that nobody has. Answered with :class:`AffectedInfo`.
+
+    Code ``failed``: a member of the quorum runs an earlier release.
+    """
+
+    queue: QueueId
+    dead: bool = False
+
+
+class RedriveQueueQuery(msgspec.Struct, frozen=True, tag="queue_redrive", tag_field="request"):
+    """Moves the dead letters of a queue, or of all queues, back. Answered with :class:`AffectedInfo`.
+
+    Code ``failed``: a member of the quorum runs an earlier release.
+    """
+
+    queue: QueueId | None = None
 
 
 class LeaveQueueQuery(msgspec.Struct, frozen=True, tag="queue_leave", tag_field="request"):
@@ -106,6 +132,8 @@ QueueQuery: TypeAlias = (
     | FreeMessageQuery
     | FreeMessageByIdQuery
     | ReturnMessageQuery
+    | ClearQueueQuery
+    | RedriveQueueQuery
     | LeaveQueueQuery
     | QueuesQuery
     | NameQueueQuery
@@ -128,10 +156,18 @@ class MessageInfo(msgspec.Struct, frozen=True, omit_defaults=True):
     deliveries: int = 0
 
 
+class AffectedInfo(msgspec.Struct, frozen=True):
+    """How many messages were deleted or moved. ``left``: dead letters that stay, because their queue is full."""
+
+    count: int = 0
+    left: int = 0
+
+
 class QueueInfo(msgspec.Struct, frozen=True):
     """A queue: the numbers of its messages that wait, that holders have, and that are in its dead-letter queue.
 
-    ``oldest``: when the first of those that wait was sent (s since 1970); 0: none waits.
+    ``oldest``: when the first of those that wait was sent (s since 1970); 0: none waits. ``delayed``: how many
+    of those that wait have failed, and are not due yet.
     """
 
     number: int
@@ -140,6 +176,7 @@ class QueueInfo(msgspec.Struct, frozen=True):
     held: int = 0
     dead: int = 0
     oldest: int = 0
+    delayed: int = 0
 
 
 class QueuesInfo(msgspec.Struct, frozen=True):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import json
 import signal
 import subprocess
@@ -60,7 +61,7 @@ def test_all_ways_lead_to_the_same_queues(cluster: Cluster) -> None:
         assert broker(first, "RECV", saddr=100, daddr=5000)["code"] == 404
         assert broker(first, "GBYE", saddr=100, daddr=5000)["code"] == 200
         script = 'echo "$L2SYNC_MESSAGE_ID $L2SYNC_DELIVERIES $(cat)"; exit 1'
-        done = run(third, "queue", "recv", "100", "--wait", "5", "--", "sh", "-c", script)
+        done = run(third, "queue", "recv", "100", "--wait", "5", "--retry-delay", "0", "--", "sh", "-c", script)
         assert (done.returncode, done.stdout) == (1, "7 2 h\u00e9llo\n"), done.stderr
         api = f"{Gate(first).url}/l2sync/v1/queues"
         assert run(third, "queue", "names", "greetings", "100").returncode == 0
@@ -147,3 +148,33 @@ def test_a_program_of_another_host_can_wait_for_a_tree_to_change(cluster: Cluste
     told = json.loads(got.stdout or json.dumps(got.stderr))
     assert (told["kind"], told["paths"]) == ("batch", ["index.html"])
     assert (status := first.status()) is not None and told["node"] == status["node"]["name"]
+
+
+@pytest.mark.deep
+def test_an_outage_of_15_s_makes_no_dead_letters(cluster: Cluster, place: Path) -> None:
+    """Given workers with the default delay, when their command fails for 15 s, then each message is done once."""
+    texts = [f"m{number}" for number in range(8)]
+    for text in texts:
+        assert run(cluster.agents[0], "queue", "send", "outage", text).returncode == 0
+    done = place / "done"
+    done.touch()
+    script = f"test $(date +%s) -ge {int(time.time()) + 16} && echo $(cat) >> {done}"
+    deadline = time.monotonic() + 200
+    for agent in itertools.cycle(cluster.agents):
+        run(agent, "queue", "recv", "outage", "--wait", "3", "--max-deliveries", "5", "--", "sh", "-c", script)
+        if len(done.read_text().split()) >= len(texts) or time.monotonic() > deadline:
+            break
+    assert sorted(done.read_text().split()) == texts
+    assert run(cluster.agents[0], "queue", "stat", "outage").stdout == "0 waiting, 0 held, 0 dead\n"
+
+
+def test_dead_letters_are_a_warning_until_they_are_sent_again(cluster: Cluster) -> None:
+    first, second, _ = cluster.agents
+    assert run(first, "queue", "send", "mail", "x").returncode == 0
+    assert run(second, "queue", "recv", "mail", "--wait", "30", "--max-deliveries", "1", "--", "false").returncode == 1
+    assert wait(lambda: "1 dead letter in mail" in run(first, "status", "--check").stdout)
+    with Gate(first) as gate:
+        assert post(first, f"{gate.url}/l2sync/v1/queues/redrive", queue="mail") == {"count": 1, "left": 0}
+    assert run(second, "queue", "redrive").stdout == "0 dead letters sent again\n"
+    assert wait(lambda: "dead letter" not in run(first, "status", "--check").stdout)
+    assert run(second, "queue", "clear", "mail").stdout == "1 message deleted\n"

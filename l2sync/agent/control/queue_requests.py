@@ -12,6 +12,7 @@ from l2sync.agent.quorum.member import QuorumError
 from l2sync.agent.quorum.queue_client import QueueClient
 from l2sync.replicated.message_queues import MessageQueues
 from l2sync.replicated.queue_commands import (
+    ClearQueue,
     Delivery,
     FreeMessage,
     FreeMessageById,
@@ -20,10 +21,14 @@ from l2sync.replicated.queue_commands import (
     QueueChange,
     QueueState,
     ReceiveMessage,
+    RedriveQueue,
+    RetryMessage,
     ReturnMessage,
     SendMessage,
 )
 from l2sync.schema.queues import (
+    AffectedInfo,
+    ClearQueueQuery,
     FreeMessageByIdQuery,
     FreeMessageQuery,
     LeaveQueueQuery,
@@ -34,6 +39,7 @@ from l2sync.schema.queues import (
     QueuesInfo,
     QueuesQuery,
     ReceiveMessageQuery,
+    RedriveQueueQuery,
     RenewMessageQuery,
     ReturnMessageQuery,
     SendMessageQuery,
@@ -84,12 +90,22 @@ class QueueRequests:
                 return _message(await self._client.receive(asked, wait_s, _TIMEOUT_S))
             case RenewMessageQuery(token):
                 await self._client.renew(token, _TIMEOUT_S)
+            case ReturnMessageQuery(token, delay_s) if delay_s:
+                await self._client.retry(RetryMessage(token, int(delay_s * 1e9)), _TIMEOUT_S)
+            case ClearQueueQuery(queue, dead):
+                return await self._change_all(ClearQueue(queue, dead))
+            case RedriveQueueQuery(queue):
+                return await self._change_all(RedriveQueue(queue))
             case QueuesQuery(queue):
                 found = await self._client.queues(queue, _TIMEOUT_S)
                 return QueuesInfo(tuple(map(_info, found.queues)))
             case _:
                 await self._client.change(_change(query), _TIMEOUT_S)
         return None
+
+    async def _change_all(self, change: ClearQueue | RedriveQueue) -> AffectedInfo:
+        result = await self._client.change_all(change, _TIMEOUT_S)
+        return AffectedInfo(result.count, result.left)
 
     def not_taken(self, reply: Reply) -> None:
         """Give back a message whose receiver has gone before it got the answer."""
@@ -129,4 +145,4 @@ def _message(got: Delivery) -> MessageInfo:
 
 
 def _info(queue: QueueState) -> QueueInfo:
-    return QueueInfo(queue.queue, queue.name, queue.waiting, queue.held, queue.dead, queue.oldest)
+    return QueueInfo(queue.queue, queue.name, queue.waiting, queue.held, queue.dead, queue.oldest, queue.delayed)

@@ -58,7 +58,9 @@ class QuorumClient:
         if answer.fault is Fault.DENIED:
             raise QuorumError(f"{node} is a member of another quorum")
         if answer.fault is Fault.ENCODING:
-            raise QuorumError(f"{node} runs an earlier version, which knows no message queues: update its agent first")
+            raise QuorumError(
+                f"{node} runs an earlier version, which can't read the quorum's queues: update its agent first"
+            )
         if answer.fault is Fault.GAP:
             raise IncompatibleMember(f"{node} was not added: it {INCOMPATIBLE}")
         status = self.member.status()

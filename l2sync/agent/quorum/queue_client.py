@@ -9,6 +9,8 @@ from l2sync.consensus import Answer, Fault
 from l2sync.replicated import Refused, Result, pack, result_of
 from l2sync.replicated.message_queues import MessageQueues
 from l2sync.replicated.queue_commands import (
+    Affected,
+    ClearQueue,
     Delivery,
     Done,
     FreeMessage,
@@ -18,9 +20,12 @@ from l2sync.replicated.queue_commands import (
     QueueKey,
     QueueStates,
     ReceiveMessage,
+    RedriveQueue,
     RenewMessage,
+    RetryMessage,
     ReturnMessage,
 )
+from l2sync.replicated.state_machine import NOT_UPGRADED
 
 from .client import QuorumClient
 from .member import QuorumError
@@ -52,13 +57,33 @@ class QueueClient:
         return None if status is None or status.role == "none" else self._member.state.queues
 
     async def change(self, change: QueueChange, timeout_s: float) -> None:
-        """Make any change but `ReceiveMessage`."""
+        """Make a change of version 1, except `ReceiveMessage`."""
+        _check(await self._change(change, timeout_s))
+
+    async def retry(self, change: RetryMessage, timeout_s: float) -> None:
+        """Give back a failed message: with its delay, or at once while a member does not know delays."""
+        result = await self._change(change, timeout_s)
+        if isinstance(result, Refused):
+            result = await self._change(ReturnMessage(change.token), timeout_s)
+        _check(result)
+
+    async def change_all(self, change: ClearQueue | RedriveQueue, timeout_s: float) -> Affected:
+        """Clear or redrive a queue. If there is nothing to do, nothing is written, and the state keeps its version."""
+        dead = isinstance(change, RedriveQueue) or change.dead
+        if not any(one.dead if dead else one.waiting for one in (await self.queues(change.queue, timeout_s)).queues):
+            return Affected()
+        result = await self._change(change, timeout_s)
+        if not isinstance(result, Affected):  # an earlier release only says that it does not know the change
+            raise QuorumError(NOT_UPGRADED.reason)
+        return result
+
+    async def _change(self, change: QueueChange, timeout_s: float) -> Result:
         for _ in range(_TRIES):
             result = await self._client.change(change, timeout_s)
             if not (isinstance(result, Refused) and result.again):
                 break
-            await trio.sleep(_AGAIN_S)  # the first change of a queue in this quorum
-        _check(result)
+            await trio.sleep(_AGAIN_S)  # the master raises the state's version meanwhile
+        return result
 
     async def renew(self, token: int, timeout_s: float) -> None:
         """Let the holder keep a message for its whole time again."""

@@ -27,12 +27,13 @@ class MessageLease(BlockingLease):
 
     what = "the message"
 
-    def __init__(self, client: Client, message: MessageInfo, lease_s: float) -> None:
+    def __init__(self, client: Client, message: MessageInfo, lease_s: float, retry_delay_s: float = 0) -> None:
         """``client``: the one that has received the message. Raises RequestFailed, NoAgent."""
         own, asked_at = client.another(), boot_time()
         own.request(RenewMessageQuery(message.token))  # it may have come long after it was asked for
         super().__init__(own, message.token, lease_s, asked_at)
         self.message = message
+        self._retry_delay_s = retry_delay_s
 
     def _renew_query(self) -> RenewMessageQuery:
         return RenewMessageQuery(self.token)
@@ -46,7 +47,7 @@ class MessageLease(BlockingLease):
         return True
 
     def _release_query(self) -> ReturnMessageQuery:
-        return ReturnMessageQuery(self.token)
+        return ReturnMessageQuery(self.token, self._retry_delay_s)
 
 
 def receive(client: Client, query: ReceiveMessageQuery) -> MessageInfo:

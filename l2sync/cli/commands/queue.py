@@ -29,6 +29,9 @@ from l2sync.client.errors import AgentError, RequestFailed
 from l2sync.process.boot_clock import boot_time
 from l2sync.schema.queues import (
     MAX_PAYLOAD,
+    RETRY_DELAY_S,
+    AffectedInfo,
+    ClearQueueQuery,
     FreeMessageQuery,
     MessageInfo,
     NameQueueQuery,
@@ -37,6 +40,7 @@ from l2sync.schema.queues import (
     QueuesInfo,
     QueuesQuery,
     ReceiveMessageQuery,
+    RedriveQueueQuery,
     ReturnMessageQuery,
     SendMessageQuery,
 )
@@ -116,6 +120,14 @@ def send(queue: QueueId, text: str, socket: Path | None) -> None:
     metavar="N",
     help="If COMMAND fails, and it is the N-th time, put the message into the dead-letter queue.",
 )
+@click.option(
+    "--retry-delay",
+    type=Duration(0, 86400),
+    default=f"{RETRY_DELAY_S}s",
+    show_default=True,
+    metavar="TIME",
+    help="If COMMAND fails, the message waits this long, and twice as long each further time. 0: no delay.",
+)
 @click.option("--dead", is_flag=True, help="Get a message of the dead-letter queue.")
 @_json
 @socket_option
@@ -127,6 +139,7 @@ def recv(
     wait: float,
     lease: float,
     max_deliveries: int,
+    retry_delay: float,
     dead: bool,
     as_json: bool,
     socket: Path | None,
@@ -134,15 +147,15 @@ def recv(
     """Get the first message of QUEUE that nobody else has.
 
     Without COMMAND, print the message, and delete it. With COMMAND, run it with the message on standard input. If it
-    succeeds, the message is deleted. If it fails, others get the message. COMMAND has L2SYNC_QUEUE, L2SYNC_MESSAGE_ID
-    (the same number at each delivery), L2SYNC_DELIVERIES (how often it was delivered) and the fencing token
-    L2SYNC_TOKEN.
+    succeeds, the message is deleted. If it fails, it is delivered again after a delay. COMMAND has L2SYNC_QUEUE,
+    L2SYNC_MESSAGE_ID (the same number at each delivery), L2SYNC_DELIVERIES (how often it was delivered) and the fencing
+    token L2SYNC_TOKEN.
 
     The exit status is that of COMMAND. It is 3, and nothing is printed, if there is no message. It is 1 if no majority
     of the quorum answers.
     \f
-    If COMMAND fails, others get the message at once. If the lease cannot be renewed, COMMAND is ended before others get
-    it. The sender chooses the message id; `send` picks a random one. The fencing token grows with each delivery.
+    The delay doubles up to 15 minutes. If the lease cannot be renewed, COMMAND is ended before others get the message.
+    The sender chooses the message id; `send` picks a random one. The fencing token grows with each delivery.
     """
     command = given_command(ctx)
     if command and as_json:
@@ -156,7 +169,7 @@ def recv(
             _warn_of_similar(client, queue)
             ctx.exit(Code.TIMEOUT)
         if command:
-            ctx.exit(_run(command, client, message, query))
+            ctx.exit(_run(command, client, message, query, retry_delay))
         _print(client, message, as_json)
 
 
@@ -182,9 +195,11 @@ def _print(client: Client, message: MessageInfo, as_json: bool) -> None:
     _free(client, message, boot_time() + _PATIENCE)
 
 
-def _run(command: list[str], client: Client, message: MessageInfo, query: ReceiveMessageQuery) -> int:
+def _run(
+    command: list[str], client: Client, message: MessageInfo, query: ReceiveMessageQuery, retry_delay_s: float
+) -> int:
     """Run a command for a message; returns its exit status."""
-    lease, done = MessageLease(client, message, query.lease_s), False
+    lease, done = MessageLease(client, message, query.lease_s, retry_delay_s), False
     os.environ |= {
         "L2SYNC_QUEUE": str(query.queue),
         "L2SYNC_MESSAGE_ID": str(message.id),
@@ -224,20 +239,54 @@ def clear(queue: QueueId, dead: bool, socket: Path | None) -> None:
     Messages that are sent meanwhile stay.
     """
     with agent(socket) as client:
-        found = client.ask(QueuesQuery(queue), QueuesInfo).queues
-        most = sum(one.dead if dead else one.waiting for one in found)
-        deleted, holder, token = 0, new_holder(), 0
-        while deleted < most:
-            # Each request deletes the message before, too.
-            token = receive(client, ReceiveMessageQuery(queue, holder, dead=dead, free=token)).token
-            if not token:
-                break
-            deleted += 1
-        if token:
-            client.request(FreeMessageQuery(token))
+        try:
+            deleted = client.ask(ClearQueueQuery(queue, dead), AffectedInfo).count
+        except RequestFailed as error:
+            if error.code == "no_majority":
+                raise
+            with client.another() as other:
+                deleted = _clear_one_by_one(other, queue, dead)
         if not deleted:
             _warn_of_similar(client, queue)
     say(f"{count(deleted, 'message')} deleted")
+
+
+def _clear_one_by_one(client: Client, queue: QueueId, dead: bool) -> int:
+    """Clear a queue although this agent, or a member of the quorum, runs an earlier release. Returns the count."""
+    found = client.ask(QueuesQuery(queue), QueuesInfo).queues
+    most = sum(one.dead if dead else one.waiting for one in found)
+    deleted, holder, token = 0, new_holder(), 0
+    while deleted < most:
+        # Each request deletes the message before, too.
+        token = receive(client, ReceiveMessageQuery(queue, holder, dead=dead, free=token)).token
+        if not token:
+            break
+        deleted += 1
+    if token:
+        client.request(FreeMessageQuery(token))
+    return deleted
+
+
+@queue.command(short_help="Send dead letters again.")
+@click.argument("queue", type=Queue(), required=False)
+@socket_option
+def redrive(queue: QueueId | None, socket: Path | None) -> None:
+    """Move the dead letters of QUEUE, or of all queues, back into their queue, and print how many.
+
+    They keep their ids and their order, and their deliveries are counted anew. Exit status 1: some stay dead letters,
+    because their queue is full.
+    \f
+    It is one atomic change, so it can be repeated safely. A dead letter that a receiver has at that moment stays.
+    """
+    with agent(socket) as client:
+        moved = client.ask(RedriveQueueQuery(queue), AffectedInfo)
+        if not moved.count and queue is not None:
+            _warn_of_similar(client, queue)
+    say(f"{count(moved.count, 'dead letter')} sent again")
+    if moved.left:
+        raise Failure(
+            f"no room for {count(moved.left, 'dead letter')}: the queue is full; repeat this when it is shorter"
+        )
 
 
 @queue.command("list")
@@ -267,10 +316,12 @@ def stat(queue: QueueId | None, as_json: bool, socket: Path | None) -> None:
     found = [one for one in queues if queue is None or queue in (one.number, one.name)]
     sums = {name: sum(getattr(one, name) for one in found) for name in ("waiting", "held", "dead")}
     oldest = min((one.oldest for one in found if one.oldest), default=0)
+    delayed = sum(one.delayed for one in found)
     if as_json:
-        say_json(msgspec.json.encode({**sums, "oldest": oldest}))
+        say_json(msgspec.json.encode({**sums, "oldest": oldest, "delayed": delayed}))
     else:
         since = f"; the oldest was sent {moment(oldest)}" if oldest else ""
+        since += f"; {delayed} of the waiting delayed after a failure" if delayed else ""
         say(", ".join(f"{count} {name}" for name, count in sums.items()) + since)
 
 

@@ -16,6 +16,7 @@ from l2sync.cli.base.exit_codes import Failure
 from l2sync.cli.base.output import say
 from l2sync.client.errors import RequestFailed
 from l2sync.schema.status import Status
+from l2sync.schema.wording import count
 
 
 class Level(IntEnum):
@@ -51,14 +52,25 @@ def judged(seen: Status, most_away: int) -> Level:
         return Level.CRITICAL
     missed = any(time.time() - one.since > most_away for one in seen.attendance.away)
     behind = not seen.in_sync and "waiting" not in codes
-    return Level.WARNING if missed or behind or codes - _QUIET else Level.OK
+    dead = any(queue.dead for queue in seen.queues)
+    return Level.WARNING if missed or behind or dead or codes - _QUIET else Level.OK
 
 
 def _line(seen: Status) -> str:
     told = ("unshared", "few", "interface", "quorum", "hook", "hooks", "segments", "reload", "restart")
     few = [problem.text for problem in seen.problems if problem.code in told]
+    few += _dead_letters(seen)
     verdict = seen.verdict or "no verdict, since the agent is an older version"
     return "; ".join([verdict, *(text for text in (*seen.reasons, *few) if text not in verdict)])
+
+
+def _dead_letters(seen: Status) -> list[str]:
+    queues = [queue for queue in seen.queues if queue.dead]
+    if not queues:
+        return []
+    where = (queues[0].name or f"queue {queues[0].number}") if len(queues) == 1 else f"{len(queues)} queues"
+    total = count(sum(queue.dead for queue in queues), "dead letter")
+    return [f"{total} in {where} (to send again: l2sync queue redrive)"]
 
 
 def _numbers(seen: Status) -> str:

@@ -203,6 +203,7 @@ def _of_queues(queues: Iterable[QueueInfo]) -> Iterator[Metric]:
         return _table(f"queue_{name}", text, "queue", ((one.name or str(one.number), value(one)) for one in queues))
 
     yield each("waiting", "Messages that wait for a receiver.", lambda one: one.waiting)
+    yield each("delayed", "Waiting messages that have failed, and are not due yet.", lambda one: one.delayed)
     yield each("held", "Messages that receivers have.", lambda one: one.held)
     yield each("dead", "Dead letters.", lambda one: one.dead)
     yield each(

@@ -34,6 +34,17 @@ def test_what_needs_somebody_is_critical(agent: FakeAgent, l2sync: Run, code: st
     assert status == 2 and out.startswith("L2SYNC CRITICAL - ")
 
 
+def test_dead_letters_are_a_warning(agent: FakeAgent, l2sync: Run) -> None:
+    queues: list[dict[str, Any]] = [{"number": 7, "name": "jobs", "waiting": 3, "delayed": 3}]
+    agent.answer = lambda query: success({**STATUS, "queues": queues})
+    assert l2sync("status", "--check")[0] == 0
+    queues[0]["dead"] = 2
+    status, out, _ = l2sync("status", "--check")
+    assert status == 1 and "; 2 dead letters in jobs (to send again: l2sync queue redrive)" in out
+    queues.append({"number": 8, "dead": 1})
+    assert "3 dead letters in 2 queues" in l2sync("status", "--check")[1]
+
+
 def test_what_passes_is_a_warning(agent: FakeAgent, l2sync: Run) -> None:
     late = {"in_sync": False, "verdict": "NOT IN SYNC", "reasons": ["www: 3 entries under | way"]}
     agent.answer = lambda query: success({**STATUS, **late, "problems": [{"code": "behind", "text": "x"}]})

@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 
 from l2sync.schema.queues import (
+    ClearQueueQuery,
     FreeMessageQuery,
     MessageInfo,
     QueueInfo,
@@ -89,13 +90,15 @@ def test_who_gets_a_message_again_knows_it_by_its_number(queues: QueueAgent, l2s
     for _ in range(2):
         l2sync("queue", "send", "jobs", "same text")
     script = 'echo "$L2SYNC_MESSAGE_ID"; exit $((2 - L2SYNC_DELIVERIES))'
-    first, again, other = (l2sync("queue", "recv", "jobs", "--", "sh", "-c", script)[1] for _ in range(3))
+    first, again, other = (
+        l2sync("queue", "recv", "jobs", "--retry-delay", "0", "--", "sh", "-c", script)[1] for _ in range(3)
+    )
     assert first == again != other
 
 
 def test_a_command_that_fails_gives_the_message_back(queues: QueueAgent, l2sync: Run) -> None:
     l2sync("queue", "send", "jobs", "x")
-    assert l2sync("queue", "recv", "jobs", "--", "sh", "-c", "exit 7")[0] == 7
+    assert l2sync("queue", "recv", "jobs", "--retry-delay", "0", "--", "sh", "-c", "exit 7")[0] == 7
     again = ("queue", "recv", "jobs", "--max-deliveries", "2", "--", "sh", "-c", 'echo "$L2SYNC_DELIVERIES"; exit 7')
     assert l2sync(*again)[:2] == (7, "2\n")
     assert l2sync("queue", "recv", "jobs")[0] == 3
@@ -179,10 +182,39 @@ async def test_who_interrupts_a_command_gives_the_message_back(agent: FakeAgent,
         await until((tmp_path / "begun").exists)
         os.kill(working.pid, signal.SIGINT)
         assert working.wait() == 130
-    assert agent.asked[-1] == ReturnMessageQuery(5)
+    assert agent.asked[-1] == ReturnMessageQuery(5, 5)
 
 
-def test_a_queue_is_emptied_but_for_what_others_have(queues: QueueAgent, l2sync: Run) -> None:
+def test_a_failed_message_waits_while_later_ones_are_delivered(queues: QueueAgent, l2sync: Run) -> None:
+    for text in ("bad", "good"):
+        l2sync("queue", "send", "jobs", text)
+    assert l2sync("queue", "recv", "jobs", "--", "false")[0] == 1
+    assert list(queues.queues.times.values()) == [5 * 10**9]
+    assert [l2sync("queue", "recv", "jobs")[:2] for _ in range(2)] == [(0, "good"), (3, "")]
+    assert "1 of the waiting delayed" in l2sync("queue", "stat")[1]
+    assert l2sync("queue", "clear", "jobs")[1] == "1 message deleted\n"
+
+
+def test_dead_letters_are_sent_again_as_far_as_there_is_room(queues: QueueAgent, l2sync: Run) -> None:
+    for text in ("one", "two"):
+        l2sync("queue", "send", "jobs", text)
+        l2sync("queue", "recv", "jobs", "--max-deliveries", "1", "--", "false")
+    queues.queues.MAX_MESSAGES = 1
+    status, out, error = l2sync("queue", "redrive", "jobs")
+    assert (status, out) == (1, "1 dead letter sent again\n") and "no room for 1 dead letter" in error
+    assert l2sync("queue", "recv", "jobs")[1] == "one"
+    assert l2sync("queue", "redrive") == (0, "1 dead letter sent again\n", "")
+    assert l2sync("queue", "recv", "jobs")[1] == "two"
+    assert l2sync("queue", "redrive") == (0, "0 dead letters sent again\n", "")
+
+
+@pytest.mark.parametrize("upgraded", [True, False])
+def test_a_queue_is_emptied_but_for_what_others_have(
+    agent: FakeAgent, queues: QueueAgent, l2sync: Run, upgraded: bool
+) -> None:
+    if not upgraded:
+        refusal = failure("failed", "a member is not upgraded")
+        agent.answer = lambda query: refusal if isinstance(query, ClearQueueQuery) else queues.answer(query)
     for text in ("held", "one", "two", "dead"):
         l2sync("queue", "send", "jobs", text)
     queues.answer(ReceiveMessageQuery("jobs", "web2"))
@@ -222,7 +254,13 @@ def test_queues_are_listed_and_named(queues: QueueAgent, l2sync: Run) -> None:
     assert l2sync("queue", "list")[1].splitlines()[1].split()[:5] == ["7", "jobs", "2", "0", "0"]
     assert l2sync("queue", "stat", "jobs")[1].startswith("2 waiting, 0 held, 0 dead; the oldest was sent 2025-")
     assert l2sync("queue", "stat")[1] == l2sync("queue", "stat", "7")[1]
-    assert json.loads(l2sync("queue", "stat", "8", "--json")[1]) == {"waiting": 0, "held": 0, "dead": 0, "oldest": 0}
+    assert json.loads(l2sync("queue", "stat", "8", "--json")[1]) == {
+        "waiting": 0,
+        "held": 0,
+        "dead": 0,
+        "oldest": 0,
+        "delayed": 0,
+    }
     assert l2sync("queue", "names", "jobs", "--delete") == (0, "", "")
     assert l2sync("queue", "names", "jobs")[0] == 1
     assert l2sync("queue", "names", "--delete")[0] == 64

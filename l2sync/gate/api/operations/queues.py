@@ -12,6 +12,9 @@ from l2sync.client.trio_client import TrioClient
 from l2sync.gate.api.operation import Nothing, operation
 from l2sync.gate.http.roles import Role
 from l2sync.schema.queues import (
+    RETRY_DELAY_S,
+    AffectedInfo,
+    ClearQueueQuery,
     FreeMessageQuery,
     NameQueueQuery,
     Number,
@@ -20,6 +23,7 @@ from l2sync.schema.queues import (
     QueuesInfo,
     QueuesQuery,
     ReceiveMessageQuery,
+    RedriveQueueQuery,
     RenewMessageQuery,
     ReturnMessageQuery,
     SendMessageQuery,
@@ -60,6 +64,26 @@ class Received(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """A message that was received, by its token."""
 
     token: _Token
+
+
+class ToReturn(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """``retry_delay_s``: how long the message waits after its first delivery. It doubles with each further one."""
+
+    token: _Token
+    retry_delay_s: Annotated[float, msgspec.Meta(ge=0, le=86400)] = RETRY_DELAY_S
+
+
+class ToClear(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """``dead``: delete the dead letters instead."""
+
+    queue: QueueId
+    dead: bool = False
+
+
+class ToRedrive(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """Without ``queue``: all queues."""
+
+    queue: QueueId | None = None
 
 
 class ToName(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -105,9 +129,19 @@ class Queues:
         return await self._done(FreeMessageQuery(given.token))
 
     @operation("POST", "/queues/return", Role.OPERATE, routine=True)
-    async def give_back(self, given: Received) -> Done:
-        """Give a message back, because the work has failed. Others get it at once."""
-        return await self._done(ReturnMessageQuery(given.token))
+    async def give_back(self, given: ToReturn) -> Done:
+        """Give a message back, because the work has failed. It is delivered again after a delay."""
+        return await self._done(ReturnMessageQuery(given.token, given.retry_delay_s))
+
+    @operation("POST", "/queues/clear", Role.OPERATE)
+    async def clear(self, given: ToClear) -> AffectedInfo:
+        """Delete the messages of a queue that nobody has."""
+        return await self._agent.ask(ClearQueueQuery(given.queue, given.dead), AffectedInfo)
+
+    @operation("POST", "/queues/redrive", Role.OPERATE)
+    async def redrive(self, given: ToRedrive) -> AffectedInfo:
+        """Move all dead letters back into their queue, in one atomic change."""
+        return await self._agent.ask(RedriveQueueQuery(given.queue), AffectedInfo)
 
     @operation("POST", "/queues/name", Role.OPERATE)
     async def name(self, given: ToName) -> Done:

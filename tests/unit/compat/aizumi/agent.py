@@ -15,17 +15,24 @@ from l2sync.base.time_units import SECOND
 from l2sync.client.errors import RequestFailed
 from l2sync.replicated.message_queues import MessageQueues
 from l2sync.replicated.queue_commands import (
+    Affected,
+    ClearQueue,
     Delivery,
     Done,
     FreeMessage,
     FreeMessageById,
     LeaveQueue,
     QueueChange,
+    QueueResult,
     ReceiveMessage,
+    RedriveQueue,
+    RetryMessage,
     ReturnMessage,
     SendMessage,
 )
 from l2sync.schema.queues import (
+    AffectedInfo,
+    ClearQueueQuery,
     FreeMessageByIdQuery,
     FreeMessageQuery,
     LeaveQueueQuery,
@@ -36,6 +43,7 @@ from l2sync.schema.queues import (
     QueuesInfo,
     QueuesQuery,
     ReceiveMessageQuery,
+    RedriveQueueQuery,
     RenewMessageQuery,
     ReturnMessageQuery,
     SendMessageQuery,
@@ -92,8 +100,12 @@ class QueueAgent:
                 self._change(FreeMessage(token))
             case FreeMessageByIdQuery(queue, holder, id_):
                 self._change(FreeMessageById(self._of(queue), holder, id_))
-            case ReturnMessageQuery(token):
-                self._change(ReturnMessage(token))
+            case ReturnMessageQuery(token, delay_s):
+                self._change(RetryMessage(token, int(delay_s * SECOND)) if delay_s else ReturnMessage(token))
+            case ClearQueueQuery(queue, dead):
+                return self._change_all(ClearQueue(self._of(queue), dead))
+            case RedriveQueueQuery(queue):
+                return self._change_all(RedriveQueue(None if queue is None else self._of(queue)))
             case LeaveQueueQuery(queue, holder):
                 self._change(LeaveQueue(self._of(queue), holder))
             case QueuesQuery(queue):
@@ -107,15 +119,20 @@ class QueueAgent:
                 self.names[name] = number
         return None
 
+    def _change_all(self, change: ClearQueue | RedriveQueue) -> AffectedInfo:
+        result = self._change(change)
+        assert isinstance(result, Affected)
+        return AffectedInfo(result.count, result.left)
+
     def _of(self, queue: QueueId) -> int:
         return self.names.setdefault(queue, -len(self.names) - 1) if isinstance(queue, str) else queue
 
     def _info(self, number: int) -> QueueInfo:
         stat = self.queues.stat(number)
         name = next((name for name, of in self.names.items() if of == number), "")
-        return QueueInfo(number, name, stat.waiting, stat.held, stat.dead, stat.oldest)
+        return QueueInfo(number, name, stat.waiting, stat.held, stat.dead, stat.oldest, stat.delayed)
 
-    def _change(self, change: QueueChange) -> Delivery | Done:
+    def _change(self, change: QueueChange) -> QueueResult:
         self._number += 1
         result = self.queues.apply(self._number, change)
         if isinstance(result, Done) and not result.ok:
