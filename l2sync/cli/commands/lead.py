@@ -75,7 +75,12 @@ def purpose(command: Sequence[str]) -> str:
 
 
 def run_leased(
-    command: Sequence[str], socket: Path | None, query: LeaseQuery, wait_s: float | None, wait_for_daemons: bool = False
+    command: Sequence[str],
+    socket: Path | None,
+    query: LeaseQuery,
+    wait_s: float | None,
+    wait_for_daemons: bool = False,
+    on_start: Callable[[], None] | None = None,
 ) -> int:
     """Run a command under a lock of the quorum; returns its exit status.
 
@@ -87,6 +92,8 @@ def run_leased(
         try:
             if query.paths:
                 _lock_out(client, lease, LockQuery(query.paths, wait_s))
+            if on_start is not None:
+                on_start()
             status = Group(lease, wait_for_daemons).run(command)
             # before the paths are unlocked, because that can take longer than the lock lasts
             lost, problem = lease.lost, lease.problem

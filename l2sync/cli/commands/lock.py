@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import signal
+import sys
+import time
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -11,13 +13,13 @@ from click.core import ParameterSource
 
 from l2sync.cli.base.connection import agent, ask_patiently, named, socket_option
 from l2sync.cli.base.output import say
-from l2sync.cli.base.parameters import Duration
+from l2sync.cli.base.parameters import Duration, Span
 from l2sync.cli.base.process_group import Group
-from l2sync.cli.base.wrapped_command import Wrapper, wrapped
+from l2sync.cli.base.wrapped_command import Wrapper, check_program, wrapped
 from l2sync.client.blocking import Client
 from l2sync.client.errors import AgentError
 from l2sync.schema.quorum import LeaseQuery
-from l2sync.schema.requests import LockQuery, UnlockQuery
+from l2sync.schema.requests import LockQuery, StatusQuery, UnlockQuery
 from l2sync.schema.status import Status
 
 from .lead import purpose, run_leased, ttl_option
@@ -48,6 +50,12 @@ def _action(ctx: click.Context, option: click.Parameter, word: str) -> int | Non
 )
 @click.option("--quorum", is_flag=True, help="Lock only if a majority of the quorum's members agrees.")
 @click.option("--name", "names", multiple=True, metavar="NAME", help="With --quorum: lock this name (may be repeated).")
+@click.option(
+    "--once-per",
+    type=Span(366),
+    metavar="TIME",
+    help="With --quorum and one --name: run COMMAND only if no host has started it in this period, such as 1h.",
+)
 @ttl_option
 @socket_option
 @click.pass_context
@@ -58,6 +66,7 @@ def lock(
     on_loss: int | None,
     quorum: bool,
     names: Sequence[str],
+    once_per: int | None,
     ttl: float,
     socket: Path | None,
 ) -> None:
@@ -71,6 +80,9 @@ def lock(
     If the segment splits, hosts on both sides can get the same lock. With --quorum only a host that reaches a majority
     of the quorum's members gets it (see l2sync quorum). COMMAND has the lock's fencing token in L2SYNC_TOKEN. If the
     lock can't be renewed, COMMAND is ended before another host can get it.
+
+    For a cron job on several hosts, add --once-per: the first host in each period runs COMMAND, and the others exit
+    with 0. A run that fails or is killed is not repeated.
     \f
     A lock stops the sync, not the users. Users of other nodes can still write to the paths. Their changes are merged
     when the lock ends, with a conflict copy if both sides changed a file. Another `l2sync lock` for the same paths
@@ -88,6 +100,10 @@ def lock(
     so a service that COMMAND writes to can refuse smaller ones. If renewal fails, all its processes get SIGTERM, and
     SIGKILL when `--ttl` is over; the exit status is then 3, as it is without a majority. A restart of the agent does
     not end the lock if it takes less than half of `--ttl`.
+
+    The periods of `--once-per` follow the clock: `1h` begins at each full hour of UTC, `1d` at local midnight, `1w` on
+    Monday. Starts within 30 seconds (at most a quarter of the period) are one run, even across two periods.
+    If COMMAND is not found, or the lock is not granted within `--wait`, the period stays free.
     """
     command = wrapped(ctx)
     if not paths and not names:
@@ -98,8 +114,12 @@ def lock(
         raise click.UsageError("--ttl needs --quorum: other locks last as long as the agent")
     if _given(ctx, "on_loss") and quorum:
         raise click.UsageError("--on-loss is not for --quorum: if the lock is lost, COMMAND is always ended")
+    if once_per is not None and (not quorum or len(names) != 1):
+        raise click.UsageError("--once-per needs --quorum and exactly one --name, under which runs are recorded")
     if quorum:
         query = LeaseQuery(ttl, tuple(names), (), tuple(map(named, paths)), purpose(command))
+        if once_per is not None:
+            ctx.exit(_run_once(command, socket, query, wait, once_per))
         ctx.exit(run_leased(command, socket, query, wait))
     with agent(socket) as client:
         ask_patiently(client, LockQuery(tuple(map(named, paths)), wait), _holders)
@@ -107,6 +127,29 @@ def lock(
         if not lost:
             _unlock(client)
     ctx.exit(status)
+
+
+def _run_once(command: Sequence[str], socket: Path | None, query: LeaseQuery, wait: float | None, period_s: int) -> int:
+    """Run the command under the lock, unless the current period has had its run. Returns the exit status."""
+    # Imported only here, for a faster start.
+    from l2sync.cli.base.once_per import PeriodClaim
+    from l2sync.schema.periodic_runs import PeriodicRun
+    from l2sync.schema.wording import moment
+
+    now, (name,) = time.time(), query.names
+    check_program(command)
+    with agent(socket) as client:
+        run = PeriodicRun(now, time.localtime(now).tm_gmtoff, client.ask(StatusQuery(), Status).node.name)
+        claim = PeriodClaim(name, period_s, run)
+        # The claim comes before the lock, so that the other hosts need not wait for the job.
+        if (last := claim.acquire(client)) is not None:
+            if sys.stderr.isatty():  # cron would mail it
+                say(f"l2sync: {name} is not due: {last.host} has started it at {moment(last.at)}", err=True)
+            return 0
+    try:
+        return run_leased(command, socket, query, wait, on_start=claim.commit)
+    finally:
+        claim.roll_back(client)
 
 
 def _given(ctx: click.Context, option: str) -> bool:
