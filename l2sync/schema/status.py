@@ -255,9 +255,14 @@ class ProblemInfo(msgspec.Struct, frozen=True):
     node: str = ""
 
 
+NO_MAJORITY, UNKNOWN = "stopped: no majority", "unknown"
+"""States of a workload that should run, while this host's copy of the quorum's state is out of date."""
+
+
 class WorkloadState(msgspec.Struct, frozen=True):
     """A workload: ``running`` on this host, ``stopped``, or ``waiting``: it should run, and doesn't.
 
+    It is ``stopped: no majority`` if this host reaches none, and ``unknown`` if this host can't tell.
     ``host``: the one that runs it, or has run it last.
     """
 

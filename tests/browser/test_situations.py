@@ -13,7 +13,7 @@ from l2sync.schema.events import Event, EventsTold, SubscribeQuery
 from l2sync.schema.overlay import SegmentsQuery
 from l2sync.schema.queues import QueueInfo
 from l2sync.schema.requests import DecideQuery, success
-from l2sync.schema.status import ExcludedInfo, FailureInfo, RefusalInfo, SegmentInfo, Status
+from l2sync.schema.status import ExcludedInfo, FailureInfo, ProblemInfo, RefusalInfo, SegmentInfo, Status
 from tests.unit.cli import screens
 
 from .browsing import PAGE, PATIENCE_MS, assert_usable_by_all, watched_page
@@ -67,6 +67,16 @@ def test_one_sentence_tells_the_situation(agent: ScriptedAgent, tab: Page, headl
     tab.goto(PAGE)
     expect(tab.get_by_role("heading", level=1)).to_have_text(headline)
     assert tab.title().startswith(headline)
+
+
+def test_workloads_without_a_majority_come_first(agent: ScriptedAgent, tab: Page) -> None:
+    alone = screens.SCREENS["No other node is online"][1]
+    problems = (*alone.problems, ProblemInfo("majority", "shop stopped: no majority"))
+    agent.tell(now(replace(alone, problems=problems, workloads=(replace(screens.SHOP, state="stopped: no majority"),))))
+    tab.goto(PAGE)
+    expect(tab.get_by_role("heading", level=1)).to_have_text("shop stopped: no majority")
+    expect(tab.locator("ul.needs li").first).to_contain_text("shop stopped: no majority")
+    expect(tab.get_by_text("stopped: no majority, last on web2")).to_be_visible()
 
 
 def test_a_button_resumes_a_tree_that_is_paused_here(agent: ScriptedAgent, tab: Page) -> None:

@@ -12,6 +12,7 @@ from l2sync.base.error_text import reason_of
 from l2sync.cluster import MAX_BANS_BY_ONE
 from l2sync.consensus import QuorumStatus
 from l2sync.consensus.foreign import is_foreign, is_url
+from l2sync.process.boot_clock import boot_time
 from l2sync.replicated import (
     AcquireLock,
     DeleteSetting,
@@ -52,10 +53,11 @@ from l2sync.schema.quorum import (
 )
 from l2sync.schema.requests import Reply, success
 from l2sync.schema.segment_locks import of_segments
-from l2sync.schema.status import WorkloadState
+from l2sync.schema.status import ProblemInfo, WorkloadState
 
 from .gate_requests import GateRequests
 from .path_names import PathNames, Refusal
+from .quorum_health import Contact, WorkloadFilter, contact_of, membership_note, quorum_problems
 from .workload_states import workload_states
 
 _TIMEOUT_S = 5.0
@@ -93,6 +95,7 @@ class QuorumRequests:
         self._prepare = prepare
         self._workloads: tuple[ReplicatedState, int, tuple[WorkloadState, ...]] | None = None
         """Those of a state at a revision."""
+        self._workload_filter = WorkloadFilter()
 
     def problem(self) -> str | None:
         """Why this host's member of the quorum does not work; None if it does, or if there is none. Never raises."""
@@ -116,6 +119,27 @@ class QuorumRequests:
 
     def workloads(self) -> tuple[WorkloadState, ...]:
         """The workloads of the cluster, if this host is a member."""
+        return self._workload_filter.correct(self._recorded_workloads(), self._contact()[1], boot_time())
+
+    def majority_problems(self) -> Iterable[ProblemInfo]:
+        """That the majority is lost, or at risk, if this host is a member."""
+        status, contact = self._contact()
+        return quorum_problems(status, contact, self.workloads() if contact is Contact.NO_MAJORITY else ())
+
+    def _contact(self) -> tuple[QuorumStatus | None, Contact]:
+        member = self._client.member
+        try:
+            status, failing = member.status(), member.problem() is not None
+        except Exception:  # `problem` tells of it
+            return None, Contact.STALE
+        had_master = member.counters["quorum_masters"] > 0
+        return status, contact_of(status, failing=failing, stuck=member.stuck is not None, had_master=had_master)
+
+    def membership_note(self, node: str) -> str:
+        """A warning if a node is, or may be, a member of the quorum; else empty."""
+        return membership_note(node, self._client.member.status(), self.master() is not None)
+
+    def _recorded_workloads(self) -> tuple[WorkloadState, ...]:
         state = self._client.member.state
         known = self._workloads
         if known is None or known[0] is not state or known[1] != state.revision:

@@ -7,7 +7,7 @@ from typing import NamedTuple, TypeAlias
 
 from l2sync.base.display_path import named_path
 from l2sync.schema.events import Event
-from l2sync.schema.status import Status, TreeInfo, WorkloadState
+from l2sync.schema.status import NO_MAJORITY, UNKNOWN, Status, TreeInfo, WorkloadState
 from l2sync.schema.wording import count, missing_text
 
 from .health import hosts_having, of_all
@@ -20,7 +20,7 @@ ENDED_S = 60.0
 MOST_NAMED = 10
 """The most failing paths and the most conflict copies of a tree that have an event each. More have one together."""
 _TOLD_OTHERWISE = frozenset(
-    ("alone", "away", "behind", "held", "joining", "local", "maintenance", "scanning", "waiting")
+    ("alone", "away", "behind", "held", "joining", "local", "maintenance", "majority", "scanning", "waiting")
 )
 """Problems that other kinds of events tell, or that are none."""
 
@@ -137,7 +137,8 @@ def _facts(look: Look, told: Told) -> Iterator[tuple[Key, _Fact]]:
         text = f"{look.master} is the master of the quorum"
         yield Key("master"), _Fact(look.master, text, 0, shown="master", subject=look.master)
     for workload in status.workloads:
-        yield Key("workload", subject=workload.name), _workload(workload)
+        key = Key("workload", subject=workload.name)
+        yield key, _Fact(told.get(key, "")) if workload.state == UNKNOWN else _workload(workload)
 
 
 def _sync(tree: TreeInfo, in_sync: bool, status: Status) -> _Fact:
@@ -204,5 +205,7 @@ def _conflicts(tree: TreeInfo, copies: Collection[str], told: Told) -> Iterator[
 def _workload(one: WorkloadState) -> _Fact:
     if one.state == "running":
         return _Fact(f"running on {one.host}", f"{one.name} runs on {one.host}", 0, shown=one.state)
+    if one.state == NO_MAJORITY:
+        return _Fact(one.state, f"{one.name} is {NO_MAJORITY}", 0)  # the outage has lasted for seconds already
     text = f"{one.name} is stopped" if one.state == "stopped" else f"{one.name} should run, and does not"
     return _Fact(one.state, text)

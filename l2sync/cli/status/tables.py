@@ -9,7 +9,7 @@ from shlex import quote
 from l2sync.base.ban_order import ordered
 from l2sync.schema.events import Event
 from l2sync.schema.queues import QueueInfo
-from l2sync.schema.status import FailureInfo, LockInfo, NodeInfo, PeerInfo, Status, TreeInfo, WorkloadState
+from l2sync.schema.status import NO_MAJORITY, FailureInfo, LockInfo, NodeInfo, PeerInfo, Status, TreeInfo, WorkloadState
 from l2sync.schema.wording import amount, count, headway, missing_text, moment, span
 
 from .details import details, room
@@ -18,7 +18,7 @@ from .layout import Block, Labelled, Table, Text
 
 _DOING = {"apply": "cannot be updated", "read": "cannot be read"}
 _STATE_STYLES = dict.fromkeys(("online", "in sync", "running"), "green")
-_STATE_STYLES |= dict.fromkeys(("offline", "away", "paused", "held"), "red")
+_STATE_STYLES |= dict.fromkeys(("offline", "away", "paused", "held", NO_MAJORITY), "red")
 _DIRECTIONS = {
     "receive": "changes made here are not sent to other nodes",
     "send": "changes of other nodes are not taken here",
@@ -111,7 +111,8 @@ def _notes(status: Status) -> list[tuple[str, Text]]:
             notes.append((name, Text(text, "yellow")) if name in names and text else ("", Text(reason, "yellow")))
     notes += [("nodes", Text(one.text, "yellow")) for one in status.problems if one.code == "few"]
     notes += [("interfaces", Text(one.text, "yellow")) for one in status.problems if one.code == "interface"]
-    notes += [("quorum", Text(one.text, "yellow")) for one in status.problems if one.code == "quorum"]
+    notes += [("quorum", Text(one.text, "red")) for one in status.problems if one.code == "majority"]
+    notes += [("quorum", Text(one.text, "yellow")) for one in status.problems if one.code in ("quorum", "redundancy")]
     if neglected := list(filter(None, map(_neglected, status.queues))):
         more = f"; and {len(neglected) - _MOST_QUEUES} more" if len(neglected) > _MOST_QUEUES else ""
         notes.append(("queues", Text("; ".join(neglected[:_MOST_QUEUES]) + more, "yellow")))

@@ -60,7 +60,8 @@ export async function ban(name) {
 export async function forget(name) {
   const text = ["It is no longer expected. If it comes back, it is welcome all the same."];
   if (!(await confirmed({ title: `Forget ${name}?`, text, yes: "Forget it" }))) return;
-  if (await act("/forget", { node: name })) notice(`${name} is forgotten`);
+  const done = await act("/forget", { node: name });
+  if (done) notice([`${name} is forgotten`, done.text].filter(Boolean).join("; "));
 }
 
 /** Settle the conflict of one file. `version`: the one to keep; null: both. */

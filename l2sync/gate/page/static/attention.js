@@ -1,7 +1,7 @@
 // What somebody should know or decide, as a list of items. Each has a tone, a subject, a text and buttons.
 
 import { approve, ban, forget, rescan, restoreTree, resume } from "./actions.js";
-import { isPausedByUser, reasonsOf, TONES, unsharedText } from "./situation.js";
+import { isPausedByUser, problemText, reasonsOf, TONES, unsharedText } from "./situation.js";
 import { amount, count, moment, names, since, span } from "./words.js";
 
 const DOING = { apply: "cannot be updated", read: "cannot be read" };
@@ -11,8 +11,14 @@ const LONG_AWAY_S = 3600;
 
 /** The worst first. */
 export function attention(status) {
-  const items = [...status.trees.flatMap((tree) => ofTree(status, tree)), ...ofHosts(status)];
+  const items = [...ofOutage(status), ...status.trees.flatMap((tree) => ofTree(status, tree)), ...ofHosts(status)];
   return items.sort((one, other) => TONES.indexOf(other.tone) - TONES.indexOf(one.tone));
+}
+
+function ofOutage(status) {
+  const text = problemText(status, "majority");
+  const more = ["Bring back the members that are away. Workloads then start by themselves."];
+  return text ? [{ tone: "bad", subject: "quorum", text, more }] : [];
 }
 
 function ofTree(status, tree) {
@@ -110,7 +116,7 @@ function ofHosts(status) {
       items.push({ tone: "bad", subject: status.node.name, text: problem.text });
     } else if (problem.code === "segments") items.push({ tone: "warn", subject: "segments", text: problem.text });
     else if (problem.code === "interface") items.push({ tone: "warn", subject: "interfaces", text: problem.text });
-    else if (problem.code === "quorum") items.push({ tone: "warn", subject: "quorum", text: problem.text });
+    else if (["quorum", "redundancy"].includes(problem.code)) items.push({ tone: "warn", subject: "quorum", text: problem.text });
     else if (["reload", "restart"].includes(problem.code)) items.push({ tone: "warn", subject: "configuration", text: problem.text });
     else if (["hook", "hooks"].includes(problem.code)) items.push({ tone: "warn", subject: "hooks", text: problem.text });
   }

@@ -4,6 +4,7 @@ import { amount, count, moment, names, since, span } from "./words.js";
 
 /** Tones, from calm to alarming. Each has an image, which is also the icon of the browser's tab. */
 export const TONES = ["good", "busy", "warn", "bad"];
+export const NO_MAJORITY = "stopped: no majority";
 const PASSING = new Set(["in sync", "partial", "syncing", "scanning", "waiting"]);
 const MAX_NAMED_TREES = 3;
 
@@ -11,6 +12,8 @@ const MAX_NAMED_TREES = 3;
 export function situation(status, lost) {
   if (lost) return silence(status, lost);
   if (!status) return { tone: "wait", headline: "Asking the agent", lead: "" };
+  const outage = problemText(status, "majority");
+  if (outage) return { tone: "bad", headline: outageHeadline(status), lead: problemText(status, "quorum") ?? outage };
   const { attendance } = status;
   if (!attendance.here && (attendance.others || attendance.alone_cause)) return alone(status);
   const stuck = status.trees.find(isStuck);
@@ -25,6 +28,16 @@ export function situation(status, lost) {
   const missing = status.trees.filter((tree) => tree.missing_on?.length).slice(0, MAX_NAMED_TREES);
   const absent = [awayText(status), ...missing.map((tree) => `${missingText(tree, tree.name)}.`)].join(" ").trim();
   return { tone: attendance.away.length ? "warn" : "good", headline: `In sync on ${ofAll(status, hosts)}`, lead: absent || wholeText(status) };
+}
+
+/** The sentence of the first problem with this code, if there is one. */
+export function problemText(status, code) {
+  return status.problems.find((one) => one.code === code)?.text;
+}
+
+function outageHeadline(status) {
+  const stopped = status.workloads.filter((one) => one.state === NO_MAJORITY).map((one) => one.name);
+  return stopped.length ? `${names(stopped)} ${NO_MAJORITY}` : "The quorum has no majority";
 }
 
 /** A number of hosts, out of all that are expected. Both numbers include this host, as in `l2sync status`. */

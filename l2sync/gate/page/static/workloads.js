@@ -3,12 +3,21 @@
 import { moveWorkload, startWorkload, stopWorkload } from "./actions.js";
 import { h } from "./dom.js";
 import { mark, part } from "./parts.js";
+import { NO_MAJORITY, problemText } from "./situation.js";
 
 const TONES = { running: "good", starting: "busy", stopping: "busy", waiting: "warn", stopped: "wait" };
 
 export function workloadsPart({ status, workloads }) {
-  if (!workloads || workloads instanceof Error || !workloads.length) return null;
-  return part("workloads", "Workloads", null, h("ul", { class: "rows" }, workloads.map((one) => row(status, one))));
+  // The list needs a majority. The status comes from this host alone.
+  const listed = workloads && !(workloads instanceof Error) && !problemText(status, "majority");
+  const rows = listed ? workloads.map((one) => row(status, one)) : (status.workloads ?? []).map(statusRow);
+  return rows.length ? part("workloads", "Workloads", null, h("ul", { class: "rows" }, rows)) : null;
+}
+
+function statusRow({ name, state, host }) {
+  const tone = state === NO_MAJORITY ? "bad" : (TONES[state] ?? "warn");
+  const where = host && (state === "running" ? ` on ${host}` : `, last on ${host}`);
+  return h("li", { key: name }, h("div", { class: "who" }, mark(tone), h("strong", {}, name), h("span", { class: "state" }, state + where)));
 }
 
 function row(status, one) {
