@@ -27,7 +27,7 @@ class Level(IntEnum):
     CRITICAL = 2
 
 
-_CRITICAL = {"held", "paused", "refused", "link", "index", "options"}
+_CRITICAL = {"held", "paused", "refused", "link", "index", "options", "majority"}
 _QUIET = {"away", "local", "waiting"}
 """Problems that are no warning by themselves. A node that is away becomes one after ``--max-away``."""
 
@@ -57,11 +57,12 @@ def judged(seen: Status, most_away: int) -> Level:
 
 
 def _line(seen: Status) -> str:
-    told = ("unshared", "few", "interface", "quorum", "hook", "hooks", "segments", "reload", "restart")
+    told = ("unshared", "few", "interface", "quorum", "redundancy", "hook", "hooks", "segments", "reload", "restart")
     few = [problem.text for problem in seen.problems if problem.code in told]
     few += _dead_letters(seen)
     verdict = seen.verdict or "no verdict, since the agent is an older version"
-    return "; ".join([verdict, *(text for text in (*seen.reasons, *few) if text not in verdict)])
+    outage = [problem.text for problem in seen.problems if problem.code == "majority"]
+    return "; ".join([*outage, verdict, *(text for text in (*seen.reasons, *few) if text not in verdict)])
 
 
 def _dead_letters(seen: Status) -> list[str]:
