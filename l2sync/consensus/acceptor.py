@@ -85,7 +85,7 @@ class Acceptor:
 
     def accept(self, master: Member, told: Accept) -> Accepted:
         """Append what the master says to be decided, and accept its value for the open entry."""
-        if not self.instance <= told.instance <= self.instance + MAX_LEAP:
+        if not self.instance <= told.instance <= self.instance + MAX_LEAP or self._is_former(master, told.sequence):
             return self.answer(told, Fault.DENIED)
         self.vote(told.instance, master)
         self.log.learn(told.chosen)
@@ -102,6 +102,10 @@ class Acceptor:
             return self.answer(told, Fault.DENIED)
         return self.answer(told)
 
+    def _is_former(self, master: Member, open_slot: int) -> bool:
+        """Whether this master is no member, and is behind all kept entries, as one from before a recovery is."""
+        return master not in self.log.members and self.log.since(open_slot) is None
+
     def stage(self, value: Value) -> None:
         """Accept a value for the open entry in the current instance."""
         self.staged = Staged(self.instance, self.log.decided + 1, value)
@@ -113,6 +117,8 @@ class Acceptor:
         if told.member != self.me or self.group not in (0, group):
             return self.answer(told, Fault.STATE)
         if told.instance < self.instance or (self.group and told.instance > self.instance + MAX_LEAP):
+            return self.answer(told, Fault.DENIED)
+        if self._is_former(master, told.sequence + 1):
             return self.answer(told, Fault.DENIED)
         if self.group and told.sequence <= self.log.decided:
             self.vote(told.instance, master)

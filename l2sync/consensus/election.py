@@ -11,6 +11,9 @@ from .messages import AddMember, Fault, Member, Prepare, Promise, Snapshot, Stag
 from .shared_state import SharedState
 from .state_parts import StateParts
 
+_START_TIMEOUTS = 3
+"""For so many election time-outs after its start, a member needs the pre-votes of all members."""
+
 
 class Election:
     """When to start an election, and who has voted. A probe (pre-vote) comes first, and changes nothing."""
@@ -30,6 +33,9 @@ class Election:
         """What a witness has sent of its state."""
         self._parts_of: tuple[Member | None, int, int] = None, 0, 0
         """That witness, the sequence of its state, and its size."""
+        self._needs_all = bool(shared.acceptor.group)
+        """Whether a mere majority is not enough yet. The member that is missing may have recovered the quorum."""
+        self._needs_all_until = now + _START_TIMEOUTS * shared.settings.election_timeout
         self.starts_at = 0
         self.wait(now)
 
@@ -44,6 +50,7 @@ class Election:
     def heard_master(self, now: int) -> None:
         """Note that a master was heard."""
         self._has_master_until = now + self._shared.settings.election_timeout
+        self._needs_all = False
         self.wait(now)
 
     def has_master(self, now: int) -> bool:
@@ -55,11 +62,16 @@ class Election:
         self._has_master_until = 0
         self.wait(now, 0)
 
+    def heard_ballot(self, instance: int) -> None:
+        """Note another member's ballot, so that our next one is higher."""
+        self._newest = max(self._newest, instance)
+
     # --- elections -------------------------------------------------------------------------------
 
     def start_election(self, now: int) -> None:
         """Ask all members whether they would vote for us (pre-vote)."""
         self.wait(now, self._shared.settings.election_timeout // 2)
+        self._needs_all = self._needs_all and now < self._needs_all_until
         self.begin(probing=True)
 
     def begin(self, probing: bool) -> None:
@@ -138,9 +150,12 @@ class Election:
         log, acceptor = self._shared.log, self._shared.acceptor
         if not self._probing and (acceptor.instance, acceptor.master) != (self.instance, self._shared.me):
             return False
-        while self.instance and sum(member in self._votes for member in log.members) >= log.majority:
+        while self.instance and (votes := sum(member in self._votes for member in log.members)) >= log.majority:
             if not self._probing:
                 return True
+            if self._needs_all and votes < len(log.members):
+                return False
+            self._needs_all = False
             self.begin(probing=False)
         return False
 

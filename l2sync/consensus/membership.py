@@ -172,7 +172,10 @@ class Membership:
         if (member in self._started and now < again) or not (member in log.members or log.removal_known):
             return
         self._started[member] = now
-        transfer = _Transfer(log.snapshot(), 0, now, now)
+        # A former member only has to see that it is none, and can decode an empty state in any release.
+        needs_state = member in log.members or is_foreign(member)
+        state = log.snapshot() if needs_state else Snapshot(log.decided, log.members, log.awaited)
+        transfer = _Transfer(state, 0, now, now)
         if self.versions.get(member) and len(transfer.state.state) > settings.part_bytes:
             self._transfers[member] = transfer
         self._send(member, transfer, number, now)

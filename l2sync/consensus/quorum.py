@@ -13,6 +13,7 @@ from .election import Election
 from .log import Log
 from .master import Master
 from .messages import Accept, Accepted, Envelope, Fault, Member, Prepare, Promise, Start, Submit, Submitted, Wish
+from .recovery import BALLOT_JUMP, Backup, backup_of, first_snapshot
 from .shared_state import SharedState
 
 
@@ -80,6 +81,28 @@ class Quorum:
         acceptor.vote(acceptor.instance + 1, acceptor.me)
         self.shared.log.install(Snapshot(0, (acceptor.me,)))
         self.mastership = Master(self.shared, None, now)
+        self._settle(now)
+
+    def backup(self, machine: StateMachine, with_accepted: bool) -> Backup:
+        """Copy this member's state. See `backup_of`."""
+        return backup_of(self.shared.acceptor, machine, with_accepted)
+
+    def recover(self, source: Backup, wall_time_us: int, now: int) -> None:
+        """Become the only member of the quorum that ``source`` is of, with that state (see `recovery`).
+
+        Raises msgspec.DecodeError if the state can't be decoded. Then nothing is changed.
+        """
+        acceptor, log, rng = self.shared.acceptor, self.shared.log, self.shared.rng
+        # With another incarnation, no answer of this host counts for the former members' majority.
+        me = Member(self._address, rng.getrandbits(63) | 1)
+        log.install(first_snapshot(source.snapshot, log, me, wall_time_us))
+        acceptor.me, acceptor.staged = me, None
+        acceptor.group, acceptor.cluster = source.group or rng.getrandbits(63) | 1, source.cluster
+        acceptor.vote(max(acceptor.instance, source.instance) + BALLOT_JUMP, me)
+        self._last_master = None
+        self.election.wait(now)
+        self.mastership = Master(self.shared, None, now)
+        self._requests.hurry(me.address)
         self._settle(now)
 
     def change(self, request: int, change: bytes, now: int, patience: int) -> None:
@@ -221,13 +244,14 @@ class Quorum:
                 self.shared.here_by_master = message.here
                 self._follow(sender, now)
         elif isinstance(message, Promise):
-            if self.mastership:
-                return  # (a late one; the log goes on under a master by what it proposes alone)
             if message.fault is Fault.STATE and message.known > self.shared.log.decided:
                 self._leave(now)
+            if self.mastership:
+                return  # (a late one; the log goes on under a master by what it proposes alone)
             self.election.answered(sender, message)
         elif message.newest > acceptor.instance:
             if message.newest <= acceptor.instance + MAX_LEAP:
+                self.election.heard_ballot(message.newest)
                 self._step_down(now)
         elif self.mastership:
             self.mastership.answered(sender, message, now)

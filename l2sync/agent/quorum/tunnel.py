@@ -105,7 +105,9 @@ class Tunnel:
 
     def _is_member(self, name: str) -> bool:
         status = self._member.status()
-        return name in (self._member.contacts if status is None else [one.address for one in status.members])
+        if status is None:
+            return name in self._member.contacts
+        return name in status.awaited or any(one.address == name for one in status.members)
 
     def _put(self, host: str, sealed: bytes) -> None:
         """Keep a message for the gate. The quorum sends again what matters, so the oldest are dropped."""

@@ -11,6 +11,7 @@ from l2sync.consensus import Send
 
 from .judge import Broken
 from .plants import PLANTS, planted
+from .recovery_story import RecoveryStory
 from .story import Story, WitnessStory
 
 
@@ -21,6 +22,7 @@ def _arguments() -> argparse.Namespace:
     parser.add_argument("--minutes", type=float, default=60, metavar="M", help="stop after so many minutes (60)")
     parser.add_argument("--plant", choices=sorted(PLANTS), metavar="BUG", help="plant a bug, to see that it is found")
     parser.add_argument("--witness", action="store_true", help="two hosts and a witness, instead of 1 to 7 hosts")
+    parser.add_argument("--recovery", action="store_true", help="the majority is lost, and a survivor recovers")
     parser.add_argument("--tell", type=int, metavar="SEED", help="run one seed, and print each message")
     return parser.parse_args()
 
@@ -40,7 +42,7 @@ def _tell(story: Story) -> None:
 def main() -> int:
     """Returns 0 if all runs kept all promises."""
     arguments = _arguments()
-    kind = WitnessStory if arguments.witness else Story
+    kind = RecoveryStory if arguments.recovery else WitnessStory if arguments.witness else Story
     began, ran = time.monotonic(), 0
     with ExitStack() as stack:
         if arguments.plant:

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from math import inf
 
 from l2sync.consensus import Ballot, Envelope, Member
+from l2sync.consensus.acceptor import Acceptor
 from l2sync.consensus.messages import AddMember, Entry, Promise, RemoveMember, Staged, Value
 from tests.rig.quorum.linearizable import Operation, linearizable
 from tests.rig.quorum.models import Cell, Lock, lock, setting
@@ -81,6 +82,14 @@ class Judge:
             self._members += (value.member,)
         elif isinstance(value, RemoveMember):
             self._members = tuple(member for member in members if member.address != value.address)
+
+    def recovered(self, survivor: Member) -> None:
+        """From now on, only this member and those that it adds may decide anything."""
+        self._members = (survivor,)
+
+    def has_all(self, acceptor: Acceptor) -> bool:
+        """Whether a member has every decided entry, the last one at least as its accepted value."""
+        return max(self.log) <= max(acceptor.log.decided, acceptor.staged.sequence if acceptor.staged else 0)
 
     def holds(self, name: str, hold: Hold) -> None:
         """No two users hold a lock at a time, and tokens grow."""

@@ -16,6 +16,7 @@ import msgspec
 
 from l2sync.consensus import Answer, DurableState, Effect, Envelope, Persist, Quorum, QuorumSettings, Send, StateMachine
 from l2sync.consensus.messages import Accepted, Entry, Promise, Submitted
+from l2sync.consensus.recovery import Backup
 from l2sync.replicated import ReplicatedState
 
 from .judge import Broken, Judge
@@ -220,6 +221,12 @@ class Host:
     def bootstrap(self, cluster: str) -> None:
         """Start a quorum on this host."""
         self.quorum.bootstrap(cluster, self.now)
+        self._take_up()
+
+    def recover(self, source: Backup, wall_time_us: int) -> None:
+        """Make this host a quorum of one with this state."""
+        self.quorum.recover(source, wall_time_us, self.now)
+        self.world.judge.recovered(self.quorum.identity[1])
         self._take_up()
 
     def request(self, verb: Callable[..., None], body: Any, patience: int, answered: Callable[[Answer], None]) -> None:
