@@ -151,7 +151,8 @@ class Membership:
             if self._invited.pop(sender.address, None):
                 self._deny(sender.address, Fault.ENCODING)
         elif is_foreign(sender) and not self._shared.probes.has_passed(sender.address):
-            if self._shared.probes.has_failed(sender.address) and self._invited.pop(sender.address, None):
+            if self._shared.probes.has_failed(sender.address) and sender.address in self._invited:
+                del self._invited[sender.address]
                 self._deny(sender.address, Fault.GAP)  # it would lack every entry
         elif sender.address in self._invited or sender.address in log.awaited:
             self._want(AddMember(sender))
