@@ -19,6 +19,8 @@ from tests.rig.agents import PATIENCE_S, Agent, Cluster, wait
 from tests.rig.gates import Gate
 from tests.rig.quorum.faults import await_members, environment, found_quorum, quorum_info, run
 
+from .test_earlier_version import unpack
+
 pytestmark = [pytest.mark.slow, pytest.mark.root]
 
 
@@ -178,3 +180,27 @@ def test_dead_letters_are_a_warning_until_they_are_sent_again(cluster: Cluster) 
     assert run(second, "queue", "redrive").stdout == "0 dead letters sent again\n"
     assert wait(lambda: "dead letter" not in run(first, "status", "--check").stdout)
     assert run(second, "queue", "clear", "mail").stdout == "1 message deleted\n"
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize("earlier", [0, 1], ids=["master", "follower"])
+def test_delays_begin_when_the_last_member_of_e8db0998_is_upgraded(place: Path, tmp_path: Path, earlier: int) -> None:
+    with Cluster(2, place) as made:
+        old, new = made.agents[earlier], made.agents[1 - earlier]
+        old.code = unpack("e8db0998", tmp_path)
+        found_quorum(made, 2)
+        fail = ("queue", "recv", "jobs", "--wait", "30", "--max-deliveries", "2", "--retry-delay", "1h", "--", "false")
+        for text in ("dead", "cleared"):
+            assert run(new, "queue", "send", "jobs", text).returncode == 0
+        assert [run(new, *fail).returncode for _ in range(2)] == [1, 1]
+        assert "upgraded" in run(new, "queue", "redrive").stderr
+        assert run(old, "queue", "clear", "jobs").stdout == "1 message deleted\n"
+        assert run(new, "queue", "send", "jobs", "cleared").returncode == 0
+        assert run(new, "queue", "clear", "jobs").stdout == "1 message deleted\n"
+        old.end()
+        old.code = None
+        old.start()
+        await_members(made.agents, 2)
+        assert wait(lambda: run(new, "queue", "redrive").stdout == "1 dead letter sent again\n")
+        assert run(old, *fail).returncode == 1
+        assert json.loads(run(new, "queue", "stat", "--json").stdout)["delayed"] == 1
