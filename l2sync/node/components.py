@@ -21,6 +21,7 @@ from .convergence.local_changes import LocalChanges
 from .queries.path_query import PathQueries
 from .queries.path_state import PathState
 from .queries.quorum_carrier import QuorumCarrier
+from .queries.replication_lag import ReplicationLag
 from .queries.requests import Requests
 from .queries.status_builder import StatusBuilder
 from .queries.survey import SurveyResponder
@@ -51,6 +52,7 @@ class Components:
         batches = self.outgoing_batches, self.incoming_batches
         progress = TransferProgress(ctx, *batches)
         self.status_builder = StatusBuilder(ctx, *batches, self.requests, self.version_mismatches, progress)
+        self.replication_lag = ReplicationLag(ctx)
         self.quorum_carrier = QuorumCarrier(ctx)
         self.kept_deletions = KeptDeletions(ctx)
         deletion_restore = DeletionRestore(ctx, self._calm, self.kept_deletions)
@@ -89,6 +91,7 @@ class Components:
             progress,
             # The digests are announced when nothing changes them any more. Flushes are answered by what was announced.
             self.digest_announcer,
+            self.replication_lag,
             self.requests,
         )
 

@@ -389,6 +389,10 @@ class Node:
         """Sentences that name the paths which wait for a file to be closed, here or on a peer."""
         return self.components.requests.waiting_paths(tree)
 
+    def lag(self, tree: str, scanned_until: int | None, now: int) -> dict[str, int]:
+        """How far each peer is behind with a tree, at most (ns). See `ReplicationLag.measure`."""
+        return self.components.replication_lag.measure(tree, scanned_until, now)
+
     def disagreeing(self) -> list[str]:
         """Sentences that name the nodes that keep locks from being granted."""
         return self.components.requests.disagreeing()

@@ -44,6 +44,18 @@ class StatusQuery(msgspec.Struct, frozen=True, tag="status", tag_field="request"
     """The answer is a :class:`l2sync.schema.status.Status`."""
 
 
+class LagQuery(msgspec.Struct, frozen=True, tag="lag", tag_field="request"):
+    """The answer is a :class:`LagInfo`. The first request for a tree begins the measurement; repeat it each second."""
+
+    trees: tuple[str, ...] = ()
+
+
+class LagInfo(msgspec.Struct, frozen=True):
+    """By tree and peer: the peer has committed all that was written here until so many ns ago. Missing: unknown."""
+
+    lag_ns: dict[str, dict[str, int]] = {}
+
+
 class FlushQuery(msgspec.Struct, frozen=True, tag="flush", tag_field="request"):
     """Answered when all online nodes have everything that is on disk here now.
 
@@ -193,6 +205,7 @@ class HooksQuery(msgspec.Struct, frozen=True, tag="hooks", tag_field="request"):
 
 Query: TypeAlias = (
     StatusQuery
+    | LagQuery
     | FlushQuery
     | LockQuery
     | UnlockQuery

@@ -83,6 +83,8 @@ class Run(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     memory_used: int | None = None
     replicas: tuple[str, ...] = ()
     """The hosts whose trees have what the workload has written, sorted. Only they may run it next."""
+    lag_s: dict[str, int] = {}
+    """While it runs: the most seconds of its writes that each other replica lacks."""
     problem: str = ""
     """How it has ended by itself, while it waits to be started again, or since this host has given it up."""
     successor: str = ""
@@ -106,7 +108,9 @@ class WorkloadInfo(msgspec.Struct, frozen=True, kw_only=True):
     since: float = 0
     restarts: int = 0
     replicas: tuple[str, ...] = ()
-    """The hosts that may take over, because their trees are in sync with it."""
+    """The hosts that may take over, because they have what it has written, but for the last seconds."""
+    lag_s: dict[str, int] = {}
+    """While it runs: the most seconds of its writes that each other replica lacks. Earlier versions don't tell."""
     in_sync: bool | None = None
     """Whether its tree is in sync on this host. None: this host has no such tree."""
     cpu_used: float | None = None

@@ -11,7 +11,8 @@ from l2sync.base.time_units import SECOND
 from l2sync.base.transitions import Transitions
 from l2sync.schema.workloads import Run
 
-from .placement import PlacementInput, eligible_hosts, move_target, rank, start_blocker
+from .placement import IN_SYNC, PlacementInput, eligible_hosts, move_target, rank, start_blocker
+from .replicas import Replicas
 
 _RANK_DELAY = 3 * SECOND // 2
 """How long a host waits for each host that ranks before it (ns)."""
@@ -21,8 +22,6 @@ _TARGET_HEAD_START = 10 * SECOND
 """How long the others wait for the target of a start or move, if it is online (ns)."""
 _MOVE_TIMEOUT = 20 * SECOND
 """A move is abandoned if its target is not ready within this time (ns)."""
-_MAX_REPLICA_LAG = 5 * SECOND
-"""An online node counts as a replica for this long after its tree was last in sync (ns)."""
 _RESTART_DELAY = Backoff(SECOND, 60 * SECOND)
 """Bounds of the exponential back-off before a command is restarted (ns)."""
 _STABLE_RUN_TIME = 60 * SECOND
@@ -103,12 +102,10 @@ class WorkloadInstance:
         """Whether all nodes that are online have what it wrote last; None: unknown yet."""
         self._pending_move: tuple[int, int] | None = None
         """The generation of a move to another host, and when this host first saw it (ns)."""
-        self._in_sync_at: dict[str, int] = {}
-        """When each node's tree was last equal to this host's (ns)."""
+        self._replicas = Replicas()
 
     def next_step(self, inputs: PlacementInput, now: int, wall_time: float) -> Step:
         """The next step. ``now``: `boot_time`, in ns. ``wall_time``: seconds since 1970."""
-        self._in_sync_at |= dict.fromkeys(inputs.equal, inputs.taken_at)
         match self.phase:
             case Phase.ABSENT:
                 return self._when_absent(inputs, now)
@@ -136,7 +133,9 @@ class WorkloadInstance:
             return self._extend_replicas(inputs)  # it may still lack something
         if now < self._cooldown_until and workload.generation == self._generation:
             return Step.WAIT
-        if now < max(self._retry_at, self._free_since + min(rank(inputs), _MAX_RANK) * _RANK_DELAY):
+        # A tree that is still syncing may be about to get later writes from another replica.
+        turn = min(rank(inputs), _MAX_RANK) + (inputs.tree_state not in (None, IN_SYNC))
+        if now < max(self._retry_at, self._free_since + turn * _RANK_DELAY):
             return Step.WAIT
         self._enter(Phase.REQUESTING, now)
         return Step.REQUEST
@@ -170,6 +169,7 @@ class WorkloadInstance:
             return self._release()
         if workload.generation != self._generation:
             self._generation, self._failures = workload.generation, 0
+        self._replicas = Replicas(inputs.equal, inputs.taken_at)
         self.record = Run(
             host=inputs.host,
             token=self._token,
@@ -224,11 +224,13 @@ class WorkloadInstance:
     def _refresh_record(self, inputs: PlacementInput, now: int) -> Step:
         """Keep the run record current, also during shutdown, when the command may still write."""
         run = inputs.run
+        lag_s = self._replicas.update(inputs, now)
         record = replace(
             run,
             restarts=self._restarts,
             problem=self._problem if self.phase is Phase.PAUSING else "",
-            replicas=self._replicas(inputs, now),
+            replicas=tuple(sorted({inputs.host, *lag_s})) if run.tree else (),
+            lag_s=lag_s,
             cpu_used=self.cpu_used,
             memory_used=self.memory_used,
         )
@@ -236,13 +238,6 @@ class WorkloadInstance:
             return Step.WAIT
         self.record = record
         return Step.RECORD
-
-    def _replicas(self, inputs: PlacementInput, now: int) -> tuple[str, ...]:
-        """The hosts that have what it has written, but for the last seconds."""
-        if not inputs.run.tree:
-            return ()
-        recent = {host for host, at in self._in_sync_at.items() if now - at <= _MAX_REPLICA_LAG}
-        return tuple(sorted({inputs.host} | (recent & inputs.online)))
 
     def _when_settling(self, inputs: PlacementInput, wall_time: float) -> Step:
         run = inputs.run
@@ -255,7 +250,7 @@ class WorkloadInstance:
         others = inputs.equal if self._flushed else ()
         replicas = tuple(sorted({inputs.host, *others})) if run.tree else ()
         problem = self._problem if self._gives_up else ""
-        self.record = replace(run, ended_at=wall_time, replicas=replicas, problem=problem)
+        self.record = replace(run, ended_at=wall_time, replicas=replicas, lag_s={}, problem=problem)
         return Step.RECORD
 
     def _settle(self, now: int) -> None:

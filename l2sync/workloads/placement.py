@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from zlib import crc32
 
 from l2sync.schema.workloads import Engine, Run, Workload
 
 IN_SYNC = "in sync"
 """The state of a tree that is equal on all online nodes."""
+_SYNCING = "syncing"
 _MAX_LISTED_HOSTS = 3
 _NO_RUN = Run()
 
@@ -35,6 +36,8 @@ class PlacementInput:
     """The state of the workload's tree here; None: this host has no such tree."""
     equal: frozenset[str] = frozenset()
     """The other nodes that have the same tree now."""
+    lag: Mapping[str, int] = field(default_factory=dict)
+    """For how long before ``taken_at`` each other node may lack writes to the tree (ns), if this host has the lock."""
     load: Mapping[str, int] | None = None
     """How many workloads each host runs."""
     taken_at: int = 0
@@ -56,9 +59,20 @@ def start_blocker(inputs: PlacementInput) -> str:
         return ""
     if stale := stale_reason(inputs.run, workload, host):
         return stale
-    if inputs.tree_state != IN_SYNC:
+    if inputs.tree_state != IN_SYNC and not _may_be_syncing(inputs, workload):
         return f"the tree {workload.tree} of {host} is not in sync: {inputs.tree_state}"
     return ""
+
+
+def _may_be_syncing(inputs: PlacementInput, workload: Workload) -> bool:
+    """Whether a replica need not wait for equal trees, which may never come: the writer has failed, or still writes.
+
+    The record alone then says that it is recent enough. After an orderly end, it has to have everything.
+    """
+    run = inputs.run
+    if inputs.tree_state != _SYNCING or run.tree != workload.tree or inputs.host not in run.replicas or run.ended_at:
+        return False
+    return run.host not in inputs.online or inputs.holder == run.host != inputs.host
 
 
 def move_target(workload: Workload | None, run: Run) -> str:

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
 from l2sync.client.errors import RequestFailed
 from l2sync.client.trio_client import TrioClient
 from l2sync.process.boot_clock import boot_time
 from l2sync.schema.quorum import LeaseInfo, QuorumInfo, QuorumStatusQuery, SettingInfo, SettingsInfo, SettingsQuery
-from l2sync.schema.requests import StatusQuery
+from l2sync.schema.requests import LagInfo, LagQuery, StatusQuery
 from l2sync.schema.status import Status, TreeInfo
 from l2sync.schema.workloads import DECLARED, LAST_RUN, LOCK, Engine, Run, Workload
 
@@ -39,6 +40,8 @@ class ClusterSnapshot:
     holders: dict[str, str] = field(default_factory=dict)
     """Who has the lock of each workload."""
     status: Status = field(default_factory=Status)
+    lag: LagInfo = field(default_factory=LagInfo)
+    """Of the trees of the workloads that this host runs. It was measured after ``taken_at``."""
 
     def placement_input(self, name: str, engines: frozenset[Engine]) -> PlacementInput:
         """The part that concerns one workload."""
@@ -55,6 +58,7 @@ class ClusterSnapshot:
             online=frozenset({host, *(peer.name for peer in online)}),
             tree_state=self.tree_state(workload.tree) if workload else None,
             equal=frozenset(peer.name for peer in online if workload and workload.tree in peer.trees_in_sync),
+            lag=self.lag.lag_ns.get(run.tree, {}),
             load=Counter(run.host for run, _ in self.runs.values() if not run.ended_at),
             taken_at=self.taken_at,
         )
@@ -93,7 +97,16 @@ async def poll_snapshot(agent: TrioClient, previous: ClusterSnapshot, wait_s: fl
         # Other hosts run everything, so this one only has to notice when they no longer do.
         return replace(previous, revision=settings.revision, declared=workloads, runs=runs, holders=holders)
     status = await agent.ask(StatusQuery(), Status)
-    return ClusterSnapshot(taken_at, settings.revision, workloads, runs, holders, status)
+    trees = {run.tree for name, (run, _) in runs.items() if run.tree and holders.get(name) == status.node.name}
+    lag = await _measure_lag(agent, trees) if host else LagInfo()
+    return ClusterSnapshot(taken_at, settings.revision, workloads, runs, holders, status, lag)
+
+
+async def _measure_lag(agent: TrioClient, trees: set[str]) -> LagInfo:
+    if trees:
+        with suppress(RequestFailed):  # during an upgrade, the agent may be older than the gate
+            return await agent.ask(LagQuery(tuple(sorted(trees))), LagInfo)
+    return LagInfo()
 
 
 def _with_prefix(settings: SettingsInfo, prefix: str) -> list[SettingInfo]:

@@ -37,6 +37,7 @@ def describe(inputs: PlacementInput, wall_time: float) -> WorkloadInfo:
         since=run.ended_at or run.since,
         restarts=run.restarts,
         replicas=run.replicas,
+        lag_s=run.lag_s if runs else {},
         in_sync=None if inputs.tree_state is None else inputs.tree_state == IN_SYNC,
         why=why,
     )

@@ -13,6 +13,7 @@ from l2sync.agent.runtime.tree_watch import TreeWatch
 from l2sync.link import MultiLink, PacketLink
 from l2sync.link.ethernet.interfaces import port_fault
 from l2sync.native import DATA_PATH
+from l2sync.schema.requests import LagInfo
 from l2sync.schema.status import ProblemInfo, Status, TreeInfo
 
 from .health import judge
@@ -115,6 +116,13 @@ class AgentStatus:
     def trees(self) -> tuple[TreeInfo, ...]:
         """The trees, as the node knows them."""
         return self._driver.node.status(self._clock()).trees
+
+    def lag(self, trees: Iterable[str]) -> LagInfo:
+        """How far the peers are behind with these trees. Unknown trees are left out."""
+        scanned = {name: self._watches[name].scanned_until() for name in trees if name in self._watches}
+        self._driver.catch_up()
+        node, now = self._driver.node, self._clock()
+        return LagInfo({name: node.lag(name, until, now) for name, until in scanned.items()})
 
     def _hindrances(self, status: Status) -> Iterable[ProblemInfo]:
         """The problems that stop all syncing."""

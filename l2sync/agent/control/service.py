@@ -35,6 +35,7 @@ from l2sync.schema.requests import (
     FlushQuery,
     ForgetQuery,
     HooksQuery,
+    LagQuery,
     LocalChange,
     LocalQuery,
     LockQuery,
@@ -133,6 +134,8 @@ class ControlService:
         match query:
             case StatusQuery():
                 return success(self.status())
+            case LagQuery(trees):
+                return success(self.agent_status.lag(trees))
             case FlushQuery():
                 return success(text=await self._flush(query))
             case LockQuery(paths, wait):

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from l2sync.base.display_path import display_path
 from l2sync.base.time_units import SECOND
-from l2sync.modtree import TreePath
+from l2sync.modtree import TreePath, ancestors
 from l2sync.store import Debouncer
 
 from .unclosed_files import UnclosedFiles
@@ -47,6 +47,14 @@ class Scan:
     def owed(self) -> int | None:
         """Since when the oldest report for this scan has been pending (ns); None if no report caused it."""
         return min((at for at in (self.whole, *self.paths.values()) if at is not None), default=None)
+
+    def owed_for(self, path: TreePath) -> int:
+        """Since when a path that this scan has met has been pending (ns).
+
+        Reports of unrelated paths don't count: busy files would pass an old time on to each other for ever.
+        """
+        times = [self.paths[one] for one in (path, *ancestors(path)) if one in self.paths]
+        return min(at for at in (self.began, self.whole, *times) if at is not None)
 
 
 class _Failure(NamedTuple):
@@ -234,7 +242,7 @@ class PendingScans:
             self._at_once = 2 * self._at_once if len(scan.paths) >= self._at_once else None
         self._changing.update(unsettled)
         since = scan.began if scan.owed is None else min(scan.began, scan.owed)
-        self._put_back({path: min(since, scan.paths.get(path, since)) for path in unsettled})
+        self._put_back({path: scan.owed_for(path) for path in unsettled})
         self.settler.touched(unsettled, now)
         self.unclosed.update(waiting, now)
         for path in waiting:
@@ -310,10 +318,15 @@ class PendingScans:
 
     def owes(self, until: int | None = None) -> bool:
         """Whether anything is pending that was reported up to ``until`` (None: at any time)."""
+        oldest = self.oldest()
+        return oldest is not None and (until is None or oldest <= until)
+
+    def oldest(self) -> int | None:
+        """The time of the oldest report that is pending (ns); None if there is none."""
         if not self._paths and self._whole is None and not self._under_way:
-            return False
+            return None
         times = [self._whole, *(scan.owed for scan in self._under_way), min(self._paths.values(), default=None)]
-        return any(at is not None and (until is None or at <= until) for at in times)
+        return min((at for at in times if at is not None), default=None)
 
     @property
     def failing(self) -> bool:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from collections import deque
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 
@@ -75,6 +76,8 @@ class TreeWatch:
         self._ear = trio.CancelScope()
         self._behind = False
         """Whether the watcher has read reports from the kernel that it has yet to process in a thread."""
+        self._heard_at = deque[int](maxlen=64)
+        """The last times at which `scanned_until` has read all of the kernel's reports (ns)."""
         self._listeners: list[Callable[[], None]] = []
         """Callbacks that wait until the kernel's reports have been read."""
         self._listener_added = trio.Event()
@@ -169,6 +172,18 @@ class TreeWatch:
         """The scans that are pending after all reports up to now, in words; None if there are none."""
         heard = self.hear() and not self.tree_executor.scans.reports.holding
         return self.pending.reason(self._clock()) or (None if heard else "reports of changes are being read")
+
+    def scanned_until(self) -> int | None:
+        """The time before which all writes were scanned and reported to the node (ns); None if that is unknown now."""
+        scans = self.tree_executor.scans
+        if not self.hear():
+            return None
+        self._heard_at.append(self._clock())
+        if scans.reports.holding or (self.blind and (scans.under_way or scans.reports.blind_since is None)):
+            return None
+        # A report has the time at which it was read. Its write is only known to follow the last reading before that.
+        limits = [at for at in (self.pending.oldest(), scans.reports.blind_since) if at is not None]
+        return max((at for at in self._heard_at if all(at < limit for limit in limits)), default=None)
 
     def _after_events(self, callback: Callable[[], None]) -> None:
         """Call back when all that the kernel has reported up to now is pending: at once, unless that takes long."""

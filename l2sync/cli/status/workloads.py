@@ -15,10 +15,19 @@ from l2sync.schema.workloads import WorkloadInfo
 _STYLES = {"running": "green", "waiting": "red", "stopped": "dim"}
 
 
+def _lag(one: WorkloadInfo) -> Text:
+    """The most that a fail-over would lose, whichever replica takes over."""
+    if one.state != "running" or not one.workload.tree:
+        return Text()
+    if set(one.replicas) <= {one.host}:
+        return Text("no replica", "red")
+    return Text(f"<{max(one.lag_s.values())} s" if one.lag_s else "")
+
+
 def render_workloads(workloads: Iterable[WorkloadInfo]) -> RenderableType:
     """All workloads."""
     shown = list(workloads)
-    table = Table("workload", "state", "host", "since", "cpu", "memory", "tree", box=None, pad_edge=False)
+    table = Table("workload", "state", "host", "since", "cpu", "memory", "tree", "lag", box=None, pad_edge=False)
     for one in shown:
         told = one.workload
         table.add_row(
@@ -29,6 +38,7 @@ def render_workloads(workloads: Iterable[WorkloadInfo]) -> RenderableType:
             "" if one.cpu_used is None else f"{one.cpu_used:.2f}",
             "" if one.memory_used is None else amount(one.memory_used),
             Text(printable(told.tree)),
+            _lag(one),
         )
     reasons = [Text(printable(f"{one.workload.name}: {one.why}")) for one in shown if one.why]
     return Group(table, *([Text(), *reasons] if reasons else []))

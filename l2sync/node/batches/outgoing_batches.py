@@ -194,6 +194,9 @@ class OutgoingBatches(Component):
         self.refused_paths.note(peer, batch, message)
         if message.failed:
             batch.shared.peers_in_sync.discard(peer)
+        elif message.stage is Stage.COMMITTED and (log := batch.shared.replication_log) is not None:
+            entries = (entry for entry in batch.entries if entry.path not in batch.withdrawn)
+            log.committed(self.ctx.cluster.peers[peer].session, entries)
         for path, reason in message.failed:
             if reason in (CATCHING_UP, known.get(TreePath(path))):
                 continue

@@ -35,6 +35,7 @@ from .delta_bases import DeltaBases
 from .holds import Holds
 from .local_only import LocalOnly
 from .path_failures import PathFailures
+from .replication_log import ReplicationLog
 from .short_lived import ShortLivedFiles
 from .stale_rejoin import StaleRejoin
 from .unsent_changes import UnsentChanges, UnsentWalk
@@ -85,6 +86,8 @@ class SharedTree:
     peers_in_sync: set[int] = field(default_factory=set)
     """Peers that once had everything that is here. They may lack what this node's batches have brought since."""
     caught_up: CaughtUp = field(default_factory=CaughtUp)
+    replication_log: ReplicationLog | None = None
+    """Set while somebody asks for the lag of the peers."""
     orphans: dict[TreePath, int] = field(default_factory=dict)
     """Small conflict copies whose file was deleted after they were made, and when that was noticed (ns)."""
     short_lived: ShortLivedFiles = field(init=False)
@@ -226,6 +229,8 @@ class SharedTree:
             if entry.kind is not _TOMBSTONE and (old is None or old.deleted):
                 born.append(entry.path)
         if made:
+            if self.replication_log is not None:
+                self.replication_log.append(made)
             self._orphan(made, now)
             self.changed_at = now
             if len(made) <= _FEW and self.stale_rejoin is None and self.scanned:
@@ -362,6 +367,8 @@ class SharedTree:
         entries = list(entries)
         if self.on_change is not None and entries:
             self.on_change(entries, False)
+        if self.replication_log is not None:
+            self.replication_log.append([entry for entry, _ in entries])
         for entry, old in entries:
             if entry.kind is not _TOMBSTONE and (old is None or old.deleted):
                 born.append(entry.path)

@@ -195,3 +195,11 @@ def test_a_path_whose_scan_fails_holds_up_no_pointer():
     pending.report([file], 1)
     pending.fail(pending.begin([file], 2), "Input/output error", 3)
     assert pending.oldest_complete() is None
+
+
+def test_busy_files_do_not_pass_an_old_report_on_to_each_other() -> None:
+    pending, both = PendingScans(), PATHS[:2]
+    for second in range(1, 10):
+        pending.report(both, second * SECOND)
+        pending.succeed(pending.begin(both, second * SECOND), [both[second % 2]], second * SECOND)
+    assert pending.oldest() == 9 * SECOND

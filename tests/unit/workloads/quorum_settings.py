@@ -34,6 +34,7 @@ from l2sync.schema.quorum import (
     SettingsInfo,
     SettingsQuery,
 )
+from l2sync.schema.requests import LagInfo, LagQuery
 from l2sync.schema.status import NodeInfo, PeerInfo, Status, TreeInfo
 from l2sync.schema.workloads import LAST_RUN, LOCK, Run
 
@@ -73,6 +74,8 @@ class QuorumSettings:
         match query:
             case QuorumStatusQuery():
                 return QuorumInfo("member", locks=tuple(self.locks))
+            case LagQuery():
+                return LagInfo()
             case GetSettingQuery(name):
                 return _setting_info(result_of(self.state.read(pack(GetSetting(name)))))
             case SettingsQuery(prefix):

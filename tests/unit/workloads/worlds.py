@@ -14,7 +14,7 @@ from l2sync.workloads.placement import IN_SYNC, PlacementInput
 
 TTL = 8 * SECOND
 TICK = SECOND // 10
-LOSSY = 15 * SECOND
+LOSSY = 16 * SECOND
 """What a host wrote within this time before it failed may be lost: the lock's time, and what a replica may lag."""
 
 
@@ -132,8 +132,14 @@ class World:
             online=frozenset(online),
             tree_state=IN_SYNC if online - {host.name} <= equal else "syncing",
             equal=frozenset(equal & online),
+            lag={other.name: self._lag(host, other) for other in self.able if other.name in online - {host.name}},
             taken_at=self.now,
         )
+
+    def _lag(self, host: Host, other: Host) -> int:
+        """For how long the other host has lacked something that this one has."""
+        lacking = [token for token, at in host.tree.items() if other.tree.get(token, 0) < at]
+        return self.now - min((other.tree.get(token, self.began[token] - TICK) for token in lacking), default=self.now)
 
     def _turn(self, host: Host) -> None:
         reaches = self.has_majority(host)
