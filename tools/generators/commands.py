@@ -52,8 +52,9 @@ MONITORING = """\
 - Exit status 0 (OK): all nodes are in sync.
 - 1 (WARNING): something is not in sync or fails, a node is away for longer than `--max-away`, no other node is
   online, fewer than `min_nodes` are, or no other node has a tree. A mass deletion in its grace period is no warning.
+  A quorum that lacks members is one if the next failure would end it.
 - 2 (CRITICAL): this node is alone for longer than `--max-away`, a tree is paused, something is held until a user
-  decides, the interface is down, the cluster refuses this node, or no agent answers.
+  decides, the interface is down, the cluster refuses this node, the quorum has no majority, or no agent answers.
 
 Programs use `l2sync status --json`. Its `schema` is 1, and changes when a field is removed or changes its meaning. New
 fields may be added at any time. Field names carry the unit: `_s`, `_ms`, `_ns`; `bytes` and `size` are bytes; `since`,
@@ -80,6 +81,8 @@ and node concerned:
 | `interface` | one of several interfaces does not work, or an interface is a port of a bridge or bond |
 | `index` | the state directory cannot be written |
 | `quorum` | the quorum has no majority, or this node has lost its quorum log |
+| `majority` | this member reaches no majority, so workloads are stopped |
+| `redundancy` | members of the quorum are missing, and one more failure would end it |
 | `segments` | this segment is not joined to the others of the cluster |
 | `hook` | a hook has failed, and is retried |
 | `hooks` | nothing runs the configured hooks, or their configuration has an error |

@@ -79,6 +79,7 @@ class AgentStatus:
         ]
         if (problem := self._quorum.problem()) is not None:
             others.append(ProblemInfo("quorum", problem))
+        others += self._quorum.majority_problems()
         return judge(told, (*self._hindrances(status), *unseen), warnings=others)
 
     def _enslaved_interfaces(self) -> list[str]:
