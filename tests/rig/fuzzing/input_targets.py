@@ -104,6 +104,9 @@ class _Answers:
     def lacking(self, tree: str | None) -> list[str]:
         return []
 
+    def lag(self, tree: str, scanned_until: int | None, now: int) -> dict[str, int]:
+        return {}
+
     def waiting_paths(self, tree: str | None) -> list[str]:
         return []
 

@@ -215,6 +215,9 @@ class FakeNode:
     def in_conflict(self, tree: str) -> list[Conflict]:
         return []
 
+    def lag(self, tree: str, scanned_until: int | None, now: int) -> dict[str, int]:
+        return {}
+
     def waiting_paths(self, tree: str | None) -> list[str]:
         return []
 
