@@ -31,9 +31,13 @@ from l2sync.compat.clusterconsensus.group_routes import command_routes, group_ha
 from l2sync.compat.clusterconsensus.routes import consensus_routes
 from l2sync.compat.clusterconsensus.transport import HttpTransport
 from l2sync.compat.dimint.service import OverlordService, make_listing
+from l2sync.schema.workloads import Engine
 from l2sync.system.listeners import Listeners, activated_sockets
 from l2sync.system.settings import SettingsError
+from l2sync.workloads.confinement import confinement_for
+from l2sync.workloads.engine import WorkloadEngine
 from l2sync.workloads.engines import create_engines
+from l2sync.workloads.remote_logs import serve_logs
 from l2sync.workloads.supervisor import Supervisor
 
 from .api.operations.queues import Queues
@@ -77,10 +81,11 @@ class _Server:
         self._log = structlog.get_logger()
         self._listeners, self._broker_listeners = Listeners(activated_sockets()), Listeners(())
         self.settings, overlay = load()
+        self._password_file = overlay.zookeeper_password_file
         self.overlord = OverlordService(overlay, control_socket, self._view)
         self.overlay = Overlay(overlay, control_socket, self.overlord.handle_json, make_listing)
         # It has a link of its own, because the locks of workloads must be renewed in time, whatever clients do.
-        self.supervisor = Supervisor(TrioClient(control_socket), create_engines(self.settings.workloads))
+        self.supervisor = Supervisor(TrioClient(control_socket), self._engines())
         self._versions = _file_versions(self.settings)
         self._gate = Gate(self.settings, control_socket, self.supervisor)
         self._sockets = self._listeners.open(self.settings.listen)
@@ -102,7 +107,11 @@ class _Server:
                         if self._reload():
                             break
                     nursery.cancel_scope.cancel()
-                self.supervisor.offer(create_engines(self.settings.workloads))
+                self.supervisor.offer(self._engines())
+
+    def _engines(self) -> dict[Engine, WorkloadEngine]:
+        secrets = self.settings.token_file, self.settings.key, self._password_file
+        return create_engines(self.settings.workloads, confinement_for(self._control_socket, *secrets))
 
     def _view(self) -> View:
         return self.overlay.view()
@@ -114,7 +123,8 @@ class _Server:
             self.overlay.reconfigure(overlay)
             self.overlord.reconfigure(overlay)
             versions = _file_versions(settings)
-            if (settings, versions) == (self.settings, self._versions):
+            password_file = overlay.zookeeper_password_file
+            if (settings, versions, password_file) == (self.settings, self._versions, self._password_file):
                 return False
             gate = Gate(settings, self._control_socket, self.supervisor)
             self._sockets = self._listeners.open(settings.listen)
@@ -122,6 +132,7 @@ class _Server:
             self._log.error("not_reloaded", fault=str(error))
             return False
         self.settings, self._versions, self._gate = settings, versions, gate
+        self._password_file = password_file
         self._broker_sockets = self._open_broker()
         return True
 
@@ -168,6 +179,8 @@ class Gate:
         ]
         self._announce_address = partial(announce_address, TrioClient(control_socket))
         self._tasks = [transport.run, api.run, receiver.run, *(host.run for host in groups.values())]
+        if settings.workloads:
+            self._tasks.append(partial(serve_logs, TrioClient(control_socket), supervisor.output))
         self.app = build_app(routes, settings, control_socket, AddressGrants(batu, settings.compat_clients))
         aizumi = broker_routes(Broker(TrioClient(control_socket), receiver))
         self.broker_app = build_app(aizumi, settings, control_socket, AddressGrants(aizumi, settings.compat_clients))

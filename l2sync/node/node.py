@@ -18,7 +18,7 @@ from l2sync import __version__
 from l2sync.base.wakeups import Urgency, Wake
 from l2sync.cluster import BanRecord, Cluster, ClusterSettings, Delivered, Event, FanOut, PeerOffline
 from l2sync.consensus import Send as SendToQuorum
-from l2sync.frames import NOID, OVERHEAD, Keyring, KnownKey, TreeState, group_address
+from l2sync.frames import NOID, OVERHEAD, Keyring, KnownKey, TreeState, group_address, tree_tag
 from l2sync.modtree import ROOT, Entry, TreePath
 from l2sync.schema.status import Status
 
@@ -360,6 +360,11 @@ class Node:
     def in_conflict(self, tree: str) -> list[Conflict]:
         """The conflicts of a tree: each file with its conflict copies."""
         return conflicts_in(self.ctx.trees[tree].tree)
+
+    def peers_with(self, tree: str) -> list[str]:
+        """The peers that have last announced a tree of this name, which this node need not have."""
+        tag = tree_tag(tree)
+        return [peer.name for peer in self.ctx.cluster.peers.values() if any(one.tree == tag for one in peer.trees)]
 
     def local_changes(self, tree: str) -> list[LocalChange]:
         """The local changes of a receive-only tree."""

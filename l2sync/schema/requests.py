@@ -107,6 +107,12 @@ class LocalQuery(msgspec.Struct, frozen=True, tag="local", tag_field="request"):
     tree: str | None = None
 
 
+class TreeHostsQuery(msgspec.Struct, frozen=True, tag="tree_hosts", tag_field="request"):
+    """The answer is a list of the other nodes that have last announced a tree of this name. This one may lack it."""
+
+    tree: str
+
+
 class WhyQuery(msgspec.Struct, frozen=True, tag="why", tag_field="request"):
     """The answer is a :class:`l2sync.schema.path_report.Explanation`. Code ``outside``: the path is in no tree."""
 
@@ -213,6 +219,7 @@ Query: TypeAlias = (
     | ConflictsQuery
     | ResolveQuery
     | LocalQuery
+    | TreeHostsQuery
     | WhyQuery
     | DecideQuery
     | PauseQuery

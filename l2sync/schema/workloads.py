@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 import string
 from collections.abc import Callable
-from typing import Annotated, Literal, TypeAlias
+from typing import Annotated, Any, Literal, TypeAlias
 
 import msgspec
 
@@ -27,6 +27,11 @@ UNIT = "l2sync-workload@"
 
 Engine: TypeAlias = Literal["process", "systemd", "libvirt"]
 """What runs it: the gate itself, a unit of systemd, or a virtual machine of libvirt."""
+RightsName: TypeAlias = Literal["basic", "read", "operate", "admin"]
+"""What a program may do with l2sync: only status and flush, or what the HTTP API's role of this name allows."""
+_CONFINED = "confined"
+"""The engine as which a confined program is stored. Earlier releases skip an engine that they don't know. Otherwise
+they would run it with all rights, and drop ``rights`` whenever they change the declaration."""
 # These forms also hold in OpenAPI documents. The dollar sign alone would allow a newline at the end in Python.
 _NAME = r"^\w[\w .@+-]*$(?!\n)"
 _UNIT = r"^([^\x00-\x1f\x7f-][^\x00-\x1f\x7f]*)?$(?!\n)"
@@ -59,6 +64,8 @@ class Workload(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The most processors that it may use. 0: all."""
     memory: Annotated[int, msgspec.Meta(ge=0, le=2**50)] = 0
     """The most bytes of memory that it may use. 0: all."""
+    rights: RightsName | Literal[""] = ""
+    """Those of its programs under the engine ``process``. Empty: all, as it was declared by an earlier release."""
     created_at: float = 0
     updated_at: float = 0
     extra: dict[str, int | float | str] = {}
@@ -119,13 +126,27 @@ class WorkloadInfo(msgspec.Struct, frozen=True, kw_only=True):
 
 
 _IN_UNITS = frozenset(string.ascii_letters + string.digits + ":_.-")
-_workload: Callable[[bytes], Workload] = json_decoder(Workload)
+_fields: Callable[[bytes], dict[str, Any]] = json_decoder(dict[str, Any])
 _run: Callable[[bytes], Run] = json_decoder(Run)
 
 
 def decode_workload(value: bytes) -> Workload:
     """Decode a declaration. Raises msgspec.DecodeError."""
-    return _workload(value)
+    fields = _fields(value)
+    if fields.get("engine") == _CONFINED:
+        fields |= {"engine": "process", "rights": fields.get("rights") or "basic"}
+    return msgspec.convert(fields, Workload)
+
+
+def encode_workload(workload: Workload) -> bytes:
+    """Encode a declaration for its setting."""
+    fields = msgspec.to_builtins(workload)
+    return msgspec.json.encode(fields | {"engine": _CONFINED} if is_confined(workload) else fields)
+
+
+def is_confined(workload: Workload) -> bool:
+    """Whether it is a program with fewer rights than the gate that runs it."""
+    return workload.engine == "process" and workload.rights not in ("", "admin")
 
 
 def decode_run(value: bytes) -> Run:

@@ -17,8 +17,10 @@ from l2sync.process.descendants import KILL_INTERVAL_S, descendants, send_signal
 from l2sync.process.entry_point import command_line
 from l2sync.process.guard import END_TIMES, POLL_S
 from l2sync.process.output import Output
-from l2sync.schema.workloads import Workload
+from l2sync.process.rights import Rights
+from l2sync.schema.workloads import Workload, is_confined
 
+from .confinement import Confinement
 from .usage import Meter, Usage
 
 _READ_SIZE = 16 << 10
@@ -78,12 +80,20 @@ class WorkloadEngine(Protocol):
 class ProcessEngine:
     """Runs commands as the gate's user, each under a deadline guard."""
 
+    def __init__(self, guard: str = "l2sync.workloads.guard", confinement: Confinement | None = None) -> None:
+        """``guard``: the guard's module. Without a ``confinement``, only programs with all rights can start."""
+        self._guard, self._confinement = guard, confinement or Confinement()
+
     async def start(self, workload: Workload, token: int, directory: str, output: Output) -> RunningWorkload:
         """Start the command in this directory. If it can't run, it ends at once, and its output says why."""
         limits = [str(workload.memory), str(math.ceil(workload.cpu))]
-        command = command_line("l2sync.workloads.guard", *limits, directory, *workload.command)
+        confinement = self._confinement._replace(rights=Rights[(workload.rights or "admin").upper()])
+        options = confinement.arguments() if is_confined(workload) else []
+        command = command_line(self._guard, *options, *limits, directory, *workload.command)
         run_id = uuid.uuid4().hex  # unlike the token, no process of another cluster on this host has it
         environment = os.environ | {"L2SYNC_TOKEN": str(token), "L2SYNC_WORKLOAD": workload.name, "L2SYNC_RUN": run_id}
+        if confinement.control_socket:
+            environment["L2SYNC_SOCKET"] = confinement.control_socket
         read_fd, write_fd = os.pipe2(os.O_CLOEXEC)
         try:
             process = await trio.lowlevel.open_process(

@@ -2,21 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 
 from l2sync.schema.workloads import Engine
 
+from .confinement import Confinement
 from .engine import ProcessEngine, WorkloadEngine
 from .libvirt_engine import LibvirtEngine
 from .systemd_engine import SystemdEngine
 
-_ENGINE_TYPES: dict[Engine, type[WorkloadEngine]] = {
-    "process": ProcessEngine,
-    "systemd": SystemdEngine,
-    "libvirt": LibvirtEngine,
-}
 
-
-def create_engines(names: Iterable[Engine]) -> dict[Engine, WorkloadEngine]:
+def create_engines(names: Iterable[Engine], confinement: Confinement) -> dict[Engine, WorkloadEngine]:
     """Instantiate the named engines."""
-    return {name: _ENGINE_TYPES[name]() for name in names}
+    factories: dict[Engine, Callable[[], WorkloadEngine]] = {
+        "process": lambda: ProcessEngine(confinement=confinement),
+        "systemd": SystemdEngine,
+        "libvirt": LibvirtEngine,
+    }
+    return {name: factories[name]() for name in names}

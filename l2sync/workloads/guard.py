@@ -10,10 +10,13 @@ import signal
 from l2sync.process.descendants import forbid_new_privileges
 from l2sync.process.guard import END_TIMES, Deadlines, Guard
 
+from .confinement import Confinement, split_arguments
+
 
 class _WorkloadGuard(Guard):
-    def __init__(self, memory: int, cpus: int, directory: str) -> None:
+    def __init__(self, memory: int, cpus: int, directory: str, confinement: Confinement | None) -> None:
         super().__init__()
+        self._confinement = confinement
         self._memory, self._cpus, self._directory = memory, cpus, directory
 
     def on_state_change(self) -> None:
@@ -26,6 +29,8 @@ class _WorkloadGuard(Guard):
         forbid_new_privileges()
         os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
         os.chdir(self._directory)
+        if self._confinement is not None:
+            self._confinement.apply()
         if self._memory:
             resource.setrlimit(resource.RLIMIT_DATA, (self._memory, self._memory))
         if self._cpus:
@@ -33,12 +38,15 @@ class _WorkloadGuard(Guard):
             os.sched_setaffinity(0, random.sample(usable, min(self._cpus, len(usable))))
 
 
-def main(memory: str, cpus: str, directory: str, *command: str) -> int:
-    """Run the command. ``memory``: bytes for each process. A limit of 0 is none.
+def main(*arguments: str) -> int:
+    """Run a command. Arguments: ``[CONFINEMENT...] MEMORY CPUS DIRECTORY COMMAND...``.
+
+    MEMORY is in bytes for each process. A limit of 0 is none.
 
     Returns its exit status; 127 if it can't run; 137 if it was stopped, and any of its processes had to be killed.
     """
-    guard = _WorkloadGuard(int(memory), int(cpus), directory)
+    confinement, (memory, cpus, directory, *command) = split_arguments(arguments)
+    guard = _WorkloadGuard(int(memory), int(cpus), directory, confinement)
     try:
         # The gate may stall from now on, so nothing starts before its deadlines are known.
         if len(first := os.read(0, END_TIMES.size)) < END_TIMES.size:

@@ -20,7 +20,7 @@ from l2sync.schema.quorum import (
     SettingsInfo,
     SettingsQuery,
 )
-from l2sync.schema.requests import StatusQuery
+from l2sync.schema.requests import StatusQuery, TreeHostsQuery
 from l2sync.schema.status import Status
 from l2sync.schema.workloads import (
     DECLARED,
@@ -30,6 +30,7 @@ from l2sync.schema.workloads import (
     Workload,
     decode_run,
     decode_workload,
+    encode_workload,
     objection,
     unit_of,
 )
@@ -69,7 +70,8 @@ class WorkloadStore:
     async def add(self, workload: Workload) -> Workload:
         """Declare a workload; returns it with its number. Code ``exists``: its name is taken."""
         now = time.time()
-        new = _checked(replace(workload, number=0, created_at=now, updated_at=now))
+        new = _checked(replace(workload, number=0, created_at=now, updated_at=now, rights=workload.rights or "basic"))
+        await self._refuse_unknown_tree(new.tree)
         await self._refuse_shared(new)
         try:
             return await self._write(new, 0)
@@ -81,12 +83,14 @@ class WorkloadStore:
     async def change(self, name: str, change: Callable[[Workload], Workload]) -> Workload:
         """Replace a declaration by what ``change`` makes of it. It is called again if somebody else was faster.
 
-        Name, number and the time of creation stay as they are.
+        Name, number, rights and the time of creation stay as they are.
         """
         for _ in range(_MAX_ATTEMPTS):
             before, version = await self._read(name)
             immutable = {"name": name, "number": before.number, "created_at": before.created_at}
-            new = _checked(replace(change(before), **immutable, updated_at=time.time()))
+            new = _checked(replace(change(before), **immutable, rights=before.rights, updated_at=time.time()))
+            if new.tree != before.tree:
+                await self._refuse_unknown_tree(new.tree)
             if _unit_key(new) != _unit_key(before):
                 await self._refuse_shared(new)
             try:
@@ -155,6 +159,24 @@ class WorkloadStore:
             if other.name != workload.name and _unit_key(other) == _unit_key(workload):
                 raise RequestFailed("failed", f"{unit_of(workload)} is what the workload {other.name} runs already")
 
+    async def _refuse_unknown_tree(self, tree: str) -> None:
+        """Refuse a tree that no host is known to have: the workload would wait for ever."""
+        if not tree:
+            return
+        status = await self._agent.ask(StatusQuery(), Status)
+        own = [one.name for one in status.trees]
+        try:
+            if tree in own or await self._agent.ask(TreeHostsQuery(tree), list[str]):
+                return
+        except RequestFailed as error:
+            if error.code != "bad_request":
+                raise
+            return  # an agent of an earlier release can't tell
+        away = ", ".join(one.name for one in status.attendance.away)
+        unknown = f", unless it is one that is away ({away})" if away else ""
+        remedy = f"name one that exists (here: {', '.join(own) or 'none'}), or add it to a host first"
+        raise RequestFailed("bad_request", f"no host has a tree {tree}{unknown}: {remedy}")
+
     async def _is_locked(self, name: str) -> bool:
         locks = (await self._agent.ask(QuorumStatusQuery(), QuorumInfo)).locks
         return locks is None or any(f"name {LOCK}{name}" in one.resources for one in locks)
@@ -167,7 +189,7 @@ class WorkloadStore:
         return found, setting.version
 
     async def _write(self, workload: Workload, version: int) -> Workload:
-        query = SetSettingQuery(DECLARED + workload.name, msgspec.json.encode(workload), version)
+        query = SetSettingQuery(DECLARED + workload.name, encode_workload(workload), version)
         written = await self._agent.ask(query, SettingInfo)
         return replace(workload, number=workload.number or written.version)
 

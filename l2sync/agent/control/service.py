@@ -52,6 +52,7 @@ from l2sync.schema.requests import (
     RestoreQuery,
     ResumeQuery,
     StatusQuery,
+    TreeHostsQuery,
     UnlockQuery,
     VersionsQuery,
     WhyQuery,
@@ -156,6 +157,8 @@ class ControlService:
                 return success(await self._resolve(query))
             case LocalQuery(tree):
                 return success(self._local(tree))
+            case TreeHostsQuery(name):
+                return success(self.driver.node.peers_with(name))
             case DecideQuery(where, for_s):
                 return success(text=await self._approve(where, for_s))
             case PauseQuery() | ResumeQuery():

@@ -16,7 +16,7 @@ from l2sync.consensus.messages import Submitted
 from l2sync.replicated import ListSettings, ReplicatedState, Setting, Settings, pack, result_of
 from l2sync.schema import batu_settings as group
 from l2sync.schema import dimint_settings as foreign
-from l2sync.schema import periodic_runs, segment_locks, workloads
+from l2sync.schema import periodic_runs, segment_locks, workload_logs, workloads
 
 PREFIX = "l2sync/"
 MAX_RATE = f"{PREFIX}max_rate"
@@ -45,6 +45,8 @@ def objection(name: str, value: bytes | None) -> str | None:
         return workloads.objection_to(name, value) or None
     if name.startswith(periodic_runs.PREFIX):
         return periodic_runs.objection_to(name, value) or None
+    if name.startswith(workload_logs.PREFIX):
+        return workload_logs.objection_to(value) or None
     if name.startswith(group.PREFIXES):
         return group.objection_to(name, value) or None
     if name == segment_locks.NUMBERS:

@@ -35,7 +35,7 @@ class GateClient:
             self._tls.check_hostname = False  # the gate of this host has the name by which others know it
         self._headers = {"Authorization": f"Bearer {token}"} if token else {}
 
-    def ask(self, path: str, body: bytes | None = None) -> bytes:
+    def ask(self, path: str, body: bytes | None = None, timeout_s: float = _TIMEOUT_S) -> bytes:
         """The answer to a GET, or with a body to a POST."""
         url = self._url + path
         request = urllib.request.Request(url, body, self._headers)
@@ -43,7 +43,7 @@ class GateClient:
             urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=self._tls)
         )
         try:
-            with opener.open(request, timeout=_TIMEOUT_S) as answer:
+            with opener.open(request, timeout=timeout_s) as answer:
                 told: bytes = answer.read()
                 return told
         except urllib.error.HTTPError as error:

@@ -10,7 +10,7 @@ from rich.text import Text
 
 from l2sync.cli.base.output import printable
 from l2sync.schema.wording import amount, moment
-from l2sync.schema.workloads import WorkloadInfo
+from l2sync.schema.workloads import Workload, WorkloadInfo
 
 _STYLES = {"running": "green", "waiting": "red", "stopped": "dim"}
 
@@ -22,6 +22,15 @@ def _lag(one: WorkloadInfo) -> Text:
     if set(one.replicas) <= {one.host}:
         return Text("no replica", "red")
     return Text(f"<{max(one.lag_s.values())} s" if one.lag_s else "")
+
+
+def _rights(workload: Workload) -> str:
+    """What its program may do beyond status and flush; empty: nothing."""
+    if workload.engine != "process" or workload.rights == "basic":
+        return ""
+    if workload.rights:
+        return f"it has the rights {workload.rights}"
+    return "it has all rights with l2sync, as an earlier release declared it; to limit them, remove it and add it again"
 
 
 def render_workloads(workloads: Iterable[WorkloadInfo]) -> RenderableType:
@@ -41,4 +50,5 @@ def render_workloads(workloads: Iterable[WorkloadInfo]) -> RenderableType:
             _lag(one),
         )
     reasons = [Text(printable(f"{one.workload.name}: {one.why}")) for one in shown if one.why]
+    reasons += [Text(printable(f"{one.workload.name}: {note}")) for one in shown if (note := _rights(one.workload))]
     return Group(table, *([Text(), *reasons] if reasons else []))

@@ -34,7 +34,7 @@ def long_lease(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def shop(place: Path, script: str = "exec sleep 100") -> Workload:
-    return Workload(name="shop", command=("sh", "-c", f"echo $L2SYNC_TOKEN >>{place}/runs; {script}"))
+    return Workload(name="shop", command=("sh", "-c", f"echo $L2SYNC_TOKEN >>{place}/runs; {script}"), rights="admin")
 
 
 def runs(place: Path) -> int:

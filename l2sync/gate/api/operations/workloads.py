@@ -11,7 +11,8 @@ from l2sync.client.trio_client import TrioClient
 from l2sync.gate.api.errors import Refused
 from l2sync.gate.api.operation import Nothing, operation
 from l2sync.gate.http.roles import Role
-from l2sync.schema.workloads import Engine, Name, Unit, Workload, WorkloadInfo
+from l2sync.schema.workloads import Engine, Name, RightsName, Unit, Workload, WorkloadInfo
+from l2sync.workloads.remote_logs import fetch_log
 from l2sync.workloads.store import WorkloadStore
 from l2sync.workloads.supervisor import Supervisor
 from l2sync.workloads.view import list_workloads
@@ -31,6 +32,7 @@ class ToDeclare(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     cpu: Annotated[float, msgspec.Meta(ge=0, le=1024)] = 0
     memory: Annotated[int, msgspec.Meta(ge=0, le=2**50)] = 0
     stopped: bool = False
+    rights: RightsName = "basic"
 
 
 class Named(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -54,11 +56,19 @@ class ToMove(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     host: Annotated[str, msgspec.Meta(min_length=1, max_length=255)]
 
 
+class OfLog(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """``host``: whose output. Empty: this host's if it has any, else that of the host that has run it last."""
+
+    name: str
+    host: _Host = ""
+
+
 class WorkloadLog(msgspec.Struct, frozen=True):
-    """What a workload has written last on this host. ``continued_on``: the other host on which it has run since."""
+    """What a workload has written last on ``host`` (empty: this one). ``continued_on``: where it has run since."""
 
     text: str
     continued_on: str = ""
+    host: str = ""
 
 
 class Workloads:
@@ -104,11 +114,11 @@ class Workloads:
         return await self._store.move(given.name, given.host)
 
     @operation("GET", "/workloads/{name}/logs", Role.OPERATE)
-    async def logs(self, given: Named) -> WorkloadLog:
-        """Show what a workload has written last on this host, up to 256 KiB."""
-        if (text := self._supervisor.output(given.name)) is not None:
+    async def logs(self, given: OfLog) -> WorkloadLog:
+        """Show what a workload has written last: up to 256 KiB from this host, or 32 KiB from another."""
+        if not given.host and (text := self._supervisor.output(given.name)) is not None:
             return WorkloadLog(text, self._supervisor.other_host(given.name))
         await self._store.get(given.name)
-        host = (await self._store.last_run(given.name)).host
-        where = f"it has run last on {host}, so ask there" if host else "it has not run yet"
-        raise Refused(404, "not_here", f"{given.name} has written nothing on this host: {where}")
+        if not (host := given.host or (await self._store.last_run(given.name)).host):
+            raise Refused(404, "not_here", f"{given.name} has written nothing: it has not run yet")
+        return WorkloadLog(await fetch_log(self._agent, given.name, host), host=host)

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import pytest
+import trio
 
 from l2sync.gate.api.errors import Refused
 from l2sync.gate.api.operation import Nothing
-from l2sync.gate.api.operations.workloads import Named, ToDeclare, ToMove, ToStart, Workloads
+from l2sync.gate.api.operations.workloads import Named, OfLog, ToDeclare, ToMove, ToStart, Workloads
 from l2sync.schema.workloads import Run
+from l2sync.workloads.remote_logs import serve_logs
 from l2sync.workloads.supervisor import Supervisor
 from tests.unit.workloads.quorum_settings import QuorumSettings
 
@@ -43,10 +45,14 @@ async def test_what_callers_order_is_written_into_the_declaration(link: QuorumSe
 
 async def test_the_log_is_on_the_host_that_has_it(link: QuorumSettings, workloads: Workloads) -> None:
     await workloads.declare(ToDeclare("shop", command=("serve",)))
-    link.record(Run(host="web2"))
-    with pytest.raises(Refused, match="it has run last on web2, so ask there") as refused:
-        await workloads.logs(Named("shop"))
+    with pytest.raises(Refused, match="it has not run yet") as refused:
+        await workloads.logs(OfLog("shop"))
     assert refused.value.status == 404
+    link.record(Run(host="web1"))
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(serve_logs, link, {"shop": "open"}.get)
+        assert (await workloads.logs(OfLog("shop"))).text == "open"
+        nursery.cancel_scope.cancel()
 
 
 async def test_a_workload_that_no_host_has_started_says_what_that_takes(
