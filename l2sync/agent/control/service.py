@@ -151,6 +151,7 @@ class ControlService:
                     raise Refusal("failed", answer.detail)
             case ForgetQuery(node):
                 await self._forget(node)
+                return success(text=self.quorum.membership_note(node))
             case ConflictsQuery(tree):
                 return success(await self._conflicts(tree))
             case ResolveQuery():
