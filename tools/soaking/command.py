@@ -20,6 +20,8 @@ from soaking.aborts import AbortWatch
 from soaking.field import field
 from soaking.rounds import Finding, Round
 from tests.rig.agents import Cluster
+from tests.rig.failover.kills import soak_failover
+from tests.rig.failover.writers import QEMU
 from tests.rig.quorum.faults import hold, soak
 from tests.rig.quorum.queue_faults import soak_queues
 from tests.rig.quorum.witnessed import hold_with_witness
@@ -43,7 +45,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
     """0: nothing found; 1: something was; 2: it cannot run here. Void rounds do not count as found."""
     chosen = _parser().parse_args(arguments)
     needed = {"nft"} if chosen.quorum or chosen.queues else set(PACKAGES)
-    lacking = [package for tool, package in PACKAGES.items() if tool in needed and shutil.which(tool) is None]
+    packages = {QEMU: "qemu-system-x86"} if chosen.failover else {tool: PACKAGES[tool] for tool in sorted(needed)}
+    lacking = [package for tool, package in packages.items() if shutil.which(tool) is None]
     if lacking:
         print(f"tools/soak: not all is installed that it needs: apt install {' '.join(lacking)}", file=sys.stderr)
         return 2
@@ -69,6 +72,8 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--quorum", action="store_true", help="put a quorum under stress instead of trees (5 nodes)")
     parser.add_argument("--witness", action="store_true", help="with --quorum: two nodes and a witness")
     parser.add_argument("--queues", type=int, metavar="N", help="pass N messages through a message queue (3 nodes)")
+    parser.add_argument("--failover", type=int, metavar="N", help="kill the host of writing workloads N times")
+    parser.add_argument("--cable", action="store_true", help="with --failover: pull the host's cable instead")
     parser.add_argument("--stop", action="store_true", help="end at the first round that fails")
     return parser
 
@@ -85,6 +90,9 @@ def _soak(chosen: argparse.Namespace) -> int:
     if chosen.queues:
         print(f"seed {seed}", flush=True)
         return soak_queues(seed, chosen.queues)
+    if chosen.failover:
+        print(f"seed {seed}", flush=True)
+        return soak_failover(seed, chosen.failover, chosen.cable)
     keep = chosen.keep or Path(tempfile.mkdtemp(prefix=f"l2sync-soak-{seed}-"))
     print(f"seed {seed}; what fails is kept in {keep}", flush=True)
     end = time.monotonic() + 60 * chosen.minutes

@@ -1,0 +1,1 @@
+"""Fail-over of workloads that keep writing, on real agents."""
