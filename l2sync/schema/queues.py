@@ -116,6 +116,8 @@ class QueuesQuery(msgspec.Struct, frozen=True, tag="queues", tag_field="request"
     """Answered with :class:`QueuesInfo`: all queues that have messages or a name, or only one (``queue``)."""
 
     queue: QueueId | None = None
+    stale: bool = False
+    """Answer at once from this member's copy, which needs no majority and may lack changes."""
 
 
 class NameQueueQuery(msgspec.Struct, frozen=True, tag="queue_name", tag_field="request"):

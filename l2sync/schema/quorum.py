@@ -13,6 +13,11 @@ import msgspec
 from .named import Int64, Named
 
 Seconds = Annotated[float, msgspec.Meta(ge=0, le=1e9)]
+RecoveryWait = Annotated[float, msgspec.Meta(ge=0, le=86400)]
+DEFAULT_RECOVERY_WAIT_S = 15
+"""The default time of a lease."""
+MAX_BACKUP_SIZE = 32 << 20
+"""More than the limits of settings, locks and queues add up to (bytes)."""
 
 
 class QuorumStartQuery(msgspec.Struct, frozen=True, tag="quorum_start", tag_field="request"):
@@ -22,6 +27,29 @@ class QuorumStartQuery(msgspec.Struct, frozen=True, tag="quorum_start", tag_fiel
     """
 
     anyway: bool = False
+
+
+class QuorumRecoverQuery(msgspec.Struct, frozen=True, tag="quorum_recover", tag_field="request"):
+    """Makes this member a quorum of one with all that it has. Answered with :class:`RecoveryInfo`.
+
+    It first waits ``wait_s`` for leases that this host knows nothing of. Refused if the quorum has a majority.
+    """
+
+    wait_s: RecoveryWait = DEFAULT_RECOVERY_WAIT_S
+
+
+class QuorumRestoreQuery(msgspec.Struct, frozen=True, tag="quorum_restore", tag_field="request"):
+    """Like :class:`QuorumRecoverQuery`, but with the state in the ``content`` of a backup file, and on any host."""
+
+    content: bytes
+    wait_s: RecoveryWait = DEFAULT_RECOVERY_WAIT_S
+
+
+class QuorumBackupQuery(msgspec.Struct, frozen=True, tag="quorum_backup", tag_field="request"):
+    """Answered with :class:`BackupInfo`, by a member."""
+
+    stale: bool = False
+    """Answer at once from this member's copy, which needs no majority and may lack changes."""
 
 
 class QuorumMemberQuery(msgspec.Struct, frozen=True, tag="quorum_member", tag_field="request"):
@@ -77,6 +105,8 @@ class GetSettingQuery(msgspec.Struct, frozen=True, tag="get_setting", tag_field=
     """Answered with :class:`SettingInfo`. Its version is 0 if there is no such setting."""
 
     name: str
+    stale: bool = False
+    """Answer at once from this member's copy, which needs no majority and may lack changes."""
 
 
 class SetSettingQuery(msgspec.Struct, frozen=True, tag="set_setting", tag_field="request"):
@@ -100,10 +130,15 @@ class SettingsQuery(msgspec.Struct, frozen=True, tag="settings", tag_field="requ
     prefix: str = ""
     after: Int64 | None = None
     wait_s: Seconds = 0
+    stale: bool = False
+    """Answer at once from this member's copy, which needs no majority and may lack changes."""
 
 
 QuorumQuery: TypeAlias = (
     QuorumStartQuery
+    | QuorumRecoverQuery
+    | QuorumRestoreQuery
+    | QuorumBackupQuery
     | QuorumMemberQuery
     | QuorumStatusQuery
     | LocksQuery
@@ -125,6 +160,25 @@ class MemberInfo(msgspec.Struct, frozen=True):
     name: str
     here: bool
     behind: int | None = None
+    online: bool = False
+    """Whether it syncs with this host although it is not ``here``, as a host that was reinstalled does."""
+
+
+class RecoveryInfo(msgspec.Struct, frozen=True):
+    """The outcome of a recovery. ``awaited``: the former members, which are added again when they answer.
+
+    So many ``locks`` stay taken, for ``locks_s`` at most, because their leases may still be held.
+    """
+
+    awaited: tuple[str, ...] = ()
+    locks: int = 0
+    locks_s: float = 0
+
+
+class BackupInfo(msgspec.Struct, frozen=True):
+    """The content of a backup file."""
+
+    content: bytes
 
 
 class LeaseInfo(msgspec.Struct, frozen=True):
@@ -164,7 +218,7 @@ class QuorumInfo(msgspec.Struct, frozen=True):
     """How many members are a majority."""
     members: tuple[MemberInfo, ...] = ()
     awaited: tuple[str, ...] = ()
-    """Members that have lost their logs. They are added again when they answer."""
+    """Members that have lost their logs, or that a recovery left out. They are added again when they answer."""
     locks: tuple[LeaseInfo, ...] | None = None
     """None: no majority has answered."""
     problem: str = ""

@@ -21,7 +21,7 @@ from .named import Int64
 from .named import Named as Named
 from .overlay import OverlayQuery
 from .queues import QueueQuery
-from .quorum import QuorumQuery
+from .quorum import MAX_BACKUP_SIZE, QuorumQuery
 from .status import HookInfo
 
 MAX_LINE = 1 << 20
@@ -30,6 +30,7 @@ MAX_GATE_LINE = 24 << 20
 """The same for a request of the gate. It may carry the whole state of a quorum."""
 _GATE_LINES = b'{"request":"gate_answer"', b'{"request":"gate_request"', b'{"request":"tunnel_bring"'
 """How those lines begin."""
+_RESTORE_LINE = b'{"request":"quorum_restore"'
 OVERLOADED = "overloaded"
 """The code of the last reply on a connection that the agent closes for lack of room. Nothing was carried out."""
 Seconds = Annotated[float, msgspec.Meta(ge=0, le=1e9)]
@@ -390,6 +391,8 @@ def failure(code: str, text: str) -> Reply:
 def size_refusal(line: bytes | bytearray) -> Reply | None:
     """The reply to a request that is too large; None if it isn't. ``line`` has no newline, and may be incomplete."""
     limit = MAX_GATE_LINE if line.startswith(_GATE_LINES) else MAX_LINE
+    if line.startswith(_RESTORE_LINE):
+        limit += MAX_BACKUP_SIZE * 4 // 3  # in Base64
     if len(line) <= limit:
         return None
     return failure("too_large", f"the request is larger than {limit >> 20} MiB: give fewer or shorter paths or names")

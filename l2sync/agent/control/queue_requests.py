@@ -96,8 +96,8 @@ class QueueRequests:
                 return await self._change_all(ClearQueue(queue, dead))
             case RedriveQueueQuery(queue):
                 return await self._change_all(RedriveQueue(queue))
-            case QueuesQuery(queue):
-                found = await self._client.queues(queue, _TIMEOUT_S)
+            case QueuesQuery(queue, stale):
+                found = await self._client.queues(queue, _TIMEOUT_S, stale)
                 return QueuesInfo(tuple(map(_info, found.queues)))
             case _:
                 await self._client.change(_change(query), _TIMEOUT_S)

@@ -7,7 +7,8 @@ from shlex import quote
 
 from l2sync.agent.quorum.client import INCOMPATIBLE, IncompatibleMember, QuorumClient
 from l2sync.agent.quorum.common_settings import BAN, DROP_KEY, objection
-from l2sync.agent.quorum.member import QuorumError
+from l2sync.agent.quorum.member import QuorumError, QuorumMember
+from l2sync.agent.quorum.recovery import recover, take_backup
 from l2sync.base.error_text import reason_of
 from l2sync.cluster import MAX_BANS_BY_ONE
 from l2sync.consensus import QuorumStatus
@@ -33,15 +34,19 @@ from l2sync.replicated import (
 from l2sync.replicated.lock_queue import LockQueue
 from l2sync.schema.gate import GateQuery
 from l2sync.schema.quorum import (
+    BackupInfo,
     GetSettingQuery,
     LeaseInfo,
     LeaseQuery,
     LocksInfo,
     LocksQuery,
     MemberInfo,
+    QuorumBackupQuery,
     QuorumInfo,
     QuorumMemberQuery,
     QuorumQuery,
+    QuorumRecoverQuery,
+    QuorumRestoreQuery,
     QuorumStartQuery,
     QuorumStatusQuery,
     ReleaseLeaseQuery,
@@ -162,7 +167,17 @@ class QuorumRequests:
     async def _answer(self, query: QuorumQuery) -> object:
         match query:
             case QuorumStartQuery(anyway):
-                await self._start(anyway)
+                await self._client.start(self._cluster, () if anyway else self._away())
+            case QuorumRecoverQuery(wait_s):
+                return await recover(self._client, self._cluster, None, wait_s)
+            case QuorumRestoreQuery(content, wait_s):
+                return await recover(self._client, self._cluster, content, wait_s)
+            case QuorumBackupQuery(stale):
+                return BackupInfo(await take_backup(self._client, stale))
+            case GetSettingQuery(name, stale=True):
+                return _setting(await self._client.member.read_stale(GetSetting(name)))
+            case SettingsQuery(prefix, stale=True):
+                return _settings(await self._client.member.read_stale(ListSettings(prefix)))
             case QuorumMemberQuery(node, add):
                 await (self._add if add else self._client.remove)(node, _MEMBERS_TIMEOUT_S)
             case QuorumStatusQuery():
@@ -182,15 +197,8 @@ class QuorumRequests:
             case SetSettingQuery():
                 return await self._set(query)
             case SettingsQuery(prefix, after, wait_s):
-                found = await self._client.settings(prefix, after, wait_s, _TIMEOUT_S)
-                return SettingsInfo(tuple(map(_setting, found.settings)), found.version)
+                return _settings(await self._client.settings(prefix, after, wait_s, _TIMEOUT_S))
         return None
-
-    async def _start(self, anyway: bool) -> None:
-        if not anyway and (away := self._away()):
-            reason = f"{', '.join(away)} may be a member of a quorum already, and can't be asked while it is away"
-            raise Refusal("failed", f"{reason}; if there is none, repeat the command with --anyway")
-        await self._client.start(self._cluster)
 
     async def _add(self, node: str, timeout_s: float) -> None:
         """Add a member. If it is at a URL and can't be reached, say why."""
@@ -297,7 +305,7 @@ class QuorumRequests:
             instance=status.instance,
             decided=status.decided,
             needed=status.needed,
-            members=tuple(_members(status, member.name)),
+            members=tuple(_members(status, member)),
             awaited=status.awaited,
             locks=locks,
             problem=problem,
@@ -330,14 +338,19 @@ def _done(result: Result) -> Result:
 def _lost(reason: str | None) -> str:
     if reason is None:
         return ""
-    return f"this host has lost its log, and doesn't vote until a majority of the others has added it again: {reason}"
+    return (
+        f"this host has lost its log, and doesn't vote until a majority of the others has added it again: {reason}; "
+        "if that majority is lost for good, run l2sync quorum recover on a survivor, or l2sync quorum restore FILE"
+    )
 
 
-def _members(status: QuorumStatus, me: str) -> Iterable[MemberInfo]:
-    known = {**status.known, me: status.decided} if status.role == "master" else {}
+def _members(status: QuorumStatus, member: QuorumMember) -> Iterable[MemberInfo]:
+    known = {**status.known, member.name: status.decided} if status.role == "master" else {}
     for one in status.members:
         behind = max(0, status.decided - known[one.address]) if one.address in known else None
-        yield MemberInfo(one.address, one.address in status.here, behind)
+        here = one.address in status.here
+        online = not here and member.is_online(one.address)
+        yield MemberInfo(one.address, here, behind, online)
 
 
 def _lease(lock: Result) -> LeaseInfo:
@@ -354,3 +367,8 @@ def _resource(resource: Resource) -> str:
 def _setting(setting: Result) -> SettingInfo:
     assert isinstance(setting, Setting)
     return SettingInfo(setting.name, setting.value, setting.version)
+
+
+def _settings(found: Result) -> SettingsInfo:
+    assert isinstance(found, Settings)
+    return SettingsInfo(tuple(map(_setting, found.settings)), found.version)

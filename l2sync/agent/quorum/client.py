@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 import trio
 
 from l2sync.consensus import Answer, Fault
@@ -36,19 +38,27 @@ class QuorumClient:
     def __init__(self, member: QuorumMember) -> None:
         self.member = member
 
-    async def start(self, cluster: str) -> None:
+    async def start(self, cluster: str, away: Sequence[str] = ()) -> None:
         """Start a quorum with this host as its only member.
 
-        Raises QuorumError if there is one already, or if the log can't be written.
+        Raises QuorumError if there is one already, if a node is ``away`` that may be in one, or if the log can't be
+        written.
         """
         quorum = await self.member.on()
         if not quorum.identity[0]:
             await self.member.find_members(quorum)
         if quorum.identity[0]:
-            raise QuorumError("this host is a member of a quorum already: see l2sync quorum status")
+            state = "see l2sync quorum status" if self.member.master() else self.member.majority()
+            raise QuorumError(f"this host is a member of a quorum already: {state}")
         if self.member.contacts:
             name = self.member.contacts[0]
-            raise QuorumError(f"{name} is a member of a quorum already: run l2sync quorum add {self.member.name} there")
+            raise QuorumError(
+                f"{name} is a member of a quorum already: run l2sync quorum add {self.member.name} there; "
+                "if its majority is lost for good, run l2sync quorum recover there first"
+            )
+        if away:
+            reason = f"{', '.join(away)} may be a member of a quorum already, and can't be asked while it is away"
+            raise QuorumError(f"{reason}; if there is none, repeat the command with --anyway")
         self.member.bootstrap(cluster)
         await self.ask(ListLocks(), _START_S)  # the answer comes after the quorum is on the disk
 

@@ -32,9 +32,11 @@ from l2sync.consensus import (
     Send,
 )
 from l2sync.consensus.messages import Accept, Prepare, Start, Submit, Submitted
+from l2sync.consensus.recovery import Backup
 from l2sync.process.boot_clock import boot_time
 from l2sync.quorum.log_store import LogLost, LogStore
-from l2sync.replicated import ReplicatedState, Setting, pack
+from l2sync.replicated import ReplicatedState, Setting, pack, result_of
+from l2sync.replicated.commands import Question, Result
 from l2sync.replicated.queue_commands import AskAgain
 from l2sync.store import is_damage
 
@@ -363,7 +365,11 @@ class QuorumMember:
 
     def majority(self) -> str:
         """Why there is no majority, in words."""
-        return why_no_majority(self.status(), self.stuck)
+        return why_no_majority(self.status(), self.stuck, self._peers())
+
+    def is_online(self, name: str) -> bool:
+        """Whether this peer syncs with this host, whether it votes or not."""
+        return name in self._peers()
 
     async def on(self, timeout_s: float = _START_S) -> Quorum:
         """Start the member if it is off. Raises QuorumError if that takes too long, as when its log can't be read."""
@@ -384,6 +390,27 @@ class QuorumMember:
         self._quorum.bootstrap(cluster, self._clock())
         self.lost = None
         self._wake.set()
+
+    def recover(self, source: Backup, wall_time_us: int) -> None:
+        """Become the only member, with this state."""
+        assert self._quorum is not None
+        self._quorum.recover(source, wall_time_us, self._clock())
+        self.lost = None
+        self._wake.set()
+
+    async def copy(self, into: ReplicatedState) -> Backup:
+        """Copy this member's state; without a master, all that a recovery would keep. Raises QuorumError."""
+        quorum = await self.on()
+        if not quorum.identity[0]:
+            raise QuorumError("this host is no member of a quorum, so it has no copy of the state: ask a member")
+        return quorum.backup(into, with_accepted=self.master() is None)
+
+    async def read_stale(self, question: Question) -> Result:
+        """Answer from this member's copy, which may lack acknowledged changes. Raises QuorumError."""
+        state = self.state
+        if self.status() is None or self.master() is None:
+            await self.copy(state := ReplicatedState())
+        return result_of(state.read(pack(question)))
 
     async def find_members(self, quorum: Quorum) -> None:
         """Ask all peers who is a member of a quorum, until one has answered or a second has passed."""
@@ -410,6 +437,7 @@ class QuorumMember:
                 await self.find_members(quorum)
             if not self.contacts:
                 remedy = "if the cluster has none yet, run l2sync quorum start on one host only"
+                remedy += "; if all members are lost for good, l2sync quorum restore FILE"
                 raise QuorumError(f"no member of a quorum answers; {remedy}", no_majority=True)
             quorum.ask_at(self.contacts)
         self._requests += 1

@@ -92,9 +92,10 @@ class QueueClient:
             raise QuorumError("this message is not held any more")
         _check(self._client.result(answer))
 
-    async def queues(self, queue: QueueKey | None, timeout_s: float) -> QueueStates:
-        """All queues that have messages or a name, or one."""
-        found = await self._client.ask(ListQueues(queue), timeout_s)
+    async def queues(self, queue: QueueKey | None, timeout_s: float, stale: bool = False) -> QueueStates:
+        """All queues that have messages or a name, or one. ``stale``: from this member's copy."""
+        question = ListQueues(queue)
+        found = await (self._member.read_stale(question) if stale else self._client.ask(question, timeout_s))
         if isinstance(found, Refused):
             raise QuorumError(found.reason)
         assert isinstance(found, QueueStates)

@@ -37,6 +37,12 @@ def socket_option(command: _Command) -> _Command:
     )(command)
 
 
+def stale_option(command: _Command) -> _Command:
+    """Add the flag --stale. The command gets it as `stale: bool`."""
+    text = "Read this member's own copy, which needs no majority and may lack changes."
+    return click.option("--stale", is_flag=True, help=text)(command)
+
+
 @contextlib.contextmanager
 def agent(socket: Path | None) -> Iterator[Client]:
     """A connection to the agent. Its errors are raised as Failure with the right exit code."""

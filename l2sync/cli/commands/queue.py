@@ -14,7 +14,7 @@ import click
 import msgspec
 
 from l2sync.base.time_units import SECOND
-from l2sync.cli.base.connection import agent, socket_option
+from l2sync.cli.base.connection import agent, socket_option, stale_option
 from l2sync.cli.base.console import console
 from l2sync.cli.base.exit_codes import Code, Failure
 from l2sync.cli.base.lease import LeaseLost
@@ -291,10 +291,11 @@ def redrive(queue: QueueId | None, socket: Path | None) -> None:
 
 @queue.command("list")
 @_json
+@stale_option
 @socket_option
-def list_(as_json: bool, socket: Path | None) -> None:
+def list_(as_json: bool, stale: bool, socket: Path | None) -> None:
     """List the queues that have messages or a name."""
-    found = _look(socket)
+    found = _look(socket, stale)
     if as_json:
         say_json(msgspec.json.encode(found), indent=2)
     elif found:
@@ -376,6 +377,6 @@ def _warn_of_names(queues: Iterable[QueueInfo], only: str | None = None) -> None
             say(f"l2sync: warning: the queue's name {shown} begins or ends with a space", err=True)
 
 
-def _look(socket: Path | None) -> tuple[QueueInfo, ...]:
+def _look(socket: Path | None, stale: bool = False) -> tuple[QueueInfo, ...]:
     with agent(socket) as client:
-        return client.ask(QueuesQuery(), QueuesInfo).queues
+        return client.ask(QueuesQuery(stale=stale), QueuesInfo).queues

@@ -15,6 +15,8 @@ from l2sync.cli.base.output import printable, say, say_json
 from l2sync.compat.clusterconsensus.schema import GroupInfo
 from l2sync.schema.quorum import MemberInfo, QuorumInfo, QuorumMemberQuery, QuorumStartQuery, QuorumStatusQuery
 
+from .quorum_recovery import backup, recover, restore
+
 _LESS = (
     "This group promises less than a quorum of l2sync:",
     "- A change that was answered can be lost, above all when a master ends.",
@@ -30,6 +32,11 @@ def quorum() -> None:
     Start the quorum on one host, and add two others, or four. It goes on as long as more than half of its members reach
     each other. With three members, one may fail. With two, none may.
     """
+
+
+quorum.add_command(recover)
+quorum.add_command(backup)
+quorum.add_command(restore)
 
 
 @quorum.command()
@@ -168,7 +175,7 @@ def _locks(info: QuorumInfo) -> Iterator[str]:
 
 def _state(member: MemberInfo, info: QuorumInfo) -> str:
     if not member.here:
-        return "away"
+        return "online, but does not vote" if member.online else "away"
     if member.name == info.master:
         return "here, master"
     return f"here, {member.behind:,} entries behind" if member.behind else "here"

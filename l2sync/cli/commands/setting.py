@@ -11,7 +11,7 @@ from pathlib import Path
 import click
 import msgspec
 
-from l2sync.cli.base.connection import agent, socket_option
+from l2sync.cli.base.connection import agent, socket_option, stale_option
 from l2sync.cli.base.exit_codes import Code, Failure
 from l2sync.cli.base.mixed_group import GroupClient, group_options
 from l2sync.cli.base.output import printable, say, say_json
@@ -54,9 +54,10 @@ def setting(ctx: click.Context, group: str | None, config: Path) -> None:
 @setting.command()
 @click.argument("name")
 @_json
+@stale_option
 @socket_option
 @click.pass_obj
-def get(group: GroupClient | None, name: str, as_json: bool, socket: Path | None) -> None:
+def get(group: GroupClient | None, name: str, as_json: bool, stale: bool, socket: Path | None) -> None:
     """Print the value of the setting NAME. Exit status 1: there is none."""
     if group:
         _without_versions(as_json)
@@ -66,7 +67,7 @@ def get(group: GroupClient | None, name: str, as_json: bool, socket: Path | None
         say(printable(values[name]))
         return
     with agent(socket) as client:
-        found = client.ask(GetSettingQuery(name), SettingInfo)
+        found = client.ask(GetSettingQuery(name, stale), SettingInfo)
     if not found.version:
         raise Failure(f"there is no setting {name}")
     if as_json:
@@ -124,9 +125,10 @@ def _change(query: SetSettingQuery, as_json: bool, socket: Path | None) -> None:
 @setting.command("list")
 @click.argument("prefix", default="")
 @_json
+@stale_option
 @socket_option
 @click.pass_obj
-def list_(group: GroupClient | None, prefix: str, as_json: bool, socket: Path | None) -> None:
+def list_(group: GroupClient | None, prefix: str, as_json: bool, stale: bool, socket: Path | None) -> None:
     """List all settings, or those whose names begin with PREFIX."""
     if group:
         _without_versions(as_json)
@@ -135,7 +137,7 @@ def list_(group: GroupClient | None, prefix: str, as_json: bool, socket: Path | 
                 say(f"{printable(name)} = {printable(value)}")
         return
     with agent(socket) as client:
-        found = client.ask(SettingsQuery(prefix), SettingsInfo)
+        found = client.ask(SettingsQuery(prefix, stale=stale), SettingsInfo)
     for one in found.settings:
         _tell(one, as_json)
 

@@ -16,7 +16,7 @@ import trio
 
 from l2sync.agent.config.default_paths import DEFAULT_CONFIG
 from l2sync.base.decoders import json_decoder
-from l2sync.cli.base.connection import agent, control_socket, socket_option
+from l2sync.cli.base.connection import agent, control_socket, socket_option, stale_option
 from l2sync.cli.base.console import console
 from l2sync.cli.base.exit_codes import Code, Failure
 from l2sync.cli.base.gate_client import GateClient
@@ -27,6 +27,7 @@ from l2sync.cli.status.workloads import render_workloads
 from l2sync.client.trio_client import TrioClient
 from l2sync.process.entry_point import command_line
 from l2sync.schema.workloads import Workload, WorkloadInfo
+from l2sync.workloads.stale_view import list_stale
 from l2sync.workloads.store import WorkloadStore
 from l2sync.workloads.systemd_engine import StartOrder
 from l2sync.workloads.view import list_workloads
@@ -54,10 +55,11 @@ def workload() -> None:
 
 @workload.command("list")
 @click.option("--json", "as_json", is_flag=True, help="As JSON, with all that is known.")
+@stale_option
 @socket_option
-def list_(as_json: bool, socket: Path | None) -> None:
+def list_(as_json: bool, stale: bool, socket: Path | None) -> None:
     """Show where each workload runs, and if it doesn't, why."""
-    found = _look(socket)
+    found = _look(socket, stale)
     if as_json:
         say_json(msgspec.json.encode(found), indent=2)
     elif found:
@@ -184,8 +186,10 @@ def _ask(socket: Path | None, act: Callable[[WorkloadStore], Awaitable[_T]]) -> 
         return trio.run(act, WorkloadStore(TrioClient(control_socket(socket), interactive=True)))
 
 
-def _look(socket: Path | None) -> list[WorkloadInfo]:
+def _look(socket: Path | None, stale: bool = False) -> list[WorkloadInfo]:
     with agent(socket):
+        if stale:
+            return trio.run(list_stale, TrioClient(control_socket(socket), interactive=True))
         return trio.run(list_workloads, TrioClient(control_socket(socket), interactive=True), time.time())
 
 

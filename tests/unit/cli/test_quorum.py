@@ -238,6 +238,7 @@ def test_status_shows_the_members_and_the_locks(agent: FakeAgent, l2sync: Run) -
         "web10 (sh) waits for web1 (backup), to lock name nightly (token 1201)\n"
     )
     assert json.loads(l2sync("quorum", "status", "--json")[1])["members"][2] == {
+        "online": False,
         "name": "web3",
         "here": False,
         "behind": 400,

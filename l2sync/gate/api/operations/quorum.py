@@ -11,11 +11,17 @@ from l2sync.gate.api.errors import Refused
 from l2sync.gate.api.operation import Nothing, operation
 from l2sync.gate.http.roles import Role
 from l2sync.schema.quorum import (
+    DEFAULT_RECOVERY_WAIT_S,
+    BackupInfo,
     GetSettingQuery,
+    QuorumBackupQuery,
     QuorumInfo,
     QuorumMemberQuery,
+    QuorumRecoverQuery,
     QuorumStartQuery,
     QuorumStatusQuery,
+    RecoveryInfo,
+    RecoveryWait,
     SetSettingQuery,
     SettingInfo,
     SettingsInfo,
@@ -38,6 +44,19 @@ class ToStart(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """``anyway``: also if a node is away, which may be a member of a quorum already."""
 
     anyway: bool = False
+
+
+class ToRecover(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """``yes`` confirms that the members that are away have stopped for good. ``wait_s``: the longest lease in use."""
+
+    yes: bool
+    wait_s: RecoveryWait = DEFAULT_RECOVERY_WAIT_S
+
+
+class ToBackUp(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """``stale``: this member's own copy, which needs no majority and may lack changes."""
+
+    stale: bool = False
 
 
 class OfSetting(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -103,6 +122,18 @@ class Quorum:
     async def start(self, given: ToStart) -> Done:
         """Start a quorum, with this host as its only member."""
         return Done((await self._agent.request(QuorumStartQuery(given.anyway))).text)
+
+    @operation("POST", "/quorum/recover", Role.ADMIN)
+    async def recover(self, given: ToRecover) -> RecoveryInfo:
+        """Make this member a quorum of one with all that it has, after the majority is lost for good."""
+        if not given.yes:
+            raise Refused(400, "bad_request", "changes that this host has missed will be lost: confirm with yes")
+        return await self._polls.ask(QuorumRecoverQuery(given.wait_s), RecoveryInfo)
+
+    @operation("GET", "/quorum/backup", Role.ADMIN, large=True)
+    async def backup(self, given: ToBackUp) -> BackupInfo:
+        """Get the content of a file for l2sync quorum restore, in Base64."""
+        return await self._agent.ask(QuorumBackupQuery(given.stale), BackupInfo)
 
     @operation("POST", "/quorum/add", Role.ADMIN)
     async def add(self, given: OfNode) -> Done:

@@ -29,7 +29,7 @@ function isOfWorkload(resource) {
 }
 
 function memberText(quorum, one) {
-  if (!one.here) return " (away)";
+  if (!one.here) return one.online ? " (online, but does not vote)" : " (away)";
   if (one.name === quorum.master) return " (master)";
   return one.behind ? ` (${count(one.behind, "entry", "entries")} behind)` : "";
 }

@@ -30,12 +30,12 @@ def flat(kind: Any) -> set[type]:
 
 
 def test_every_request_to_the_agent_has_an_operation() -> None:
-    """But for what only `l2sync gate` and `l2sync hooks` ask or tell, and the end of a lock."""
+    """But for what only `l2sync gate` and `l2sync hooks` ask or tell, the end of a lock, and a whole backup."""
     asked = {name for part in (broker, cluster, events, locks, operations, quorum, trees) for name in vars(part)} | {
         "StatusQuery"
     }
     others = {UnlockQuery, HooksQuery, BridgeQuery, TellSegmentsQuery, LocksQuery}
-    assert {one.__name__ for one in flat(Query) - flat(GateQuery) - others} <= asked
+    assert {one.__name__ for one in flat(Query) - flat(GateQuery) - others} <= asked | {"QuorumRestoreQuery"}
 
 
 async def refused(bench: ApiBench, method: str, place: str, **more: Any) -> tuple[int, str, str]:

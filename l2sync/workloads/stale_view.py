@@ -1,0 +1,31 @@
+"""The workloads in one member's own copy of the quorum's state, which can be read without a majority."""
+
+from __future__ import annotations
+
+from l2sync.client.trio_client import TrioClient
+from l2sync.schema.quorum import SettingsInfo, SettingsQuery
+from l2sync.schema.workloads import DECLARED, LAST_RUN, Run, WorkloadInfo
+
+from .store import declared, last_run
+
+
+async def list_stale(agent: TrioClient) -> list[WorkloadInfo]:
+    """All declarations with their last runs. Only a majority knows which still run. Raises RequestFailed, NoAgent."""
+    declarations = await agent.ask(SettingsQuery(DECLARED, stale=True), SettingsInfo)
+    runs = {one.name: one for one in (await agent.ask(SettingsQuery(LAST_RUN, stale=True), SettingsInfo)).settings}
+    found = []
+    for workload in sorted(filter(None, map(declared, declarations.settings)), key=lambda one: one.number):
+        setting = runs.get(LAST_RUN + workload.name)
+        run = Run() if setting is None else last_run(setting, workload)
+        found.append(
+            WorkloadInfo(
+                workload=workload,
+                state="unknown",
+                host=run.host,
+                since=run.ended_at or run.since,
+                restarts=run.restarts,
+                replicas=run.replicas,
+                why=f"read from this host's copy, in which it is to be {workload.wanted}",
+            )
+        )
+    return found

@@ -1,0 +1,108 @@
+"""Recovery, backup and restore as the agent does them, with real logs."""
+
+from __future__ import annotations
+
+import shutil
+from pathlib import Path
+from random import Random
+from unittest.mock import patch
+
+import pytest
+import trio
+
+from l2sync.agent.quorum.member import QuorumError
+from l2sync.agent.quorum.recovery import recover, take_backup
+from l2sync.replicated import GetSetting, SetSetting, Setting
+
+from .network import Host, setting, three
+
+
+async def reinstall(hosts: list[Host]) -> None:
+    for host in hosts:
+        await host.end()
+        shutil.rmtree(host.net.state_dir(host.name))
+    # The rig's seeds would give each host its former incarnation.
+    with patch(f"{Host.__module__}.Random", lambda name: Random(f"new {name}")):
+        for host in hosts:
+            host.begin()
+
+
+async def test_the_advice_leads_a_survivor_and_reinstalled_hosts_to_a_quorum(
+    autojump_clock: object, tmp_path: Path
+) -> None:
+    async with three(tmp_path) as (first, second, survivor):
+        await survivor.client.change(SetSetting("x", b"1"), 5)
+        await reinstall([first, second])
+        await trio.sleep(5)
+        with pytest.raises(QuorumError, match="needed; online but not voting, as after a reinstall: web1, web2; if"):
+            await setting(survivor, "x")
+        for host in (first, survivor):
+            with pytest.raises(QuorumError, match="lost for good, run l2sync quorum recover"):
+                await host.client.start("web", away=["web9"])
+        with pytest.raises(QuorumError, match="no member of the quorum, but web3 is"):
+            await recover(first.client, "web", None, 0)
+        with pytest.raises(QuorumError, match="no copy"):
+            await first.member.read_stale(GetSetting("x"))
+        stale = await survivor.member.read_stale(GetSetting("x"))
+        assert isinstance(stale, Setting) and stale.value == b"1"
+        began = trio.current_time()
+        await recover(survivor.client, "web", None, 15)
+        assert trio.current_time() > began + 15
+        await trio.sleep(5)
+        await survivor.end()
+        assert await setting(first, "x") == b"1"
+
+
+async def test_a_recovery_is_on_disk_when_it_is_answered(autojump_clock: object, tmp_path: Path) -> None:
+    async with three(tmp_path) as (survivor, *_):
+        await survivor.client.change(SetSetting("x", b"1"), 5)
+        survivor.net.cut = {"web2", "web3"}
+        assert (await recover(survivor.client, "web", None, 0)).awaited == ("web2", "web3")
+        await survivor.end()
+        survivor.begin()
+        assert await setting(survivor, "x") == b"1"
+
+
+async def test_a_majority_that_returns_during_the_wait_ends_the_recovery(
+    autojump_clock: object, tmp_path: Path
+) -> None:
+    async with three(tmp_path) as (host, *_), trio.open_nursery() as nursery:
+        host.net.cut = {"web1"}
+
+        async def heal() -> None:
+            await trio.sleep(10)
+            host.net.cut = set()
+
+        nursery.start_soon(heal)
+        with pytest.raises(QuorumError, match="has a majority, so there is nothing to recover"):
+            await recover(host.client, "web", None, 15)
+
+
+@pytest.mark.parametrize("cluster", ["web", "staging"])
+async def test_a_backup_is_restored_after_all_are_lost(autojump_clock: object, tmp_path: Path, cluster: str) -> None:
+    async with three(tmp_path) as hosts:
+        await hosts[0].client.change(SetSetting("x", b"1"), 5)
+        content = await take_backup(hosts[2].client, stale=False)
+        with pytest.raises(QuorumError, match="first run l2sync quorum remove web2 web3"):
+            await recover(hosts[0].client, "web", content, 0)
+        await reinstall(hosts)
+        done = await recover(hosts[1].client, cluster, content, 0)
+        assert done.awaited == (("web1", "web3") if cluster == "web" else ())
+        assert await setting(hosts[0], "x") == b"1"
+
+
+async def test_a_bad_backup_changes_nothing_and_a_good_one_rolls_back(autojump_clock: object, tmp_path: Path) -> None:
+    async with three(tmp_path, 1) as (host, *_):
+        await host.client.change(SetSetting("x", b"1"), 5)
+        content = await take_backup(host.client, stale=False)
+        await host.client.change(SetSetting("x", b"2"), 5)
+        for bad, reason in [
+            (b"", "not a backup"),
+            (content[:-1], "damaged or incomplete"),
+            (content.replace(b"backup 1\n", b"backup 2\n"), "has format 2"),
+        ]:
+            with pytest.raises(QuorumError, match=reason):
+                await recover(host.client, "web", bad, 0)
+        assert await setting(host, "x") == b"2"
+        await recover(host.client, "web", content, 0)
+        assert await setting(host, "x") == b"1"
