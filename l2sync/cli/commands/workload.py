@@ -27,6 +27,7 @@ from l2sync.cli.status.workloads import render_workloads
 from l2sync.client.trio_client import TrioClient
 from l2sync.process.entry_point import command_line
 from l2sync.schema.workloads import Workload, WorkloadInfo
+from l2sync.workloads.remote_logs import TIMEOUT_S, fetch_log
 from l2sync.workloads.stale_view import list_stale
 from l2sync.workloads.store import WorkloadStore
 from l2sync.workloads.systemd_engine import StartOrder
@@ -49,7 +50,7 @@ def workload() -> None:
     They need a quorum (see l2sync quorum), and hosts that run l2sync gate with workloads in its configuration.
     \f
     A workload is restarted when it ends. Commands with `--no-wait` otherwise wait up to 30 s, and exit with 3 if the
-    change is not done by then. `logs` prints the last 256 KiB. See docs/workloads.md.
+    change is not done by then. `logs` prints the last 256 KiB, or 32 KiB from another host. See docs/workloads.md.
     """
 
 
@@ -82,6 +83,13 @@ def list_(as_json: bool, stale: bool, socket: Path | None) -> None:
     help="What runs it: the gate, a unit l2sync-workload@UNIT, or a virtual machine.",
 )
 @click.option("--unit", default="", metavar="U", help="The unit or the virtual machine (default: NAME).")
+@click.option(
+    "--rights",
+    type=choice(["basic", "read", "operate", "admin"]),
+    default="basic",
+    show_default=True,
+    help="What COMMAND may do with l2sync. basic: status and flush; the others are the roles of the HTTP API.",
+)
 @click.option("--stopped", is_flag=True, help="Do not start it yet.")
 @_no_wait
 @socket_option
@@ -154,13 +162,44 @@ def remove(name: str, socket: Path | None) -> None:
 @workload.command()
 @click.argument("name")
 @click.option("--config", type=FILE, default=DEFAULT_CONFIG, metavar="F", help="The configuration of this host's gate.")
-def logs(name: str, config: Path) -> None:
-    """Print what the workload NAME has written last on this host."""
-    told = GateClient(config).ask(f"/l2sync/v1/workloads/{quote(name, safe='')}/logs")
-    log = msgspec.json.decode(told, type=dict[str, str])
-    say(log["text"].rstrip("\n").split("\n"))
-    if log["continued_on"]:
-        say(f"l2sync: {name} has run on {log['continued_on']} since, so ask there for the rest", err=True)
+@click.option("--host", default="", metavar="NODE", help="Print only what it has written on this host.")
+@socket_option
+def logs(name: str, config: Path, host: str, socket: Path | None) -> None:
+    """Print what the workload NAME has written last, here and on the host that has run it last."""
+    if not host:
+        try:
+            path = f"/l2sync/v1/workloads/{quote(name, safe='')}/logs"
+            log = msgspec.json.decode(GateClient(config).ask(path, timeout_s=2 * TIMEOUT_S), type=dict[str, str])
+        except Failure as failure:
+            if failure.code != Code.NO_AGENT:  # a host that only asks needs no gate
+                raise
+        else:
+            _say_log(log["text"])
+            if not (host := log["continued_on"]):
+                return
+            say(f"l2sync: {name} has run on {host} since", err=True)
+            try:
+                _say_log(_fetch_log(control_socket(socket, config), name, host))
+            except Failure as failure:
+                say(f"l2sync: {failure}", err=True)
+            return
+    _say_log(_fetch_log(control_socket(socket, config), name, host))
+
+
+def _say_log(text: str) -> None:
+    say(text.rstrip("\n").split("\n") if text else [])
+
+
+def _fetch_log(socket: Path, name: str, host: str) -> str:
+    """A workload's output on this host, or else on that of its last run. Raises Failure."""
+
+    async def fetch(store: WorkloadStore) -> str:
+        await store.get(name)
+        if not (source := host or (await store.last_run(name)).host):
+            raise Failure(f"{name} has written nothing: it has not run yet")
+        return await fetch_log(TrioClient(socket, interactive=True), name, source)
+
+    return _ask(socket, fetch)
 
 
 @workload.command(cls=Wrapper, hidden=True)
