@@ -49,6 +49,9 @@ def test_a_survivor_recovers_and_two_members_of_an_earlier_release_return(place:
         assert "a quorum of one" in output(survivor, "quorum", "recover", "--yes", "--wait", "1s")
         assert output(survivor, "setting", "list", "a", "--stale") == "a = 1\n"
         survivor.request(SetSettingQuery("a", b"2"))
+        # So the backup is larger than an ordinary request may be.
+        for number in range(20):
+            survivor.request(SetSettingQuery(f"large/{number}", bytes(60_000)))
         file = place / "backup"
         output(survivor, "quorum", "backup", str(file))
         assert stat.S_IMODE(file.stat().st_mode) == 0o600
