@@ -14,6 +14,7 @@ from l2sync.schema.workloads import Engine, Run
 
 from .controller import WorkloadController
 from .engine import WorkloadEngine
+from .libvirt_engine import LibvirtEngine
 from .snapshot import ClusterSnapshot, poll_snapshot
 
 _POLL_INTERVAL_S = 1.0
@@ -56,6 +57,7 @@ class Supervisor:
         if not self._engines:
             await self._offered.wait()
         async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._destroy_orphans)
             while True:
                 busy = self.snapshot.declared or self.controllers
                 try:
@@ -75,6 +77,16 @@ class Supervisor:
                         nursery.start_soon(self._run_controller, name)
                 for controller in self.controllers.values():
                     controller.wake()
+
+    async def _destroy_orphans(self) -> None:
+        """Clean up after an earlier gate whenever libvirt is offered. Only VMs can outlive both gate and guard."""
+        while True:
+            self._offered = trio.Event()
+            async with trio.open_nursery() as nursery:
+                if isinstance(engine := self._engines.get("libvirt"), LibvirtEngine):
+                    nursery.start_soon(engine.destroy_orphans)
+                await self._offered.wait()
+                nursery.cancel_scope.cancel()
 
     def output(self, name: str) -> str | None:
         """What a workload has written last on this host; None: nothing."""

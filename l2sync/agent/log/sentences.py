@@ -63,6 +63,8 @@ _SAYINGS = {
     "workload_not_locked": "the workload {workload} can't be locked: {reason}",
     "workload_lock_lost": "the workload {workload} is ended here, because its lock is lost",
     "workload_not_flushed": "the last changes of the workload {workload} may not be on all hosts yet: {reason}",
+    "orphaned_vm_destroyed": "the VM {domain} ran without a lock, and was powered off",
+    "libvirt_unavailable": "waiting for libvirt to confirm that no VM runs without a lock: {reason}",
     "hooks_started": "{count} hooks wait for events",
     "setting_ambiguous": "{reason}",
     "hook_doubtful": "{reason}",
