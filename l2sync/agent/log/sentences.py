@@ -56,6 +56,7 @@ _SAYINGS = {
     "no_broker": "the gate serves all but the clients of a message broker: {reason}; {remedy}",
     "gate_without_agent": "the gate has no agent; next try in {again_s} s: {reason}",
     "gate_with_agent": "the agent is back",
+    "token_unsafe": "{reason}; {remedy}",
     "command_run": "a command line of allow_commands has ended with status {status}",
     "workload_started": "the workload {workload} has started here",
     "workload_failed": "an error in the gate ends the workload {workload}: {reason}",

@@ -11,7 +11,7 @@ import pytest
 import trio
 from msgspec.structs import replace
 
-from l2sync.gate.api.operations.workloads import Named, WorkloadLog, Workloads
+from l2sync.gate.api.operations.workloads import OfLog, WorkloadLog, Workloads
 from l2sync.process.boot_clock import boot_time
 from l2sync.replicated import SetSetting, pack
 from l2sync.schema.quorum import LeaseInfo, LeaseQuery
@@ -245,12 +245,12 @@ async def test_the_log_of_a_workload_that_went_on_elsewhere_says_where(tmp_path:
         await store.add(shop(tmp_path, "echo hello; exec sleep 100"))
         await until(lambda: supervisor.output("shop"))
         operations = Workloads(link, supervisor)
-        assert await operations.logs(Named("shop")) == WorkloadLog("hello\n")
+        assert await operations.logs(OfLog("shop")) == WorkloadLog("hello\n")
         await store.stop("shop")
         await until(lambda: not link.locks)
         link.record(Run(host="web2", ended_at=1))
         await until(lambda: supervisor.other_host("shop"))
-        assert await operations.logs(Named("shop")) == WorkloadLog("hello\n", "web2")
+        assert await operations.logs(OfLog("shop")) == WorkloadLog("hello\n", "web2")
 
 
 async def test_a_removed_workload_gives_its_lock_back_while_another_host_runs_the_others(tmp_path: Path) -> None:
