@@ -96,9 +96,7 @@ def test_who_waited_at_a_gate_that_has_ended_takes_no_message(cluster: Cluster, 
         gate.process.send_signal(how)
         assert waiting.wait(60) != 0
         assert run(second, "queue", "send", "7", "x").returncode == 0
-        began = time.monotonic()
-        assert run(second, "queue", "recv", "7", "--wait", "30").stdout == "x"
-        assert time.monotonic() - began < 10
+        assert run(second, "queue", "recv", "7", "--wait", "15").stdout == "x", "sooner than a lease would end"
 
 
 def test_a_long_command_keeps_its_message_over_a_restart_of_the_agent(cluster: Cluster, place: Path) -> None:

@@ -101,7 +101,7 @@ class Voters:
         if one := acceptor.staged:
             assert isinstance(one.value, Changes)
             staged = [int(one.value.changes[0][-1:]), one.instance, one.sequence]
-        stands = reign.instance if reign else member.election.instance
+        stands = reign.ballot if reign else member.election.instance
         return [acceptor.instance, *staged, acceptor.log.decided, stands, int(reign is not None)]
 
 
