@@ -59,6 +59,8 @@ class Machine:
                 enter += f"mkdir -p {top}/{self._id} && echo $$ >{top}/{self._id}/cgroup.procs && "
         nspawn = ["systemd-nspawn", "--quiet", "-D", str(self.root), "--boot", "--register=no", "--keep-unit"]
         nspawn += [f"--machine={self._id}", f"--hostname={self.name}", "--network-bridge=br0", "--link-journal=no"]
+        # A real host has these calls, but systemd-nspawn 252 denies them.
+        nspawn += ["--system-call-filter=landlock_create_ruleset landlock_add_rule landlock_restrict_self"]
         nspawn += ["--resolv-conf=off", "--console=read-only", *options]
         command = ["sh", "-c", enter + 'exec nsenter "$@"', "sh", f"--net={self._bridge}", *nspawn]
         with open(self._log, "ab") as log:
