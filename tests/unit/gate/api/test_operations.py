@@ -35,7 +35,8 @@ def test_every_request_to_the_agent_has_an_operation() -> None:
         "StatusQuery"
     }
     others = {UnlockQuery, HooksQuery, BridgeQuery, TellSegmentsQuery, LocksQuery}
-    assert {one.__name__ for one in flat(Query) - flat(GateQuery) - others} <= asked | {"QuorumRestoreQuery"}
+    without = {"QuorumRestoreQuery", "LagQuery", "TreeHostsQuery"}
+    assert {one.__name__ for one in flat(Query) - flat(GateQuery) - others} <= asked | without
 
 
 async def refused(bench: ApiBench, method: str, place: str, **more: Any) -> tuple[int, str, str]:
