@@ -21,8 +21,8 @@ none comes twice, whenever the agent is killed.
 ``in_sync``, ``out_of_sync``: a tree is equal, or no longer equal, on all hosts that are online. ``conflict``: a file
 has a new conflict copy. ``held``: a mass deletion, or a tree, is held until somebody decides. ``trouble``: a path, a
 tree or the agent has a new problem. ``peer``: a host has come or gone. ``master``: the quorum has another master, or
-none. ``workload``: a workload was started or stopped, or has failed. ``agent``: the agent was started.
-``pause``: a user has paused a tree on some host, or that pause has ended.
+none. ``workload``: a workload was started or stopped, has failed, was killed, or is unhealthy.
+``agent``: the agent was started. ``pause``: a user has paused a tree on some host, or that pause has ended.
 """
 MOST_PATHS = 1000
 """The most paths of one event. A batch with more of them is told in several events."""
@@ -51,6 +51,17 @@ class Event(msgspec.Struct, frozen=True, omit_defaults=True):
     """Whether the next event has further paths of the same batch."""
     all_paths: bool = False
     """Whether any path may have changed: more than 10,000 have, or the index or the journal was lost."""
+
+
+class Incident(msgspec.Struct, frozen=True):
+    """A forced end of a workload. ``kind``: ``killed`` (it did not stop in time) or ``unhealthy``.
+
+    ``at``: seconds since 1970. ``text``: a sentence for people.
+    """
+
+    kind: str
+    at: float
+    text: str
 
 
 class SubscribeQuery(msgspec.Struct, frozen=True, tag="subscribe", tag_field="request"):

@@ -7,7 +7,7 @@ fields that it doesn't know. Times that end in ``since`` are seconds since 1970;
 # Annotations are not postponed: msgspec would compile each of them at every start of `l2sync status`.
 import msgspec
 
-from .events import Event
+from .events import Event, Incident
 from .queues import QueueInfo
 
 
@@ -269,6 +269,8 @@ class WorkloadState(msgspec.Struct, frozen=True):
     name: str = ""
     state: str = ""
     host: str = ""
+    incident: Incident | None = None
+    """Its last forced end, unless it has stopped in order since."""
 
 
 class HookInfo(msgspec.Struct, frozen=True):
@@ -323,3 +325,5 @@ class Status(msgspec.Struct, frozen=True):
     """What has happened last on this host, but for changes of trees: a few events, oldest first."""
     happened: dict[str, int] = {}
     """How many events there were since the agent was started, by kind."""
+    drained: tuple[str, ...] = ()
+    """The hosts that are drained of workloads. Empty if this host is no member of the quorum."""

@@ -15,10 +15,14 @@ import msgspec
 
 from l2sync.base.decoders import json_decoder
 
+from .events import Incident
+
 DECLARED = "l2sync/workload/"
 """Begins the names of the settings that declare workloads."""
 LAST_RUN = "l2sync/run/"
 """Begins the names of the settings with each workload's last run."""
+DRAINED = "l2sync/drained/"
+"""Begins the names of the settings that mark hosts as drained."""
 LOCK = "workload/"
 """Begins the names of the locks that running workloads hold."""
 
@@ -38,6 +42,24 @@ _UNIT = r"^([^\x00-\x1f\x7f-][^\x00-\x1f\x7f]*)?$(?!\n)"
 Unit = Annotated[str, msgspec.Meta(max_length=255, pattern=_UNIT)]
 Name = Annotated[str, msgspec.Meta(min_length=1, max_length=64, pattern=_NAME)]
 """Letters and digits of any script, and ``_ . @ + -`` and spaces, but not at the beginning."""
+
+
+MAX_TIME_S = 3600
+"""Limit on a stop timeout, and on the times of a health check."""
+StopTimeout = Annotated[float, msgspec.Meta(ge=0, le=MAX_TIME_S)]
+
+
+class HealthCheck(msgspec.Struct, frozen=True, kw_only=True):
+    """A shell command that exits with 0 while the workload works. After ``retries`` failures in a row, it is restarted.
+
+    Failures within ``start_period_s`` after a start do not count, until a check has passed.
+    """
+
+    command: Annotated[str, msgspec.Meta(min_length=1, max_length=32768)]
+    interval_s: Annotated[float, msgspec.Meta(ge=0.1, le=MAX_TIME_S)] = 10
+    timeout_s: Annotated[float, msgspec.Meta(ge=1, le=MAX_TIME_S)] = 10
+    start_period_s: Annotated[float, msgspec.Meta(ge=0, le=MAX_TIME_S)] = 60
+    retries: Annotated[int, msgspec.Meta(ge=1, le=1000)] = 3
 
 
 class Workload(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -66,6 +88,9 @@ class Workload(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The most bytes of memory that it may use. 0: all."""
     rights: RightsName | Literal[""] = ""
     """Those of its programs under the engine ``process``. Empty: all, as it was declared by an earlier release."""
+    stop_timeout_s: StopTimeout = 0
+    """The time between the request to stop and the kill. 0: 10 s, or 60 s for a virtual machine."""
+    health_check: HealthCheck | None = None
     created_at: float = 0
     updated_at: float = 0
     extra: dict[str, int | float | str] = {}
@@ -98,6 +123,8 @@ class Run(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The host that is ready to go on with it, since the declaration names that host."""
     declined: str = ""
     """The host that was to run it instead of this one, but was not ready in time."""
+    incident: Incident | None = None
+    """The last one, also of an earlier run, unless the workload has stopped in order since."""
 
 
 class WorkloadInfo(msgspec.Struct, frozen=True, kw_only=True):
@@ -123,6 +150,15 @@ class WorkloadInfo(msgspec.Struct, frozen=True, kw_only=True):
     cpu_used: float | None = None
     memory_used: int | None = None
     why: str = ""
+    incident: Incident | None = None
+    """Its last forced end, unless it has stopped in order since."""
+    drained: bool = False
+    """Whether ``host`` is drained."""
+
+    def killed_since(self, before: WorkloadInfo) -> str:
+        """A sentence if the workload was killed since that earlier status; otherwise empty."""
+        new = self.incident if self.incident != before.incident else None
+        return new.text if new is not None and new.kind == "killed" else ""
 
 
 _IN_UNITS = frozenset(string.ascii_letters + string.digits + ":_.-")
@@ -163,6 +199,12 @@ def objection(workload: Workload) -> str:
         return f"{workload.name}: a command is missing"
     if any("\0" in word for word in workload.command):
         return f"{workload.name}: a command can't have NUL characters"
+    if (check := workload.health_check) is not None:
+        if not check.command.strip() or "\0" in check.command:
+            return f"{workload.name}: a health check needs a shell command, without NUL characters"
+        if workload.engine == "libvirt":
+            why = "it would run with the gate's access to libvirt, which is equivalent to root"
+            return f"{workload.name}: a virtual machine takes no health check, because {why}; give it a watchdog device"
     if workload.engine != "process" and workload.command:
         return f"{workload.name}: the engine {workload.engine} takes no command; {unit_of(workload)} has its own"
     return ""
@@ -180,6 +222,18 @@ def objection_to(setting: str, value: bytes) -> str:
     if setting != DECLARED + workload.name:
         return f"{setting} declares a workload of another name: {workload.name}"
     return objection(workload)
+
+
+def stop_timeout_s(workload: Workload) -> float:
+    """How long a workload may take to stop before it is killed."""
+    return workload.stop_timeout_s or (60 if workload.engine == "libvirt" else 10)
+
+
+def required_engines(workload: Workload) -> tuple[Engine, ...]:
+    """The engines that a host must allow to run a workload. A health check is a command, so it needs ``process``."""
+    return (
+        (workload.engine, "process") if workload.health_check and workload.engine != "process" else (workload.engine,)
+    )
 
 
 def unit_of(workload: Workload) -> str:

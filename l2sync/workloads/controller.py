@@ -13,22 +13,23 @@ import structlog
 import trio
 
 from l2sync.base.time_units import SECOND
+from l2sync.base.values import format_duration
 from l2sync.client.errors import AgentError
 from l2sync.client.trio_client import TrioClient
 from l2sync.process.boot_clock import boot_time
 from l2sync.process.output import Output
+from l2sync.schema.events import Incident
 from l2sync.schema.quorum import GetSettingQuery, SetSettingQuery, SettingInfo
 from l2sync.schema.requests import FlushQuery
-from l2sync.schema.workloads import DECLARED, LAST_RUN, Engine, Workload
+from l2sync.schema.workloads import DECLARED, LAST_RUN, Engine, Workload, stop_timeout_s
 
-from .engine import RunningWorkload, WorkloadEngine
+from .engine import KILL_REASONS, RunningWorkload, WorkloadEngine
+from .health import HealthMonitor
 from .instance import Phase, Step, WorkloadInstance
 from .lease import Lease
 from .placement import PlacementInput
 from .snapshot import ClusterSnapshot
 
-_STOP_TIMEOUT: dict[Engine, int] = {"process": 10 * SECOND, "systemd": 10 * SECOND, "libvirt": 60 * SECOND}
-"""The time between SIGTERM and SIGKILL when a workload is stopped (ns)."""
 _FIRST_SAMPLE_DELAY_S, _SAMPLE_INTERVAL_S = 3.0, 30.0
 """When resource usage is sampled: first after the start, then periodically."""
 _FLUSH_TIMEOUT_S = 20.0
@@ -56,7 +57,12 @@ class WorkloadController:
         self._output = output
         self._get_snapshot = get_snapshot
         self._flush_limiter = flush_limiter
-        self._stop_timeout = 0
+        self.stop_timeout_s = 0.0
+        """That of the current run."""
+        self._health: HealthMonitor | None = None
+        self._health_scope = trio.CancelScope()
+        self._unhealthy = ""
+        """Why the command is being stopped, if its health check is the cause."""
         self._stop_deadline: int | None = None
         """When a command that is being stopped is killed."""
         self._changed = trio.Event()
@@ -101,7 +107,6 @@ class WorkloadController:
         self.instance.requested(lease.token if lease else 0, boot_time())
         if lease is None:
             return
-        self._stop_deadline = None
         try:
             if await self._run_under_lease(lease):
                 if self._name not in self._get_snapshot().declared:
@@ -138,8 +143,7 @@ class WorkloadController:
                 case Step.START:
                     await self._start(lease, nursery)
                 case Step.END:
-                    self._stop_deadline = boot_time() + self._stop_timeout
-                    self._update_deadlines(lease)
+                    self._stop(lease)
                 case Step.SETTLE:
                     self.instance.settled(await self._flush(), boot_time())
                 case _:
@@ -167,7 +171,8 @@ class WorkloadController:
     async def _start(self, lease: Lease, nursery: trio.Nursery) -> None:
         workload = self.placement_input().declared
         engine = self._engines.get(workload.engine) if workload else None
-        self._stop_timeout = _STOP_TIMEOUT[workload.engine] if workload else 0
+        self.stop_timeout_s = stop_timeout_s(workload) if workload else 0
+        self._stop_deadline, self._health, self._unhealthy = None, None, ""
         self.instance.started(boot_time())
         if workload is None or engine is None:  # it was changed while it was about to start
             self.instance.ended(boot_time(), "this host does not run it any more")
@@ -177,6 +182,41 @@ class WorkloadController:
         nursery.start_soon(self._sample_usage, self.running)
         self._log.info("workload_started", token=lease.token)
         nursery.start_soon(self._watch, self.running)
+        if workload.health_check is not None:
+            self._health = HealthMonitor(workload, self._engines, lease.token, self._directory(workload))
+            self._health_scope = trio.CancelScope()
+            nursery.start_soon(self._stop_when_unhealthy, self._health, self._health_scope, lease)
+
+    def _stop(self, lease: Lease) -> None:
+        """Ask the command to stop. Renewals of the lease put off the kill, up to the stop timeout."""
+        self._health_scope.cancel()
+        if self._stop_deadline is None:
+            self._stop_deadline = boot_time() + int(self.stop_timeout_s * SECOND)
+        self._update_deadlines(lease)
+
+    async def _stop_when_unhealthy(self, health: HealthMonitor, scope: trio.CancelScope, lease: Lease) -> None:
+        with scope:
+            reason = await health.wait_until_unhealthy()
+            if scope.cancel_called:
+                return  # the command has ended, or is being stopped
+            self._unhealthy = reason
+            self._log.warning("workload_unhealthy", reason=reason)
+            text = f"{self._name} was restarted on {self.placement_input().host}: {reason}"
+            self.instance.incident = Incident("unhealthy", time.time(), text)
+            self._stop(lease)
+            self.wake()
+
+    def _note_stop(self, exit_reason: str) -> None:
+        """Note for the run record whether the command has stopped in order when it was asked to."""
+        self.instance.incident = None
+        if exit_reason in KILL_REASONS:
+            late = self._stop_deadline is not None and boot_time() >= self._stop_deadline
+            limit = f"its stop timeout of {format_duration(self.stop_timeout_s)}"
+            reason = f"it did not stop within {limit}" if late else f"{exit_reason} while it was stopping"
+            reason = f"{self._unhealthy}, and {reason}" if self._unhealthy else reason
+            self._log.warning("workload_killed", reason=reason)
+            text = f"{self._name} was killed on {self.placement_input().host}: {reason}"
+            self.instance.incident = Incident("killed", time.time(), text)
 
     def _directory(self, workload: Workload) -> str:
         tree = self._get_snapshot().tree(workload.tree)
@@ -188,8 +228,12 @@ class WorkloadController:
             exit_reason = await running.wait()
         self.running = None
         self._log.info("workload_ended", how=exit_reason)
+        self._health_scope.cancel()
+        if self.instance.phase is Phase.ENDING or (self._unhealthy and exit_reason in KILL_REASONS):
+            self._note_stop(exit_reason)
         if self.instance.phase in (Phase.RUNNING, Phase.ENDING):
-            self.instance.ended(boot_time(), exit_reason)
+            healthy_for = self._health.healthy_for if self._health and self._unhealthy else None
+            self.instance.ended(boot_time(), self._unhealthy or exit_reason, healthy_for)
         self.wake()
 
     async def _sample_usage(self, running: RunningWorkload) -> None:

@@ -9,9 +9,11 @@ from msgspec.structs import replace
 from l2sync.base.backoff import Backoff
 from l2sync.base.time_units import SECOND
 from l2sync.base.transitions import Transitions
+from l2sync.schema.events import Incident
 from l2sync.schema.workloads import Run
 
-from .placement import IN_SYNC, PlacementInput, eligible_hosts, move_target, rank, start_blocker
+from .incidents import last_incident
+from .placement import IN_SYNC, PlacementInput, can_leave, eligible_hosts, move_target, rank, start_blocker
 from .replicas import Replicas
 
 _RANK_DELAY = 3 * SECOND // 2
@@ -83,6 +85,8 @@ class WorkloadInstance:
         """What to write for `Step.RECORD`."""
         self.cpu_used: float | None = None
         self.memory_used: int | None = None
+        self.incident: Incident | None = None
+        """The last forced end, for the run record."""
         self._token = 0
         self._since = 0
         """When this phase began (ns)."""
@@ -129,7 +133,8 @@ class WorkloadInstance:
         if self._free_since is None:
             self._free_since = now
         target = move_target(workload, inputs.run)
-        if target != inputs.host and target in inputs.online and now < self._free_since + _TARGET_HEAD_START:
+        available = inputs.online - inputs.drained
+        if target != inputs.host and target in available and now < self._free_since + _TARGET_HEAD_START:
             return self._extend_replicas(inputs)  # it may still lack something
         if now < self._cooldown_until and workload.generation == self._generation:
             return Step.WAIT
@@ -141,10 +146,15 @@ class WorkloadInstance:
         return Step.REQUEST
 
     def _announce_ready(self, inputs: PlacementInput) -> Step:
-        """As the target of a move, record that this host is ready. Only then is the workload stopped."""
+        """Record that this host is ready, if it is the target of a move, or the workload's host is drained.
+
+        Only then is the workload stopped.
+        """
         run, host = inputs.run, inputs.host
         runs = run.host == inputs.holder and not run.ended_at
-        if not runs or move_target(inputs.declared, run) != host or run.successor == host or start_blocker(inputs):
+        target = move_target(inputs.declared, run)
+        needed = target == host if target else run.host in inputs.drained and not can_leave(inputs)
+        if not runs or not needed or run.successor == host or start_blocker(inputs):
             return Step.WAIT
         self.record = replace(run, successor=host)
         return Step.RECORD
@@ -170,7 +180,9 @@ class WorkloadInstance:
         if workload.generation != self._generation:
             self._generation, self._failures = workload.generation, 0
         self._replicas = Replicas(inputs.equal, inputs.taken_at)
+        self.incident = last_incident(workload, inputs.run)
         self.record = Run(
+            incident=self.incident,
             host=inputs.host,
             token=self._token,
             generation=workload.generation,
@@ -196,6 +208,7 @@ class WorkloadInstance:
             or workload is None
             or workload.wanted == "stopped"
             or workload.generation != run.generation
+            or can_leave(inputs)
             or (paused and workload.engine not in inputs.engines)  # others may offer it
         ):
             if paused:
@@ -225,8 +238,11 @@ class WorkloadInstance:
         """Keep the run record current, also during shutdown, when the command may still write."""
         run = inputs.run
         lag_s = self._replicas.update(inputs, now)
+        handing_over = inputs.host in inputs.drained or move_target(inputs.declared, run)
         record = replace(
             run,
+            successor=run.successor if handing_over else "",  # it may no longer be ready at the next drain
+            incident=self.incident,
             restarts=self._restarts,
             problem=self._problem if self.phase is Phase.PAUSING else "",
             replicas=tuple(sorted({inputs.host, *lag_s})) if run.tree else (),
@@ -250,7 +266,9 @@ class WorkloadInstance:
         others = inputs.equal if self._flushed else ()
         replicas = tuple(sorted({inputs.host, *others})) if run.tree else ()
         problem = self._problem if self._gives_up else ""
-        self.record = replace(run, ended_at=wall_time, replicas=replicas, lag_s={}, problem=problem)
+        self.record = replace(
+            run, ended_at=wall_time, replicas=replicas, lag_s={}, problem=problem, incident=self.incident
+        )
         return Step.RECORD
 
     def _settle(self, now: int) -> None:
@@ -275,12 +293,16 @@ class WorkloadInstance:
         """The command runs."""
         self._enter(Phase.RUNNING, now)
 
-    def ended(self, now: int, exit_reason: str) -> None:
-        """The command has ended, with everything that it had started. ``exit_reason``: for users."""
+    def ended(self, now: int, exit_reason: str, healthy_for: int | None = None) -> None:
+        """The command has ended, with everything that it had started. ``exit_reason``: for users.
+
+        ``healthy_for``: how long it had worked (ns), if it hung. The time that it took to notice that does not count.
+        """
         if self.phase is Phase.ENDING:
             self._settle(now)
             return
-        self._failures = 0 if now - self._since >= _STABLE_RUN_TIME else self._failures + 1
+        run_time = now - self._since if healthy_for is None else healthy_for
+        self._failures = 0 if run_time >= _STABLE_RUN_TIME else self._failures + 1
         self._retry_at = now + _RESTART_DELAY.delay(self._failures + 1)
         self._restarts, self._problem = self._restarts + 1, exit_reason
         self._enter(Phase.PAUSING, now)

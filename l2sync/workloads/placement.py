@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from zlib import crc32
 
-from l2sync.schema.workloads import Engine, Run, Workload
+from l2sync.schema.workloads import Engine, Run, Workload, required_engines
 
 IN_SYNC = "in sync"
 """The state of a tree that is equal on all online nodes."""
@@ -42,6 +42,8 @@ class PlacementInput:
     """How many workloads each host runs."""
     taken_at: int = 0
     """When the snapshot was begun (ns)."""
+    drained: frozenset[str] = frozenset()
+    """The hosts that start no workloads, and hand over those that they run."""
 
 
 def start_blocker(inputs: PlacementInput) -> str:
@@ -49,8 +51,11 @@ def start_blocker(inputs: PlacementInput) -> str:
     workload, host = inputs.declared, inputs.host
     if workload is None:
         return "it is not declared"
-    if workload.engine not in inputs.engines:
-        return f'{host} does not run workloads of the engine {workload.engine}: see "workloads" in its configuration'
+    if host in inputs.drained:
+        return f"{host} is drained"
+    for engine in required_engines(workload):
+        if engine not in inputs.engines:
+            return f'{host} does not run workloads of the engine {engine}: see "workloads" in its configuration'
     if not workload.tree:
         return ""
     if inputs.tree_state is None:
@@ -85,6 +90,11 @@ def move_target(workload: Workload | None, run: Run) -> str:
     return workload.host if workload is not None and fresh else ""
 
 
+def can_leave(inputs: PlacementInput) -> bool:
+    """Whether the workload's host is drained, and another one has announced that it is ready to take over."""
+    return inputs.run.host in inputs.drained and inputs.run.successor in inputs.online - inputs.drained
+
+
 def stale_reason(run: Run, workload: Workload, host: str) -> str:
     """Why a host's tree may lack what the workload wrote last; empty: it has all of it."""
     if not workload.tree or not run.host or run.tree != workload.tree or host in run.replicas:
@@ -98,7 +108,8 @@ def stale_reason(run: Run, workload: Workload, host: str) -> str:
 def eligible_hosts(inputs: PlacementInput) -> set[str]:
     """The online hosts whose trees have what the workload wrote last, with this one."""
     workload, run = inputs.declared, inputs.run
-    return {host for host in inputs.online if workload is None or not stale_reason(run, workload, host)} | {inputs.host}
+    hosts = inputs.online - inputs.drained
+    return {host for host in hosts if workload is None or not stale_reason(run, workload, host)} | {inputs.host}
 
 
 def rank(inputs: PlacementInput) -> int:

@@ -13,7 +13,7 @@ from l2sync.process.boot_clock import boot_time
 from l2sync.schema.quorum import LeaseInfo, QuorumInfo, QuorumStatusQuery, SettingInfo, SettingsInfo, SettingsQuery
 from l2sync.schema.requests import LagInfo, LagQuery, StatusQuery
 from l2sync.schema.status import Status, TreeInfo
-from l2sync.schema.workloads import DECLARED, LAST_RUN, LOCK, Engine, Run, Workload
+from l2sync.schema.workloads import DECLARED, DRAINED, LAST_RUN, LOCK, Engine, Run, Workload
 
 from .placement import IN_SYNC, PlacementInput, move_target
 from .store import declared, last_run
@@ -40,6 +40,7 @@ class ClusterSnapshot:
     holders: dict[str, str] = field(default_factory=dict)
     """Who has the lock of each workload."""
     status: Status = field(default_factory=Status)
+    drained: frozenset[str] = frozenset()
     lag: LagInfo = field(default_factory=LagInfo)
     """Of the trees of the workloads that this host runs. It was measured after ``taken_at``."""
 
@@ -61,6 +62,7 @@ class ClusterSnapshot:
             lag=self.lag.lag_ns.get(run.tree, {}),
             load=Counter(run.host for run, _ in self.runs.values() if not run.ended_at),
             taken_at=self.taken_at,
+            drained=self.drained,
         )
 
     def tree(self, name: str) -> TreeInfo | None:
@@ -85,21 +87,25 @@ async def poll_snapshot(agent: TrioClient, previous: ClusterSnapshot, wait_s: fl
         (name := one.name.removeprefix(LAST_RUN)): (last_run(one, workloads.get(name)), one.version)
         for one in _with_prefix(settings, LAST_RUN)
     }
+    drained = frozenset(one.name.removeprefix(DRAINED) for one in _with_prefix(settings, DRAINED))
     taken_at = boot_time()
     if not workloads:
-        return ClusterSnapshot(taken_at, settings.revision, workloads, runs)
+        return ClusterSnapshot(taken_at, settings.revision, workloads, runs, drained=drained)
     quorum = await agent.ask(QuorumStatusQuery(), QuorumInfo)
     if quorum.locks is None:
         raise RequestFailed("no_majority", quorum.problem)
     holders, host = _holders(quorum.locks), previous.status.node.name
     is_target = any(move_target(one, runs.get(name, (Run(), 0))[0]) == host for name, one in workloads.items())
+    is_target |= not drained.isdisjoint(holders.values())
     if host and not is_target and host not in holders.values() and workloads.keys() <= holders.keys():
         # Other hosts run everything, so this one only has to notice when they no longer do.
-        return replace(previous, revision=settings.revision, declared=workloads, runs=runs, holders=holders)
+        return replace(
+            previous, revision=settings.revision, declared=workloads, runs=runs, holders=holders, drained=drained
+        )
     status = await agent.ask(StatusQuery(), Status)
     trees = {run.tree for name, (run, _) in runs.items() if run.tree and holders.get(name) == status.node.name}
     lag = await _measure_lag(agent, trees) if host else LagInfo()
-    return ClusterSnapshot(taken_at, settings.revision, workloads, runs, holders, status, lag)
+    return ClusterSnapshot(taken_at, settings.revision, workloads, runs, holders, status, drained, lag)
 
 
 async def _measure_lag(agent: TrioClient, trees: set[str]) -> LagInfo:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import time
 from collections.abc import Callable
+from shlex import quote
 
 import msgspec
 from msgspec.structs import replace
@@ -24,6 +25,7 @@ from l2sync.schema.requests import StatusQuery, TreeHostsQuery
 from l2sync.schema.status import Status
 from l2sync.schema.workloads import (
     DECLARED,
+    DRAINED,
     LAST_RUN,
     LOCK,
     Run,
@@ -73,6 +75,7 @@ class WorkloadStore:
         new = _checked(replace(workload, number=0, created_at=now, updated_at=now, rights=workload.rights or "basic"))
         await self._refuse_unknown_tree(new.tree)
         await self._refuse_shared(new)
+        await self._refuse_drained(new.host)
         try:
             return await self._write(new, 0)
         except RequestFailed as error:
@@ -105,6 +108,7 @@ class WorkloadStore:
 
         ``force``: that host may start it from its tree as it is. What the workload wrote last may be missing there.
         """
+        await self._refuse_drained(host)
 
         def change(old: Workload) -> Workload:
             new_generation = force or (
@@ -135,6 +139,7 @@ class WorkloadStore:
         status = await self._agent.ask(StatusQuery(), Status)
         if host not in {status.node.name, *(peer.name for peer in status.peers if peer.state == "online")}:
             raise RequestFailed("failed", f"no node {host} is online: see l2sync status")
+        await self._refuse_drained(host)
         if reason := stale_reason(run, workload, host):
             raise RequestFailed("failed", reason)
 
@@ -176,6 +181,10 @@ class WorkloadStore:
         unknown = f", unless it is one that is away ({away})" if away else ""
         remedy = f"name one that exists (here: {', '.join(own) or 'none'}), or add it to a host first"
         raise RequestFailed("bad_request", f"no host has a tree {tree}{unknown}: {remedy}")
+
+    async def _refuse_drained(self, host: str) -> None:
+        if host and (await self._agent.ask(GetSettingQuery(DRAINED + host), SettingInfo)).version:
+            raise RequestFailed("failed", f"{host} is drained: first run l2sync workload undrain {quote(host)}")
 
     async def _is_locked(self, name: str) -> bool:
         locks = (await self._agent.ask(QuorumStatusQuery(), QuorumInfo)).locks

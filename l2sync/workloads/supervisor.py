@@ -24,8 +24,8 @@ _RETRY_DELAY_S = 1.0
 _IDLE_RETRY_DELAY_S = 10.0
 _MAX_FLUSHES = 8
 """Limit on concurrent flushes, which could otherwise use up the connections that lease renewal needs."""
-_SHUTDOWN_TIMEOUT_S = 80.0
-"""How long workloads get to stop gracefully when the gate shuts down."""
+_SHUTDOWN_MARGIN_S = 25.0
+"""How long a gate that shuts down waits beyond the stop timeouts, for last writes to be flushed and locks released."""
 
 
 class Supervisor:
@@ -118,6 +118,7 @@ class Supervisor:
         self._closing = True
         for controller in self.controllers.values():
             controller.close()
-        with trio.move_on_after(_SHUTDOWN_TIMEOUT_S):
+        stop_timeout_s = max((one.stop_timeout_s for one in self.controllers.values()), default=0)
+        with trio.move_on_after(stop_timeout_s + _SHUTDOWN_MARGIN_S):
             if self.controllers:
                 await self._all_stopped.wait()

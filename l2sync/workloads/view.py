@@ -5,12 +5,12 @@ from __future__ import annotations
 from shlex import quote
 
 from l2sync.client.trio_client import TrioClient
-from l2sync.schema.workloads import Engine, Workload, WorkloadInfo
+from l2sync.schema.workloads import Engine, Workload, WorkloadInfo, required_engines
 
-from .placement import IN_SYNC, PlacementInput, move_target, stale_reason, start_blocker
+from .placement import IN_SYNC, PlacementInput, can_leave, move_target, stale_reason, start_blocker
 from .snapshot import ClusterSnapshot, poll_snapshot
 
-_ALL_ENGINES: frozenset[Engine] = frozenset(("process", "systemd", "libvirt"))
+ALL_ENGINES: frozenset[Engine] = frozenset(("process", "systemd", "libvirt"))
 _EXPECTED_START_S = 15.0
 """A workload that can start does so within this time (s)."""
 
@@ -19,7 +19,7 @@ async def list_workloads(agent: TrioClient, wall_time: float) -> list[WorkloadIn
     """All workloads, in the order in which they were added. Raises RequestFailed, NoAgent."""
     snapshot = await poll_snapshot(agent, ClusterSnapshot(), 0)
     names = sorted(snapshot.declared, key=lambda name: snapshot.declared[name].number)
-    return [describe(snapshot.placement_input(name, _ALL_ENGINES), wall_time) for name in names]
+    return [describe(snapshot.placement_input(name, ALL_ENGINES), wall_time) for name in names]
 
 
 def describe(inputs: PlacementInput, wall_time: float) -> WorkloadInfo:
@@ -40,6 +40,8 @@ def describe(inputs: PlacementInput, wall_time: float) -> WorkloadInfo:
         lag_s=run.lag_s if runs else {},
         in_sync=None if inputs.tree_state is None else inputs.tree_state == IN_SYNC,
         why=why,
+        incident=run.incident,
+        drained=(inputs.holder or run.host) in inputs.drained,
     )
 
 
@@ -53,22 +55,21 @@ def _state(inputs: PlacementInput, wall_time: float) -> tuple[str, str]:
     target = move_target(workload, run)
     if target not in ("", run.host, run.successor):
         return "stopping", f"it will end when {target} is ready to go on"
-    if workload.wanted == "stopped" or workload.generation != run.generation:
+    if workload.wanted == "stopped" or workload.generation != run.generation or can_leave(inputs):
         return "stopping", ""
     if run.problem:
         return "waiting", f"{run.problem}; it will be started again"
+    needs = (f"the tree {workload.tree} in sync, and " if workload.tree else "") + _gate_requirement(workload)
+    if run.host in inputs.drained:
+        return "running", f"{run.host} is drained, but no other host is ready to take over: that takes {needs}"
     if run.declined and run.declined == workload.host:
-        needs = (
-            f"the tree {workload.tree} in sync, and {_gate_requirement(workload)}"
-            if workload.tree
-            else _gate_requirement(workload)
-        )
         return "running", f"{run.declined} was to run it, but was not ready in time: that takes {needs}"
     return "running", ""
 
 
 def _gate_requirement(workload: Workload) -> str:
-    return f'l2sync gate with workloads = ["{workload.engine}"] in its configuration'
+    engines = ", ".join(f'"{engine}"' for engine in required_engines(workload))
+    return f"l2sync gate with workloads = [{engines}] in its configuration"
 
 
 def _waiting_reason(inputs: PlacementInput, wall_time: float) -> str:
@@ -79,6 +80,8 @@ def _waiting_reason(inputs: PlacementInput, wall_time: float) -> str:
     if not eligible and not workload.forced:
         remedy = f"l2sync workload start {quote(workload.name)} --host NODE --force does without"
         return f"what it wrote last is only on hosts that are away ({', '.join(run.replicas)}); {remedy}"
+    if eligible and inputs.drained.issuperset(eligible):
+        return f"all hosts that could run it are drained ({', '.join(sorted(eligible))}): see l2sync workload undrain"
     if run.problem and workload.generation == run.generation:
         return f"on {run.host}, {run.problem} several times; another host will try, if one can"
     if wall_time - max(workload.updated_at, run.ended_at, run.since) < _EXPECTED_START_S:

@@ -63,7 +63,7 @@ from l2sync.schema.status import ProblemInfo, WorkloadState
 from .gate_requests import GateRequests
 from .path_names import PathNames, Refusal
 from .quorum_health import Contact, WorkloadFilter, contact_of, membership_note, quorum_problems
-from .workload_states import workload_states
+from .workload_states import drained_hosts, workload_states
 
 _TIMEOUT_S = 5.0
 """How long the quorum has for a request. A new master is elected within 2 s."""
@@ -99,6 +99,7 @@ class QuorumRequests:
         self._gate = gate
         self._prepare = prepare
         self._workloads: tuple[ReplicatedState, int, tuple[WorkloadState, ...]] | None = None
+        self._drained: tuple[ReplicatedState, int, tuple[str, ...]] | None = None
         """Those of a state at a revision."""
         self._workload_filter = WorkloadFilter()
 
@@ -150,6 +151,13 @@ class QuorumRequests:
         if known is None or known[0] is not state or known[1] != state.revision:
             # A status may be asked for many times a second, and there may be thousands of workloads.
             known = self._workloads = state, state.revision, workload_states(state)
+        return known[2]
+
+    def drained(self) -> tuple[str, ...]:
+        """The hosts that are drained of workloads, if this host is a member."""
+        state, known = self._client.member.state, self._drained
+        if known is None or known[0] is not state or known[1] != state.revision:
+            known = self._drained = state, state.revision, drained_hosts(state)
         return known[2]
 
     async def answer(self, query: QuorumQuery | GateQuery) -> Reply:

@@ -128,7 +128,9 @@ class ControlService:
         problems = (*status.problems, *self.hook_reports.problems(), *self.reloads.problems())
         status = self.overlay.completed(replace(status, hooks=self.hook_reports.hooks(), problems=problems))
         status = replace(status, latest=self.events.journal.latest, happened=dict(self.events.journal.happened))
-        return replace(status, workloads=self.quorum.workloads(), queues=self.queues.figures())
+        return replace(
+            status, workloads=self.quorum.workloads(), drained=self.quorum.drained(), queues=self.queues.figures()
+        )
 
     async def answer(self, query: Query, held: Held) -> Reply:
         """Carry out a request, and wait for its end. ``held``: the client's locks. Raises Refusal."""

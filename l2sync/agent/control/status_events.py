@@ -139,6 +139,8 @@ def _facts(look: Look, told: Told) -> Iterator[tuple[Key, _Fact]]:
     for workload in status.workloads:
         key = Key("workload", subject=workload.name)
         yield key, _Fact(told.get(key, "")) if workload.state == UNKNOWN else _workload(workload)
+        if (incident := workload.incident) is not None:
+            yield key._replace(code="incident"), _Fact(str(incident.at), incident.text, 0, shown=incident.kind)
 
 
 def _sync(tree: TreeInfo, in_sync: bool, status: Status) -> _Fact:

@@ -6,7 +6,14 @@ import msgspec
 
 from l2sync.replicated import ListLocks, ListSettings, LockStates, ReplicatedState, Resource, Settings, pack, result_of
 from l2sync.schema.status import WorkloadState
-from l2sync.schema.workloads import DECLARED, LAST_RUN, LOCK, decode_run, decode_workload
+from l2sync.schema.workloads import DECLARED, DRAINED, LAST_RUN, LOCK, decode_run, decode_workload
+
+
+def drained_hosts(state: ReplicatedState) -> tuple[str, ...]:
+    """The hosts that are drained of workloads."""
+    found = result_of(state.read(pack(ListSettings(DRAINED))))
+    assert isinstance(found, Settings)
+    return tuple(sorted(one.name.removeprefix(DRAINED) for one in found.settings))
 
 
 def workload_states(state: ReplicatedState) -> tuple[WorkloadState, ...]:
@@ -30,5 +37,5 @@ def workload_states(state: ReplicatedState) -> tuple[WorkloadState, ...]:
         idle = "stopped" if wanted == "stopped" else "waiting"
         has_lock = tokens.get(Resource("name", f"{LOCK}{name}".encode())) == run.token
         runs_now = has_lock and not run.ended_at and not run.problem
-        told.append(WorkloadState(name, "running" if runs_now else idle, run.host))
+        told.append(WorkloadState(name, "running" if runs_now else idle, run.host, incident=run.incident))
     return tuple(told)

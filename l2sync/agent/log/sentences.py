@@ -61,6 +61,8 @@ _SAYINGS = {
     "workload_started": "the workload {workload} has started here",
     "workload_failed": "an error in the gate ends the workload {workload}: {reason}",
     "workload_ended": "the workload {workload} has ended: {how}",
+    "workload_killed": "the workload {workload} was killed: {reason}",
+    "workload_unhealthy": "the workload {workload} is restarted: {reason}",
     "workload_not_locked": "the workload {workload} can't be locked: {reason}",
     "workload_lock_lost": "the workload {workload} is ended here, because its lock is lost",
     "workload_not_flushed": "the last changes of the workload {workload} may not be on all hosts yet: {reason}",

@@ -47,6 +47,8 @@ def objection(name: str, value: bytes | None) -> str | None:
         return periodic_runs.objection_to(name, value) or None
     if name.startswith(workload_logs.PREFIX):
         return workload_logs.objection_to(value) or None
+    if name.startswith(workloads.DRAINED):
+        return None
     if name.startswith(group.PREFIXES):
         return group.objection_to(name, value) or None
     if name == segment_locks.NUMBERS:

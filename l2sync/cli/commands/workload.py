@@ -21,12 +21,14 @@ from l2sync.cli.base.console import console
 from l2sync.cli.base.exit_codes import Code, Failure
 from l2sync.cli.base.gate_client import GateClient
 from l2sync.cli.base.output import say, say_json
-from l2sync.cli.base.parameters import FILE, NumberRange, Size, choice
+from l2sync.cli.base.parameters import FILE, Duration, NumberRange, Size, choice
 from l2sync.cli.base.wrapped_command import Wrapper, given_command, wrapped
 from l2sync.cli.status.workloads import render_workloads
 from l2sync.client.trio_client import TrioClient
 from l2sync.process.entry_point import command_line
-from l2sync.schema.workloads import Workload, WorkloadInfo
+from l2sync.schema.workloads import MAX_TIME_S, HealthCheck, Workload, WorkloadInfo, stop_timeout_s
+from l2sync.workloads import drain as draining
+from l2sync.workloads.incidents import last_incident
 from l2sync.workloads.remote_logs import TIMEOUT_S, fetch_log
 from l2sync.workloads.stale_view import list_stale
 from l2sync.workloads.store import WorkloadStore
@@ -49,8 +51,9 @@ def workload() -> None:
 
     They need a quorum (see l2sync quorum), and hosts that run l2sync gate with workloads in its configuration.
     \f
-    A workload is restarted when it ends. Commands with `--no-wait` otherwise wait up to 30 s, and exit with 3 if the
-    change is not done by then. `logs` prints the last 256 KiB, or 32 KiB from another host. See docs/workloads.md.
+    A workload is restarted when it ends. Commands with `--no-wait` otherwise wait up to 30 s beyond its stop timeout,
+    and exit with 3 if the change is not done by then, or with 1 if the workload had to be killed.
+    `logs` prints the last 256 KiB, or 32 KiB from another host. See docs/workloads.md.
     """
 
 
@@ -67,6 +70,8 @@ def list_(as_json: bool, stale: bool, socket: Path | None) -> None:
         console().print(render_workloads(found))
     else:
         say("there are no workloads; to add one: l2sync workload add NAME --tree TREE -- COMMAND")
+    if not as_json and (hosts := _call(socket, draining.drained_hosts)):
+        say(f"drained: {', '.join(hosts)}")
 
 
 @workload.command(cls=Wrapper)
@@ -90,6 +95,32 @@ def list_(as_json: bool, stale: bool, socket: Path | None) -> None:
     show_default=True,
     help="What COMMAND may do with l2sync. basic: status and flush; the others are the roles of the HTTP API.",
 )
+@click.option(
+    "--stop-timeout",
+    "stop_timeout_s",
+    type=Duration(1, MAX_TIME_S),
+    metavar="TIME",
+    help="How long it may take to stop before it is killed (default: 10s; 60s for a virtual machine).",
+)
+@click.option("--health-check", metavar="CMD", help="A shell command that fails if the workload hangs.")
+@click.option(
+    "--health-interval", type=Duration(0.1, MAX_TIME_S), metavar="TIME", help="The pause between checks (default: 10s)."
+)
+@click.option(
+    "--health-timeout", type=Duration(1, MAX_TIME_S), metavar="TIME", help="How long a check may take (default: 10s)."
+)
+@click.option(
+    "--health-start-period",
+    type=Duration(0, MAX_TIME_S),
+    metavar="TIME",
+    help="Failures do not count for this long after a start, until a check passes (default: 60s).",
+)
+@click.option(
+    "--health-retries",
+    type=click.IntRange(1, 1000),
+    metavar="N",
+    help="Restart it after this many failed checks in a row (default: 3).",
+)
 @click.option("--stopped", is_flag=True, help="Do not start it yet.")
 @_no_wait
 @socket_option
@@ -101,6 +132,8 @@ def add(ctx: click.Context, /, name: str, stopped: bool, no_wait: bool, socket: 
     L2SYNC_TOKEN, which only grows.
     """
     wanted: Literal["stopped", "running"] = "stopped" if stopped else "running"
+    given["health_check"] = _pop_health_check(given)
+    given["stop_timeout_s"] = given["stop_timeout_s"] or 0
     new = Workload(name=name, command=tuple(given_command(ctx)), wanted=wanted, **given)
     _ask(socket, lambda store: store.add(new))
     _report(socket, name, "stopped" if stopped else "running", no_wait)
@@ -126,8 +159,9 @@ def start(name: str, host: str, force: bool, no_wait: bool, socket: Path | None)
 @socket_option
 def stop(name: str, no_wait: bool, socket: Path | None) -> None:
     """Have the workload NAME end, and stay so."""
+    before = _find(socket, name)
     _ask(socket, lambda store: store.stop(name))
-    _report(socket, name, "stopped", no_wait)
+    _report(socket, name, "stopped", no_wait, before=before)
 
 
 @workload.command()
@@ -136,8 +170,9 @@ def stop(name: str, no_wait: bool, socket: Path | None) -> None:
 @socket_option
 def restart(name: str, no_wait: bool, socket: Path | None) -> None:
     """Have the workload NAME end, and start anew."""
+    before = _find(socket, name)
     _ask(socket, lambda store: store.restart(name))
-    _report(socket, name, "running", no_wait)
+    _report(socket, name, "running", no_wait, before=before)
 
 
 @workload.command()
@@ -147,8 +182,40 @@ def restart(name: str, no_wait: bool, socket: Path | None) -> None:
 @socket_option
 def move(name: str, node: str, no_wait: bool, socket: Path | None) -> None:
     """Have the workload NAME end, and start on the host NODE."""
+    before = _find(socket, name)
     _ask(socket, lambda store: store.move(name, node))
-    _report(socket, name, "running", no_wait, node)
+    _report(socket, name, "running", no_wait, node, before)
+
+
+@workload.command()
+@click.argument("node")
+@click.option(
+    "--timeout",
+    type=Duration(1),
+    metavar="TIME",
+    help="How long to wait (default: a minute beyond the longest stop timeout).",
+)
+@_no_wait
+@socket_option
+def drain(node: str, timeout: float | None, no_wait: bool, socket: Path | None) -> None:
+    """Move all workloads off the host NODE, and start none there.
+
+    A workload that no other host can run keeps running, and the command fails. NODE stays drained until undrain, also
+    over reboots.
+    """
+    for one in _call(socket, lambda client: draining.drain(client, node, 0 if no_wait else timeout)):
+        say(f"{one.workload.name} runs on {one.host}" if one.state == "running" else f"{one.workload.name} is stopped")
+    if not no_wait:
+        say(f"{node} is drained")
+
+
+@workload.command()
+@click.argument("node")
+@socket_option
+def undrain(node: str, socket: Path | None) -> None:
+    """Let the host NODE run workloads again. None moves back."""
+    _call(socket, lambda client: draining.undrain(client, node))
+    say(f"{node} may run workloads")
 
 
 @workload.command()
@@ -219,10 +286,25 @@ def guard(ctx: click.Context) -> None:
     os.execv(sys.executable, words)
 
 
+def _pop_health_check(given: dict[str, Any]) -> HealthCheck | None:
+    """Remove the options of the health check from those of `add`, and return what they declare."""
+    fields = {"interval": "interval_s", "timeout": "timeout_s", "start_period": "start_period_s", "retries": "retries"}
+    values = {field: value for name, field in fields.items() if (value := given.pop(f"health_{name}")) is not None}
+    command = given.pop("health_check")
+    if command is None and values:
+        raise click.UsageError("the options --health-... need --health-check: give the command that checks it")
+    return None if command is None else HealthCheck(command=command, **values)
+
+
+def _call(socket: Path | None, act: Callable[[TrioClient], Awaitable[_T]]) -> _T:
+    """Run a coroutine with a client of this host's agent. Raises Failure."""
+    with agent(socket):
+        return trio.run(act, TrioClient(control_socket(socket), interactive=True))
+
+
 def _ask(socket: Path | None, act: Callable[[WorkloadStore], Awaitable[_T]]) -> _T:
     """Ask this host's agent. Raises Failure."""
-    with agent(socket):
-        return trio.run(act, WorkloadStore(TrioClient(control_socket(socket), interactive=True)))
+    return _call(socket, lambda client: act(WorkloadStore(client)))
 
 
 def _look(socket: Path | None, stale: bool = False) -> list[WorkloadInfo]:
@@ -232,15 +314,32 @@ def _look(socket: Path | None, stale: bool = False) -> list[WorkloadInfo]:
         return trio.run(list_workloads, TrioClient(control_socket(socket), interactive=True), time.time())
 
 
-def _report(socket: Path | None, name: str, state: str, no_wait: bool, node: str = "") -> None:
+def _find(socket: Path | None, name: str) -> WorkloadInfo | None:
+    return next((one for one in _look(socket) if one.workload.name == name), None)
+
+
+def _fail_if_killed(socket: Path | None, before: WorkloadInfo, after: WorkloadInfo) -> None:
+    """Raises Failure if the workload did not stop in order between the two statuses."""
+    if after.state == "stopped" and before.state in ("running", "stopping"):
+        # Read after the lock was seen free, the record is final.
+        run = _ask(socket, lambda store: store.last_run(after.workload.name))
+        after = msgspec.structs.replace(after, incident=last_incident(after.workload, run))
+    if kill := after.killed_since(before):
+        raise Failure(f"{kill}; what it had not saved is lost")
+
+
+def _report(
+    socket: Path | None, name: str, state: str, no_wait: bool, node: str = "", before: WorkloadInfo | None = None
+) -> None:
     """Wait until the workload is in this state, and say so. ``node``: the only host that will do.
 
     Raises Failure if that takes too long, or if the program ends at once, as one does whose name is misspelt.
+    ``before``: its status before it was asked to stop. A kill since then is a failure, too.
     """
-    end = time.monotonic() + _WAIT_S
+    end = time.monotonic() + _WAIT_S + (stop_timeout_s(before.workload) if before else 0)
     started: WorkloadInfo | None = None
     while not no_wait:
-        found = next((one for one in _look(socket) if one.workload.name == name), None)
+        found = _find(socket, name)
         if found is None:
             raise Failure(f"{name} was removed meanwhile")
         if started and (found.state != state or found.restarts > started.restarts):
@@ -254,6 +353,8 @@ def _report(socket: Path | None, name: str, state: str, no_wait: bool, node: str
                 time.sleep(_PROOF_S)
                 continue
             say(f"{name} runs on {found.host}" if state == "running" else f"{name} is stopped")
+            if before is not None:
+                _fail_if_killed(socket, before, found)
             return
         if time.monotonic() > end:
             raise Failure(f"{name} is not {state} yet: {found.why or found.state}", Code.TIMEOUT)

@@ -53,6 +53,8 @@ def render_status(status: Status, verbose: bool = False) -> list[Block]:
     parts += [Text(), _peers(status, verbose)]
     if status.workloads:
         parts += [Text(), _workloads(status.workloads)]
+    if status.drained:
+        parts += [Text(), Text(f"drained of workloads: {', '.join(status.drained)}")]
     if used := [one for one in status.queues if one.waiting or one.held or one.dead]:
         parts += [Text(), _queues(used)]
     parts += [part for tree in status.trees if tree.failing for part in (Text(), _failing(tree, verbose))]

@@ -51,4 +51,6 @@ def render_workloads(workloads: Iterable[WorkloadInfo]) -> RenderableType:
         )
     reasons = [Text(printable(f"{one.workload.name}: {one.why}")) for one in shown if one.why]
     reasons += [Text(printable(f"{one.workload.name}: {note}")) for one in shown if (note := _rights(one.workload))]
+    incidents = (one.incident for one in shown if one.incident)
+    reasons += [Text(printable(f"{moment(one.at)}: {one.text}"), "red") for one in incidents]
     return Group(table, *([Text(), *reasons] if reasons else []))

@@ -11,7 +11,18 @@ from l2sync.client.trio_client import TrioClient
 from l2sync.gate.api.errors import Refused
 from l2sync.gate.api.operation import Nothing, operation
 from l2sync.gate.http.roles import Role
-from l2sync.schema.workloads import Engine, Name, RightsName, Unit, Workload, WorkloadInfo
+from l2sync.schema.workloads import (
+    MAX_TIME_S,
+    Engine,
+    HealthCheck,
+    Name,
+    RightsName,
+    StopTimeout,
+    Unit,
+    Workload,
+    WorkloadInfo,
+)
+from l2sync.workloads.drain import drain, drained_hosts, undrain
 from l2sync.workloads.remote_logs import fetch_log
 from l2sync.workloads.store import WorkloadStore
 from l2sync.workloads.supervisor import Supervisor
@@ -32,6 +43,8 @@ class ToDeclare(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     cpu: Annotated[float, msgspec.Meta(ge=0, le=1024)] = 0
     memory: Annotated[int, msgspec.Meta(ge=0, le=2**50)] = 0
     stopped: bool = False
+    stop_timeout_s: StopTimeout = 0
+    health_check: HealthCheck | None = None
     rights: RightsName = "basic"
 
 
@@ -61,6 +74,18 @@ class OfLog(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     name: str
     host: _Host = ""
+
+
+class ToUndrain(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """A host, by its name."""
+
+    node: Annotated[str, msgspec.Meta(min_length=1, max_length=255)]
+
+
+class ToDrain(ToUndrain, frozen=True, forbid_unknown_fields=True):
+    """``timeout_s``: how long to wait for its workloads. 0: not at all. None: a minute beyond their stop timeouts."""
+
+    timeout_s: Annotated[float, msgspec.Meta(ge=0, le=2 * MAX_TIME_S)] | None = None
 
 
 class WorkloadLog(msgspec.Struct, frozen=True):
@@ -112,6 +137,21 @@ class Workloads:
     async def move(self, given: ToMove) -> Workload:
         """Have a workload end, and start on another host."""
         return await self._store.move(given.name, given.host)
+
+    @operation("GET", "/drained", Role.READ)
+    async def drained(self, given: Nothing) -> list[str]:
+        """List the hosts that are drained of workloads."""
+        return await drained_hosts(self._agent)
+
+    @operation("POST", "/drain", Role.OPERATE)
+    async def drain(self, given: ToDrain) -> list[WorkloadInfo]:
+        """Move all workloads off a host, and start none there. Fails if one can't leave, or is killed."""
+        return await drain(self._agent, given.node, given.timeout_s)
+
+    @operation("POST", "/undrain", Role.OPERATE)
+    async def undrain(self, given: ToUndrain) -> None:
+        """Let a drained host run workloads again."""
+        await undrain(self._agent, given.node)
 
     @operation("GET", "/workloads/{name}/logs", Role.OPERATE)
     async def logs(self, given: OfLog) -> WorkloadLog:

@@ -23,7 +23,7 @@ function statusRow({ name, state, host }) {
 function row(status, one) {
   const { name, tree, wanted } = one.workload;
   const online = [status.node.name, ...status.peers.filter((peer) => peer.state === "online").map((peer) => peer.name)];
-  const others = (tree ? one.replicas : online).filter((host) => host !== one.host);
+  const others = (tree ? one.replicas : online).filter((host) => host !== one.host && !status.drained?.includes(host));
   const where = one.host && (one.state === "stopped" ? `, last on ${one.host}` : ` on ${one.host}`);
   const text = `${one.state}${where}${tree ? `, tree ${tree}` : ""}`;
   return h(
@@ -38,5 +38,6 @@ function row(status, one) {
       wanted !== "stopped" && h("button", { act: () => stopWorkload(name), "aria-label": `Stop ${name}` }, "Stop"),
     ),
     one.why && h("p", { class: "why" }, one.why),
+    one.incident && h("p", { class: "why" }, one.incident.text),
   );
 }
