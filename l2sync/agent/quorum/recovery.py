@@ -55,9 +55,12 @@ async def recover(client: QuorumClient, cluster: str, content: bytes | None, wai
         while True:
             _refuse_if_led(member, backup)
             await trio.sleep(_POLL_S)
+    # An agent that had just started, or whose link was down, had nobody to ask before the wait.
+    await _refuse_if_outsider(member, quorum)
     if await member.on() is not quorum or member.stuck is not None:
         raise QuorumError(f"nothing was changed, because {member.stuck or 'the log had to be read again'}")
     _refuse_if_led(member, backup)
+    _refuse_if_majority_answers(member)
     wall_time_us = time.time_ns() // 1000
     try:
         source = recovered_state(quorum, backup, int(wait_s * SECOND), wall_time_us)
@@ -89,11 +92,9 @@ def _read_backup(content: bytes, cluster: str, quorum: Quorum) -> Backup:
 async def _refuse_if_needless(client: QuorumClient, quorum: Quorum, backup: Backup | None) -> None:
     """Raise QuorumError if this is the wrong host, or the quorum works."""
     member = client.member
+    await _refuse_if_outsider(member, quorum)
     status = member.status()
     if status is None:
-        await member.find_members(quorum)
-        if member.contacts:
-            raise QuorumError(f"this host is no member of the quorum, but {member.contacts[0]} is: run this there")
         if backup is None:
             raise QuorumError(
                 "this host has no copy of a quorum's state: run this on a surviving member; if there is none, use "
@@ -107,6 +108,26 @@ async def _refuse_if_needless(client: QuorumClient, quorum: Quorum, backup: Back
     except QuorumError:
         # A leader whose majority has just gone steps down within two election time-outs.
         await _wait_until(lambda: member.master() != member.name, _PROBE_S)
+
+
+async def _refuse_if_outsider(member: QuorumMember, quorum: Quorum) -> None:
+    """Raise QuorumError if this host is no member, and a peer is one."""
+    if member.status() is None:
+        await member.find_members(quorum)
+        if member.contacts:
+            raise QuorumError(f"this host is no member of the quorum, but {member.contacts[0]} is: run this there")
+
+
+def _refuse_if_majority_answers(member: QuorumMember) -> None:
+    """Raise QuorumError if a majority is alive. It may have a leader that only this host does not hear."""
+    status = member.status()
+    if status is None or len(status.here) < status.needed:
+        return
+    if others := ", ".join(name for name in status.here if name != member.name):
+        raise QuorumError(
+            "a majority of the members answers, so the quorum may work without this host: see l2sync quorum status "
+            f"on {others}; to recover all the same, first stop l2sync there"
+        )
 
 
 def _refuse_if_led(member: QuorumMember, backup: Backup | None) -> None:

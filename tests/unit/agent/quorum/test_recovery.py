@@ -12,6 +12,7 @@ import trio
 
 from l2sync.agent.quorum.member import QuorumError
 from l2sync.agent.quorum.recovery import recover, take_backup
+from l2sync.consensus import Envelope
 from l2sync.replicated import GetSetting, SetSetting, Setting
 
 from .network import Host, setting, three
@@ -39,7 +40,7 @@ async def test_the_advice_leads_a_survivor_and_reinstalled_hosts_to_a_quorum(
         for host in (first, survivor):
             with pytest.raises(QuorumError, match="lost for good, run l2sync quorum recover"):
                 await host.client.start("web", away=["web9"])
-        with pytest.raises(QuorumError, match="no member of the quorum, but web3 is"):
+        with pytest.raises(QuorumError, match=r"no member of the quorum, but web\d is"):
             await recover(first.client, "web", None, 0)
         with pytest.raises(QuorumError, match="no copy"):
             await first.member.read_stale(GetSetting("x"))
@@ -106,3 +107,44 @@ async def test_a_bad_backup_changes_nothing_and_a_good_one_rolls_back(autojump_c
         assert await setting(host, "x") == b"2"
         await recover(host.client, "web", content, 0)
         assert await setting(host, "x") == b"1"
+
+
+async def test_a_restore_on_a_host_that_finds_the_members_late_changes_nothing(
+    autojump_clock: object, tmp_path: Path
+) -> None:
+    async with three(tmp_path, 2) as (member, _, outsider), trio.open_nursery() as nursery:
+        content = await take_backup(member.client, stale=False)
+        await member.client.change(SetSetting("x", b"later"), 5)
+        member.net.cut = {outsider.name}  # as when its agent has just started
+
+        async def heal() -> None:
+            await trio.sleep(5)
+            member.net.cut = set()
+
+        nursery.start_soon(heal)
+        with pytest.raises(QuorumError, match=r"no member of the quorum, but web\d is"):
+            await recover(outsider.client, "web", content, 15)
+        await trio.sleep(5)
+        assert await setting(member, "x") == b"later"
+
+
+@pytest.mark.parametrize("from_backup", [False, True])
+async def test_a_member_that_hears_a_majority_but_not_its_leader_does_not_recover(
+    autojump_clock: object, tmp_path: Path, from_backup: bool
+) -> None:
+    async with three(tmp_path) as (leader, _, host):
+        await trio.sleep(5)  # until the last member has the state
+        content = await take_backup(host.client, stale=False) if from_backup else None
+        receive = host.member.receive
+
+        def receive_from_followers(envelope: Envelope, size: int) -> None:
+            if envelope.sender.address != leader.name:
+                receive(envelope, size)
+
+        with patch.object(host.member, "receive", receive_from_followers):
+            await trio.sleep(5)
+            await leader.client.change(SetSetting("x", b"later"), 5)
+            with pytest.raises(QuorumError, match="a majority of the members answers"):
+                await recover(host.client, "web", content, 15)
+        await trio.sleep(5)
+        assert await setting(leader, "x") == b"later"
