@@ -27,9 +27,9 @@ _ELECTION_S = 10.0
 _POLL_INTERVAL_S = 0.5
 
 
-async def drained_hosts(agent: TrioClient) -> list[str]:
-    """The names of all drained hosts. Raises RequestFailed, NoAgent."""
-    found = await agent.ask(SettingsQuery(DRAINED), SettingsInfo)
+async def drained_hosts(agent: TrioClient, stale: bool = False) -> list[str]:
+    """The names of all drained hosts. ``stale``: from this member's own copy. Raises RequestFailed, NoAgent."""
+    found = await agent.ask(SettingsQuery(DRAINED, stale=stale), SettingsInfo)
     return sorted(one.name.removeprefix(DRAINED) for one in found.settings)
 
 

@@ -6,6 +6,7 @@ from l2sync.client.trio_client import TrioClient
 from l2sync.schema.quorum import SettingsInfo, SettingsQuery
 from l2sync.schema.workloads import DECLARED, LAST_RUN, Run, WorkloadInfo
 
+from .drain import drained_hosts
 from .store import declared, last_run
 
 
@@ -13,6 +14,7 @@ async def list_stale(agent: TrioClient) -> list[WorkloadInfo]:
     """All declarations with their last runs. Only a majority knows which still run. Raises RequestFailed, NoAgent."""
     declarations = await agent.ask(SettingsQuery(DECLARED, stale=True), SettingsInfo)
     runs = {one.name: one for one in (await agent.ask(SettingsQuery(LAST_RUN, stale=True), SettingsInfo)).settings}
+    drained = await drained_hosts(agent, stale=True)
     found = []
     for workload in sorted(filter(None, map(declared, declarations.settings)), key=lambda one: one.number):
         setting = runs.get(LAST_RUN + workload.name)
@@ -26,6 +28,8 @@ async def list_stale(agent: TrioClient) -> list[WorkloadInfo]:
                 restarts=run.restarts,
                 replicas=run.replicas,
                 why=f"read from this host's copy, in which it is to be {workload.wanted}",
+                incident=run.incident,
+                drained=run.host in drained,
             )
         )
     return found

@@ -70,7 +70,7 @@ def list_(as_json: bool, stale: bool, socket: Path | None) -> None:
         console().print(render_workloads(found))
     else:
         say("there are no workloads; to add one: l2sync workload add NAME --tree TREE -- COMMAND")
-    if not as_json and (hosts := _call(socket, draining.drained_hosts)):
+    if not as_json and (hosts := _call(socket, lambda client: draining.drained_hosts(client, stale))):
         say(f"drained: {', '.join(hosts)}")
 
 

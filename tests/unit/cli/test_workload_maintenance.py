@@ -8,6 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from l2sync.cli.base.exit_codes import Code
+from l2sync.client.errors import RequestFailed
 from l2sync.schema.events import Incident
 from l2sync.schema.workloads import Run
 from tests.unit.workloads.quorum_settings import QuorumSettings
@@ -68,6 +69,23 @@ def test_a_drained_host_takes_no_workload_until_it_is_undrained(quorum: QuorumSe
     assert "first run l2sync workload undrain web2" in l2sync("workload", "move", "shop", "web2")[2]
     assert l2sync("workload", "undrain", "web2")[0] == 0
     assert l2sync("workload", "move", "shop", "web2", "--no-wait")[0] == 0
+
+
+def test_a_stale_list_needs_no_majority(
+    quorum: QuorumSettings, l2sync: Command, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def without_majority(query: object) -> object:
+        if not getattr(query, "stale", False):
+            raise RequestFailed("no_majority", "there is no majority")
+        return QuorumSettings.answer(quorum, query)
+
+    l2sync(*ADD)
+    l2sync("workload", "drain", "web2")
+    quorum.run_on("web2", incident=KILL)
+    monkeypatch.setattr(quorum, "answer", without_majority)
+    status, out, _ = l2sync("workload", "list", "--stale")
+    assert status == 0 and "drained: web2" in out and KILL.text in out
+    assert json.loads(l2sync("workload", "list", "--stale", "--json")[1])[0]["drained"]
 
 
 @pytest.mark.parametrize(
