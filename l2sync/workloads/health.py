@@ -15,8 +15,8 @@ from l2sync.schema.workloads import Engine, Workload
 
 from .engine import RunningWorkload, WorkloadEngine, exit_reason
 
-_MAX_QUOTED = 200
-"""Limit on the characters of a check's output in the reason, which is stored in the quorum."""
+_MAX_QUOTED = 400
+"""Limit on the characters of a check's output in the reason, which is stored in the quorum. A guard's remedy fits."""
 
 
 class HealthMonitor:
@@ -33,7 +33,7 @@ class HealthMonitor:
         self.healthy_for = 0
         """The time from the start to the last check that has passed (ns)."""
         self._check = workload.health_check
-        rights = workload.rights if workload.engine == "process" else "basic"
+        rights = workload.rights if workload.engine == "process" else workload.rights or "basic"
         self._program = replace(
             workload, engine="process", rights=rights, command=("/bin/sh", "-c", self._check.command)
         )

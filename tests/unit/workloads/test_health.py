@@ -9,6 +9,7 @@ import trio
 
 from l2sync.process.descendants import with_environment
 from l2sync.schema.workloads import HealthCheck, Workload, objection
+from l2sync.workloads.confinement import confinement_for
 from l2sync.workloads.engine import ProcessEngine
 from l2sync.workloads.health import HealthMonitor
 from l2sync.workloads.placement import PlacementInput, start_blocker
@@ -44,6 +45,27 @@ async def test_a_check_ends_with_its_workload(tmp_path: Path) -> None:
         await until((tmp_path / "began").exists, 60)
         nursery.cancel_scope.cancel()
     assert not with_environment(f"L2SYNC_WORKLOAD={tmp_path.name}".encode())
+
+
+@pytest.mark.parametrize(("rights", "end"), [("basic", "declare it with --rights admin)"), ("admin", "status 3)")])
+async def test_a_check_that_cannot_be_confined_names_a_remedy_that_works(tmp_path: Path, rights: str, end: str) -> None:
+    check = HealthCheck(command="exit 3", interval_s=0.1, timeout_s=60, start_period_s=0, retries=1)
+    unit = Workload(name="shop", engine="systemd", rights=rights, health_check=check)
+    engines = {"process": ProcessEngine(confinement=confinement_for(tmp_path / "s"))}
+
+    async def allow_all(agent: trio.socket.SocketType) -> None:
+        connection, _ = await agent.accept()
+        with connection:
+            await connection.recv(100)
+
+    with trio.socket.socket(trio.socket.AF_UNIX) as agent:
+        await agent.bind(str(tmp_path / "s"))
+        agent.listen()
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(allow_all, agent)
+            reason = await HealthMonitor(unit, engines, 7, "/").wait_until_unhealthy()
+            nursery.cancel_scope.cancel()
+    assert reason.endswith(end)
 
 
 def test_a_check_runs_only_where_the_host_allows_commands() -> None:
