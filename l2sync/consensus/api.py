@@ -208,6 +208,8 @@ class QuorumStatus:
     """Whether ``here`` has all members that the master hears. Without a master, nobody hears all."""
     incompatible: tuple[str, ...] = ()
     """At the master: foreign members that answer heartbeats, but can't decode changes. They are not ``here``."""
+    outdated: tuple[str, ...] = ()
+    """At the master: awaited hosts that have answered, but are not added, because they can't decode the state."""
 
     @property
     def needed(self) -> int:

@@ -203,6 +203,12 @@ class Master:
         told = Accept(self.ballot, log.decided + 1, value, chosen, self.round, self._here)
         self._shared.send(member.address, told)
 
+    def outdated(self) -> tuple[str, ...]:
+        """The awaited hosts whose release is too old for the state."""
+        log, versions = self._shared.log, self._membership.versions
+        latest = {one.address: version for one, version in versions.items() if not is_foreign(one)}
+        return tuple(name for name in log.awaited if name in latest and latest[name] < log.machine.version)
+
     def answered(self, sender: Member, told: Accepted, now: int) -> None:
         """Take a member's answer to accept or start. The caller has checked that it names no later instance."""
         probes = self._shared.probes

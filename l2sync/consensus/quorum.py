@@ -220,6 +220,7 @@ class Quorum:
             known,
             surely,
             incompatible=self.shared.incompatible(now),
+            outdated=mastership.outdated() if mastership else (),
         )
 
     # --- messages --------------------------------------------------------------------------------

@@ -322,7 +322,9 @@ class QuorumRequests:
         )
 
     def _notes(self, status: QuorumStatus) -> Iterable[str]:
-        """What users have to know about members at URLs."""
+        """What users have to know about members at URLs, and about hosts that can't be added again."""
+        for name in status.outdated:
+            yield f"{name} answers, but its version can't read the quorum's queues: upgrade it, and it is added again"
         for one in status.members:
             if not is_url(one.address):
                 continue

@@ -11,9 +11,11 @@ import pytest
 import trio
 
 from l2sync.agent.quorum.member import QuorumError
+from l2sync.agent.quorum.queue_client import QueueClient
 from l2sync.agent.quorum.recovery import recover, take_backup
 from l2sync.consensus import Envelope
-from l2sync.replicated import GetSetting, SetSetting, Setting
+from l2sync.replicated import GetSetting, ReplicatedState, SetSetting, Setting
+from l2sync.replicated.queue_commands import NameQueue
 
 from .network import Host, setting, three
 
@@ -148,3 +150,19 @@ async def test_a_member_that_hears_a_majority_but_not_its_leader_does_not_recove
                 await recover(host.client, "web", content, 15)
         await trio.sleep(5)
         assert await setting(leader, "x") == b"later"
+
+
+async def test_a_former_member_that_is_too_old_to_return_is_named(autojump_clock: object, tmp_path: Path) -> None:
+    async with three(tmp_path) as (survivor, old, _):
+        old.member.state.VERSION = 0
+        survivor.net.cut = {"web2", "web3"}
+        await recover(survivor.client, "web", None, 0)
+        await QueueClient(survivor.client).change(NameQueue("jobs", 1), 5)
+        survivor.net.cut = {"web3"}
+        await trio.sleep(5)
+        status = survivor.member.status()
+        assert status is not None and (status.awaited, status.outdated) == (("web2", "web3"), ("web2",))
+        old.member.state.VERSION = ReplicatedState.VERSION
+        await trio.sleep(5)
+        status = survivor.member.status()
+        assert status is not None and (status.awaited, status.outdated) == (("web3",), ())
