@@ -170,8 +170,11 @@ class WorkloadStore:
             return
         status = await self._agent.ask(StatusQuery(), Status)
         own = [one.name for one in status.trees]
+        if tree in own:
+            return
         try:
-            if tree in own or await self._agent.ask(TreeHostsQuery(tree), list[str]):
+            hosts = await self._agent.ask(TreeHostsQuery(tree), list[str])
+            if hosts:
                 return
         except RequestFailed as error:
             if error.code != "bad_request":

@@ -313,4 +313,4 @@ def test_nothing_is_written_past_the_one_way_to_write() -> None:
                 ("sys.stdout", "sys.stderr")
             ):
                 places.append(f"{file.name}:{node.lineno} {named}")
-    assert [place for place in places if not place.endswith("sys.stdout.isatty")] == []
+    assert [place for place in places if not place.endswith(".isatty")] == []

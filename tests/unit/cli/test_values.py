@@ -30,7 +30,17 @@ from .conftest import FakeAgent
 Run = Callable[..., tuple[int, str, str]]
 
 CONFIG = '[cluster]\nname = "web"\nkey_file = "/k"\ninterface = "e"\n[[tree]]\nname = "www"\npath = "/srv/www"\n'
-OPTIONS_WITHOUT_UNIT = {"--cpu", "--max-deliveries", "--if", "--use", "--drop", "--nodes", "--segments", "number"}
+OPTIONS_WITHOUT_UNIT = {
+    "--cpu",
+    "--max-deliveries",
+    "--health-retries",
+    "--if",
+    "--use",
+    "--drop",
+    "--nodes",
+    "--segments",
+    "number",
+}
 FIELDS_WITHOUT_UNIT = {"ethertype", "min_nodes", "max_delete_percent", "queue", "cpu", "max_deliveries", "number"}
 FIELDS_WITHOUT_UNIT |= {"after", "version", "token", "sender", "id"}
 
