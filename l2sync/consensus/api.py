@@ -90,6 +90,8 @@ class Persist:
     """All entries that were written before are deleted."""
     durable: bool = True
     """Whether it must survive a crash. If not, no fsync is needed. A durable one makes all earlier ones durable."""
+    discarded: DurableState | None = None
+    """The state that this write destroys, and that no other member may have. Save a copy of it first."""
 
 
 class DurableState(msgspec.Struct, frozen=True):

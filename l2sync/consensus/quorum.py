@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 from random import Random
 
 from msgspec.structs import replace
@@ -49,6 +50,8 @@ class Quorum:
         self.mastership: Master | None = None
         self._last_master: Member | None = None
         """The master that was followed last."""
+        self._discarded: DurableState | None = None
+        """For the next `Persist`."""
 
     # --- what it is told -------------------------------------------------------------------------
 
@@ -85,7 +88,20 @@ class Quorum:
 
     def backup(self, machine: StateMachine, with_accepted: bool) -> Backup:
         """Copy this member's state. See `backup_of`."""
-        return backup_of(self.shared.acceptor, machine, with_accepted)
+        return backup_of(self._state(), machine, with_accepted)
+
+    def _state(self) -> DurableState:
+        own = self.shared.acceptor
+        ballot = Ballot(own.me, own.group, own.cluster, own.instance, own.master, own.staged)
+        return DurableState(ballot, self.shared.log.snapshot())
+
+    def _state_to_save(self) -> DurableState | None:
+        """What to save if the log is dropped now.
+
+        A member that has not seen its own removal may be left out by a recovery, and have changes that the survivor
+        lacks. It can't tell that from a removal in its absence.
+        """
+        return self._discarded or (self._state() if self._votes else None)
 
     def recover(self, source: Backup, wall_time_us: int, now: int) -> None:
         """Become the only member of the quorum that ``source`` is of, with that state (see `recovery`).
@@ -95,7 +111,9 @@ class Quorum:
         acceptor, log, rng = self.shared.acceptor, self.shared.log, self.shared.rng
         # With another incarnation, no answer of this host counts for the former members' majority.
         me = Member(self._address, rng.getrandbits(63) | 1)
+        before = self._state_to_save()
         log.install(first_snapshot(source.snapshot, log, me, wall_time_us))
+        self._discarded = before
         acceptor.me, acceptor.staged = me, None
         acceptor.group, acceptor.cluster = source.group or rng.getrandbits(63) | 1, source.cluster
         acceptor.vote(max(acceptor.instance, source.instance) + BALLOT_JUMP, me)
@@ -184,6 +202,8 @@ class Quorum:
         """The effects to carry out, in order. The list is cleared."""
         shared = self.shared
         told = shared.acceptor.unsaved()
+        if told and self._discarded:
+            told, self._discarded = dataclasses.replace(told, discarded=self._discarded), None
         effects = [*shared.before_persist, *([told] if told else []), *shared.after_persist]
         shared.before_persist, shared.after_persist = [], []
         return effects
@@ -258,9 +278,11 @@ class Quorum:
             self.mastership.answered(sender, message, now)
 
     def _start(self, group: int, sender: Member, message: Start, now: int) -> None:
+        before = None if self.shared.me in message.participants else self._state_to_save()
         answer = self.shared.acceptor.start(sender, message, group)
         self.shared.send(sender.address, answer)
         if answer.accepted and not self._votes:
+            self._discarded = before
             self._leave(now)
         elif answer.fault in (Fault.NONE, Fault.SEQUENCE):
             self._follow(sender, now)
@@ -345,6 +367,7 @@ class Quorum:
 
     def _leave(self, now: int) -> None:
         """This host is no member any more. If it is added again, it has another incarnation."""
+        self._discarded = self._state_to_save()
         self.mastership = None
         self.election.wait(now)
         self._requests.leave(tuple(member.address for member in self.shared.others()))

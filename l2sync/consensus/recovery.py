@@ -8,8 +8,7 @@ from __future__ import annotations
 
 import msgspec
 
-from .acceptor import Acceptor
-from .api import QuorumSettings, StateMachine
+from .api import DurableState, QuorumSettings, StateMachine
 from .foreign import is_foreign
 from .log import Log
 from .messages import Changes, Member, Number, Snapshot
@@ -26,6 +25,8 @@ class Backup(msgspec.Struct, frozen=True):
     cluster: str
     instance: Number
     snapshot: Snapshot
+    created_at: float = 0
+    """When its file was written, in seconds since 1970; 0: unknown."""
 
 
 def jump(counter: int, wall_time_us: int) -> int:
@@ -37,16 +38,17 @@ def jump(counter: int, wall_time_us: int) -> int:
     return wall_time_us if wall_time_us > counter + 1 else counter + _COUNTER_JUMP
 
 
-def backup_of(acceptor: Acceptor, machine: StateMachine, with_accepted: bool) -> Backup:
+def backup_of(state: DurableState, machine: StateMachine, with_accepted: bool) -> Backup:
     """Copy a member's state, also into the new ``machine``.
 
     ``with_accepted``: with the changes that it has accepted for the open slot. They may have been decided and
     acknowledged just before the leader was lost.
     """
-    log, staged = Log(machine, acceptor.log.snapshot(), (), QuorumSettings()), acceptor.staged
+    log, ballot = Log(machine, state.snapshot, state.entries, QuorumSettings()), state.ballot
+    staged = ballot.staged
     if with_accepted and staged and staged.sequence == log.decided + 1 and isinstance(staged.value, Changes):
         log.decide(staged.value)
-    return Backup(acceptor.group, acceptor.cluster, acceptor.instance, log.snapshot())
+    return Backup(ballot.group, ballot.cluster, ballot.instance, log.snapshot())
 
 
 def first_snapshot(source: Snapshot, own: Log, me: Member, wall_time_us: int) -> Snapshot:

@@ -14,9 +14,9 @@ _HEADER = re.compile(rb"l2sync quorum backup (\d{1,9})\n")
 _CHECKSUM_SIZE = 32
 
 
-def encode_backup(backup: Backup) -> bytes:
-    """The content of a backup file."""
-    body = msgspec.msgpack.encode(backup)
+def encode_backup(backup: Backup, wall_time: float) -> bytes:
+    """The content of a backup file that is written at ``wall_time``, in seconds since 1970."""
+    body = msgspec.msgpack.encode(msgspec.structs.replace(backup, created_at=wall_time))
     return b"l2sync quorum backup %d\n" % VERSION + sha256(body).digest() + body
 
 

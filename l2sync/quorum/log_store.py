@@ -13,10 +13,13 @@ from hashlib import blake2b
 from pathlib import Path
 
 import msgspec
+import structlog
 
 from l2sync.consensus import Ballot, DurableState, Persist, Snapshot
 from l2sync.consensus.messages import Entry
 from l2sync.store import DatabaseFormat, file_identity, is_damage, put_aside
+
+from .saved_states import save_state
 
 NAME = "quorum.db"
 COUNT_NAME = "quorum.count"
@@ -65,6 +68,8 @@ class LogStore:
         self._writes = 0
         self._identity = 0, 0
         """Inode and birth time of the open log."""
+        self._saved: DurableState | None = None
+        """What the current write discards, once it is saved. Retries must not push older copies out."""
 
     def exists(self) -> bool:
         """Whether this host has, or had, a log."""
@@ -151,6 +156,10 @@ class LogStore:
 
         Raises OSError or sqlite3.Error; then nothing of it is written.
         """
+        if told.discarded is not None and told.discarded is not self._saved:
+            path = save_state(self.path.parent, told.discarded)
+            self._saved = told.discarded
+            structlog.get_logger().warning("quorum_state_saved", path=str(path))
         db = self._open()
         if not told.durable:
             db.execute("PRAGMA synchronous=NORMAL")
@@ -166,6 +175,7 @@ class LogStore:
         finally:
             if not told.durable:
                 db.execute("PRAGMA synchronous=FULL")
+        self._saved = None
         if told.durable:
             self._writes += 1
             # after the write, so that the number is never larger than that of a healthy log

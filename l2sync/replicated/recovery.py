@@ -32,7 +32,7 @@ def restart_tokens(state: ReplicatedState, revision: int, stand_ins: list[Acquir
     state.revision = max(state.revision, revision)
     for request in stand_ins:
         if not isinstance(result_of(state.apply(pack(request))), LockState):
-            raise ValueError("there are too many locks that may still be held")
+            raise ValueError("there are too many locks that may still be held: give a longer --wait")
 
 
 def _locks(state: ReplicatedState) -> tuple[LockState, ...]:

@@ -213,7 +213,7 @@ class QuorumInfo(msgspec.Struct, frozen=True):
     instance: int = 0
     """The number of the election that the master has won."""
     decided: int = 0
-    """The number of entries in the log that this host knows to be decided."""
+    """The number of entries in the log that this host knows to be decided. A recovery skips far ahead."""
     needed: int = 0
     """How many members are a majority."""
     members: tuple[MemberInfo, ...] = ()

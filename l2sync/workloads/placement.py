@@ -99,6 +99,8 @@ def stale_reason(run: Run, workload: Workload, host: str) -> str:
     """Why a host's tree may lack what the workload wrote last; empty: it has all of it."""
     if not workload.tree or not run.host or run.tree != workload.tree or host in run.replicas:
         return ""
+    if not run.replicas:
+        return f"the tree {workload.tree} of {host} may lack what it wrote last, as the quorum is from a backup"
     named = ", ".join(run.replicas[:_MAX_LISTED_HOSTS]) + (
         " and others" if len(run.replicas) > _MAX_LISTED_HOSTS else ""
     )

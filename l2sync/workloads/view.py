@@ -79,6 +79,8 @@ def _waiting_reason(inputs: PlacementInput, wall_time: float) -> str:
     eligible = [host for host in inputs.online if not stale_reason(run, workload, host)]
     if not eligible and not workload.forced:
         remedy = f"l2sync workload start {quote(workload.name)} --host NODE --force does without"
+        if not run.replicas:
+            return f"the quorum is from a backup, so no host is known to have what it wrote last; {remedy}"
         return f"what it wrote last is only on hosts that are away ({', '.join(run.replicas)}); {remedy}"
     if eligible and inputs.drained.issuperset(eligible):
         return f"all hosts that could run it are drained ({', '.join(sorted(eligible))}): see l2sync workload undrain"

@@ -56,7 +56,8 @@ def test_a_survivor_recovers_and_two_members_of_an_earlier_release_return(place:
         output(survivor, "quorum", "backup", str(file))
         assert stat.S_IMODE(file.stat().st_mode) == 0o600
         survivor.request(SetSettingQuery("a", b"3"))
-        output(survivor, "quorum", "restore", str(file), "--yes", "--wait", "0")
+        assert " ago\n" in output(survivor, "quorum", "restore", str(file), "--yes", "--wait", "0")
+        assert "quorum-2.backup" in (survivor.place / "log").read_text()
 
         for agent in lost:
             agent.start()

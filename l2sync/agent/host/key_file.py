@@ -11,9 +11,8 @@ from shlex import quote
 from l2sync.agent.config.errors import ConfigError, Fault
 from l2sync.base.text import plain_spaces
 from l2sync.frames import KEY_SIZE, LocalError, format_key, load_keys
+from l2sync.system.replace_file import replace_file
 from l2sync.system.text_file import MissingFileError, TextFileError, read_text_file
-
-from .replace_file import replace_file
 
 MODE = 0o600
 _HEADER = """\

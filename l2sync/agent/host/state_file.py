@@ -10,8 +10,7 @@ import structlog
 
 from l2sync.agent.config.errors import Fault
 from l2sync.base.formats import JsonFormat, LaterFormat
-
-from .replace_file import replace_file
+from l2sync.system.replace_file import replace_file
 
 T = TypeVar("T")
 

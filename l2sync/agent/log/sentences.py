@@ -37,6 +37,7 @@ _SAYINGS = {
     "quorum_master": "{master} is the master of the quorum",
     "quorum_no_master": "the quorum has no master: {reason}",
     "quorum_recovered": "this node has recovered the quorum, and is its only member",
+    "quorum_state_saved": "the former state of the quorum is saved in {path}, which l2sync quorum restore takes",
     "quorum_rejoined": "this node is a member of the quorum again",
     "quorum_log_lost": "this node has lost its log of the quorum, and doesn't vote: {reason}; {remedy}",
     "quorum_log_not_written": "the quorum's log cannot be written, and this node doesn't vote; "

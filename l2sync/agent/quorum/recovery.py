@@ -38,7 +38,7 @@ async def take_backup(client: QuorumClient, stale: bool) -> bytes:
         revision = (await client.settings(_NO_SETTING, None, 0, _TIMEOUT_S)).version
         if not await _wait_until(lambda: member.status() is None or member.state.revision >= revision, _TIMEOUT_S):
             raise QuorumError("this host's copy is behind: try again, or on the master", no_majority=True)
-    return encode_backup(await member.copy(ReplicatedState()))
+    return encode_backup(await member.copy(ReplicatedState()), time.time())
 
 
 async def recover(client: QuorumClient, cluster: str, content: bytes | None, wait_s: float) -> RecoveryInfo:
@@ -65,7 +65,7 @@ async def recover(client: QuorumClient, cluster: str, content: bytes | None, wai
     try:
         source = recovered_state(quorum, backup, int(wait_s * SECOND), wall_time_us)
     except ValueError as error:
-        raise QuorumError(f"{error}: give a longer --wait") from None
+        raise QuorumError(str(error)) from None
     member.recover(source, wall_time_us)
     status, locks = member.status(), unexpired_locks(member.state, 0)
     assert status is not None

@@ -17,6 +17,8 @@ from l2sync.schema.quorum import MemberInfo, QuorumInfo, QuorumMemberQuery, Quor
 
 from .quorum_recovery import backup, recover, restore
 
+_MIN_RECOVERED_INDEX = 1 << 32
+"""A recovery continues the log beyond this index, which is then no count of entries."""
 _LESS = (
     "This group promises less than a quorum of l2sync:",
     "- A change that was answered can be lost, above all when a master ends.",
@@ -151,7 +153,9 @@ def _lines(info: QuorumInfo) -> Iterator[str]:
             yield info.problem
     master = f"master {info.master}, elected" if info.master else "no master is heard; the last one was elected"
     entries = "entry" if info.decided == 1 else "entries"
-    yield f"{master} in instance {info.instance}; {info.decided:,} {entries} in the log"
+    is_count = info.decided < _MIN_RECOVERED_INDEX
+    log = f"{info.decided:,} {entries} in the log" if is_count else f"the log is at index {info.decided}"
+    yield f"{master} in instance {info.instance}; {log}"
     yield ""
     width = max(len(member.name) for member in info.members)
     for member in info.members:

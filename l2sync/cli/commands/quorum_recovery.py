@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import os
+import time
 from pathlib import Path
 
 import click
 
-from l2sync.agent.host.replace_file import replace_file
 from l2sync.base.error_text import reason_of
 from l2sync.cli.base.connection import agent, socket_option, stale_option
 from l2sync.cli.base.exit_codes import Code, Failure
@@ -22,6 +22,8 @@ from l2sync.schema.quorum import (
     QuorumRestoreQuery,
     RecoveryInfo,
 )
+from l2sync.schema.wording import span
+from l2sync.system.replace_file import replace_file
 
 _MAX_WAIT_S = 86400
 _file = click.argument("file", type=HomePath(path_type=Path))
@@ -95,10 +97,25 @@ def restore(file: Path, yes: bool, wait_s: float, socket: Path | None) -> None:
         raise Failure(f"{file} can't be read: {reason_of(error)}", Code.USAGE) from None
     if len(content) > MAX_BACKUP_SIZE:
         raise Failure(f"{file} is larger than any backup: give a file that l2sync quorum backup wrote", Code.USAGE)
+    say(_describe(file, content))
     if not yes:
         first = "this makes this host a quorum of one; all changes since the backup are lost"
         raise Failure([first, _WARNING, "then repeat the command with --yes"], Code.USAGE)
     _recover(QuorumRestoreQuery(content, wait_s), socket)
+
+
+def _describe(file: Path, content: bytes) -> str:
+    """A backup's cluster and age. Raises Failure if it is no backup."""
+    from l2sync.quorum.backup_file import decode_backup  # only here, so that the other commands start faster
+
+    try:
+        found = decode_backup(content)
+    except ValueError as error:
+        raise Failure(f"{file}: {error}", Code.USAGE) from None
+    what, now = f"{file} is a backup of the cluster {found.cluster}", time.time()
+    if found.created_at > now:
+        return f"{what}, dated in the future: check this host's clock"
+    return f"{what}, made {span(now - found.created_at)} ago" if found.created_at > 0 else f"{what}, of unknown age"
 
 
 def _recover(query: QuorumRecoverQuery | QuorumRestoreQuery, socket: Path | None) -> None:

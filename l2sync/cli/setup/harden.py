@@ -12,10 +12,10 @@ import click
 from l2sync.agent.config.default_paths import DEFAULT_CONFIG, DEFAULT_SOCKET, DEFAULT_STATE_DIR
 from l2sync.agent.config.errors import ConfigError, Fault
 from l2sync.agent.config.file import Config, load_config
-from l2sync.agent.host.replace_file import replace_file
 from l2sync.cli.base.exit_codes import Code, Failure
 from l2sync.cli.base.output import printable, say
 from l2sync.cli.base.parameters import HomePath
+from l2sync.system.replace_file import replace_file
 
 DROP_IN = Path("/etc/systemd/system/l2sync.service.d/trees.conf")
 _HOMES = ("/home", "/root", "/run/user")

@@ -15,11 +15,11 @@ import click
 import msgspec
 
 from l2sync.agent.config.default_paths import DEFAULT_CONFIG
-from l2sync.agent.host.replace_file import replace_file
 from l2sync.cli.base.exit_codes import Code, Failure
 from l2sync.cli.base.gate_settings import load_gate_settings
 from l2sync.cli.base.output import printable, say, say_json
 from l2sync.cli.base.parameters import FILE, choice
+from l2sync.system.replace_file import replace_file
 
 if TYPE_CHECKING:
     from l2sync.gate.http.tokens import RoleName, Token

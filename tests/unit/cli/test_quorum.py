@@ -9,10 +9,14 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
+import msgspec
 import pytest
 
+from l2sync.consensus import Snapshot
+from l2sync.consensus.recovery import Backup
 from l2sync.process import guard
 from l2sync.process.boot_clock import boot_time
+from l2sync.quorum.backup_file import encode_backup
 from l2sync.schema.quorum import (
     GetSettingQuery,
     LeaseInfo,
@@ -300,3 +304,19 @@ def test_a_watch_prints_what_is_there_and_then_each_change(agent: FakeAgent, l2s
     assert [query.after for query in agent.asked if isinstance(query, SettingsQuery)] == [None, 5, 7]
     agent.answer = lambda query: success(SettingsInfo((SettingInfo("b", b"3", 6),), 7))
     assert l2sync("setting", "list", "b")[:2] == (0, "b = 3\n")
+
+
+def test_status_does_not_count_the_entries_that_a_recovery_has_skipped(agent: FakeAgent, l2sync: Run) -> None:
+    agent.answer = lambda query: success(msgspec.structs.replace(INFO, decided=1798289843845837))
+    assert "instance 4; the log is at index 1798289843845837\n" in l2sync("quorum", "status")[1]
+
+
+def test_restore_first_shows_the_cluster_and_the_age(agent: FakeAgent, l2sync: Run, tmp_path: Path) -> None:
+    file, now = tmp_path / "backup", time.time()
+    for created_at, age in [(now - 3 * 86400, "made 3 d"), (0, "of unknown age"), (now + 86400, "dated in the future")]:
+        file.write_bytes(encode_backup(Backup(1, "web", 1, Snapshot()), created_at))
+        status, out, _ = l2sync("quorum", "restore", file)
+        assert status == 64 and f"a backup of the cluster web, {age}" in out
+    file.write_bytes(b"something else")
+    status, _, error = l2sync("quorum", "restore", file, "--yes")
+    assert status == 64 and "not a backup" in error and not agent.asked

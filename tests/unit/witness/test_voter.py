@@ -8,6 +8,7 @@ from pathlib import Path
 from random import Random
 
 import pytest
+import trio
 
 from l2sync.consensus import Envelope, Fault, Member, Message, Snapshot
 from l2sync.consensus.messages import (
@@ -21,6 +22,7 @@ from l2sync.consensus.messages import (
     Submit,
     Submitted,
 )
+from l2sync.quorum.backup_file import decode_backup
 from l2sync.quorum.log_store import LogStore
 from l2sync.replicated import SetSetting, pack
 from l2sync.replicated.commands import Upgrade
@@ -159,3 +161,25 @@ async def test_a_witness_that_was_removed_can_be_added_at_another_address(tmp_pa
     me = Member("http://10.0.0.9:10000", witness.incarnation)
     started = await witness.say(Start(1, 6, "web", me, (WEB1, WEB2, me), b""))
     assert isinstance(started, Accepted) and started.accepted
+
+
+async def test_a_witness_saves_its_state_once_before_a_recovery_takes_it(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def fail(*_: object, **options: object) -> None:
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    witness = Witness(tmp_path)
+    await witness.join()
+    survivor = Member("web1", 99)
+    start = Start(1 << 20, 1 << 40, "web", Member(URL, witness.incarnation), (survivor,), b"")
+    # First the copy can't be written, then the log.
+    for failing in ("saved_states.replace_file", "log_store.blake2b"):
+        with monkeypatch.context() as patched, pytest.raises(NoAnswer):
+            patched.setattr(f"l2sync.quorum.{failing}", fail)
+            await witness.say(start, survivor)
+    await witness.say(start, survivor)
+    assert witness.voter.status() is None
+    (file,) = await trio.Path(tmp_path).glob("quorum-*.backup")
+    backup = decode_backup(await file.read_bytes())
+    assert (backup.group, backup.cluster, backup.snapshot.sequence) == (GROUP, "web", 2)

@@ -3,19 +3,26 @@
 from __future__ import annotations
 
 import shutil
+import stat
 from pathlib import Path
 from random import Random
 from unittest.mock import patch
 
+import msgspec
 import pytest
 import trio
+from structlog.testing import capture_logs
 
 from l2sync.agent.quorum.member import QuorumError
 from l2sync.agent.quorum.queue_client import QueueClient
 from l2sync.agent.quorum.recovery import recover, take_backup
 from l2sync.consensus import Envelope
+from l2sync.quorum.saved_states import MAX_SAVED_STATES
 from l2sync.replicated import GetSetting, ReplicatedState, SetSetting, Setting
 from l2sync.replicated.queue_commands import NameQueue
+from l2sync.schema.workloads import DECLARED, LAST_RUN, Run, Workload, decode_run, decode_workload, encode_workload
+from l2sync.workloads.placement import IN_SYNC, PlacementInput, start_blocker
+from l2sync.workloads.view import ALL_ENGINES, describe
 
 from .network import Host, setting, three
 
@@ -166,3 +173,74 @@ async def test_a_former_member_that_is_too_old_to_return_is_named(autojump_clock
         await trio.sleep(5)
         status = survivor.member.status()
         assert status is not None and (status.awaited, status.outdated) == (("web3",), ())
+
+
+def saved(host: Host) -> list[Path]:
+    return sorted(host.net.state_dir(host.name).glob("quorum-*.backup"))
+
+
+@pytest.mark.parametrize("restart", [False, True])
+async def test_a_mistaken_recovery_is_undone_with_the_saved_state(
+    autojump_clock: object, tmp_path: Path, restart: bool
+) -> None:
+    async with three(tmp_path) as (first, second, mistaken):
+        await trio.sleep(5)
+        first.net.cut = {mistaken.name}
+        await first.client.change(SetSetting("x", b"only the majority has it"), 5)
+        await recover(mistaken.client, "web", None, 0)
+        for host in (first, second) if restart else ():
+            await host.end()
+            with patch(f"{Host.__module__}.Random", lambda name: Random(f"new {name}")):
+                host.begin()
+        with capture_logs() as logs:
+            first.net.cut = set()
+            await trio.sleep(15)
+        assert await setting(first, "x") == b""
+        files = saved(first) + saved(second)
+        assert [str(one) for one in files] == sorted(one["path"] for one in logs if "path" in one)
+        assert [stat.S_IMODE(one.stat().st_mode) for one in files] == [0o600, 0o600]
+        for host in (first, second):
+            await mistaken.client.remove(host.name, 8)
+        await trio.sleep(5)
+        assert saved(first) + saved(second) == files  # an ordinary removal loses nothing
+        first.net.cut = {mistaken.name}  # or the others are added again after the first restore
+        for file in files:
+            await recover(mistaken.client, "web", file.read_bytes(), 0)
+            assert await setting(mistaken, "x") == b"only the majority has it"
+
+
+async def test_the_last_states_that_were_restored_over_are_kept(autojump_clock: object, tmp_path: Path) -> None:
+    async with three(tmp_path, 1) as (host, *_):
+        content = await take_backup(host.client, stale=False)
+        for number in range(MAX_SAVED_STATES + 2):
+            await host.client.change(SetSetting("x", b"%d" % number), 5)
+            await recover(host.client, "web", content, 0)
+        assert len(saved(host)) == MAX_SAVED_STATES
+        await recover(host.client, "web", saved(host)[0].read_bytes(), 0)
+        assert await setting(host, "x") == b"2"
+
+
+@pytest.mark.parametrize("forced", [False, True])
+@pytest.mark.parametrize("run", [None, Run(host="web1", token=7, tree="www", replicas=("web1", "web2"))])
+async def test_after_a_restore_a_workload_with_a_tree_waits_for_force(
+    autojump_clock: object, tmp_path: Path, run: Run | None, forced: bool
+) -> None:
+    shop = Workload(name="shop", command=("true",), tree="www", host="web1", forced=forced, generation=1)
+    async with three(tmp_path, 1) as (host, *_):
+        await host.client.change(SetSetting(DECLARED + "shop", encode_workload(shop)), 5)
+        await host.client.change(SetSetting(DECLARED + "bare", encode_workload(Workload(name="bare"))), 5)
+        if run:
+            await host.client.change(SetSetting(LAST_RUN + "shop", msgspec.json.encode(run)), 5)
+        await recover(host.client, "web", await take_backup(host.client, stale=False), 0)
+        shop = decode_workload(await setting(host, DECLARED + "shop"))
+        run = decode_run(await setting(host, LAST_RUN + "shop"))
+        assert await setting(host, LAST_RUN + "bare") == b""
+
+    def seen(name: str, workload: Workload) -> PlacementInput:
+        return PlacementInput(name, workload, run, engines=ALL_ENGINES, online=frozenset({name}), tree_state=IN_SYNC)
+
+    for name in ("web1", "web2"):
+        assert "from a backup" in start_blocker(seen(name, shop))
+        info = describe(seen(name, shop), 0)
+        assert info.state == "waiting" and "start shop --host NODE --force" in info.why
+    assert not start_blocker(seen("web1", msgspec.structs.replace(shop, forced=True, generation=2)))
