@@ -73,10 +73,13 @@ class RecoveryStory(Story):
         judge, state = self.world.judge, ReplicatedState()
         judge.conclude()
         survivor.quorum.backup(state, with_accepted=True)
+        # For the slot of its accepted value, the others may have chosen another one in a later ballot.
+        decided = ReplicatedState()
+        survivor.quorum.backup(decided, with_accepted=False)
         for name, history in judge.settings.items():
             kept = result_of(state.read(pack(GetSetting(name))))
             assert isinstance(kept, Setting)
-            versions = [one.result[2] for one in history if one.result and one.result[2] <= state.revision]
+            versions = [one.result[2] for one in history if one.result and one.result[2] <= decided.revision]
             if 0 < kept.version < max(versions, default=0):
                 raise Broken(f"the survivor has lost a write of {name} that it had")
             history[:] = [one for one in history if one.start > lost_at and one.end == inf]

@@ -54,6 +54,11 @@ def test_a_recovery_keeps_all_promises(seed: int) -> None:
 
 
 @pytest.mark.slow
+def test_the_survivor_has_accepted_a_value_that_was_not_chosen() -> None:
+    RecoveryStory(93).tell()
+
+
+@pytest.mark.slow
 def test_tokens_that_do_not_jump_are_found() -> None:
     with patch("l2sync.quorum.recovery.jump", lambda counter, _: counter), pytest.raises(Broken):
         for seed in range(30):

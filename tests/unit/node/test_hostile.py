@@ -83,7 +83,9 @@ def test_sealed_frames_of_a_member_gone_mad_end_in_counters(kind: Kind, seed: in
         if number % 500 == 0:
             a.node.handle_timer(world.now + number)
         a.node.take_effects()
-    counted = any(name.startswith("bad_") for name in a.node.status(world.now).counters)
+    counters = a.node.status(world.now).counters
+    # An early frame may ban its own sender. Then the others come from no member.
+    counted = any(name.startswith("bad_") for name in counters) or (kind is Kind.BAN and "unplaced" in counters)
     # Any bytes are data, or a farewell; and a member, who has asked for no survey, reads no answer to one.
     assert counted or kind in (Kind.DATA, Kind.BYE, Kind.SURVEYED)
     assert a.disk.tree() == tree
