@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 import pwd
 import signal
+import sys
 
 from l2sync.process.boot_clock import boot_time
 from l2sync.process.guard import GRACE_PERIOD, Deadlines, Guard
@@ -54,3 +55,8 @@ def main(seconds: str, user: str, paths: str, lock: str, *command: str) -> int:
     end = boot_time() + int(float(seconds) * 1e9)
     status = guard.run(command, Deadlines(end, end + GRACE_PERIOD))
     return WAS_ENDED if status is None or guard.interrupted else status
+
+
+if __name__ == "__main__":
+    # How e8db0998 starts it, whose service runs on until it is restarted. Else its runs would pass for successes.
+    sys.exit(main(*sys.argv[1:]))
