@@ -118,7 +118,8 @@ class LocalOnly:
             if standing.kind is Kind.TOMBSTONE:
                 yield LocalChange(path, "deleted")
             elif old is None or old.deleted:
-                yield LocalChange(path, "added")
+                if path:  # the root is there before any peer has sent it
+                    yield LocalChange(path, "added")
             elif standing.seen is None or not only_time(standing.seen, old):
                 yield LocalChange(path, "changed")
 
