@@ -127,7 +127,7 @@ class Quorum:
     async def recover(self, given: ToRecover) -> RecoveryInfo:
         """Make this member a quorum of one with all that it has, after the majority is lost for good."""
         if not given.yes:
-            raise Refused(400, "bad_request", "changes that this host has missed will be lost: confirm with yes")
+            raise Refused(409, "bad_request", "changes that this host has missed will be lost: confirm with yes")
         return await self._polls.ask(QuorumRecoverQuery(given.wait_s), RecoveryInfo)
 
     @operation("GET", "/quorum/backup", Role.ADMIN, large=True)
