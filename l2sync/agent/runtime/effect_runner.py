@@ -21,6 +21,10 @@ from .tree_executor import TreeExecutor
 
 _RETRY_S = 1.0
 _QUEUE_FULL_S = 0.0005
+MAX_SEND_TRIES = 500
+"""How often in a row a frame is offered to a full queue. A veth reports a frame that its peer drops in the same way."""
+_NO_RETRY_S = 1.0
+"""For how long after that refused frames are dropped at once, so that pings and acks get their turn."""
 SLOW = frozenset({api.Persist, api.RememberIds, api.RememberBans, api.ReplaceReplicaId})
 """Effects that must be durable before the next effect is carried out (decision 32)."""
 
@@ -68,6 +72,7 @@ class EffectRunner:
         self._handlers = handlers
         self._answered = answered
         self._contain = contain
+        self._no_retry_until = float("-inf")
         self._log = structlog.get_logger()
 
     @contextmanager
@@ -158,9 +163,19 @@ class EffectRunner:
         return None
 
     async def _send(self, effect: api.Send | api.SendRun) -> None:
+        """Send frames, and wait for room. Those that the interface keeps refusing are lost, as on any segment."""
+        tries = 0
         while (left := self._send_now(effect)) is not None:
-            effect = left
+            stuck = isinstance(left, api.Send) or (
+                isinstance(effect, api.SendRun) and len(left.frames) == len(effect.frames)
+            )
+            effect, tries = left, tries + 1 if stuck else 1
             if self._link.queue_full:
+                if tries >= MAX_SEND_TRIES:
+                    self._no_retry_until = trio.current_time() + _NO_RETRY_S
+                if trio.current_time() < self._no_retry_until:
+                    await trio.lowlevel.checkpoint()
+                    return
                 await trio.sleep(_QUEUE_FULL_S)
                 continue
             try:

@@ -184,6 +184,16 @@ async def test_a_full_socket_holds_time_back_and_loses_nothing(autojump_clock: o
         assert b.link.sent == [b"one", b"two"] and b.node.timers == 1
 
 
+async def test_frames_that_the_interface_never_takes_hold_up_no_others(autojump_clock: object):
+    """As a veth does whose peer has a smaller MTU."""
+    async with bench() as b:
+        send, b.link.queue_full = b.link.send, True
+        b.link.send = lambda payload, address=None: len(payload) < 5 and send(payload, address)
+        b.poke(*[api.Send(b"large", None)] * 100, api.SendRun([b"one", b"large"], None), api.Send(b"ping", None))
+        await trio.sleep(1)
+        assert b.link.sent == [b"one", b"ping"]
+
+
 @pytest.mark.parametrize("refused", range(1, 4))
 async def test_what_a_full_socket_left_of_a_run_goes_out_next_and_in_order(refused: int, autojump_clock: object):
     async with bench() as b:
