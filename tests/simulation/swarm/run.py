@@ -92,9 +92,15 @@ def _live(world: World, users: Users) -> None:
     if not world.run(PATIENCE, world.in_sync):
         raise Violation("never: " + "; ".join(_reasons(world)))
     world.run(CLEANING)
+    if not _batches_ended(world):  # a late batch is kept for a while for a receiver that was left behind
+        world.run(30 * SECOND, lambda: _batches_ended(world))
     if not world.in_sync():
         raise Violation("not for long: " + "; ".join(_reasons(world)))
     judge(world)
+
+
+def _batches_ended(world: World) -> bool:
+    return not any(host.node.outgoing_batches.batches for host in world.hosts if host.node)
 
 
 def _reasons(world: World) -> list[str]:
