@@ -114,6 +114,10 @@ class BatchCommits:
             shared.peers_in_sync &= set() if batch is None else {batch.peer}
         if batch is not None and batch.rounds is not None:
             shared.offer([entry.path for entry in event.applied if entry.path in batch.rounds.gave_way], now)
+            if batch.rounds.conflict_copies:
+                copies = shared.unsent.pointers.copies
+                copies.update(*batch.rounds.conflict_copies.values())
+                copies.intersection_update(shared.tree.conflicts)
         if event.changed:
             self.ctx.emit(Rescan(event.tree, event.changed))
         if batch is not None and batch.rounds is not None:

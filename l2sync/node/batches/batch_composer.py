@@ -177,6 +177,9 @@ class BatchComposer:
     def _group(self, shared: SharedTree, flying: list[OutgoingBatch]) -> None:
         """Make a group of the waiting pointers. It follows all ordinary changes that are uncommitted now."""
         named, pointers = shared.unsent.named, shared.unsent.pointers
+        if pointers.copies:
+            shared.offer(sorted(pointers.copies.intersection(shared.tree.conflicts)), self.ctx.now)
+            pointers.copies.clear()
         ordered = {path: pointers.waiting[path] for path in in_order(shared.tree, pointers.waiting)}
         pointers.waiting = {}
         pointers.blockers = {path for paths in self._behind_locks[shared].values() for path in paths}

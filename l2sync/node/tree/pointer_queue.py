@@ -29,6 +29,8 @@ class PointerQueue:
     """While a peer catches up: the paths that it is to be sent in order at the end. None while no peer does."""
     withdrawn: list[tuple[Entry, int]] = field(default_factory=list)
     """Entries whose content was gone, each with the time up to which pointers wait for its next version (ns)."""
+    copies: set[TreePath] = field(default_factory=set)
+    """Conflict copies that this node has made as a receiver. No batch carried them, so the next group sends them."""
 
     def __len__(self) -> int:
         """The number of pointers that are in no batch yet."""

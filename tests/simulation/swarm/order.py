@@ -20,10 +20,7 @@ SMALL = 1000
 
 
 class OrderJudge:
-    """Only files count that had one version ever, still stand on the pointer's origin, and met no disk fault.
-
-    Conflict copies don't: each host that sees the conflict makes its own, and the others get them by anti-entropy.
-    """
+    """Only files count that had one version ever, still stand on the pointer's origin, and met no disk fault."""
 
     def __init__(self, world: World) -> None:
         self.world = world
@@ -66,8 +63,6 @@ class OrderJudge:
                     raise Violation(f"too early: {host.name} shows {pointer.path!r} without the older {file.path!r}")
 
     def _undisturbed(self, origin: Host, file: Entry) -> bool:
-        if b".conflict-" in file.path:
-            return False
         versions = self.world.ledger.versions
         if len(versions.get(file.path, ())) != 1 or origin.store.observe(file.path).look() != file.look():
             return False
