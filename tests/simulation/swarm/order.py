@@ -56,7 +56,7 @@ class OrderJudge:
         """A host has put entries in place. Raises Violation."""
         for pointer in () if self._faults or self.world.ledger.excused else event.applied:
             origin, files = self._older.get(pointer.dot, (host, ()))
-            if origin is host or ".conflict-" in repr(pointer.path):
+            if origin is host or ".conflict-" in repr(pointer.path) or _shows_nothing_new(host, pointer):
                 continue
             for file in files:
                 if self._undisturbed(origin, file) and self._is_missing(host, file.path):
@@ -74,6 +74,13 @@ class OrderJudge:
         in_the_way = any(place in touched for place in (path, *ancestors(path)) if place)
         (shared,) = host.node.trees.values()
         return path not in host.store.volume.live and not in_the_way and path not in shared.path_failures.failing
+
+
+def _shows_nothing_new(host: Host, pointer: Entry) -> bool:
+    """Whether a directory stood there before. It then gets its attributes early if a conflict copy is made in it."""
+    (shared,) = host.node.trees.values()
+    before = shared.tree.get(pointer.path)
+    return pointer.kind is Kind.DIR and before is not None and before.kind is Kind.DIR
 
 
 def _is_older(file: Entry, pointer: Entry) -> bool:
