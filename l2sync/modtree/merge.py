@@ -175,7 +175,7 @@ def moved_aside(loser: Entry) -> Entry:
     Its conflict copy is kept, and the path is a directory while something below it is alive. The version follows from
     the loser alone, so all nodes make the same one.
     """
-    dot = _aside(loser)
+    dot = _aside(loser.dot, loser.path)
     return Entry(
         path=loser.path,
         kind=Kind.TOMBSTONE,
@@ -190,15 +190,22 @@ def moved_aside(loser: Entry) -> Entry:
     )
 
 
-def _aside(loser: Entry) -> tuple[int, int]:
-    told = blake3(b"moved aside %d %d " % loser.dot + loser.path).digest(length=8)
+def _aside(dot: tuple[int, int], path: TreePath) -> tuple[int, int]:
+    told = blake3(b"moved aside %d %d " % dot + path).digest(length=8)
     return int.from_bytes(told, "big"), 1
 
 
 def is_moved_aside(one: Entry, other: Entry) -> bool:
     """Whether ``other`` is what `moved_aside` makes of ``one``: then ``one`` lives on as a conflict copy."""
     stood = one.kind not in (Kind.TOMBSTONE, Kind.DIR)
-    return stood and (other.deleted or other.lingers) and other.dot == _aside(one)
+    return stood and (other.deleted or other.lingers) and other.dot == _aside(one.dot, one.path)
+
+
+def is_discarded(entry: Entry) -> bool:
+    """Whether this is the tombstone of content that a user gave up: not of a move, and not one from `moved_aside`."""
+    if not entry.deleted or entry.moved:
+        return False
+    return entry.dot[1] != 1 or all(_aside(dot, entry.path) != entry.dot for dot in entry.version.dots)
 
 
 def cleared(copy: Entry) -> Entry:

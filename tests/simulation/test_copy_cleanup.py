@@ -83,6 +83,25 @@ def test_a_copy_outlasts_a_file_that_was_only_given_another_name() -> None:
     settled(world)
 
 
+def test_a_copy_stays_whose_file_had_to_give_way_to_a_directory() -> None:
+    """Nobody has deleted that file, though its path has a tombstone once the directory is empty."""
+    world = world_of(2)
+    a, b = world.hosts
+    world.write(a, b"place/old", b"old")
+    settled(world)
+    apart(world, [a], [b])
+    world.delete(a, b"place")
+    world.write(a, b"place", b"wanted")
+    world.write(b, b"place/new", b"new")
+    world.run(15 * SECOND)
+    world.segment.heal()
+    settled(world)
+    assert copies(world) == [[b"wanted"]] * 2
+    world.delete(b, b"place/new")
+    world.run(12 * MINUTE)
+    assert copies(world) == [[b"wanted"]] * 2
+
+
 def test_a_copy_goes_that_says_what_the_file_says() -> None:
     world = world_of(3)
     in_conflict(world, b"report", b"one " * 100, b"two " * 100)

@@ -13,6 +13,7 @@ from l2sync.modtree import (
     child_path,
     is_conflict_copy,
     is_copy,
+    is_discarded,
     name,
     original_path,
     parent,
@@ -61,9 +62,9 @@ def _may_go(copy: Entry | None, file: Entry | None) -> bool:
 
     It must be as small as the files that programs leave while they run (pid files, lock files, links). And it must
     have the owner of the deleted file, so that no user has another's file removed by deleting his own. A file that was
-    moved is still in use.
+    moved, or had to give way to a directory, is still in use.
     """
-    if copy is None or not is_copy(copy) or file is None or not file.deleted or file.moved:
+    if copy is None or not is_copy(copy) or file is None or not is_discarded(file):
         return False
     return copy.size <= SMALL and copy.uid == file.uid
 

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from l2sync.modtree import Entry, TreePath, has_copy_name, is_copy, original_path
+from l2sync.modtree import Entry, TreePath, has_copy_name, is_copy, is_discarded, original_path
 
 from .conflict_copies import SMALL
 
@@ -52,7 +52,7 @@ class _Burst:
     copies: deque[_Copy] = field(default_factory=lambda: deque(maxlen=MAX_COPIES))
 
     def add_version(self, entry: Entry) -> None:
-        self.is_deleted = entry.deleted and not entry.moved
+        self.is_deleted = is_discarded(entry)
         if entry.dot == self.dot:  # the same write, with a vector that a merge has extended
             return
         self.dot, self.versions = entry.dot, self.versions + 1
