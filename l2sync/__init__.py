@@ -1,3 +1,3 @@
 """Keeps directory trees identical on all hosts of an Ethernet segment."""
 
-__version__ = "0.1.0"
+__version__ = "0.2.0"

@@ -51,6 +51,7 @@ SECTIONS = {
     },
     "Setup": {
         "init": ("setup.init", "write a configuration file and a key"),
+        "service": ("service.service", "install, enable and disable the systemd services"),
         "check": ("setup.check", "check the configuration and this host"),
         "join": ("setup.join", "preview the merge of a tree with the cluster's"),
         "keygen": ("setup.keygen", "make a cluster key, or replace it in steps"),

@@ -1,0 +1,1 @@
+"""`l2sync service`: the systemd units of this host."""
