@@ -74,6 +74,8 @@ interface = {interface}
 #groups = ["cluster1"]
 # The engines of the workloads that this host runs: whoever may change the quorum's settings then declares what.
 #workloads = ["process"]
+# The users as whom the engine "systemd" runs the commands of workloads.
+#workload_users = ["www-data"]
 # Command lines that clients of the management API may run here, as the gate's user.
 #allow_commands = ["/usr/local/bin/backup now"]
 # Where clients of the broker aizumi find the queues; []: nowhere. See docs/compat/aizumi.md.

@@ -39,6 +39,7 @@ _REMEDIES = {
     "gate.members": 'give the URL of each node, such as members = { web1 = "http://10.0.0.1:10000" }',
     "gate.groups": 'give a list of names, such as groups = ["cluster1"]',
     "gate.workloads": 'give a list of engines (process, systemd, libvirt), such as workloads = ["process"]',
+    "gate.workload_users": 'give a list of user names, such as workload_users = ["www-data"]',
     "gate.broker": 'give a list of IP addresses with ports, such as broker = ["127.0.0.1:8080"], or [] for none',
     "gate.allow_commands": 'give a list of command lines, such as allow_commands = ["/usr/local/bin/backup now"]',
     "gate.compat_clients": 'give each client\'s address a role, such as compat_clients = { "10.0.0.7" = "operate" }',

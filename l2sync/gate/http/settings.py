@@ -198,6 +198,11 @@ class GateSettings(HttpSettings, frozen=True, kw_only=True, forbid_unknown_field
     Whoever may use the control socket of any host of the cluster can declare workloads, and so run commands here with
     the gate's rights.
     """
+    workload_users: tuple[str, ...] = ()
+    """The users as whom the engine `systemd` runs the commands of workloads on this host, such as `www-data`.
+
+    Whoever can declare workloads gets the rights of these users here. Root and the gate's user are always refused.
+    """
     allow_commands: tuple[str, ...] = ()
     """Command lines that clients of the management API (docs/compat/batu.md) may run here, as the gate's user."""
     broker: tuple[str, ...] = ("127.0.0.1:8080",)
