@@ -1,4 +1,4 @@
-"""What setup.cfg cannot say: a version that names the commit, packages made of the checkout only, the C module."""
+"""What setup.cfg cannot say: a version that names the commit, the files from outside the package, the C module."""
 
 import re
 import shutil
@@ -7,36 +7,67 @@ from pathlib import Path
 
 from setuptools import Extension, setup
 from setuptools.command.build_py import build_py
+from setuptools.command.sdist import sdist
 
 HERE = Path(__file__).resolve().parent
-NAMED = re.compile(r'(?<=^__version__ = ")[^"+]+', re.MULTILINE)
+VERSION_FILE = "l2sync/__init__.py"
+VERSION = re.compile(r'(?<=^__version__ = ")[^"]+', re.MULTILINE)
+# Copied to l2sync/share, under the same paths: see l2sync/cli/base/installation.py.
+SHARED = ("systemd/**/*", "docs/**/*.md", "docs/l2sync.*", "docs/monitoring/*", "requirements*.lock")
+
+
+def git(*arguments: str) -> str:
+    # Root installs what is in a user's checkout, and must not leave an index of its own there.
+    command = ["git", "--no-optional-locks", "-c", f"safe.directory={HERE}", "-C", HERE, *arguments]
+    return subprocess.run(command, capture_output=True, text=True, check=True).stdout
 
 
 def version() -> str:
-    """As the package says it, and in a checkout the commit: 0.1.0+g70f57990, 0.1.0+g70f57990.changed."""
-    number = NAMED.search((HERE / "l2sync/__init__.py").read_text())[0]
-    if not (HERE / ".git").exists():
-        return number
-    # Root installs what is in a user's checkout.
-    command = ["git", "-c", f"safe.directory={HERE}", "-C", HERE, "describe", "--always", "--exclude=*", "--abbrev=8"]
+    """The release and its commit: 0.2.0+g70f57990, or 0.2.0+g70f57990.changed. An sdist has it in VERSION_FILE."""
+    written = VERSION.search((HERE / VERSION_FILE).read_text())[0]
+    if "+" in written or not (HERE / ".git").exists():
+        return written
     try:
-        commit = subprocess.run([*command, "--dirty=.changed"], capture_output=True, text=True, check=True).stdout
+        # Not git's abbreviation, whose length depends on what else the clone holds.
+        commit = git("rev-parse", "HEAD")[:8]
+        # Untracked files do not count: uv leaves one in its clone.
+        changed = git("status", "--porcelain", "--untracked-files=no")
     except (OSError, subprocess.CalledProcessError):
-        return number
-    return f"{number}+g{commit.strip()}"
+        return written
+    return f"{written}+g{commit}{'.changed' if changed else ''}"
+
+
+def write_version(root: str, number: str) -> None:
+    file = Path(root, VERSION_FILE)
+    text = file.read_text()
+    # In the tree of an sdist, it is a hard link to the checkout's file.
+    file.unlink()
+    file.write_text(VERSION.sub(number, text))
 
 
 class Build(build_py):
-    """Builds anew, whatever a former build has left; the package that comes of it knows its version."""
+    """Builds the package anew, with its version and the SHARED files. An editable install reads the checkout."""
 
     def run(self) -> None:
-        if not self.editable_mode:
-            # Modules that were removed since would be installed again.
-            shutil.rmtree(self.build_lib, ignore_errors=True)
+        if self.editable_mode:
+            super().run()
+            return
+        # Modules that were removed since a former build would be installed again.
+        shutil.rmtree(self.build_lib, ignore_errors=True)
         super().run()
-        made = Path(self.build_lib, "l2sync/__init__.py")
-        if not self.editable_mode:
-            made.write_text(NAMED.sub(self.distribution.get_version(), made.read_text()))
+        write_version(self.build_lib, self.distribution.get_version())
+        for source in (path for pattern in SHARED for path in HERE.glob(pattern) if path.is_file()):
+            copy = Path(self.build_lib, "l2sync/share", source.relative_to(HERE))
+            copy.parent.mkdir(parents=True, exist_ok=True)
+            shutil.copyfile(source, copy)
+
+
+class Sdist(sdist):
+    """Records the version in the sdist, which has no repository to ask."""
+
+    def make_release_tree(self, base_dir: str, files: list[str]) -> None:
+        super().make_release_tree(base_dir, files)
+        write_version(base_dir, self.distribution.get_version())
 
 
 NATIVE = Extension(
@@ -52,7 +83,7 @@ NATIVE = Extension(
 
 setup(
     version=version(),
-    cmdclass={"build_py": Build},
+    cmdclass={"build_py": Build, "sdist": Sdist},
     ext_modules=[NATIVE],
     options={"bdist_wheel": {"py_limited_api": "cp311"}},
 )
