@@ -92,7 +92,8 @@ class Agent:
 
         def has_all() -> bool:
             runs.append(self.ask(*words))
-            return all(text in runs[-1].stdout for text in expected)
+            unwrapped = " ".join(runs[-1].stdout.split())
+            return all(text in runs[-1].stdout or text in unwrapped for text in expected)
 
         assert wait(has_all), f"expected {expected}: {runs[-1].stdout}{runs[-1].stderr}"
         return runs[-1]

@@ -9,12 +9,13 @@ import msgspec
 
 from l2sync.cli.base.connection import agent, named, socket_option
 from l2sync.cli.base.exit_codes import Code
-from l2sync.cli.base.output import say, say_json
+from l2sync.cli.base.output import say_json
 from l2sync.cli.base.parameters import Duration
+from l2sync.cli.status.layout import show
 from l2sync.schema.path_report import Explanation, NodeAccount
 from l2sync.schema.requests import WhyQuery
 
-from .why_text import sentences
+from .why_text import paragraphs
 
 
 @click.command()
@@ -40,6 +41,7 @@ def why(path: str, as_json: bool, timeout: float, socket: Path | None) -> None:
     The answer names the newest version, who wrote it, and which nodes have it, an older one or a concurrent one. It
     also says whether the path is being sent, ignored, locked, failing or paused. For a directory it lists the failing
     paths below it, so `l2sync why TREE:` lists all of a tree. A relative PATH is resolved from the working directory.
+    Times are local. --json has them in nanoseconds, and the ids of the versions.
     """
     query = WhyQuery(named(path), timeout)
     with agent(socket) as client:
@@ -48,7 +50,7 @@ def why(path: str, as_json: bool, timeout: float, socket: Path | None) -> None:
     if as_json:
         say_json(told, indent=2)
     else:
-        say(sentences(seen))
+        show(paragraphs(seen))
     if any(node.state == "silent" for node in seen.nodes):
         raise click.exceptions.Exit(Code.TIMEOUT)
     if not seen.same_everywhere or any(map(_troubled, seen.nodes)):

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from datetime import UTC, datetime, timedelta
 
 from l2sync.cli.base.output import printable
+from l2sync.cli.status.layout import Indented
 from l2sync.schema.path_report import Explanation, NodeAccount, VersionInfo
-from l2sync.schema.wording import amount, span
+from l2sync.schema.wording import amount, date_time, span
 
 _KINDS = {"file": "a file", "dir": "a directory", "link": "a symbolic link", "fifo": "a FIFO", "socket": "a socket"}
 _REMARKS = {
@@ -24,39 +24,40 @@ _REMARKS = {
 }
 
 
-def sentences(why: Explanation) -> Iterator[str]:
-    """Yield the whole answer, line by line."""
-    yield f"{why.tree}:{printable(why.path) or '/'}"
-    yield _headline(why)
+def paragraphs(why: Explanation) -> Iterator[Indented]:
+    """Yield the whole answer."""
+    yield Indented(f"{printable(why.tree)}:{printable(why.path) or '/'}")
+    yield from map(Indented, _headlines(why.newest))
     for node in why.nodes:
-        yield from _account(node, why.newest)
+        name = printable(node.name) + (" (here)" if node.here else "")
+        yield Indented(f"{name}: {_state(node, why.newest)}", 2, 4)
+        yield from (Indented(detail, 6, 8) for detail in _details(node))
     for lock in why.locks:
         state = "is locked by" if lock.granted else "waits for a lock of"
         purpose = "a user's command" if lock.purpose == "user" else "a change that it sends"
-        yield f"{_listed(lock.paths)} {state} {printable(lock.holder)}, for {purpose}."
+        yield Indented(f"{_listed(lock.paths)} {state} {printable(lock.holder)}, for {purpose}.", 0, 2)
 
 
-def _headline(why: Explanation) -> str:
-    if why.newest is None:
-        return "No node that answered knows this path."
-    if why.newest.kind == "tombstone":
-        return f"It was deleted {_written(why.newest)}."
-    return f"It is {_described(why.newest)}, written {_written(why.newest)}."
+def _headlines(newest: VersionInfo | None) -> list[str]:
+    if newest is None:
+        return ["No node that answered knows this path."]
+    if newest.kind == "tombstone":
+        return [f"It was {_written(newest)}."]
+    return [f"It is {_described(newest)}.", f"It was {_written(newest)}."]
 
 
-def _account(node: NodeAccount, newest: VersionInfo | None) -> Iterator[str]:
-    name = printable(node.name) + (" (here)" if node.here else "")
-    yield f"  {name}: {_state(node, newest)}"
+def _details(node: NodeAccount) -> Iterator[str]:
+    if node.state in ("older", "concurrent") and node.version is not None and node.version.kind != "tombstone":
+        yield f"It is {_described(node.version)}."
     for remark in node.remarks:
         again = "" if remark.again_s is None else f" (next try in {remark.again_s} s)"
-        form = _REMARKS.get(remark.about, "{text}")
-        text = form.format(text=printable(remark.text), again=again)
-        yield f"      {text[:1].upper()}{text[1:]}"
+        text = _REMARKS.get(remark.about, "{text}").format(text=printable(remark.text), again=again)
+        yield f"{text[:1].upper()}{text[1:]}"
     for trouble in node.below:
         what = "cannot be read" if trouble.about == "unreadable" else "cannot be updated"
-        yield f"      {printable(trouble.path)} {what}: {printable(trouble.text)}"
+        yield f"{printable(trouble.path)} {what}: {printable(trouble.text)}"
     if node.in_trouble > len(node.below):
-        yield f"      and {node.in_trouble - len(node.below)} more below it"
+        yield f"and {node.in_trouble - len(node.below)} more below it"
 
 
 def _state(node: NodeAccount, newest: VersionInfo | None) -> str:
@@ -64,9 +65,9 @@ def _state(node: NodeAccount, newest: VersionInfo | None) -> str:
         case "same":
             return "has deleted it." if newest is not None and newest.kind == "tombstone" else "has this version."
         case "older":
-            return f"has an older version: {_version(node.version)}."
+            return f"has an older version, {_written(node.version)}."
         case "concurrent":
-            return f"has a concurrent version: {_version(node.version)}."
+            return f"has a concurrent version, {_written(node.version)}."
         case "none":
             return "does not know this path."
         case "no tree":
@@ -81,32 +82,21 @@ def _state(node: NodeAccount, newest: VersionInfo | None) -> str:
     return node.state
 
 
-def _version(version: VersionInfo | None) -> str:
-    if version is None:
-        return "unknown"
-    what = "deleted" if version.kind == "tombstone" else f"{_described(version)}, written"
-    return f"{what} {_written(version)}"
-
-
 def _described(version: VersionInfo) -> str:
     what = _KINDS.get(version.kind, version.kind)
     size = f" of {version.size:,} bytes" if version.kind == "file" else ""
     size += f" ({amount(version.size)})" if version.kind == "file" and version.size >= 1024 else ""
     owner = printable(version.owner) or f"{version.uid}:{version.gid}"
-    return f"{what}{size}, mode {version.mode:04o}, owner {owner}, modified {_time(version.mtime_ns)}"
+    return f"{what}{size}, mode {version.mode:04o}, owner {owner}"
 
 
-def _written(version: VersionInfo) -> str:
-    return f"on {printable(version.author) or 'an unknown node'} (version {version.id})"
-
-
-def _time(mtime_ns: int) -> str:
-    seconds, fraction = divmod(mtime_ns, 1_000_000_000)
-    try:
-        when = datetime(1970, 1, 1, tzinfo=UTC) + timedelta(seconds=seconds)
-    except OverflowError:
-        return f"{seconds} s after 1970"
-    return f"{when:%Y-%m-%d %H:%M:%S}.{fraction:09d} UTC"
+def _written(version: VersionInfo | None) -> str:
+    if version is None:
+        return "of unknown origin"
+    author = printable(version.author) or "an unknown node"
+    if version.kind == "tombstone":
+        return f"deleted on {author}"
+    return f"written on {author}, modified {date_time(version.mtime_ns)}"
 
 
 def _listed(paths: tuple[str, ...]) -> str:

@@ -1,4 +1,4 @@
-"""Wrapped text and tables without borders, for the status.
+"""Wrapped text and tables without borders, for `status` and `why`.
 
 They look like those of rich, which the other commands use. Importing rich would add half to the time of
 `l2sync status`. All texts must be printable.
@@ -97,7 +97,20 @@ class Labelled:
         return [line for row in self._rows for line in _row(row, widths, [False, False])]
 
 
-Block: TypeAlias = Text | Table | Labelled
+class Indented:
+    """A paragraph that starts in column ``first``, and continues in column ``rest``."""
+
+    def __init__(self, text: str, first: int = 0, rest: int = 0) -> None:
+        self._text, self._first, self._rest = Text(text), first, rest
+
+    def lines(self, width: int) -> list[Line]:
+        """Its lines, without trailing spaces."""
+        wrapped = self._text.lines(max(1, width - max(self._first, self._rest)))
+        texts = ("".join(text for text, _ in line).rstrip() for line in wrapped)
+        return [[(" " * (self._rest if number else self._first) + text, "")] for number, text in enumerate(texts)]
+
+
+Block: TypeAlias = Text | Table | Labelled | Indented
 
 
 def lay_out(blocks: Iterable[Block], width: int) -> list[Line]:

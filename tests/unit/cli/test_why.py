@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -34,6 +35,12 @@ SAME: dict[str, Any] = {
 }
 
 
+@pytest.fixture(autouse=True)
+def utc_and_80_columns(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(time, "localtime", time.gmtime)
+    monkeypatch.setenv("COLUMNS", "80")
+
+
 def node(state: str, **more: object) -> dict[str, object]:
     return {"name": "web3", "state": state, **more}
 
@@ -53,8 +60,8 @@ def test_one_path_is_asked_for_absolutely_and_as_written(
     assert agent.asked == [WhyQuery(Named(here, here, b"html/../index.html"), 2.0)]
     assert out.splitlines() == [
         "www:html/index.html",
-        "It is a file of 12,345 bytes (12.1 KiB), mode 0644, owner 0:33, modified 2023-11-14 22:13:20.000000001 UTC, "
-        "written on web2 (version 000000000000abcd-7).",
+        "It is a file of 12,345 bytes (12.1 KiB), mode 0644, owner 0:33.",
+        "It was written on web2, modified 2023-11-14 22:13:20.",
         "  web1 (here): has this version.",
     ]
 
@@ -62,8 +69,8 @@ def test_one_path_is_asked_for_absolutely_and_as_written(
 @pytest.mark.parametrize(
     ("state", "sentence", "exit_status"),
     [
-        ("older", "web3: has an older version: a file of 12,345 bytes", 1),
-        ("concurrent", "web3: has a concurrent version: a file", 1),
+        ("older", "web3: has an older version, written on web2, modified 2023-11-14 22:13:20.\n      It is a file", 1),
+        ("concurrent", "web3: has a concurrent version, written on web2", 1),
         ("none", "web3: does not know this path.", 1),
         ("no tree", "web3: does not have this tree.", 0),
         ("silent", "web3: did not answer in time.", 3),
@@ -93,9 +100,11 @@ def test_reasons_troubles_below_and_locks_are_told(agent: FakeAgent, l2sync: Run
     agent.answer = lambda query: success(told(other, locks=[lock]))
     status, out, _ = l2sync("why", "x")
     assert status == 1
-    assert out.splitlines()[4:] == [
-        "      The newest version cannot be put in place: Operation not permitted (next try in 20 s).",
-        "      It is ignored by *.swp in .l2syncignore. Changes made there are not sent to other nodes.",
+    assert out.splitlines()[5:] == [
+        "      The newest version cannot be put in place: Operation not permitted (next",
+        "        try in 20 s).",
+        "      It is ignored by *.swp in .l2syncignore. Changes made there are not sent",
+        "        to other nodes.",
         "      Something new\\x1b[31m",
         "      html/a cannot be read: Input/output error",
         "      and 4 more below it",
@@ -103,10 +112,22 @@ def test_reasons_troubles_below_and_locks_are_told(agent: FakeAgent, l2sync: Run
     ]
 
 
+def test_no_line_is_wider_than_the_terminal_and_nothing_is_cut(agent: FakeAgent, l2sync: Run) -> None:
+    path, name = "directory/" * 20 + "end", "host" * 16
+    version = {**VERSION, "size": 1 << 50, "author": name, "owner": "u" * 32 + ":" + "g" * 32}
+    below = [{"path": path, "about": "failing", "text": "No space left on device"}]
+    lock = {"holder": name, "paths": [path], "purpose": "user", "granted": False}
+    other = node("concurrent", name=name, version=version, below=below, in_trouble=1)
+    agent.answer = lambda query: success(told(other, path=path, newest=version, locks=[lock]))
+    out = l2sync("why", "x")[1]
+    assert max(map(len, out.splitlines())) == 80
+    assert "".join(out.split()).count(path) == 3
+
+
 def test_what_was_deleted_says_by_whom(agent: FakeAgent, l2sync: Run) -> None:
     agent.answer = lambda query: success(told(newest={**VERSION, "kind": "tombstone"}))
     _, out, _ = l2sync("why", "x")
-    assert "It was deleted on web2 (version 000000000000abcd-7)." in out
+    assert "It was deleted on web2." in out
     assert "web1 (here): has deleted it." in out
 
 
