@@ -190,11 +190,13 @@ class LogQuery(msgspec.Struct, frozen=True, tag="log", tag_field="request"):
     """The answer is a :class:`ChangesTold`: the changes of a tree (None: of all trees).
 
     ``since``: the earliest time (seconds since 1970). ``after``: the number of the last change that is known already.
+    ``where``: a tree, or a path in one. It replaces ``tree``, which agents of e8db0998 go by.
     """
 
     tree: str | None = None
     since: float = 0
     after: Int64 | None = None
+    where: Named | None = None
 
 
 class HooksQuery(msgspec.Struct, frozen=True, tag="hooks", tag_field="request"):

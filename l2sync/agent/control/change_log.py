@@ -19,6 +19,7 @@ import structlog
 
 from l2sync.agent.host.state_file import warn_unreadable
 from l2sync.base.formats import JsonFormat, LaterFormat
+from l2sync.modtree import ROOT, TreePath, covers
 from l2sync.node.tree.change_history import Pairs, changes
 from l2sync.schema.requests import ChangeRecord, ChangesTold
 
@@ -67,6 +68,10 @@ class _Some:
 
 def _size(record: ChangeRecord) -> int:
     return _RECORD + len(record.path) + len(record.source or b"")
+
+
+def _concerns(record: ChangeRecord, path: TreePath) -> bool:
+    return any(one is not None and covers(path, TreePath(one)) for one in (record.path, record.source))
 
 
 class ChangeLog:
@@ -145,10 +150,11 @@ class ChangeLog:
         with open(self._place, "ab", opener=lambda path, flags: os.open(path, flags, 0o600)) as file:
             file.write(lines)
 
-    def read(self, tree: str | None, since: float, after: int | None) -> ChangesTold:
+    def read(self, tree: str | None, since: float, after: int | None, path: TreePath = ROOT) -> ChangesTold:
         """Return the changes since a time (s since 1970), at most the latest 10,000.
 
-        ``tree``: only those of one tree. ``after``: only those with a higher number.
+        ``tree``: only those of one tree. ``after``: only those with a higher number. ``path``: only those at or
+        below it, and moves from there.
         """
         told, omitted = _Some(), 0
         with self._guard:
@@ -159,6 +165,8 @@ class ChangeLog:
             nonlocal omitted
             for one in found:
                 if one.at_ms < since * 1000 or tree not in (None, one.tree) or not (after or 0) < one.number <= last:
+                    continue
+                if path and not _concerns(one, path):
                     continue
                 told.add(one)
                 while len(told.records) > MAX_IN_REPLY or told.bytes > MOST_TOLD_BYTES:

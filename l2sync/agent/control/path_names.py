@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 
 from l2sync.base.display_path import display_path, printable_text
-from l2sync.modtree import InvalidPath, TreePath, tree_path
+from l2sync.modtree import ROOT, InvalidPath, TreePath, tree_path
 from l2sync.schema.requests import Named
 
 
@@ -56,6 +56,13 @@ class PathNames:
             return tree, tree_path(inside.strip(b"/"))
         except InvalidPath as error:
             raise Refusal("outside", f"{display_path(where.word)}: {error}") from None
+
+    def tree_or_path(self, where: Named) -> tuple[str, TreePath]:
+        """Like `find`, but a tree's name means that tree even if a file has this name. Raises Refusal."""
+        word = os.fsdecode(where.word)
+        if word in self._roots or not ("/" in word or where.there or self.means_path(where)):
+            return self.trees(word)[0], ROOT
+        return self.find(where)
 
     def trees(self, tree: str | None) -> list[str]:
         """The tree with this name, or all trees (None). Raises Refusal if there is none."""

@@ -277,9 +277,9 @@ class ControlService:
         return done
 
     async def _changes(self, query: LogQuery) -> ChangesTold:
-        if query.tree is not None:
-            self.naming.trees(query.tree)
-        return await self._threads.run(lambda: self.change_log.read(query.tree, query.since, query.after))
+        tree, path = (query.tree, ROOT) if query.where is None else self.naming.tree_or_path(query.where)
+        self.naming.trees(tree)
+        return await self._threads.run(lambda: self.change_log.read(tree, query.since, query.after, path))
 
     async def _subscribe(self, query: SubscribeQuery) -> EventsTold:
         if query.tree:

@@ -11,7 +11,7 @@ from pathlib import Path
 import click
 import msgspec
 
-from l2sync.cli.base.connection import agent, socket_option
+from l2sync.cli.base.connection import agent, named, socket_option
 from l2sync.cli.base.exit_codes import Code, Failure
 from l2sync.cli.base.output import name_of, printable, say, say_json
 from l2sync.cli.base.parameters import Since
@@ -21,17 +21,22 @@ from l2sync.schema.wording import count, date_time
 
 _AGAIN_S = 0.5
 _LAST = 10
-"""The number of earlier changes that --follow shows first, unless --since is given."""
+"""The number of earlier changes that --follow shows first, unless -n or --since is given."""
 
 
 @click.command()
-@click.argument("tree", required=False)
+@click.argument("path", type=click.Path(readable=False), required=False)
+@click.option("-n", "--lines", "last", type=click.IntRange(0), metavar="N", help="Only the last N changes.")
 @click.option("-f", "--follow", is_flag=True, help="Keep showing new changes, until Ctrl-C.")
 @click.option("--since", type=Since(), metavar="TIME", help="Only changes since 03:00 or 2026-12-25, or within 1h30m.")
 @click.option("--json", "as_json", is_flag=True, help="Print a line of JSON for each change.")
 @socket_option
-def log(tree: str | None, follow: bool, since: float | None, as_json: bool, socket: Path | None) -> None:
-    """Show who changed what in TREE, or in all trees, oldest first.
+def log(
+    path: str | None, last: int | None, follow: bool, since: float | None, as_json: bool, socket: Path | None
+) -> None:
+    """Show who changed what at or below PATH, or in all trees, oldest first.
+
+    PATH is a tree's name, a path in a tree, or TREE:PATH. It need not exist any more.
 
     Each line has the time, the kind of change, the node, and the path. Files that moved with their directory share one
     line, except with --json. It shows the last 10,000 changes that match, of about 50,000 that the log holds.
@@ -40,29 +45,34 @@ def log(tree: str | None, follow: bool, since: float | None, as_json: bool, sock
     state directory. Users who can write to a tree can push older changes out. Files that existed before a tree's first
     scan are not in the log.
     """
+    query = LogQuery(None, since or 0) if path is None else LogQuery(printable(path), since or 0, where=named(path))
+    if last is None and follow and not since:
+        last = _LAST
     with contextlib.suppress(KeyboardInterrupt):
-        for told in _portions(LogQuery(tree, since or 0), follow, socket):
+        for told in _portions(query, last, follow, socket):
             for line in () if as_json else _lines(told):
                 say(line)
             for one in told if as_json else ():
                 say_json(msgspec.json.encode(shown_change(one)))
 
 
-def _portions(query: LogQuery, follow: bool, socket: Path | None) -> Iterator[tuple[ChangeRecord, ...]]:
-    """Yield the known changes, then new ones. Goes on after a restart of the agent. Raises Failure."""
+def _portions(
+    query: LogQuery, last: int | None, follow: bool, socket: Path | None
+) -> Iterator[tuple[ChangeRecord, ...]]:
+    """Yield the known changes, or the last so many, then new ones, also after the agent's restart. Raises Failure."""
     while True:
         try:
             with agent(socket) as client:
                 while True:
                     told = client.ask(query, ChangesTold)
-                    first = follow and query.after is None and not query.since
-                    if told.omitted and not first:
+                    skipped = -1 if last is None or query.after is not None else len(told.changes) - last
+                    if told.omitted and skipped < 0:
                         left_out = f"{count(told.omitted, 'earlier change')} left out, for the size of a reply"
                         say(f"l2sync: {left_out}; changes.jsonl in the state directory has them", err=True)
-                    yield told.changes[-_LAST:] if first else told.changes
+                    yield told.changes[max(0, skipped) :]
                     if not follow:
                         return
-                    query = LogQuery(query.tree, query.since, told.last)
+                    query = msgspec.structs.replace(query, after=told.last)
                     time.sleep(_AGAIN_S)
         except Failure as error:
             if query.after is None or error.code == Code.USAGE:

@@ -40,6 +40,13 @@ def test_changes_are_there_at_once_and_after_a_restart(tmp_path: Path) -> None:
         assert (told.author, told.what, told.here, told.at_ms) == ("web2", "added", False, 1_800_000_000_000)
 
 
+def test_a_path_selects_what_is_at_or_below_it(tmp_path: Path) -> None:
+    kept = ChangeLog(tmp_path, Clock())
+    kept.note("www", added("css", "css/a", "css2", "img/css"), here=True)
+    kept.note("etc", added("css/b"), here=True)
+    assert [one.path for one in kept.read("www", 0, None, TreePath(b"css")).changes] == [b"css", b"css/a"]
+
+
 def test_who_follows_gets_each_change_once_also_over_a_restart(tmp_path: Path) -> None:
     clock = Clock()
     kept = ChangeLog(tmp_path, clock)

@@ -85,3 +85,18 @@ def test_it_says_how_many_changes_are_left_out(agent: FakeAgent, l2sync: Run) ->
     agent.answer = lambda query: success(ChangesTold((MOVED,), 2, omitted=7))
     status, out, err = l2sync("log")
     assert (status, len(out.splitlines())) == (0, 1) and "7 earlier changes left out" in err
+
+
+@pytest.mark.parametrize(("last", "paths"), [("2", ["3", "4"]), ("0", []), ("9", ["0", "1", "2", "3", "4"])])
+def test_n_shows_the_last_changes(agent: FakeAgent, l2sync: Run, last: str, paths: list[str]) -> None:
+    changes = tuple(ChangeRecord(n, AT, "www", b"%d" % n, "added") for n in range(5))
+    agent.answer = lambda query: success(ChangesTold(changes, 5, omitted=7))
+    _, out, err = l2sync("log", "-n", last)
+    assert [line.rpartition(":")[2] for line in out.splitlines()] == paths
+    assert ("left out" in err) == (last == "9")
+
+
+def test_a_path_of_any_bytes_is_passed_on(agent: FakeAgent, l2sync: Run) -> None:
+    agent.answer = lambda query: success(ChangesTold(()))
+    assert l2sync("log", "/srv/www/b\udcff")[0] == 0
+    assert agent.asked[0].where.path == b"/srv/www/b\xff"

@@ -31,6 +31,7 @@ Run = Callable[..., tuple[int, str, str]]
 
 CONFIG = '[cluster]\nname = "web"\nkey_file = "/k"\ninterface = "e"\n[[tree]]\nname = "www"\npath = "/srv/www"\n'
 OPTIONS_WITHOUT_UNIT = {
+    "-n",
     "--cpu",
     "--max-deliveries",
     "--health-retries",
