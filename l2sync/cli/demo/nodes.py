@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import os
 import signal
 import subprocess
@@ -12,7 +11,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from l2sync.agent.config.template import configuration_text
+from l2sync.agent.config.template import Value, configuration_text
 from l2sync.cli.base.exit_codes import Failure
 from l2sync.client.blocking import Client
 from l2sync.client.errors import AgentError
@@ -55,13 +54,14 @@ class DemoNode:
         """Create the tree's directory and the configuration. ``overlords``: hosts to which its gate connects."""
         self.folder.mkdir()
         self.tree.mkdir(exist_ok=True)
-        text = configuration_text("demo", str(key), self.host.interface, self.name, [(TREE, str(self.tree))])
-        own = f'name = "{self.name}"\nstate_dir = "{self.folder / "state"}"\ncontrol_socket = "{self.socket}"'
-        text = text.replace(f'name = "{self.name}"', own, 1)
+        settings: dict[str, dict[str, Value]] = {
+            "node": {"state_dir": str(self.folder / "state"), "control_socket": str(self.socket)}
+        }
         if self.segment:
-            text = text.replace('#segment = ""', f'segment = "{self.segment}"', 1)
-            links = f'listen = ["{self.host.address}:{PORT}"]\noverlords = {json.dumps(overlords)}\n'
-            text = text.replace("\n[overlay]\n", f"\n[overlay]\n{links}", 1)
+            settings["cluster"] = {"segment": self.segment}
+            settings["overlay"] = {"listen": [f"{self.host.address}:{PORT}"], "overlords": overlords}
+        trees = [(TREE, str(self.tree))]
+        text = configuration_text("demo", str(key), self.host.interface, self.name, trees, settings=settings)
         (self.folder / "l2sync.toml").write_text(text)
 
     def start(self) -> None:

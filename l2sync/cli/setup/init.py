@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import grp
 import os
 import sys
 from collections.abc import Callable, Sequence
@@ -32,6 +33,9 @@ from .host_checks import ethernet_interfaces, has_interface, host_faults, likely
 from .keygen import make_key
 from .next_steps import what_next
 
+CONTROL_GROUP = "l2sync"
+"""The group of the gate's user. Setting it now saves a restart of the agent when the gate is enabled."""
+
 
 @click.command()
 @click.option("--config", type=FILE, default=DEFAULT_CONFIG, show_default=True, help="The file to write.")
@@ -56,7 +60,7 @@ def init(
     allow_identity: bool,
     harden: bool,
 ) -> None:
-    """Write a commented configuration file, and a key if there is none. Then list the next steps.
+    """Write a short configuration file, and a key if there is none. Then list the next steps.
 
     On a terminal, the command asks for missing options.
     \f
@@ -71,7 +75,13 @@ def init(
     interfaces = interfaces or [_ask_interface()]
     named = [_split_tree(tree) for tree in trees] or [_ask_tree()]
     text = configuration_text(
-        cluster, str(key_file), interfaces if len(interfaces) > 1 else interfaces[0], node, named, allow_identity
+        cluster,
+        str(key_file),
+        interfaces if len(interfaces) > 1 else interfaces[0],
+        node,
+        named,
+        settings={"node": {"control_group": CONTROL_GROUP}} if _has_group(CONTROL_GROUP) else None,
+        tree_settings={name: {"allow_identity": True} for name, _ in named if allow_identity},
     )
     parsed = _judged(text, config, harden)
     for fault in ambiguities(parsed):
@@ -93,6 +103,14 @@ def init(
     for reason, remedy in filter(None, map(port_fault, interfaces)):
         say(f"warning: {reason}; {remedy} in {config}", err=True)
     say(what_next(parsed, options, first=made))
+
+
+def _has_group(name: str) -> bool:
+    try:
+        grp.getgrnam(name)
+    except KeyError:
+        return False
+    return True
 
 
 def _judged(text: str, file: Path, harden: bool) -> Config:

@@ -22,6 +22,7 @@ from l2sync.schema.requests import (
     WhyQuery,
     encode_line,
 )
+from tests.rig.full_config import FULL_CONFIG
 
 from .input_targets import damage, sound_index
 
@@ -55,10 +56,10 @@ def control_seeds() -> Iterator[bytes]:
 
 
 def config_seeds() -> Iterator[bytes]:
-    """What init writes, as it is and with every key in force, and tables of other kinds."""
+    """What init writes, a file with the keys of all tables, and tables of other kinds."""
     text = configuration_text("c", "/k", "eth0", "web0", [("t", "/srv/t"), ("u", "/srv/u")])
     yield text.encode()
-    yield "\n".join(line.removeprefix("#") if " = " in line else line for line in text.splitlines()).encode()
+    yield FULL_CONFIG.encode()
     yield b'cluster = 1\nnode = [2]\nlog = "x"\ntree = {}'
     yield b'[[tree]]\nname = "t"\npath = "/t"\nignore = ["[", "a\\u0000", "!"]\nwatch = 3'
 

@@ -1,33 +1,41 @@
-"""The configuration that `l2sync init` writes has every key."""
+"""The configuration that `l2sync init` writes is short, and has safe values for a new host."""
 
 from __future__ import annotations
 
-import re
+import tomllib
 
-import msgspec
-import pytest
-
-from l2sync.agent.config.file import ClusterSection, FeedSection, LogSection, NodeSection, TreeSection
-from l2sync.agent.config.hooks import HookSection
+from l2sync.agent.config.file import parse_config
 from l2sync.agent.config.template import configuration_text
-from l2sync.bridge.settings import OverlaySettings
-from l2sync.gate.http.settings import GateSettings
-
-SECTIONS = {
-    "[cluster]": ClusterSection,
-    "[node]": NodeSection,
-    "[log]": LogSection,
-    "[gate]": GateSettings,
-    "[overlay]": OverlaySettings,
-    "[[tree]]": TreeSection,
-    "[[hook]]": HookSection,
-    "[[queue.feed]]": FeedSection,
-}
 
 
-@pytest.mark.parametrize("section", SECTIONS)
-def test_what_init_writes_has_every_key(section: str) -> None:
-    text = configuration_text("c", "/k", "eth0", None, [("t", "/t")])
-    (part,) = re.findall(rf"^#?{re.escape(section)}\n(.*?)(?=^#?\[|\Z)", text, re.DOTALL | re.MULTILINE)
-    written = re.findall(r"^#?(\w+) = ", part, re.MULTILINE)
-    assert sorted(written) == sorted(field.name for field in msgspec.structs.fields(SECTIONS[section]))
+def test_it_has_cluster_node_trees_and_the_safe_values_only() -> None:
+    assert tomllib.loads(configuration_text("c", "/k", "eth0", None, [("t", "/t")])) == {
+        "cluster": {"name": "c", "key_file": "/k", "interface": "eth0"},
+        "node": {},
+        "gate": {"broker": []},
+        "tree": [{"name": "t", "path": "/t", "conflicts": "aside", "keep_versions_days": 7}],
+    }
+
+
+def test_it_has_at_most_30_lines_also_with_all_that_options_and_an_invitation_add() -> None:
+    tree = {
+        "owners": "name",
+        "conflicts": "beside",
+        "tombstone_days": 9,
+        "ignore": ("a", '"b"\x7f'),
+        "privileged": True,
+    }
+    tree |= {"ignore_file": "any", "brake_ignore": ("c/",), "allow_identity": True}
+    settings = {"cluster": {"ethertype": 0x88B6}, "node": {"control_group": "l2sync"}}
+    text = configuration_text("c", "/k", ["a", "b"], "n", [("t", "/t")], settings=settings, tree_settings={"t": tree})
+    assert len(text.splitlines()) <= 30
+    config = parse_config(text, "/c")
+    assert {key: getattr(config.trees[0], key) for key in tree} == tree
+    assert (config.cluster.ethertype, config.cluster.interfaces) == (0x88B6, ("a", "b"))
+    assert (config.node.name, config.node.control_group) == ("n", "l2sync")
+
+
+def test_a_file_without_the_safe_values_has_the_old_defaults() -> None:
+    text = '[cluster]\nname = "c"\nkey_file = "/k"\ninterface = "e"\n[[tree]]\nname = "t"\npath = "/t"'
+    (tree,) = parse_config(text, "/c").trees
+    assert (tree.conflicts, tree.keep_versions_days) == ("beside", 0)

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from l2sync.agent.config.template import configuration_text
 from l2sync.bridge.settings import OverlaySettings
 from l2sync.cli.base.gate_settings import gate_faults, read_overlay_settings
+from tests.rig.full_config import FULL_CONFIG
 
 
 @pytest.mark.parametrize(
@@ -27,13 +27,9 @@ def test_what_can_not_work_is_told_with_its_key(settings: OverlaySettings, key: 
     assert found == key and reason in told
 
 
-def test_every_commented_key_is_right_as_it_stands(tmp_path: Path) -> None:
-    """Given what `l2sync init` writes, when all keys of the section are in force, then they are understood."""
-    head, _, rest = configuration_text("c", "/k", "eth0", None, [("t", "/t")]).partition("[overlay]\n")
-    section, _, tail = rest.partition("\n[[tree]]")
-    lines = [line[1:] if line.startswith("#") and " = " in line else line for line in section.splitlines()]
+def test_a_section_with_all_keys_is_read(tmp_path: Path) -> None:
     file = tmp_path / "c"
-    file.write_text(f"{head}[overlay]\n" + "\n".join(lines) + f"\n[[tree]]{tail}")
+    file.write_text(FULL_CONFIG)
     assert read_overlay_settings(file).max_rate_bytes() == 6_250_000
 
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+import grp
 import json
 import os
-import re
 import shlex
 import subprocess
 import tempfile
@@ -23,6 +23,7 @@ from l2sync.agent.host.key_file import read_keys, write_key
 from l2sync.cli.base.gate_settings import read_gate_settings
 from l2sync.cli.setup import init
 from l2sync.cli.setup.host_checks import host_faults
+from tests.rig.full_config import FULL_CONFIG
 
 from .unprivileged import COMMAND as UNPRIVILEGED
 
@@ -209,29 +210,24 @@ def test_names_with_quotes_survive_the_configuration(tmp_path: Path) -> None:
     assert (config.cluster.name, config.node.name, config.trees[0].path) == (name, name, '/srv/"x"\\')
 
 
-def all_keys() -> str:
-    """What init writes, with every key in force."""
-    text = configuration_text("web", "/k", "eth0", None, [("t", "/srv/t")])
-    return re.sub(r"(?m)^#(?=.* = |\[)", "", text)
-
-
-def test_every_commented_key_is_one_that_the_agent_knows(tmp_path: Path) -> None:
-    (tmp_path / "c").write_text(all_keys())
+def test_a_file_with_the_keys_of_all_tables_is_read_by_agent_gate_and_hooks(tmp_path: Path) -> None:
+    (tmp_path / "c").write_text(FULL_CONFIG)
     config = load_config(tmp_path / "c")
-    assert config.trees[0].ignore == ("*.swp", "cache/")
-    assert config.node.control_group == "l2sync"
-
-
-def test_every_commented_key_of_the_gate_is_right_as_it_stands(tmp_path: Path) -> None:
-    (tmp_path / "c").write_text(
-        all_keys().replace('certificate = ""', 'certificate = "/c"').replace('key = ""', 'key = "/k"')
-    )
+    assert (config.trees[0].ignore, config.node.control_group) == (("*.swp", "cache/"), "l2sync")
     assert read_gate_settings(tmp_path / "c").certificates == {"alice": "read"}
-
-
-def test_the_commented_hook_is_one() -> None:
-    (hook,) = parse_hooks(all_keys(), "c")
+    (hook,) = parse_hooks(FULL_CONFIG, "c")
     assert (hook.tree, hook.name, hook.run) == ("t", "nginx", ("systemctl", "reload", "nginx"))
+
+
+@pytest.mark.parametrize("exists", [False, True])
+def test_init_opens_the_socket_to_the_gates_group_if_that_exists(
+    l2sync: Run, flags: list[str], monkeypatch: pytest.MonkeyPatch, exists: bool
+) -> None:
+    group = grp.getgrgid(0).gr_name if exists else "no-such-group"
+    monkeypatch.setattr(init, "CONTROL_GROUP", group)
+    assert l2sync("init", *flags)[0] == 0
+    assert load_config(Path(flags[1])).node.control_group == (group if exists else "")
+    assert read_gate_settings(Path(flags[1])).broker == ()
 
 
 def test_a_fault_of_the_gate_is_a_warning_because_the_agent_runs_all_the_same(
@@ -240,7 +236,7 @@ def test_a_fault_of_the_gate_is_a_warning_because_the_agent_runs_all_the_same(
     monkeypatch.setattr(init, "host_faults", lambda config: [])
     l2sync("init", *flags)
     file = Path(flags[1])
-    file.write_text(file.read_text().replace("#others = ", 'others = "all" #'))
+    file.write_text(file.read_text().replace("[gate]", '[gate]\nothers = "all"'))
     status, out, err = l2sync("check", "--config", file)
     assert status == 0 and "no faults" in out
     assert "warning" in err and "gate.others: invalid enum value 'all'; write others" in err
@@ -378,10 +374,8 @@ def test_check_warns_of_a_root_in_which_others_may_rename(
 
 def test_a_preview_without_an_interface_is_refused(l2sync: Run, tmp_path: Path) -> None:
     write_key(tmp_path / "key")
-    text = configuration_text("web", str(tmp_path / "key"), [], "web1", [("www", f"{tmp_path}/www")])
-    text = text.replace('#segment = ""', 'segment = "cloud"').replace(
-        "\n[node]", f'\n[node]\ncontrol_socket = "{tmp_path}/s"'
-    )
+    settings = {"cluster": {"segment": "cloud"}, "node": {"control_socket": f"{tmp_path}/s"}}
+    text = configuration_text("web", str(tmp_path / "key"), [], "web1", [("www", f"{tmp_path}/www")], settings=settings)
     (tmp_path / "l2sync.toml").write_text(text)
     status, _, err = l2sync("join", "--preview", "www", "--config", tmp_path / "l2sync.toml")
     assert status == 1 and "this host has no interface" in err
