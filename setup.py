@@ -12,7 +12,7 @@ from setuptools.command.sdist import sdist
 HERE = Path(__file__).resolve().parent
 VERSION_FILE = "l2sync/__init__.py"
 VERSION = re.compile(r'(?<=^__version__ = ")[^"]+', re.MULTILINE)
-# Copied to l2sync/share, under the same paths: see l2sync/cli/base/installation.py.
+# Copied to l2sync/share, under the same paths: see l2sync/system/shared_files.py.
 SHARED = ("systemd/**/*", "docs/**/*.md", "docs/l2sync.*", "docs/monitoring/*", "requirements*.lock")
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from importlib.util import find_spec
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -49,6 +48,8 @@ def _login(settings: OverlaySettings) -> Login | None:
     if not settings.zookeeper_user:
         return None
     if settings.zookeeper_sasl and find_spec("puresasl") is None:
-        install = f"{sys.executable} -m pip install --require-hashes --no-build-isolation -r requirements-sasl.lock"
-        raise SettingsError(f"zookeeper_sasl needs the Python package pure-sasl; in l2sync's source, run: {install}")
+        from l2sync.system.installation import Installation  # slow to import
+
+        install = Installation.current().install_command("sasl")
+        raise SettingsError(f"zookeeper_sasl needs the Python package pure-sasl; to add it, run: {install}")
     return Login(settings.zookeeper_user, settings.password(), settings.zookeeper_sasl)

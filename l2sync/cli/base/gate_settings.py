@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
+from importlib.util import find_spec
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -20,6 +21,7 @@ if TYPE_CHECKING:
 
 _Section = TypeVar("_Section", "GateSettings", "OverlaySettings")
 
+_GATE_PACKAGES = ("hypercorn", "h11", "starlette", "httpx2", "prometheus_client", "zmq", "kazoo")
 _CREDENTIALS = "/run/credentials/"
 """Where systemd puts a service's credentials, only while it runs, and perhaps for it alone."""
 _REMEDIES = {
@@ -61,9 +63,19 @@ _REMEDIES = {
 
 
 def missing_package(error: ModuleNotFoundError) -> Failure:
-    """What to say if a package is missing that only the gate needs."""
+    """The error for a missing package of the extra `gate`, with the command that installs it into this copy."""
+    from l2sync.system.installation import Installation  # slow to import
+
     name = (error.name or "").partition(".")[0]
-    return Failure(f"the package {name} is not installed: see requirements-gate.lock", Code.CONFIG)
+    reason = f"the package {name} is not installed; to add the gate's packages, run:"
+    return Failure([reason, f"    {Installation.current().install_command('gate')}"], Code.CONFIG)
+
+
+def require_gate_packages() -> None:
+    """Check that the extra `gate` is installed, without importing it. Raises the Failure of `missing_package`."""
+    for name in _GATE_PACKAGES:
+        if find_spec(name) is None:
+            raise missing_package(ModuleNotFoundError(name=name))
 
 
 def read_gate_settings(file: Path) -> GateSettings:

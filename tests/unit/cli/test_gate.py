@@ -51,8 +51,9 @@ def test_a_missing_package_is_named(package: str, agent: FakeAgent) -> None:
     command = [sys.executable, "-c", program, package, "gate", "--socket", str(agent.path)]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     name = package.partition(".")[0]
-    told = f"l2sync: the package {name} is not installed: see requirements-gate.lock\n"
-    assert (done.returncode, done.stderr) == (78, told)
+    reason, remedy = done.stderr.splitlines()
+    assert done.returncode == 78 and reason.startswith(f"l2sync: the package {name} is not installed; ")
+    assert sys.executable in remedy and Path(remedy.split()[-1]).name == "requirements-gate.lock"
 
 
 def test_without_an_agent_it_ends_as_all_commands_do(tmp_path: Path, l2sync: Run) -> None:
