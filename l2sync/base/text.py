@@ -18,7 +18,7 @@ def to_utf8(data: bytes) -> bytes:
 
     Raises ValueError if the data begins like one of these encodings, but is not valid in it.
     """
-    if (encoding := _wide_encoding(data)) is not None:
+    if (encoding := wide_encoding(data)) is not None:
         try:
             data = data.decode(encoding).encode()
         except UnicodeDecodeError:
@@ -26,7 +26,8 @@ def to_utf8(data: bytes) -> bytes:
     return re.sub(rb"\A(?:\xef\xbb\xbf)+", b"", data)
 
 
-def _wide_encoding(data: bytes) -> str | None:
+def wide_encoding(data: bytes) -> str | None:
+    """The codec of a text in UTF-16 or UTF-32; None for any other."""
     for mark, encoding in _WIDE_BOMS:
         if data.startswith(mark):
             return encoding

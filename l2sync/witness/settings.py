@@ -48,8 +48,14 @@ class WitnessSettings(HttpSettings, frozen=True, kw_only=True, forbid_unknown_fi
 
 def load_witness_settings(path: Path) -> WitnessSettings:
     """Read and check a file. Raises ConfigError."""
-    document = parse_toml(read_text(path, 'write it, with cluster = "..." and token_file = "..."'), str(path))
-    reader = TableReader(str(path), {}, _REMEDIES)
+    remedy = 'write it, with cluster = "..." and token_file = "...", or run: l2sync service enable witness'
+    return parse_witness_settings(read_text(path, remedy), path)
+
+
+def parse_witness_settings(text: str, file: Path) -> WitnessSettings:
+    """Check the text of a file. Raises ConfigError."""
+    document = parse_toml(text, str(file))
+    reader = TableReader(str(file), {}, _REMEDIES)
     settings = reader.section(WitnessSettings, "", document)
     if settings is not None:
         reader.check(settings, "", WitnessSettings.faults)

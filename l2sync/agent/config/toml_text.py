@@ -30,8 +30,7 @@ _TOKEN = re.compile(r"[A-Za-z0-9_]+|\S|\n")
 
 def parse_toml(text: str, file: str) -> dict[str, Any]:
     """Parse TOML. ``file``: its name for messages. Raises ConfigError."""
-    parts = _STRING_OR_COMMENT.split(text)
-    parts[::2] = map(plain_spaces, parts[::2])
+    parts = split_toml(text)
     for line, reason, remedy in _faults(parts):
         raise ConfigError([Fault(file, "", f"line {line} {reason}", remedy)])
     try:
@@ -39,6 +38,13 @@ def parse_toml(text: str, file: str) -> dict[str, Any]:
     except tomllib.TOMLDecodeError as error:
         remedy = "move its keys into the first table of that name" if "twice" in str(error) else "correct that line"
         raise ConfigError([Fault(file, "", f"it is not TOML: {error}", remedy)]) from None
+
+
+def split_toml(text: str) -> list[str]:
+    """Split TOML so that every second part is a string or a comment. The other parts get plain spaces."""
+    parts = _STRING_OR_COMMENT.split(text)
+    parts[::2] = map(plain_spaces, parts[::2])
+    return parts
 
 
 def _faults(parts: list[str]) -> Iterator[tuple[int, str, str]]:

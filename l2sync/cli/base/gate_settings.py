@@ -85,14 +85,21 @@ def read_gate_settings(file: Path) -> GateSettings:
     """
     from l2sync.gate.http.settings import GateSettings  # few commands need it
 
-    return _read(file, "gate", GateSettings)
+    return _section(_document(file), file, "gate", GateSettings)
+
+
+def parse_gate_settings(text: str, file: Path) -> GateSettings:
+    """Check the section [gate] in the text of a configuration. Raises ConfigError."""
+    from l2sync.gate.http.settings import GateSettings
+
+    return _section(parse_toml(text, str(file)), file, "gate", GateSettings)
 
 
 def read_overlay_settings(file: Path) -> OverlaySettings:
     """Read and check the section [overlay], as `read_gate_settings` does with its own. Raises ConfigError."""
     from l2sync.bridge.settings import OverlaySettings
 
-    return _read(file, "overlay", OverlaySettings)
+    return _section(_document(file), file, "overlay", OverlaySettings)
 
 
 def _document(file: Path) -> Mapping[str, Any]:
@@ -102,8 +109,7 @@ def _document(file: Path) -> Mapping[str, Any]:
     return parse_toml(read_text(file, "create it with l2sync init"), str(file))
 
 
-def _read(file: Path, name: str, kind: type[_Section]) -> _Section:
-    document = _document(file)
+def _section(document: Mapping[str, Any], file: Path, name: str, kind: type[_Section]) -> _Section:
     reader = TableReader(str(file), {name: kind}, _REMEDIES)
     settings = reader.section(kind, name, document.get(name, {}))
     if settings is not None:

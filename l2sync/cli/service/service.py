@@ -4,7 +4,14 @@ from __future__ import annotations
 
 import click
 
+from .disable import disable
+from .enable import enable
+
 
 @click.group()
 def service() -> None:
     """Install, enable and disable the systemd services of this host."""
+
+
+service.add_command(enable)
+service.add_command(disable)

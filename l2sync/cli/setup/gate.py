@@ -2,8 +2,14 @@
 
 from __future__ import annotations
 
+import errno
+import signal
+import time
+from contextlib import suppress
 from importlib.util import find_spec
 from pathlib import Path
+from socket import AF_UNIX, SOCK_NONBLOCK, SOCK_STREAM
+from socket import socket as new_socket
 
 import click
 
@@ -14,7 +20,10 @@ from l2sync.agent.log.logging import set_up_logs
 from l2sync.cli.base.connection import agent, control_socket, socket_option
 from l2sync.cli.base.exit_codes import Code, Failure
 from l2sync.cli.base.gate_settings import load_gate_settings, missing_package, read_gate_settings, read_overlay_settings
+from l2sync.cli.base.output import say
 from l2sync.cli.base.parameters import FILE
+
+_WAIT_INTERVAL_S = 0.5
 
 
 @click.command()
@@ -26,14 +35,17 @@ from l2sync.cli.base.parameters import FILE
     metavar="F",
     help="The agent's configuration, with the section [gate].",
 )
+@click.option("--wait", is_flag=True, help="If no agent runs yet, wait for it, as the systemd service does.")
 @socket_option
-def gate(config: Path, socket: Path | None) -> None:
+def gate(config: Path, wait: bool, socket: Path | None) -> None:
     """Run the gate in the foreground: HTTP for the agent, which has no IP socket itself.
 
     Through it, browsers and other programs reach the agent, and the quorum reaches members at URLs. It needs no rights
     but those to the agent's control socket, so run it as a user of its own. SIGTERM or Ctrl-C ends it. SIGHUP reloads
-    its settings.
+    its settings. `l2sync service enable gate` runs it as a service.
     """
+    if wait:  # a reload must not end a gate that is starting, and reads its settings afterwards anyway
+        signal.signal(signal.SIGHUP, lambda *_: None)
     load_gate_settings(config)
     try:  # no other command needs these packages
         from l2sync.bridge.settings import OverlaySettings
@@ -54,6 +66,11 @@ def gate(config: Path, socket: Path | None) -> None:
 
     tame_allocator()
     place = control_socket(socket, config)
+    if wait and _is_absent(place):
+        say(f"waiting for the agent at {place}", err=True)
+        while _is_absent(place := control_socket(socket, config)):
+            time.sleep(_WAIT_INTERVAL_S)
+        time.sleep(_WAIT_INTERVAL_S)  # the agent gives a new socket its group
     with agent(socket if config == DEFAULT_CONFIG else place):
         pass  # so that a missing agent is reported as by all commands
     set_up_logs()
@@ -62,3 +79,10 @@ def gate(config: Path, socket: Path | None) -> None:
         run_gate(load, place)
     except SettingsError as error:
         raise Failure(str(error).split("\n"), Code.CONFIG) from None
+
+
+def _is_absent(path: Path) -> bool:
+    """Whether nobody listens at a socket. Waiting mends no other error."""
+    with suppress(OSError), new_socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK) as probe:
+        return probe.connect_ex(str(path)) in (errno.ENOENT, errno.ECONNREFUSED)
+    return False

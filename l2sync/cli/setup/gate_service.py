@@ -20,13 +20,14 @@ from l2sync.cli.base.gate_settings import gate_files
 from .installed_unit import UNIT_DIRECTORIES, InstalledUnit, installed_unit, is_enabled
 
 _SERVICE, _SOCKET = "l2sync-gate.service", "l2sync-gate.socket"
+_ENABLE = "l2sync service enable gate"
 _DYNAMIC_ID = 65519
 """An id from systemd's range for dynamic users, which own no files."""
 _TRUE = ("1", "yes", "true", "on")
 
 
 @dataclass(frozen=True, slots=True)
-class _Credentials:
+class Credentials:
     """The ids of the gate's process. ``groups`` has the primary one first. ``group``: the name to give files to."""
 
     user: int
@@ -47,14 +48,15 @@ def gate_service_faults(config: Config, directories: Sequence[Path] = UNIT_DIREC
     unit = installed_unit(_SERVICE, directories)
     if unit is None or not any(is_enabled(name, directories) for name in (_SERVICE, _SOCKET)):
         return
-    if os.path.realpath(_configuration(unit)) != os.path.realpath(config.file):
+    if os.path.realpath(gate_configuration(unit)) != os.path.realpath(config.file):
         return
     if missing := [name for name in _group_names(unit) if _group_id(name) is None]:
-        remedy = f"create it: groupadd --system {shlex.quote(missing[0])}"
+        create = _ENABLE if missing[0] == "l2sync" else f"groupadd --system {shlex.quote(missing[0])}"
+        remedy = f"create it: {create}"
         yield Fault(str(unit.file), "", f'the gate cannot start: there is no group "{missing[0]}"', remedy, fatal=False)
         return
     try:
-        gate = _credentials(unit)
+        gate = gate_credentials(unit)
     except KeyError:
         reason = f'the gate cannot start: there is no user "{unit.value("User")}"'
         yield Fault(str(unit.file), "User", reason, "name a user of this host", fatal=False)
@@ -62,13 +64,12 @@ def gate_service_faults(config: Config, directories: Sequence[Path] = UNIT_DIREC
     if gate.user != 0 and _group_id(config.node.control_group) not in gate.groups:
         reason = "the gate cannot use the control socket, because its user is not in this group"
         reason = reason if config.node.control_group else "it is not set, so the gate cannot use the control socket"
-        remedy = f'set control_group = "{gate.group}" under [node], then: systemctl restart l2sync l2sync-gate'
-        yield Fault(config.file, "node.control_group", reason, remedy, fatal=False)
-    for key, reason, remedy in _access_faults(config, unit, gate):
+        yield Fault(config.file, "node.control_group", reason, f"run: {_ENABLE}", fatal=False)
+    for key, reason, remedy in access_faults(config, unit, gate):
         yield Fault(config.file, key, reason, remedy, fatal=False)
 
 
-def _access_faults(config: Config, unit: InstalledUnit, gate: _Credentials) -> Iterator[tuple[str, str, str]]:
+def access_faults(config: Config, unit: InstalledUnit, gate: Credentials) -> Iterator[tuple[str, str, str]]:
     """The paths that the gate needs, and can't use: key, reason and remedy. Missing ones are reported elsewhere."""
     wanted = {"": config.file, "node.control_socket": os.path.dirname(config.node.control_socket)}
     group = shlex.quote(gate.group)
@@ -95,7 +96,8 @@ def _hidden(unit: InstalledUnit) -> list[str]:
     return ["/tmp", "/var/tmp"] * private_tmp + ["/home", "/root", "/run/user"] * no_homes
 
 
-def _configuration(unit: InstalledUnit) -> str:
+def gate_configuration(unit: InstalledUnit) -> str:
+    """The path of the configuration that the gate's unit names."""
     words = unit.value("ExecStart").replace("--config=", "--config ").split()
     return words[words.index("--config") + 1].strip("\"'") if "--config" in words[:-1] else str(DEFAULT_CONFIG)
 
@@ -118,8 +120,8 @@ def _group_id(name: str) -> int | None:
         return None
 
 
-def _credentials(unit: InstalledUnit) -> _Credentials:
-    """Raises KeyError if the unit's user does not exist."""
+def gate_credentials(unit: InstalledUnit) -> Credentials:
+    """The ids that the gate gets at its next start. Raises KeyError if the unit's user does not exist."""
     dynamic, names = unit.value("DynamicUser") in _TRUE, _group_names(unit)
     groups = [found for found in map(_group_id, names) if found is not None]
     name = unit.value("User") or ("l2sync-gate" if dynamic else "root")
@@ -128,6 +130,6 @@ def _credentials(unit: InstalledUnit) -> _Credentials:
     except KeyError:
         if not dynamic:
             raise
-        return _Credentials(_DYNAMIC_ID, (_DYNAMIC_ID, *groups), names[0] if names else "l2sync")
+        return Credentials(_DYNAMIC_ID, (_DYNAMIC_ID, *groups), names[0] if names else "l2sync")
     own = os.getgrouplist(user.pw_name, user.pw_gid)
-    return _Credentials(user.pw_uid, (*own, *groups), names[0] if names else grp.getgrgid(user.pw_gid).gr_name)
+    return Credentials(user.pw_uid, (*own, *groups), names[0] if names else grp.getgrgid(user.pw_gid).gr_name)

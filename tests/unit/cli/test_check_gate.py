@@ -159,7 +159,8 @@ def test_a_gate_that_cannot_use_the_control_socket_is_reported(place: Path, node
     configure(place, node=node)
     (fault,) = service_faults(place)
     assert "the gate cannot use the control socket" in fault.reason and not fault.fatal
-    configure(place, node=fault.remedy.removeprefix("set ").partition(" under [node]")[0])
+    assert fault.remedy == "run: l2sync service enable gate"
+    configure(place, node=f'control_group = "{GROUP}"')
     assert not service_faults(place)
     configure(place, node=node)
     (place / "multi-user.target.wants/l2sync-gate.service").unlink()

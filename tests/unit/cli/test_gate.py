@@ -146,3 +146,19 @@ def test_a_port_that_is_taken_costs_only_the_broker(tmp_path: Path, agent: FakeA
                 assert _read_until(gate.stderr, "gate_started").count("http://") == 2
             finally:
                 gate.terminate()
+
+
+@pytest.mark.slow
+def test_a_gate_that_waits_for_its_agent_outlives_a_reload(tmp_path: Path) -> None:
+    config, path = configured(tmp_path, 'token_file = "/none"'), tmp_path / "late"
+    command = [sys.executable, "-m", "l2sync.cli", "gate", "--wait", "--config", str(config), "--socket", str(path)]
+    with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as gate, socket.socket(socket.AF_UNIX) as agent:
+        try:
+            assert gate.stderr is not None and gate.stderr.readline() == f"waiting for the agent at {path}\n"
+            gate.send_signal(signal.SIGHUP)
+            agent.bind(str(path))
+            agent.listen()
+            # It goes on to its token, which it reads before it opens a port.
+            assert gate.wait(60) == 78 and "/none" in gate.stderr.read()
+        finally:
+            gate.kill()
