@@ -1,0 +1,88 @@
+"""Cached Debian roots, in which apt and pip find packages as they do on this host.
+
+The booted tests and `tools/package` both use it, the latter without `.venv`: it imports the standard library only.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import os
+import platform
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+from collections.abc import Sequence
+from pathlib import Path
+
+CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "l2sync"
+_FRUGAL = ('APT::Get::Assume-Yes "true";', 'APT::Keep-Downloaded-Packages "false";', 'Acquire::GzipIndexes "true";')
+_LISTED = "deb $(REPO_URI) $(RELEASE) $(COMPONENT)"
+_MOUNTS = "/mnt"
+"""Below it a root sees this host's directories that pip is set up to look in."""
+
+
+class BootstrapError(Exception):
+    """No root could be made."""
+
+
+def cached_root(suite: str, packages: Sequence[str]) -> Path:
+    """A minimal Debian with these packages, as the lower layer of an overlay. Made when it is missing (20 to 60 s)."""
+    include = ",".join(sorted(packages))
+    root = CACHE / f"debian-{suite}-{hashlib.sha256(include.encode()).hexdigest()[:8]}"
+    if not root.exists():
+        CACHE.mkdir(parents=True, exist_ok=True)
+        with tempfile.TemporaryDirectory(prefix=f".{root.name}-", dir=CACHE) as made:
+            options = ["--variant=minbase", f"--include={include}", "--dpkgopt=force-unsafe-io", "--quiet"]
+            options += [f"--aptopt={proxy}" for proxy in _apt_proxies()]
+            command = ["mmdebstrap", *options, suite, f"{made}/root", "-"]
+            done = subprocess.run(command, input=apt_sources(suite), capture_output=True, text=True, check=False)
+            if done.returncode != 0:
+                raise BootstrapError(f"mmdebstrap could not make a root of Debian {suite}:\n{done.stderr[-2000:]}")
+            with contextlib.suppress(OSError):  # another run was faster
+                os.rename(f"{made}/root", root)
+    return root
+
+
+def apt_sources(suite: str) -> str:
+    """Debian's archive as this host reaches it, in the lines of a sources.list."""
+    here = platform.freedesktop_os_release().get("VERSION_CODENAME", suite)
+    command = ["apt-get", "indextargets", "--format", _LISTED, "Created-By: Packages", "Origin: Debian"]
+    listed = subprocess.run(command, capture_output=True, text=True, check=True).stdout
+    lines = {re.sub(rf"\b{here}\b", suite, line) for line in listed.splitlines()}
+    if not lines:
+        raise BootstrapError("this host knows no source of Debian packages: run apt-get update, on Debian 12 or 13")
+    return "\n".join(sorted(lines)) + "\n"
+
+
+def configure_sources(root: Path) -> dict[str, str]:
+    """Set up apt and pip in a root. Returns the paths of this host to mount there, with their mount points."""
+    (root / "etc/apt/apt.conf.d/90host").write_text("\n".join([*_apt_proxies(), *_FRUGAL]) + "\n")
+    shutil.copy("/etc/resolv.conf", root / "etc/resolv.conf")
+    options, mounts = _pip_options()
+    (root / "etc/pip.conf").write_text("\n".join(["[global]", *options]) + "\n")
+    return mounts
+
+
+def _apt_proxies() -> list[str]:
+    settings = subprocess.run(["apt-config", "dump", "Acquire"], capture_output=True, text=True, check=True).stdout
+    return [line for line in settings.splitlines() if re.search(r"::proxy\b", line, re.IGNORECASE)]
+
+
+def _pip_options() -> tuple[list[str], dict[str, str]]:
+    """How pip is set up here, with local paths as a root sees them; and the mounts for these."""
+    listed = subprocess.run([sys.executable, "-m", "pip", "config", "list"], capture_output=True, text=True, check=True)
+    options: dict[str, str] = {}
+    mounts = {}
+    for key, value in re.findall(r"^[^.]+\.([\w-]+)='(.*)'$", listed.stdout, re.MULTILINE):  # the strongest first
+        words = re.split(r"(?:\s|\\n)+", value.strip())
+        for number, word in enumerate(words):
+            path = word.removeprefix("file://")
+            if path.startswith("/") and os.path.exists(path):
+                seen = path if path == word else os.path.dirname(path)  # an index may lead to files beside it
+                mounts[seen] = _MOUNTS + seen
+                words[number] = word.replace(path, _MOUNTS + path)
+        options.setdefault(key, " ".join(words))
+    return [f"{key} = {value}" for key, value in options.items()], dict(sorted(mounts.items()))
