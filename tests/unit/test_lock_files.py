@@ -76,7 +76,8 @@ def test_nothing_is_installed_past_the_lock_files() -> None:
     for place, text in texts.items():
         for line in re.findall(r".*(?:pip|/python\" -m pip) install\b.*", text):
             assert "--require-hashes" in line or "--no-deps" in line or '"${options[@]}"' in line, (place, line)
-    assert "--require-hashes" in texts["tools/prepare"] and "--require-hashes" in texts["README.md"]
+    assert "--require-hashes" in texts["tools/prepare"]
+    assert "--require-hashes" in (ROOT / "debian/bundle.py").read_text()
 
 
 def test_no_message_advises_an_install_past_the_lock_files() -> None:
