@@ -6,9 +6,12 @@ import os
 import shutil
 import subprocess
 import sys
+import zipfile
 from pathlib import Path
 
 import pytest
+
+from l2sync import __version__
 
 ROOT = Path(__file__).parents[2]
 pytestmark = [
@@ -77,3 +80,29 @@ def test_the_version_names_the_commit_and_tells_of_changes(checkout: Path) -> No
 def test_without_git_the_version_is_the_plain_one(checkout: Path) -> None:
     shutil.rmtree(checkout / ".git")
     assert built(checkout)["__init__.py"] == (ROOT / "l2sync/__init__.py").read_text()
+
+
+@pytest.mark.system
+def test_a_wheel_of_an_sdist_has_the_commit_and_the_shared_files(checkout: Path, tmp_path: Path) -> None:
+    shared = ["docs/l2sync.1", "docs/l2sync.toml.5", "docs/gate.md", "requirements-gate.lock", "requirements-sasl.lock"]
+    shared += [f"systemd/{path.name}" for path in (ROOT / "systemd").iterdir() if path.is_file()]
+    for name in ("MANIFEST.in", *shared):
+        (checkout / name).parent.mkdir(exist_ok=True)
+        shutil.copy(ROOT / name, checkout / name)
+    (checkout / ".ok").touch()  # as in the clone that uv makes of a git URL
+    version = f"{__version__}+g{git(checkout, 'rev-parse', 'HEAD')[:8]}"
+
+    def build(kind: str, source: Path) -> None:
+        code = f"from setuptools import build_meta; build_meta.build_{kind}({str(tmp_path)!r})"
+        subprocess.run([sys.executable, "-c", code], cwd=source, check=True, capture_output=True)
+
+    build("sdist", checkout)
+    assert git(checkout, "diff") == ""
+    subprocess.run(["tar", "xf", f"l2sync-{version}.tar.gz"], cwd=tmp_path, check=True)
+    build("wheel", tmp_path / f"l2sync-{version}")
+    (file,) = tmp_path.glob(f"l2sync-{version}-*.whl")
+    with zipfile.ZipFile(file) as wheel:
+        assert f"\nVersion: {version}\n" in wheel.read(f"l2sync-{version}.dist-info/METADATA").decode()
+        assert f'__version__ = "{version}"' in wheel.read("l2sync/__init__.py").decode()
+        for name in shared:
+            assert wheel.read(f"l2sync/share/{name}") == (ROOT / name).read_bytes()

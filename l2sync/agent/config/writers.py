@@ -46,7 +46,7 @@ def who_writes(status: os.stat_result, user: int | None = None) -> str | None:
 
 def who_changes(path: str | Path, user: int | None = None) -> tuple[str, str] | None:
     """Who besides root and ``user`` can change what stands at this path, and the place by which. Raises OSError."""
-    for place in _passed(os.path.abspath(path)):
+    for place in path_components(os.path.abspath(path)):
         status = os.lstat(place)
         if (who := (who_renames_in if stat.S_ISDIR(status.st_mode) else who_writes)(status, user)) is not None:
             return who, place
@@ -67,7 +67,7 @@ def read_trusted(path: Path, missing: str) -> str:
     return text
 
 
-def _passed(path: str) -> Iterator[str]:
+def path_components(path: str) -> Iterator[str]:
     """All directories and links that lead to a file, and the file itself."""
     rest, place, links = deque(path.split("/")), "/", 0
     yield place

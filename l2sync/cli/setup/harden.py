@@ -81,10 +81,18 @@ def write_drop_in(config: Config, place: Path = DROP_IN) -> None:
         raise Failure(f"{error.filename or place}: {error.strerror}") from None
 
 
+def allow_mounts_in_homes(place: Path = DROP_IN) -> None:
+    """Update the drop-in of an earlier release, whose ProtectHome=yes hides a program below /root. Raises OSError."""
+    old = place.read_bytes() if place.exists() else b""
+    if (new := old.replace(b"\nProtectHome=yes\n", b"\nProtectHome=tmpfs\n")) != old:
+        replace_file(place, new, 0o644)
+
+
 def drop_in(config: Config) -> str:
     """The text of the drop-in. Raises Failure if systemd does not support a path."""
     trees = [tree.path for tree in config.trees]
-    homes = "read-only" if any(_within(path, _HOMES) for path in trees) else "yes"
+    # Not "yes", which would also hide a copy of l2sync that the unit mounts below /root.
+    homes = "read-only" if any(_within(path, _HOMES) for path in trees) else "tmpfs"
     mounts = "\n".join(f"RequiresMountsFor={_quoted(path)}" for path in trees)
     paths = "\n".join(f"ReadWritePaths={_quoted('-' + path)}" for path in _written_to(config))
     return _HEAD.format(mounts=mounts, homes=homes, paths=paths)

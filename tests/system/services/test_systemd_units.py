@@ -151,7 +151,7 @@ def test_a_link_that_waits_for_the_drop_in_is_not_followed(tmp_path: Path, l2syn
 
 def test_homes_are_hidden_where_no_tree_is_in_one(tmp_path: Path, l2sync: Run) -> None:
     file = configuration(tmp_path, "/srv/www")
-    assert setting("ProtectHome", l2sync("harden", "--config", file, "--output", "-")[1]) == ["yes"]
+    assert setting("ProtectHome", l2sync("harden", "--config", file, "--output", "-")[1]) == ["tmpfs"]
 
 
 def test_a_drop_in_that_lacks_a_tree_is_told(tmp_path: Path, l2sync: Run) -> None:

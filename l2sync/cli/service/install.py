@@ -1,0 +1,84 @@
+"""`l2sync service install`: give a copy from pip, pipx or uv what the Debian package has besides the program."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+import sysconfig
+from pathlib import Path
+
+import click
+
+from l2sync.agent.config.default_paths import DEFAULT_CONFIG
+from l2sync.cli.base.exit_codes import Failure
+from l2sync.cli.base.gate_settings import require_gate_packages
+from l2sync.cli.base.output import say
+from l2sync.cli.base.systemctl import systemctl, unit_properties
+from l2sync.cli.setup.harden import allow_mounts_in_homes
+from l2sync.system.shared_files import PACKAGE, shared_directory
+
+from .environment import Environment
+from .host_files import SYSUSERS, host_files, stub_directories, unit_names
+from .marked_files import MarkedFiles
+from .preconditions import is_needed
+
+_RUNNING = ("active", "activating", "reloading")
+_NEED_GATE_PACKAGES = ("l2sync-gate.service", "l2sync-witness.service")
+
+
+@click.command()
+def install() -> None:
+    """Install the units, users, man pages and completions for a copy from pip, pipx or uv. Needs root.
+
+    It enables and starts nothing new. Run it again after an upgrade: it restarts the services that are running.
+    \f
+    It writes to /etc/systemd/system, /etc/sysusers.d, /etc/polkit-1/rules.d and /usr/local. An edited file is saved in
+    /var/backups/l2sync first: use `systemctl edit` for lasting changes. Exit status 78: systemd does not run, the host
+    has the Debian package, or a user other than root can change the program, its interpreter or its packages.
+    """
+    if not is_needed("install"):
+        return
+    environment, shared = Environment.current(), shared_directory()
+    environment.check()
+    paths = [file.path for file in host_files(environment, shared)]
+    services = [name for name in unit_names(paths)[0] if name.endswith(".service")]
+    states = {name: unit_properties(name, "ActiveState", "UnitFileState") for name in services}
+    running = [name for name in services if states[name]["ActiveState"] in _RUNNING]
+    if any(name in running or states[name]["UnitFileState"] == "enabled" for name in _NEED_GATE_PACKAGES):
+        require_gate_packages()
+
+    _compile_bytecode()
+    for line in MarkedFiles().install(environment, shared):
+        say(line)
+    if environment.paths_in_homes():
+        allow_mounts_in_homes()
+    systemctl("daemon-reload")
+    _create_users_and_restart([path for path in paths if path.parent == SYSUSERS], running)
+
+    say(f"the services run {environment.program}")
+    if stub_directories(environment):
+        say("it is below /root: other users, and hooks that run as one, cannot run l2sync")
+    if not running and not DEFAULT_CONFIG.exists():
+        say("next: l2sync init")
+
+
+def _compile_bytecode() -> None:
+    """uv compiles none, and the services can't write it, so each of their starts would take seconds."""
+    command = [sys.executable, "-I", "-m", "compileall", "-qq", sysconfig.get_path("purelib"), str(PACKAGE)]
+    subprocess.run(command, capture_output=True, check=False, umask=0o022)
+
+
+def _create_users_and_restart(sysusers: list[Path], running: list[str]) -> None:
+    """While the gate runs as a dynamic user, systemd-sysusers takes its name for an existing user."""
+    if running:
+        systemctl("stop", *running)
+    try:
+        command = ["systemd-sysusers", *map(str, sysusers)]
+        done = subprocess.run(command, capture_output=True, text=True, errors="replace", check=False)
+    finally:
+        if running:
+            # Each unit gets a job of its own, and After= only waits for one that is queued already.
+            systemctl("start", *sorted(running, key=lambda name: name != "l2sync.service"))
+            say(f"restarted {', '.join(running)}")
+    if done.returncode != 0:
+        raise Failure(["systemd-sysusers has failed:", *done.stderr.splitlines()])
