@@ -35,9 +35,8 @@ class JoinedSegments(Play):
         super().__init__(folder, build_nodes(lab.hosts, folder, key, names))
         self.lab = lab
 
-    def play(self, source: Path) -> None:
+    def play(self, size: int) -> None:
         """Run all steps. Raises Failure if one has another result than expected."""
-        size = self.copy(source)
         links = f"links of {DELAY_S * 1000:.0f} ms and {RATE:.0f} Mbit/s"
         self.act(f"{len(self.nodes)} agents on {count(len(self.lab.segments), 'segment')}, with {links} between them")
         with self.timed("the segments are joined"):

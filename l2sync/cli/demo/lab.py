@@ -1,4 +1,6 @@
-"""A segment of virtual hosts on this machine: network namespaces that are joined by a bridge. It needs root.
+"""A segment of virtual hosts on this machine: network namespaces that are joined by a bridge.
+
+It needs root, which may be that of a user namespace.
 
 Everything, also the bridge, is in namespaces of its own, named `l2s-PID-N-…`. So the machine's network isn't touched,
 labs can run in parallel, and everything goes with the namespaces. A lab is a context manager. It also cleans up after
@@ -332,12 +334,13 @@ def check_prerequisites() -> None:
     """Check that this user can build a lab on this machine. Raises LabError with the remedy."""
     if os.geteuid() != 0:
         raise LabError("network namespaces need root: run this with sudo")
-    missing = [package for tool, package in _TOOLS.items() if shutil.which(tool) is None]
-    if missing:
-        raise LabError(f"not installed: {', '.join(missing)} (apt install {' '.join(missing)})")
+    check_programs()
 
 
-_TOOLS = {"ip": "iproute2", "tc": "iproute2"}
+def check_programs() -> None:
+    """Check that the programs for a lab are in PATH. Raises LabError with the remedy."""
+    if missing := [program for program in ("ip", "tc") if shutil.which(program) is None]:
+        raise LabError(f"not installed: {' and '.join(missing)}; on Debian and Ubuntu, run: sudo apt install iproute2")
 
 
 def sweep(kept: bool = False) -> list[str]:
@@ -359,6 +362,12 @@ def sweep(kept: bool = False) -> list[str]:
             if not any(_NAMESPACES.glob(f"{marker.name}-*")):
                 marker.unlink()
     return removed
+
+
+def remove_labs(pid: int) -> None:
+    """Remove the namespaces of one process's labs, with all processes in them."""
+    for path in _NAMESPACES.glob(f"l2s-{pid}-*"):
+        remove_namespace(path.name)
 
 
 @contextlib.contextmanager

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import signal
+import socket as sockets
 import subprocess
 import sys
 import time
@@ -24,6 +25,8 @@ POLL_S = 0.1
 TREE = "demo"
 PORT = 5557
 """Where a gate listens for those of other hosts."""
+_ACTIVATED = ["sh", "-c", 'LISTEN_FDS=1 LISTEN_PID=$$ exec "$@" 3<&0 </dev/null', "sh"]
+"""Runs a command with the socket on standard input as systemd would pass it (sd_listen_fds(3))."""
 
 
 @dataclass(slots=True)
@@ -37,6 +40,8 @@ class DemoNode:
     """The name of its segment, if there are several. Then it has a gate, too."""
     process: subprocess.Popen[bytes] | None = None
     gate: subprocess.Popen[bytes] | None = None
+    listener: sockets.socket | None = None
+    """A socket on which its gate serves HTTP, instead of a port of its host."""
 
     @property
     def tree(self) -> Path:
@@ -50,12 +55,17 @@ class DemoNode:
     def log(self) -> Path:
         return self.folder / "log"
 
+    @property
+    def tokens(self) -> Path:
+        return self.folder / "tokens"
+
     def prepare(self, key: Path, overlords: Sequence[str] = ()) -> None:
         """Create the tree's directory and the configuration. ``overlords``: hosts to which its gate connects."""
         self.folder.mkdir()
         self.tree.mkdir(exist_ok=True)
         settings: dict[str, dict[str, Value]] = {
-            "node": {"state_dir": str(self.folder / "state"), "control_socket": str(self.socket)}
+            "node": {"state_dir": str(self.folder / "state"), "control_socket": str(self.socket)},
+            "gate": {"tokens": str(self.tokens), "broker": []},
         }
         if self.segment:
             settings["cluster"] = {"segment": self.segment}
@@ -70,7 +80,7 @@ class DemoNode:
 
     def start_gate(self) -> None:
         """Start the gate. The agent must answer."""
-        self.gate = self._run("gate", "--socket", str(self.socket))
+        self.gate = self._run("gate", "--socket", str(self.socket), listener=self.listener)
 
     def kill(self) -> None:
         """Kill the agent and its gate with SIGKILL, as if the host had lost its power."""
@@ -79,17 +89,24 @@ class DemoNode:
             process.wait()
         self.gate = self.process = None
 
-    def _run(self, *words: str) -> subprocess.Popen[bytes]:
+    def _run(self, *words: str, listener: sockets.socket | None = None) -> subprocess.Popen[bytes]:
         command = [sys.executable, "-m", "l2sync.cli", *words, "--config", str(self.folder / "l2sync.toml")]
         with open(self.log, "ab") as log:
+            if listener is not None:
+                return self.host.popen([*_ACTIVATED, *command], stdin=listener, stdout=log, stderr=log)
             return self.host.popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
 
+    def check_running(self) -> None:
+        """Raise Failure if the agent or the gate has ended, other than by `kill`."""
+        for name, process in (("agent", self.process), ("gate", self.gate)):
+            if process is not None and process.poll() is not None:
+                raise Failure(f"the {name} of {self.name} {ending(process)}")
+
     def status(self) -> Status | None:
-        """The agent's status; None if it does not answer. Raises Failure if the agent has ended by itself."""
+        """The agent's status; None if it does not answer. Raises Failure as `check_running` does."""
         if self.process is None:
             return None
-        if self.process.poll() is not None:
-            raise Failure([f"the agent of {self.name} has ended; the end of its log:", *self.log_end()])
+        self.check_running()
         try:
             with Client(self.socket) as client:
                 return client.ask(StatusQuery(), Status)
@@ -104,12 +121,11 @@ class DemoNode:
         except AgentError as error:
             raise Failure(f"{self.name}: {error}") from None
 
-    def log_end(self) -> list[str]:
-        """The last lines of its log."""
-        try:
-            return self.log.read_text(errors="backslashreplace").splitlines()[-15:]
-        except OSError as error:
-            return [str(error)]
+
+def ending(process: subprocess.Popen[bytes]) -> str:
+    """How a process has ended, as the rest of a sentence."""
+    code = process.returncode
+    return f"was killed by signal {-code}" if code < 0 else f"has exited with status {code}"
 
 
 class Snapshot:
@@ -162,8 +178,5 @@ def wait_until_agreed(
         if snapshot.agreed and also(snapshot):
             return
         if time.monotonic() > deadline:
-            lines = [f"not in sync after {seconds:.0f} s:"]
-            for name, status in snapshot.seen.items():
-                lines.append(f"  {name}: {status.verdict if status is not None else 'does not answer'}")
-            raise Failure(lines)
+            raise Failure(f"not in sync after {seconds:.0f} s")
         time.sleep(POLL_S)

@@ -24,9 +24,8 @@ class OneSegment(Play):
         super().__init__(folder, build_nodes(lab.hosts, folder, key))
         self.lab = lab
 
-    def play(self, source: Path) -> None:
+    def play(self, size: int) -> None:
         """Run all steps. Raises Failure if one has another result than expected."""
-        size = self.copy(source)
         self.act(f"{len(self.nodes)} agents on one segment; node1 has the tree, the others have nothing")
         before = self.lab.traffic()
         with self.timed("all nodes have the tree"):

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import contextlib
 import os
-import shutil
-import subprocess
 import time
+from abc import ABC, abstractmethod
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
@@ -20,38 +19,29 @@ from l2sync.cli.base.output import printable
 from l2sync.schema.wording import amount
 
 from .nodes import DemoNode, Snapshot, wait_until_agreed
+from .source import Source, walk
 from .tree_compare import rsync_differences, tree_digest
 
-PLACE = Path("/var/tmp")
 FIRST_S = 900.0
 LATER_S = 120.0
-_SPARE = 256 << 20
 
 
-class Play:
+class Play(ABC):
     """What all demonstrations show, and their output."""
 
     def __init__(self, folder: Path, nodes: Sequence[DemoNode]) -> None:
         self.folder, self.nodes = folder, nodes
         self.console = console()
 
-    def copy(self, source: Path) -> int:
-        """Copy the files to the first node, without extended attributes. Returns their size in bytes."""
+    def copy(self, source: Source, owners: bool) -> None:
+        """Copy the files to the first node. ``owners``: keep those, which a user namespace can't."""
         self.act(f"copying {source}")
-        size = sum(_file_size(path) for path in _walk(source))
-        room = shutil.disk_usage(self.folder).free
-        if size * len(self.nodes) + _SPARE > room:
-            raise Failure(
-                f"{len(self.nodes)} copies of {source} ({amount(size)} each) do not fit into {PLACE}; "
-                "choose a smaller directory with --tree, or fewer --nodes"
-            )
-        target = self.nodes[0].tree
-        command = ["cp", "-dR", "--preserve=mode,ownership,timestamps", "-T", str(source), str(target)]
-        done = subprocess.run(command, capture_output=True, text=True, check=False)
-        if done.returncode != 0:
-            raise Failure(f"{source} cannot be copied: {done.stderr.strip()}")
-        self.say(f"{self.count(target):,} entries, {amount(size)}")
-        return size
+        source.copy(self.nodes[0].tree, owners)
+        self.say(f"{self.count(self.nodes[0].tree):,} entries, {amount(source.size)}")
+
+    @abstractmethod
+    def play(self, size: int) -> None:
+        """Run all steps on the copy, which has ``size`` bytes. Raises Failure if one has an unexpected result."""
 
     def edit_everywhere(self) -> None:
         """Edit the tree on three nodes at once, and wait until all have all of it."""
@@ -126,7 +116,7 @@ class Play:
 
     def count(self, tree: Path) -> int:
         """The number of entries with the root, as agents count them."""
-        return 1 + sum(1 for _ in _walk(tree))
+        return 1 + sum(1 for _ in walk(tree))
 
 
 def _enough(snapshot: Snapshot, least: int) -> bool:
@@ -148,20 +138,6 @@ def _progress(nodes: Sequence[DemoNode], snapshot: Snapshot) -> Table:
         numbers = f"{tree.entries:,}", amount(tree.bytes), f"{tree.pending:,}"
         table.add_row(f"  {node.name}", Text(tree.state, style), *numbers, tree.root_digest[:12])
     return table
-
-
-def _walk(top: Path) -> Iterator[os.DirEntry[str]]:
-    with os.scandir(top) as entries:
-        for entry in entries:
-            if entry.name == ".l2sync":
-                continue
-            yield entry
-            if entry.is_dir(follow_symlinks=False):
-                yield from _walk(Path(entry.path))
-
-
-def _file_size(entry: os.DirEntry[str]) -> int:
-    return entry.stat(follow_symlinks=False).st_size if entry.is_file(follow_symlinks=False) else 0
 
 
 def _some_directory(tree: Path) -> Path | None:

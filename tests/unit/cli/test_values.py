@@ -40,6 +40,7 @@ OPTIONS_WITHOUT_UNIT = {
     "--drop",
     "--nodes",
     "--segments",
+    "--port",
     "number",
 }
 FIELDS_WITHOUT_UNIT = {"ethertype", "min_nodes", "max_delete_percent", "queue", "cpu", "max_deliveries", "number"}
