@@ -125,6 +125,12 @@ def preview(config: Config, tree: TreeSection) -> Preview:
     )
 
 
+def has_index(config: Config, tree: TreeSection) -> bool:
+    """Whether an agent has run with this tree on this host."""
+    state_dir = Path(config.node.state_dir)
+    return any(os.path.exists(index_place(state_dir, tree.name, by_name)) for by_name in (False, True))
+
+
 def _account_names() -> dict[int, str]:
     """The names of this host's users and groups, by the ids that stand for them in entries. A survey has no names."""
     names = [*(user.pw_name for user in pwd.getpwall()), *(group.gr_name for group in grp.getgrall())]

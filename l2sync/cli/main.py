@@ -50,7 +50,8 @@ SECTIONS = {
         "forget": ("commands.forget", "remove a node that will not return"),
     },
     "Setup": {
-        "init": ("setup.init", "write a configuration file and a key"),
+        "init": ("setup.init", "set up this host, and start the agent"),
+        "invite": ("setup.invite", "print what a new host needs to join this cluster"),
         "service": ("service.service", "install, enable and disable the systemd services"),
         "check": ("setup.check", "check the configuration and this host"),
         "join": ("setup.join", "preview the merge of a tree with the cluster's"),

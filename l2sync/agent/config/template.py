@@ -14,7 +14,6 @@ _HEAD = """\
 _COMMENTS = {
     ("gate", "broker"): "No port for the message broker protocol. The default is 127.0.0.1:8080.",
     ("tree", "conflicts"): "Where the losing version of a conflict is kept. The same on all hosts.",
-    ("tree", "keep_versions_days"): "For files that other hosts replace or delete: see l2sync versions.",
 }
 _EXAMPLES: Tables = {"node": {"name": "web1", "control_group": "l2sync"}}
 """Keys that are written as comments unless they are set."""

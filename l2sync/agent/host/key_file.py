@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import secrets
 import stat
+from collections.abc import Mapping
 from pathlib import Path
 from shlex import quote
 
@@ -43,14 +44,14 @@ def read_keys(path: Path) -> dict[int, bytes]:
         raise ConfigError([_fault(path, str(error), "copy the key file from another host")]) from None
 
 
-def write_key(path: Path) -> None:
-    """Create a key file with one new random key and mode 0600. Raises OSError, also if the file exists."""
-    line = format_key(1, secrets.token_bytes(KEY_SIZE))
+def write_key(path: Path, keys: Mapping[int, bytes] | None = None) -> None:
+    """Create a key file with mode 0600, and these keys or a new random one. Raises OSError, also if the file exists."""
+    text = _text(keys or {1: secrets.token_bytes(KEY_SIZE)})
     descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, MODE)
     try:
         with open(descriptor, "w", encoding="ascii") as file:
             os.fchmod(descriptor, MODE)
-            file.write(f"{_HEADER}{line}\n")
+            file.write(text)
             file.flush()
             os.fsync(descriptor)
     except BaseException:
@@ -94,8 +95,11 @@ def _keys_with(path: Path, key_id: int) -> dict[int, bytes]:
 
 def _replace(path: Path, keys: dict[int, bytes]) -> None:
     owner = path.stat()
-    text = _HEADER + "".join(f"{format_key(key_id, key)}\n" for key_id, key in keys.items())
-    replace_file(path, text.encode("ascii"), MODE, (owner.st_uid, owner.st_gid))
+    replace_file(path, _text(keys).encode("ascii"), MODE, (owner.st_uid, owner.st_gid))
+
+
+def _text(keys: Mapping[int, bytes]) -> str:
+    return _HEADER + "".join(f"{format_key(key_id, key)}\n" for key_id, key in keys.items())
 
 
 def _mode_faults(path: Path, status: os.stat_result) -> list[Fault]:

@@ -6,18 +6,21 @@ from collections.abc import Sequence
 from pathlib import Path
 
 import click
+import msgspec
 
 from l2sync import native
 from l2sync.agent.config.default_paths import DEFAULT_CONFIG
 from l2sync.agent.config.errors import ConfigError, Fault
-from l2sync.agent.config.file import Config
+from l2sync.agent.config.file import Config, load_config
 from l2sync.agent.config.trust import trust_of
 from l2sync.cli.base.exit_codes import Code, Failure
-from l2sync.cli.base.output import say
+from l2sync.cli.base.gate_settings import gate_faults
+from l2sync.cli.base.output import say, say_json
 from l2sync.cli.base.parameters import FILE
-from l2sync.hooks.settings import load_hooks
+from l2sync.hooks.settings import hook_faults, load_hooks
 
-from .init import _check_for_programs, _looked_at
+from .gate_service import gate_service_faults
+from .host_checks import host_faults
 
 
 @click.command()
@@ -39,7 +42,7 @@ def check(config: Path, as_json: bool) -> None:
     if as_json:
         _check_for_programs(config)
         return
-    checked, warnings = _checked(config)
+    checked, warnings = checked_config(config)
     names = ", ".join(tree.name for tree in checked.trees)
     found = "no faults that stop the agent, but see the warnings" if warnings else "no faults"
     interfaces = " and ".join(checked.cluster.interfaces) or "no interface"
@@ -55,7 +58,29 @@ def check(config: Path, as_json: bool) -> None:
             say("  no hook can be started before its fault is mended")
 
 
-def _checked(file: Path) -> tuple[Config, int]:
+def _looked_at(file: Path) -> tuple[Config | None, Sequence[Fault]]:
+    """Load a configuration. Returns it, or None if it is invalid, and all faults of it and of this host."""
+    try:
+        config = load_config(file)
+    except ConfigError as error:
+        return None, [*error.faults, *gate_faults(file)]
+    return config, [*host_faults(config), *gate_faults(file), *gate_service_faults(config), *hook_faults(config)]
+
+
+def _check_for_programs(file: Path) -> None:
+    """Print the result of `check` as JSON. Raises Exit if there are faults."""
+    config, faults = _looked_at(file)
+    ok = config is not None and not any(fault.fatal for fault in faults)
+    shown = []
+    if config is not None and ok:
+        shown = [{"name": tree.name, "path": tree.path, "trust": trust_of(config, tree)} for tree in config.trees]
+    told = {"config": str(file), "ok": ok, "faults": faults, "trees": shown}
+    say_json(msgspec.json.encode(told), indent=2)
+    if not ok:
+        raise click.exceptions.Exit(Code.NO)
+
+
+def checked_config(file: Path) -> tuple[Config, int]:
     """Load a configuration that this host can run. Returns it with the number of warnings, which go to standard error.
 
     Raises Failure with all faults.

@@ -1,116 +1,234 @@
-"""`l2sync init`: write a configuration file and a key."""
+"""`l2sync init`: write a configuration file and a key, and start the agent."""
 
 from __future__ import annotations
 
-import grp
+import contextlib
 import os
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
 from pathlib import Path
 
 import click
-import msgspec
 
 from l2sync.agent.config.ambiguities import ambiguities
 from l2sync.agent.config.default_paths import DEFAULT_CONFIG, DEFAULT_KEY_FILE
-from l2sync.agent.config.errors import ConfigError, Fault
+from l2sync.agent.config.errors import ConfigError
 from l2sync.agent.config.file import Config, load_config, parse_config
 from l2sync.agent.config.home_paths import expand_home
 from l2sync.agent.config.host_identity import identity_faults
-from l2sync.agent.config.template import configuration_text
-from l2sync.agent.config.trust import trust_of
-from l2sync.agent.host.key_file import read_keys
+from l2sync.agent.host.key_file import read_keys, write_key
+from l2sync.agent.preview import has_index
 from l2sync.cli.base.exit_codes import Code, Failure
-from l2sync.cli.base.gate_settings import gate_faults
-from l2sync.cli.base.output import printable, say, say_json
-from l2sync.cli.base.parameters import FILE
-from l2sync.hooks.settings import hook_faults
+from l2sync.cli.base.output import printable, say
+from l2sync.cli.base.parameters import FILE, Duration, HomePath
 from l2sync.link.ethernet.interfaces import port_fault
+from l2sync.system.replace_file import replace_file
 
-from .gate_service import gate_service_faults
+from .check import checked_config
+from .first_start import confirm_merge, report, require_service, start_service
 from .harden import DROP_IN, drop_in, write_drop_in
-from .host_checks import ethernet_interfaces, has_interface, host_faults, likely_interfaces
-from .keygen import make_key
-from .next_steps import what_next
+from .host_checks import ethernet_interfaces, has_interface, likely_interfaces
+from .host_plan import HostPlan, invited_trees
+from .invitation import END, Invitation, InvitationError, parse_invitation
+from .next_steps import on_other_hosts, what_next
+from .terminal import ask_terminal
+from .tree_roots import make_directories, prepare_root
 
-CONTROL_GROUP = "l2sync"
-"""The group of the gate's user. Setting it now saves a restart of the agent when the gate is enabled."""
+MAX_INVITATION = 16 << 20
+CONFIG_MODE = 0o644
+"""The gate's user reads the file too."""
 
 
 @click.command()
 @click.option("--config", type=FILE, default=DEFAULT_CONFIG, show_default=True, help="The file to write.")
-@click.option(
-    "--key-file", type=FILE, default=Path(DEFAULT_KEY_FILE), show_default=True, help="The key file; created if missing."
-)
+@click.option("--key-file", type=FILE, help=f"The key file; created if missing (default: {DEFAULT_KEY_FILE}).")
 @click.option("--cluster", metavar="NAME", help="The cluster's name, the same on all hosts.")
 @click.option(
     "--interface", "interfaces", multiple=True, metavar="IF", help="An Ethernet interface to the other hosts."
 )
 @click.option("--node", metavar="NAME", help="This node's name (default: the host name).")
-@click.option("--tree", "trees", multiple=True, metavar="NAME=PATH", help="A tree to sync. May be repeated.")
+@click.option(
+    "--tree",
+    "trees",
+    multiple=True,
+    metavar="NAME=PATH",
+    help="A tree to sync; with --invite, another path for one of its trees. May be repeated.",
+)
+@click.option(
+    "--invite",
+    type=HomePath(dir_okay=False, readable=False, allow_dash=True),
+    metavar="FILE",
+    help="Join a cluster by the output of `l2sync invite`; - is standard input.",
+)
+@click.option("--start", is_flag=True, help="Also create the trees, check, start the service, and print the status.")
+@click.option("--yes", is_flag=True, help="With --start: do not ask before files are merged.")
+@click.option(
+    "--timeout",
+    type=Duration(0),
+    default="30s",
+    show_default=True,
+    metavar="TIME",
+    help="With --start: how long to wait for the other hosts.",
+)
 @click.option("--allow-identity", is_flag=True, help="Allow trees that contain this host's identity, such as /etc.")
+@click.option("--privileged", is_flag=True, help="Accept files of root also in trees that other users can write to.")
 @click.option("--harden", is_flag=True, help="Also run `l2sync harden`.")
 def init(
     config: Path,
-    key_file: Path,
+    key_file: Path | None,
     cluster: str | None,
     interfaces: Sequence[str],
     node: str | None,
     trees: Sequence[str],
+    invite: str | None,
+    start: bool,
+    yes: bool,
+    timeout: float,
     allow_identity: bool,
+    privileged: bool,
     harden: bool,
 ) -> None:
-    """Write a short configuration file, and a key if there is none. Then list the next steps.
+    """Set up this host: write a short configuration file and a key, and with --start run the agent.
 
-    On a terminal, the command asks for missing options.
+    \b
+        l2sync init --cluster web --tree www=/srv/www --start      # first host
+        ssh web1 l2sync invite | l2sync init --invite - --start    # each other one
+
+    On a terminal, the command asks for missing options. Without --start, it lists the next steps.
     \f
-    Without a terminal, it chooses the interface if there is only one.
+    Without a terminal, it chooses the interface if there is only one. It never replaces a key, and refuses an existing
+    configuration. With --start or --invite, it keeps one that agrees with the options, so the command can be repeated
+    after a failure. Repeated with --privileged, it adds that setting to a file that nobody has edited.
+
+    Where a tenth of a tree's file system is less than the default of `keep_versions_size`, it sets that.
+
+    With --invite, a missing or empty root gets the owner and mode that it has on the inviting host. If a new tree has
+    files, --start first prints what `l2sync join --preview` does, and asks if there is a controlling terminal.
+
+    Exit status with --start: 0 if the trees are in sync or being transferred, or a host without an invitation is alone;
+    1 if a step fails, or a path can't be synced; 3 if no other host answers, or nothing is transferred, in time.
     """
-    if os.path.exists(config):
-        raise Failure(f"{config} exists already: edit it, or choose another file with --config")
+    config = config.absolute()
+    if start and config != DEFAULT_CONFIG:
+        raise click.UsageError(f"--start starts the service, which reads {DEFAULT_CONFIG}: leave out --config")
     for interface in interfaces:
         _existing(interface)
-    config, key_file = config.absolute(), key_file.absolute()
-    cluster = cluster or _ask("--cluster", "Name of the cluster, the same on all hosts", "cluster")
-    interfaces = interfaces or [_ask_interface()]
-    named = [_split_tree(tree) for tree in trees] or [_ask_tree()]
-    text = configuration_text(
-        cluster,
-        str(key_file),
-        interfaces if len(interfaces) > 1 else interfaces[0],
-        node,
-        named,
-        settings={"node": {"control_group": CONTROL_GROUP}} if _has_group(CONTROL_GROUP) else None,
-        tree_settings={name: {"allow_identity": True} for name, _ in named if allow_identity},
-    )
-    parsed = _judged(text, config, harden)
-    for fault in ambiguities(parsed):
-        say(f"warning: {fault}", err=True)
-    made = _provide_key(key_file)
-    _write(config, text)
-    if harden:
-        write_drop_in(parsed)
-        say(f"wrote {DROP_IN}")
-    say(f"wrote {config} for the interface{'s' * (len(interfaces) > 1)} {' and '.join(interfaces)}")
-    say(
-        f"wrote {key_file}, a new key; to join an existing cluster, replace it with the cluster's key"
-        if made
-        else f"kept the key in {key_file}"
-    )
-    options = ["--cluster", cluster, *(word for name in interfaces for word in ("--interface", name))]
-    options += [word for name, path in named for word in ("--tree", f"{name}={path}")]
-    options += ["--allow-identity"] * allow_identity + ["--harden"] * harden
-    for reason, remedy in filter(None, map(port_fault, interfaces)):
-        say(f"warning: {reason}; {remedy} in {config}", err=True)
-    say(what_next(parsed, options, first=made))
+    named = [_split_tree(tree) for tree in trees]
+    invitation = None if invite is None else _read_invitation(invite)
+    if invitation is not None:
+        if cluster not in (None, invitation.cluster):
+            raise click.UsageError(f"the invitation is for the cluster {invitation.cluster!r}: leave out --cluster")
+        cluster, named = invitation.cluster, invited_trees(invitation, named)
+    if start:
+        require_service()
+    key_file = key_file and key_file.absolute()
+    plan = HostPlan(key_file, cluster, interfaces, node, named, allow_identity, privileged, invitation)
+    if os.path.lexists(config):
+        parsed, text = _reconcile(config, plan, repeatable=start or invitation is not None)
+    else:
+        text = _completed(plan).text()
+        parsed = _judged(text, config, harden)
+    _set_up(parsed, text, invitation, harden=harden, start=start, ask=not yes, timeout_s=timeout)
 
 
-def _has_group(name: str) -> bool:
+def _set_up(
+    config: Config,
+    text: str | None,
+    invitation: Invitation | None,
+    *,
+    harden: bool,
+    start: bool,
+    ask: bool,
+    timeout_s: float,
+) -> None:
+    """Change the host. ``text``: of the configuration, unless the file stays. Raises Failure."""
+    key_file, invited = Path(config.cluster.key_file), invitation is not None
+    # A new key would cut off a configured host whose key is lost. The check says what to do instead.
+    wrote_key = (text is not None or invited) and _provide_key(key_file, invitation)
+    new_cluster = wrote_key and not invited
     try:
-        grp.getgrnam(name)
-    except KeyError:
-        return False
-    return True
+        if start and not new_cluster:
+            confirm_merge(config, invited, ask, timeout_s)
+        _write_config(config, text)
+    except BaseException:
+        if wrote_key:
+            key_file.unlink()
+        raise
+    what = "a new key" if new_cluster else "the cluster's key"
+    say(f"wrote {key_file}, {what}" if wrote_key else f"kept the key in {key_file}")
+    if harden:
+        write_drop_in(config)
+        say(f"wrote {DROP_IN}")
+    roots = {tree.name: tree.root for tree in invitation.trees} if invitation else {}
+    for tree in config.trees:
+        # If a tree that was synced is missing, its disk is probably not mounted.
+        if (start or invited) and not has_index(config, tree):
+            prepare_root(tree, roots.get(tree.name), joining=not new_cluster)
+    if not start:
+        _warn(config)
+        say(what_next(config, first=new_cluster))
+        return
+    checked_config(Path(config.file))
+    start_service(restart=text is not None or wrote_key or harden)
+    if not report(config, invited, new_cluster, timeout_s).attendance.here:
+        say(on_other_hosts(config))
+
+
+def _read_invitation(source: str) -> Invitation:
+    """Read an invitation from a file, or for "-" from standard input. Raises Failure."""
+    if "L2SYNC INVITATION" in source or "\n" in source:  # as a file's name, it would be quoted in the error
+        raise click.UsageError("--invite takes the name of a file, or - for standard input, not the invitation itself")
+    try:
+        if source != "-":
+            with open(source, "rb") as file:
+                data = file.read(MAX_INVITATION)
+        elif sys.stdin is None:
+            data = b""
+        else:
+            data = b"".join(_pasted()) if sys.stdin.isatty() else sys.stdin.buffer.read(MAX_INVITATION)
+        return parse_invitation(data)
+    except (OSError, InvitationError) as error:
+        name = "standard input" if source == "-" else source
+        raise Failure(f"no invitation in {name}: {getattr(error, 'strerror', None) or error}") from None
+
+
+def _pasted() -> Iterator[bytes]:
+    say("Paste the output of l2sync invite --force:", err=True)
+    for line in sys.stdin.buffer:
+        yield line
+        if END.encode() in line:
+            return
+
+
+def _completed(plan: HostPlan) -> HostPlan:
+    """Ask for the values that are missing. Raises UsageError if nobody can be asked."""
+    return replace(
+        plan,
+        key_file=plan.key_file or Path(DEFAULT_KEY_FILE),
+        cluster=plan.cluster or _ask("--cluster", "Name of the cluster, the same on all hosts", "cluster"),
+        interfaces=plan.interfaces or [_ask_interface(piped=plan.invitation is not None)],
+        trees=plan.trees or [_ask_tree()],
+    )
+
+
+def _reconcile(file: Path, plan: HostPlan, repeatable: bool) -> tuple[Config, str | None]:
+    """Compare an existing configuration with the plan. Returns it, and its new text if any. Raises Failure."""
+    refusal = f"{file} exists already: edit it, or choose another file with --config"
+    if not repeatable:
+        raise Failure(refusal)
+    try:
+        config = load_config(file)
+    except ConfigError as error:
+        raise Failure([refusal, *error.lines]) from None
+    if not (differences := list(plan.differences(config))):
+        return config, None
+    if plan.privileged and plan.cluster and plan.trees:
+        plan = replace(plan, key_file=plan.key_file or Path(config.cluster.key_file))
+        plan = replace(plan, interfaces=plan.interfaces or config.cluster.interfaces)
+        if file.read_text(errors="replace") == replace(plan, privileged=False).text():
+            return parse_config(plan.text(), str(file)), plan.text()
+    raise Failure([refusal, f"It differs in: {', '.join(differences)}"])
 
 
 def _judged(text: str, file: Path, harden: bool) -> Config:
@@ -129,51 +247,50 @@ def _judged(text: str, file: Path, harden: bool) -> Config:
     return parsed
 
 
-def _looked_at(file: Path) -> tuple[Config | None, Sequence[Fault]]:
-    """Load a configuration. Returns it, or None if it is invalid, and all faults of it and of this host."""
+def _warn(config: Config) -> None:
+    for fault in ambiguities(config):
+        say(f"warning: {fault}", err=True)
+    for reason, remedy in filter(None, map(port_fault, config.cluster.interfaces)):
+        say(f"warning: {reason}; {remedy} in {config.file}", err=True)
+
+
+def _provide_key(file: Path, invitation: Invitation | None) -> bool:
+    """Write the invitation's keys, or a new one, if there is no key file. Returns whether it did. Raises Failure."""
+    if not os.path.lexists(file):
+        with _writing(file):
+            write_key(file, invitation.keys if invitation else None)
+        return True
     try:
-        config = load_config(file)
+        keys = read_keys(file)
     except ConfigError as error:
-        return None, [*error.faults, *gate_faults(file)]
-    return config, [*host_faults(config), *gate_faults(file), *gate_service_faults(config), *hook_faults(config)]
+        raise Failure(error.lines, Code.CONFIG) from None
+    if invitation is not None and keys != invitation.keys:
+        raise Failure(
+            f"{file} has another key than the invitation, and is not overwritten; "
+            "if no cluster needs that key, remove the file, and repeat this command"
+        )
+    return False
 
 
-def _check_for_programs(file: Path) -> None:
-    """Print the result of `check` as JSON. Raises Exit if there are faults."""
-    config, faults = _looked_at(file)
-    ok = config is not None and not any(fault.fatal for fault in faults)
-    shown = []
-    if config is not None and ok:
-        shown = [{"name": tree.name, "path": tree.path, "trust": trust_of(config, tree)} for tree in config.trees]
-    told = {"config": str(file), "ok": ok, "faults": faults, "trees": shown}
-    say_json(msgspec.json.encode(told), indent=2)
-    if not ok:
-        raise click.exceptions.Exit(Code.NO)
+def _write_config(config: Config, text: str | None) -> None:
+    file, interfaces = Path(config.file), config.cluster.interfaces
+    if text is None:
+        say(f"kept {file}")
+        return
+    with _writing(file):
+        replace_file(file, text.encode(), CONFIG_MODE)
+    say(f"wrote {file} for the interface{'s' * (len(interfaces) > 1)} {' and '.join(interfaces)}")
 
 
-def _provide_key(file: Path) -> bool:
-    """Create a key if there is none. Returns whether one was created. Raises Failure."""
-    if os.path.exists(file):
-        try:
-            read_keys(file)
-        except ConfigError as error:
-            raise Failure(error.lines, Code.CONFIG) from None
-        return False
+@contextlib.contextmanager
+def _writing(file: Path) -> Iterator[None]:
+    """Create a file's directory, and turn errors in writing it into Failure."""
     try:
-        file.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
+        make_directories(file.parent)
+        yield
     except OSError as error:
-        raise Failure(f"{file.parent}: {error.strerror}") from None
-    make_key(file)
-    return True
-
-
-def _write(file: Path, text: str) -> None:
-    try:
-        file.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
-        with open(file, "x", encoding="utf-8") as output:
-            output.write(text)
-    except OSError as error:
-        raise Failure(f"{file}: {error.strerror}") from None
+        remedy = "; run this as root, or with sudo" if isinstance(error, PermissionError) and os.geteuid() else ""
+        raise Failure(f"{file}: {error.strerror}{remedy}") from None
 
 
 def _ask(option: str, question: str, default: str | None, check: Callable[[str], str] = str) -> str:
@@ -183,12 +300,20 @@ def _ask(option: str, question: str, default: str | None, check: Callable[[str],
     return answer
 
 
-def _ask_interface() -> str:
+def _ask_interface(piped: bool) -> str:
+    """Choose the interface. ``piped``: whether standard input may be taken by an invitation."""
     here = likely_interfaces()
     if len(here) == 1:
         return here[0]
-    known = f": {', '.join(here)}" if here else ""
-    return _ask("--interface", f"Ethernet interface to the other hosts{known}", here[0] if here else None, _existing)
+    question = "Ethernet interface to the other hosts" + (f": {', '.join(here)}" if here else "")
+    default = here[0] if here else None
+    prompt = f"{question} [{default}]: " if default else f"{question}: "
+    while piped and (answer := ask_terminal(prompt)) is not None:
+        try:
+            return _existing(answer or default or "")
+        except click.UsageError as error:
+            say(error.message, err=True)
+    return _ask("--interface", question, default, _existing)
 
 
 def _existing(interface: str) -> str:

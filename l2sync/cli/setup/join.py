@@ -72,10 +72,12 @@ def join(preview: bool, tree: str, config: Path, everything: bool, as_json: bool
     if as_json:
         say_json(msgspec.json.encode(_as_data(found)), indent=2)
     else:
-        say(_told(found, None if everything else _FEW))
+        say(preview_lines(found, None if everything else _FEW))
+        say("Nothing was changed. To merge the trees, start the agent: systemctl enable --now l2sync")
 
 
-def _told(found: Preview, most: int | None) -> Iterator[str]:
+def preview_lines(found: Preview, most: int | None = _FEW) -> Iterator[str]:
+    """The text of a preview, with up to ``most`` paths of each kind."""
     tree, (goes, comes) = found.tree, _FATES[found.tree.direction]
     yield f"{tree.name}: {tree.path} on this host, compared with {found.compared_with}'s tree"
     yield f"({', '.join(found.answered)} answered)"
@@ -96,7 +98,6 @@ def _told(found: Preview, most: int | None) -> Iterator[str]:
     yield from _attributes([one for one in found.differing if one.what == "attributes"], tree.direction, most)
     yield ""
     yield from _notes(found)
-    yield "Nothing was changed. To merge the trees, start the agent: systemctl enable --now l2sync"
 
 
 def _line(what: str, count: int, fate: str = "") -> str:

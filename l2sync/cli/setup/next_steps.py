@@ -5,73 +5,65 @@ from __future__ import annotations
 import os
 import shlex
 import socket
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterator
 from pathlib import Path
 
-from l2sync.agent.config.default_paths import DEFAULT_CONFIG, DEFAULT_KEY_FILE
+from l2sync.agent.config.default_paths import DEFAULT_CONFIG
 from l2sync.agent.config.file import Config
+from l2sync.cli.base.systemctl import is_booted
+
+from .tree_roots import has_files
 
 
-def what_next(config: Config, options: Sequence[str], first: bool) -> list[str]:
-    """The text. ``options``: those of `init` for the other hosts. ``first``: whether the key is new."""
-    file, key = Path(config.file), Path(config.cluster.key_file)
-    usual = file == DEFAULT_CONFIG
-    places = [] if usual else ["--config", str(file)]
-    places += [] if str(key) == DEFAULT_KEY_FILE else ["--key-file", str(key)]
-    runs = "systemctl enable --now l2sync" if usual else _line("l2sync", "run", "--config", str(file))
-    checks = _line("l2sync", "check", *([] if usual else ["--config", str(file)]))
-    paths = [tree.path for tree in config.trees]
-    missing = [path for path in paths if not os.path.exists(path)]
-    options_of_join = [] if usual else ["--config", str(file)]
-    previews = [_line("l2sync", "join", "--preview", tree.name, *options_of_join) for tree in config.trees]
-    here = [*_directories(missing), checks, *([] if first else previews), runs]
-    there = [
-        _line("install", "-d", str(key.parent)),
-        _line("scp", "-p", f"root@{socket.gethostname()}:{key}", str(key)),
-        *_directories(paths),
-        _line("l2sync", "init", *options, *places),
-        checks,
-        *previews,
-        runs,
-    ]
+def invitation_line(config: Path = DEFAULT_CONFIG) -> str:
+    """The command line by which another host joins the cluster of this one."""
+    invite = shlex.join(["l2sync", "invite", *_config_option(config)])
+    remote = invite if "'" not in invite else shlex.quote(invite)  # ssh passes it to a second shell
+    return f"ssh {shlex.quote(socket.gethostname())} {remote} | l2sync init --invite - --start"
+
+
+def on_other_hosts(config: Config) -> list[str]:
+    """The step that adds the other hosts."""
+    options = " --allow-identity" * any(tree.allow_identity for tree in config.trees)
+    options += " --privileged" * any(tree.privileged for tree in config.trees)
+    return ["", "Then, on each other host:", f"    {invitation_line(Path(config.file))}{options}"]
+
+
+def what_next(config: Config, first: bool) -> list[str]:
+    """The steps after an `init` without --start. ``first``: whether the key is new."""
     return [
-        *_told_of_trees(config, missing, first),
+        *_tree_notes(config, first),
         "",
         "On this host:",
-        *(f"    {line}" for line in here),
-        "",
-        "Then, on each other host (its interface and its trees' paths may have other names;",
-        "join --preview changes nothing):",
-        *(f"    {line}" for line in there),
-        "",
-        "To see the result, on any host: l2sync status",
+        *(f"    {line}" for line in _start_lines(config, first)),
+        *on_other_hosts(config),
     ]
 
 
-def _told_of_trees(config: Config, missing: Sequence[str], first: bool) -> Iterable[str]:
-    for path in missing:
-        yield f"{path} does not exist yet: create it, or mount its file system, before the agent starts"
+def _start_lines(config: Config, first: bool) -> Iterator[str]:
+    option = _config_option(Path(config.file))
+    if not option and is_booted():
+        yield "l2sync init --start"
+        return
+    if missing := [tree.path for tree in config.trees if not os.path.exists(tree.path)]:
+        yield shlex.join(["mkdir", "-p", *missing])
+    yield shlex.join(["l2sync", "check", *option])
     for tree in config.trees:
-        if not _holds_something(tree.path):
-            continue
-        if first:
+        if not first and has_files(tree.path):
+            yield shlex.join(["l2sync", "join", "--preview", tree.name, *option])
+    yield shlex.join(["l2sync", "run", *option])
+
+
+def _tree_notes(config: Config, first: bool) -> Iterator[str]:
+    for tree in config.trees:
+        if not os.path.exists(tree.path):
+            yield f"{tree.path} does not exist yet: if it is on another file system, mount that before the agent starts"
+        elif has_files(tree.path) and first:
             yield f"{tree.path}: its files will be sent to the other hosts"
-        else:
+        elif has_files(tree.path):
             yield f"{tree.path}: its files will be merged with those of the other hosts."
             yield "If a file differs, theirs is kept, and yours becomes a conflict copy: see l2sync conflicts."
 
 
-def _holds_something(path: str) -> bool:
-    try:
-        with os.scandir(path) as entries:
-            return any(entry.name != ".l2sync" for entry in entries)
-    except OSError:
-        return False
-
-
-def _directories(paths: Sequence[str]) -> list[str]:
-    return [_line("mkdir", "-p", *paths)] if paths else []
-
-
-def _line(*words: str) -> str:
-    return shlex.join(words)
+def _config_option(config: Path) -> list[str]:
+    return [] if config == DEFAULT_CONFIG else ["--config", str(config)]

@@ -25,7 +25,7 @@ def test_it_has_at_most_30_lines_also_with_all_that_options_and_an_invitation_ad
         "ignore": ("a", '"b"\x7f'),
         "privileged": True,
     }
-    tree |= {"ignore_file": "any", "brake_ignore": ("c/",), "allow_identity": True}
+    tree |= {"ignore_file": "any", "brake_ignore": ("c/",), "allow_identity": True, "keep_versions_size": "9M"}
     settings = {"cluster": {"ethertype": 0x88B6}, "node": {"control_group": "l2sync"}}
     text = configuration_text("c", "/k", ["a", "b"], "n", [("t", "/t")], settings=settings, tree_settings={"t": tree})
     assert len(text.splitlines()) <= 30

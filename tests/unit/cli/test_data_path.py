@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from l2sync import __version__, native
-from l2sync.cli.setup import host_checks, init
+from l2sync.cli.setup import check, host_checks
 from l2sync.schema.requests import success
 
 from .conftest import STATUS, FakeAgent
@@ -65,7 +65,7 @@ def test_the_verbose_status_names_the_agents_path_if_it_reports_one(
 def config(l2sync: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """A configuration on a host that can have no fault but that of the data path."""
     monkeypatch.setattr(
-        init, "host_faults", lambda config: [f for f in host_checks.host_faults(config) if f.key == "data path"]
+        check, "host_faults", lambda config: [f for f in host_checks.host_faults(config) if f.key == "data path"]
     )
     (tmp_path / "www").mkdir()
     files = ["--config", tmp_path / "l2sync.toml", "--key-file", tmp_path / "key"]

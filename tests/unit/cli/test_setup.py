@@ -21,7 +21,7 @@ from l2sync.agent.config.hooks import parse_hooks
 from l2sync.agent.config.template import configuration_text
 from l2sync.agent.host.key_file import read_keys, write_key
 from l2sync.cli.base.gate_settings import read_gate_settings
-from l2sync.cli.setup import init
+from l2sync.cli.setup import check, host_plan, init
 from l2sync.cli.setup.host_checks import host_faults
 from tests.rig.full_config import FULL_CONFIG
 
@@ -70,7 +70,7 @@ def test_init_writes_a_sound_configuration_and_a_key(l2sync: Run, tmp_path: Path
     assert [(tree.name, tree.path) for tree in config.trees] == [("www", f"{tmp_path}/www")]
     assert len(read_keys(Path(config.cluster.key_file))) == 1
     assert "on each other host" in out
-    assert f"l2sync init --cluster web --interface lo --tree www={tmp_path}/www" in out
+    assert f" l2sync invite --config {tmp_path}/etc/l2sync.toml | l2sync init --invite - --start\n" in out
 
 
 def test_init_keeps_a_key_that_was_copied_here(l2sync: Run, tmp_path: Path, flags: list[str]) -> None:
@@ -82,7 +82,7 @@ def test_init_keeps_a_key_that_was_copied_here(l2sync: Run, tmp_path: Path, flag
     assert status == 0 and (tmp_path / "etc/cluster.key").read_bytes() == before
     assert f"{tmp_path}/www: its files will be merged with those of the other hosts" in out
     here, _, there = out.partition("on each other host")
-    assert "l2sync join --preview www" in here and "l2sync join --preview www" in there
+    assert "l2sync join --preview www" in here and "--invite" in there
 
 
 @pytest.mark.root
@@ -136,7 +136,7 @@ def test_the_only_interface_is_taken_and_named(l2sync: Run, flags: list[str], mo
     monkeypatch.setattr(init, "likely_interfaces", lambda: ["eth7"])
     at = flags.index("--interface")
     status, out, _ = l2sync("init", *flags[:at], *flags[at + 2 :])
-    assert status == 0 and "for the interface eth7\n" in out and "--interface eth7 " in out
+    assert status == 0 and "for the interface eth7\n" in out
     assert load_config(Path(flags[1])).cluster.interface == "eth7"
 
 
@@ -148,8 +148,7 @@ def test_init_tells_of_directories_that_are_missing_or_hold_something(
     assert status == 0
     assert f"{tmp_path}/www: its files will be sent to the other hosts" in out
     assert f"{tmp_path}/a new one does not exist yet" in out
-    here, _, there = out.partition("on each other host")
-    assert f"mkdir -p '{tmp_path}/a new one'\n" in here and f"mkdir -p {tmp_path}/www '{tmp_path}/a new one'\n" in there
+    assert f"mkdir -p '{tmp_path}/a new one'\n" in out
 
 
 @pytest.fixture
@@ -224,16 +223,25 @@ def test_init_opens_the_socket_to_the_gates_group_if_that_exists(
     l2sync: Run, flags: list[str], monkeypatch: pytest.MonkeyPatch, exists: bool
 ) -> None:
     group = grp.getgrgid(0).gr_name if exists else "no-such-group"
-    monkeypatch.setattr(init, "CONTROL_GROUP", group)
+    monkeypatch.setattr(host_plan, "CONTROL_GROUP", group)
     assert l2sync("init", *flags)[0] == 0
     assert load_config(Path(flags[1])).node.control_group == (group if exists else "")
     assert read_gate_settings(Path(flags[1])).broker == ()
 
 
+@pytest.mark.parametrize(("mebibytes", "limit"), [(500, "50M"), (4, "1M"), (20_000, "1G"), (0, "1G")])
+def test_kept_versions_take_a_tenth_of_a_small_file_system(
+    l2sync: Run, flags: list[str], monkeypatch: pytest.MonkeyPatch, mebibytes: int, limit: str
+) -> None:
+    monkeypatch.setattr(os, "statvfs", lambda path: os.statvfs_result((4096, 4096, mebibytes * 256, *[0] * 7)))
+    assert l2sync("init", *flags)[0] == 0
+    assert load_config(Path(flags[1])).trees[0].keep_versions_size == limit
+
+
 def test_a_fault_of_the_gate_is_a_warning_because_the_agent_runs_all_the_same(
     l2sync: Run, flags: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(init, "host_faults", lambda config: [])
+    monkeypatch.setattr(check, "host_faults", lambda config: [])
     l2sync("init", *flags)
     file = Path(flags[1])
     file.write_text(file.read_text().replace("[gate]", '[gate]\nothers = "all"'))
@@ -243,7 +251,7 @@ def test_a_fault_of_the_gate_is_a_warning_because_the_agent_runs_all_the_same(
 
 
 def test_check_says_that_all_is_well(l2sync: Run, flags: list[str], monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(init, "host_faults", lambda config: [])
+    monkeypatch.setattr(check, "host_faults", lambda config: [])
     l2sync("init", *flags)
     status, out, err = l2sync("check", "--config", flags[1])
     assert (status, err) == (0, "")
@@ -253,7 +261,7 @@ def test_check_says_that_all_is_well(l2sync: Run, flags: list[str], monkeypatch:
 def test_check_tells_of_hooks_and_of_their_faults(
     l2sync: Run, flags: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(init, "host_faults", lambda config: [])
+    monkeypatch.setattr(check, "host_faults", lambda config: [])
     l2sync("init", *flags)
     file = Path(flags[1])
     with open(file, "a") as more:
@@ -269,7 +277,7 @@ def test_check_tells_of_hooks_and_of_their_faults(
 
 def test_check_tells_a_warning_and_goes_on(l2sync: Run, flags: list[str], monkeypatch: pytest.MonkeyPatch) -> None:
     warning = Fault("f", "k", "is small", "make it large", fatal=False)
-    monkeypatch.setattr(init, "host_faults", lambda config: [warning])
+    monkeypatch.setattr(check, "host_faults", lambda config: [warning])
     l2sync("init", *flags)
     assert l2sync("check", "--config", flags[1])[::2] == (0, "warning: f: k: is small; make it large\n")
 
@@ -278,7 +286,7 @@ def test_programs_hear_of_faults_and_trees_in_json(
     l2sync: Run, tmp_path: Path, flags: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     warning = Fault("f", "k", "is small", "make it large", fatal=False)
-    monkeypatch.setattr(init, "host_faults", lambda config: [warning])
+    monkeypatch.setattr(check, "host_faults", lambda config: [warning])
     l2sync("init", *flags)
     status, out, err = l2sync("check", "--json", "--config", flags[1])
     told = json.loads(out)

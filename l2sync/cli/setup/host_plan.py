@@ -1,0 +1,95 @@
+"""The configuration that `l2sync init` is asked for, by its options and an invitation."""
+
+from __future__ import annotations
+
+import grp
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+import click
+
+from l2sync.agent.config.file import DEFAULT_ETHERTYPE, Config
+from l2sync.agent.config.template import Value, configuration_text
+
+from .invitation import Invitation
+from .tree_roots import versions_limit
+
+CONTROL_GROUP = "l2sync"
+"""The group of the gate's user. Setting it now saves a restart of the agent when the gate is enabled."""
+
+
+@dataclass(frozen=True, slots=True)
+class HostPlan:
+    """The values for a configuration. Empty ones were not given. ``trees`` are names and paths."""
+
+    key_file: Path | None
+    cluster: str | None
+    interfaces: Sequence[str]
+    node: str | None
+    trees: Sequence[tuple[str, str]]
+    allow_identity: bool
+    privileged: bool
+    invitation: Invitation | None
+
+    def text(self) -> str:
+        """The configuration file, once all required values are there."""
+        assert self.cluster and self.key_file and self.interfaces
+        settings: dict[str, dict[str, Value]] = {}
+        if self.invitation is not None and self.invitation.ethertype != DEFAULT_ETHERTYPE:
+            settings["cluster"] = {"ethertype": self.invitation.ethertype}
+        if _has_group(CONTROL_GROUP):
+            settings["node"] = {"control_group": CONTROL_GROUP}
+        tree_settings = {name: self._tree_settings(name) for name, _ in self.trees}
+        for name, path in self.trees:
+            if limit := versions_limit(path):  # kept versions don't give way when the disk is full
+                tree_settings[name]["keep_versions_size"] = limit
+        return configuration_text(
+            self.cluster,
+            str(self.key_file),
+            self.interfaces if len(self.interfaces) > 1 else self.interfaces[0],
+            self.node,
+            self.trees,
+            settings=settings,
+            tree_settings=tree_settings,
+        )
+
+    def differences(self, config: Config) -> Iterator[str]:
+        """The keys in which a configuration differs from the values that were given."""
+        pairs = {
+            "cluster.name": (self.cluster, config.cluster.name),
+            "cluster.key_file": (self.key_file, Path(config.cluster.key_file)),
+            "cluster.interface": (tuple(self.interfaces), config.cluster.interfaces),
+            "cluster.ethertype": (self.invitation and self.invitation.ethertype, config.cluster.ethertype),
+            "node.name": (self.node, config.node.name),
+            "the trees": (sorted(self.trees), sorted((tree.name, tree.path) for tree in config.trees)),
+        }
+        yield from (key for key, (given, found) in pairs.items() if given and given != found)
+        for tree in config.trees:
+            wanted = self._tree_settings(tree.name)
+            yield from (f"{key} of {tree.name}" for key, value in wanted.items() if getattr(tree, key) != value)
+
+    def _tree_settings(self, name: str) -> dict[str, Value]:
+        invited = [tree for tree in self.invitation.trees if tree.name == name] if self.invitation else []
+        settings = invited[0].settings.to_write() if invited else {}
+        flags = {"allow_identity": self.allow_identity, "privileged": self.privileged}
+        return settings | {key: True for key, is_set in flags.items() if is_set}
+
+
+def invited_trees(invitation: Invitation, overrides: Sequence[tuple[str, str]]) -> list[tuple[str, str]]:
+    """Names and paths of an invitation's trees, with the paths of --tree. Raises UsageError."""
+    names, paths = [tree.name for tree in invitation.trees], dict[str, str]()
+    for name, path in overrides:
+        if name not in names:
+            raise click.UsageError(f"the invitation has no tree named {name!r}; its trees: {', '.join(names)}")
+        if paths.setdefault(name, path) != path:
+            raise click.UsageError(f"--tree gives two paths for {name}")
+    return [(tree.name, paths.get(tree.name, tree.path)) for tree in invitation.trees]
+
+
+def _has_group(name: str) -> bool:
+    try:
+        grp.getgrnam(name)
+    except KeyError:
+        return False
+    return True
