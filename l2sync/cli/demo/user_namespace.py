@@ -66,15 +66,11 @@ def _call(function: str, *arguments: object) -> None:
 
 def _remedy(user: int) -> list[str]:
     """What probably forbids user namespaces here, and what to do."""
-    sudo = "Run the demo with sudo, or allow" if user else "Allow"
+    lines = ["Run the demo with sudo."] if user else []
     for name, (forbids, allows) in _SYSCTLS.items():
         with contextlib.suppress(OSError):
             if Path("/proc/sys", *name.split(".")).read_text().strip() == forbids:
-                return [
-                    f"{name} = {forbids} forbids them. {sudo} them for all users until the next boot:",
-                    f"    sudo sysctl {name}={allows}",
-                ]
-    return [
-        "Containers forbid them by default: run the demo on the host, or in a container started with --privileged.",
-        *(["On a host, run it with sudo."] if user else []),
-    ]
+                lines += [f"{name} = {forbids} forbids user namespaces. To allow them to all, until a reboot:"]
+                lines += [f"    sudo sysctl {name}={allows}"]
+    # Always named: a container shows its host's settings, and not every one can be recognized.
+    return [*lines, "Containers such as Docker's forbid both: start one with --privileged, or use the host."]
