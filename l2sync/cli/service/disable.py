@@ -81,8 +81,9 @@ def workloads(engines: Sequence[str]) -> None:
             set_libvirt_group("libvirt" in kept)
             reload_agent(config)
             if is_active(GATE):
+                since = time.time()
                 _withdraw(config, dropped)
-                wait_for_gate(settings)
+                wait_for_gate(settings, since)
         say(f"this host runs workloads of the engines: {', '.join(kept)}" if kept else "this host runs no workloads")
 
 
@@ -105,6 +106,8 @@ def _withdraw(config: Config, engines: Collection[str]) -> None:
         start_unit(GATE, "to stop its workloads")
     elif "libvirt" in engines and not running:
         start_unit(GATE, "to leave the group libvirt")
+    elif "libvirt" in engines:
+        say("the gate keeps the group libvirt until its next restart, which would move the other workloads")
 
 
 def _running_here(config: Config) -> list[Workload] | None:

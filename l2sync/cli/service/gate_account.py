@@ -10,6 +10,7 @@ import stat
 from contextlib import suppress
 from pathlib import Path
 
+from l2sync.agent.config.default_paths import DEFAULT_CONFIG
 from l2sync.agent.config.errors import ConfigError, Fault
 from l2sync.agent.config.file import Config
 from l2sync.agent.host.control_group import control_group_id
@@ -82,9 +83,9 @@ def join_control_group(config: Config) -> None:
 
 
 def grant_access(config: Config) -> None:
-    """Let the gate read the configuration, and its own files beside that. Raises ConfigError if it can't read all."""
+    """Let the gate read the configuration, and its own files in /etc/l2sync. Raises ConfigError for what is left."""
     file = Path(config.file)
-    gate, directory = _credentials(), file.parent.resolve()
+    gate, directory = _credentials(), DEFAULT_CONFIG.parent.resolve()
     named = [Path(name).resolve() for name in gate_files(file).values()]
     for path in (directory, file.resolve(), *(path for path in named if path.parent == directory)):
         if path.exists() and path != Path(config.cluster.key_file).resolve():

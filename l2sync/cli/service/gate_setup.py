@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import http.client
 import os
+import re
 import ssl
+import time
 from contextlib import closing, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -32,9 +34,11 @@ from .unit_control import (
     enable_unit,
     is_active,
     is_enabled,
+    journal,
     start_unit,
     state,
     wait_until_ready,
+    with_journal,
 )
 
 if TYPE_CHECKING:
@@ -116,9 +120,10 @@ def start_gate(config: Config, changes: Changes) -> str:
         enable_unit(GATE)
     if is_enabled(GATE_SOCKET) and not is_active(GATE):
         start_unit(GATE_SOCKET)
+    since = time.time()
     if not start_unit(GATE, "to apply its user and groups" if gate_account.has_outdated_credentials() else ""):
         systemctl("reload", GATE)
-    return wait_for_gate(settings)
+    return wait_for_gate(settings, since)
 
 
 def _socket_is_current(config: Config) -> bool:
@@ -129,14 +134,25 @@ def _socket_is_current(config: Config) -> bool:
     return False
 
 
-def wait_for_gate(settings: GateSettings) -> str:
-    """Wait until the gate answers, and reaches its agent; returns its URL. Raises Failure."""
+def wait_for_gate(settings: GateSettings, since: float) -> str:
+    """Wait until the gate answers, and reaches its agent; returns its URL. Raises Failure.
+
+    ``since``: the time before its start or reload.
+    """
     if is_active(GATE_SOCKET):
         address = state(GATE_SOCKET, "Listen").partition(" ")[0]
         if address.startswith(("/", "@")):
             raise Failure(f"{GATE_SOCKET} listens at {address}, but the gate needs an IP address", Code.CONFIG)
         settings = replace(settings, listen=(address,))
-    wait_until_ready(GATE, lambda: _probe(settings))
+
+    def obstacle() -> str:
+        reasons = (_probe(replace(settings, listen=(address,))) for address in settings.listen)
+        reason = next(filter(None, reasons), "")
+        if any(re.search("not.(be )?reloaded", line) for line in journal(GATE, since)):
+            raise with_journal(GATE, "the gate has refused the new settings, and keeps the old ones")
+        return reason
+
+    wait_until_ready(GATE, obstacle)
     return settings.own_url()
 
 

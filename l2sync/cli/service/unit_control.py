@@ -8,7 +8,7 @@ import shutil
 import subprocess
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
 
@@ -144,11 +144,17 @@ def wait_until_ready(unit: str, obstacle: Callable[[], str]) -> None:
         time.sleep(_POLL_INTERVAL_S)
 
 
+def journal(unit: str, since: float = 0) -> list[str]:
+    """The last lines of a unit's journal. ``since``: in seconds since 1970."""
+    if not shutil.which("journalctl"):
+        return []
+    options = "--quiet", "--output=cat", f"--lines={_JOURNAL_LINES}", f"--unit={unit}"
+    return run_program("journalctl", *options, *[f"--since=@{since:.6f}"] * bool(since)).stdout.splitlines()
+
+
 def with_journal(unit: str, text: str) -> Failure:
     """A failure that shows the last lines of a unit's journal."""
-    lines = []
-    if shutil.which("journalctl"):
+    with suppress(OSError):
         run_program("journalctl", "--sync")
-        shown = run_program("journalctl", "--quiet", "--output=cat", f"--lines={_JOURNAL_LINES}", f"--unit={unit}")
-        lines = [f"  {line}" for line in shown.stdout.splitlines()]
+    lines = [f"  {line}" for line in journal(unit)]
     return Failure([f"{text}; the end of journalctl -u {unit.removesuffix('.service')}:", *lines])
