@@ -42,7 +42,8 @@ def _problems(info: SegmentsInfo) -> Iterator[str]:
     if info.problem:
         yield info.problem
     elif len(info.segments) < 2 and not (_has_attached_hosts(info) or info.unlisted or info.unheard):
-        yield "no other segment is known; start the gate on its hosts, and name a host of it in overlords in [overlay]"
+        remedy = "run l2sync service enable gate on its hosts, and name one of them in overlords in [overlay]"
+        yield f"no other segment is known; {remedy}"
     if info.unlisted:
         other = (
             "a quorum of its own (l2sync quorum status)" if info.coordinator == "quorum" else "another zookeeper_root"

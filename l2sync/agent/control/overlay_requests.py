@@ -29,7 +29,7 @@ from .path_names import Refusal
 SILENT_NS = 30_000_000_000
 """A gate that has told nothing for so long does not join the segments."""
 _LONGEST_PROBLEM = 500
-_NO_GATE = "no gate runs on this host to join its segment to others: systemctl start l2sync-gate"
+_NO_GATE = "no gate runs on this host to join its segment to others: l2sync service enable gate"
 
 
 class OverlayRequests:

@@ -29,7 +29,7 @@ _LONGEST_REASON = 500
 _MOST_REQUESTS = 64
 _ABSENT_S = 10.0
 """A gate that has not asked for so long does not run."""
-_NO_GATE = "no gate runs here, so nothing can be sent there; start it: systemctl start l2sync-gate"
+_NO_GATE = "no gate runs here, so nothing can be sent there; start it: l2sync service enable gate"
 _ANSWER_S = 4.0
 """How long another member's request waits for our member's answer."""
 
@@ -82,7 +82,11 @@ class GateCarrier:
     @property
     def has_gate(self) -> bool:
         """Whether a gate runs, as far as the agent knows."""
-        return bool(self._gates) or trio.current_time() < self._seen_at + _ABSENT_S
+        return self.absent_s() < _ABSENT_S
+
+    def absent_s(self) -> float:
+        """For how long no gate has polled, in this session."""
+        return 0.0 if self._gates else trio.current_time() - self._seen_at
 
     def problem(self, address: str) -> str | None:
         """Why this member at a URL could not be reached, as far as that is known."""

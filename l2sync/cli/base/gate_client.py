@@ -52,7 +52,8 @@ class GateClient:
         except (OSError, http.client.HTTPException) as error:
             cause = getattr(error, "reason", error)
             why = getattr(cause, "strerror", None) or cause
-            raise Failure(f"no gate answers at {self._url}: {why}; is l2sync-gate running?", Code.NO_AGENT) from None
+            text = f"no gate answers at {self._url}: {why}; to start it: l2sync service enable gate"
+            raise Failure(text, Code.NO_AGENT) from None
 
 
 def _reason(body: bytes) -> str:

@@ -71,7 +71,7 @@ async def test_a_gate_that_is_silent_or_has_a_problem_is_told_of() -> None:
     now = 0
     requests = OverlayRequests(RACK, KEYS, Status, bool, lambda: now)
     assert not list(requests.problems()), "it may start a moment later"
-    with pytest.raises(Refusal, match="systemctl start l2sync-gate"):
+    with pytest.raises(Refusal, match="l2sync service enable gate"):
         await requests.answer(SegmentsQuery())
     now = MINUTE
     assert [one.code for one in requests.problems()] == ["segments"]
@@ -86,7 +86,7 @@ async def test_a_gate_that_is_silent_or_has_a_problem_is_told_of() -> None:
     # when it falls silent
     now = 2 * MINUTE
     (problem,) = requests.problems()
-    assert "systemctl start l2sync-gate" in problem.text
+    assert "l2sync service enable gate" in problem.text
 
 
 async def test_users_of_the_control_socket_see_the_segments_and_the_problem(tmp_path: Path) -> None:

@@ -118,7 +118,7 @@ def test_a_group_or_gate_that_is_not_there_is_told(gate: Gate, ask: Run, tmp_pat
     assert ask("setting", "list", group="other")[2] == "l2sync: no such group\n"
     (tmp_path / "none.toml").write_text('[gate]\nlisten = ["127.0.0.1:1"]')
     code, _, error = l2sync("setting", "--group", "shop", "--config", tmp_path / "none.toml", "list")
-    assert code == 2 and error.endswith(": Connection refused; is l2sync-gate running?\n")
+    assert code == 2 and error.endswith(": Connection refused; to start it: l2sync service enable gate\n")
 
 
 def test_who_has_taken_the_port_of_the_gate_gets_no_token(gate: Gate, ask: Run) -> None:

@@ -55,7 +55,7 @@ def test_without_other_segments_the_command_says_why_it_has_nothing_to_show(agen
 @pytest.mark.parametrize(
     ("info", "problem"),
     [
-        (SegmentsInfo((NEAR,)), "no other segment is known; start the gate"),
+        (SegmentsInfo((NEAR,)), "no other segment is known; run l2sync service enable gate"),
         (SegmentsInfo((NEAR,), unlisted=("web4", "web5")), "web4 and 1 more: linked, but unknown to the quorum"),
         (SegmentsInfo((NEAR,), unheard=("web3",)), "web3: named on this segment, but not heard"),
         (SegmentsInfo((NEAR, SegmentInfo("rack2"))), "rack2: none of its hosts reaches the quorum"),

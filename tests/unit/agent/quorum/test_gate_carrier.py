@@ -272,6 +272,6 @@ async def test_where_no_gate_runs_no_user_waits_for_a_member_at_a_url(
     await trio.sleep(10)
     member.role, began = "master", trio.current_time()
     requests = quorum_requests_of(FakeClient(member), list, GateRequests(carrier, "web"))
-    with pytest.raises(Refusal, match=r"http://10.0.0.7:10000: no gate runs here, .* systemctl start l2sync-gate"):
+    with pytest.raises(Refusal, match=r"http://10.0.0.7:10000: no gate runs here, .* l2sync service enable gate"):
         await requests.answer(QuorumMemberQuery("http://10.0.0.7:10000", True))
     assert trio.current_time() == began
