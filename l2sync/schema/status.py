@@ -327,3 +327,5 @@ class Status(msgspec.Struct, frozen=True):
     """How many events there were since the agent was started, by kind."""
     drained: tuple[str, ...] = ()
     """The hosts that are drained of workloads. Empty if this host is no member of the quorum."""
+    cluster: str = ""
+    """The cluster's name. Empty: an older agent, which does not report it."""

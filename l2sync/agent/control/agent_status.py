@@ -71,6 +71,7 @@ class AgentStatus:
             trees=tuple(self._watched(tree, owed[tree.name]) for tree in status.trees),
             counters=counters,
             attendance=attendance,
+            cluster=self._quorum.cluster,
         )
         unseen = (ProblemInfo("scanning", text, name) for name, text in owed.items() if text is not None)
         # The sync depends neither on the quorum nor on one interface of several, so they leave `in_sync` as it is.

@@ -93,7 +93,8 @@ class QuorumRequests:
         prepare: Callable[[str, bytes], bytes],
     ) -> None:
         self._client = client
-        self._cluster = cluster
+        self.cluster = cluster
+        """The cluster's name."""
         self._naming = naming
         self._away = away
         self._gate = gate
@@ -175,11 +176,11 @@ class QuorumRequests:
     async def _answer(self, query: QuorumQuery) -> object:
         match query:
             case QuorumStartQuery(anyway):
-                await self._client.start(self._cluster, () if anyway else self._away())
+                await self._client.start(self.cluster, () if anyway else self._away())
             case QuorumRecoverQuery(wait_s):
-                return await recover(self._client, self._cluster, None, wait_s)
+                return await recover(self._client, self.cluster, None, wait_s)
             case QuorumRestoreQuery(content, wait_s):
-                return await recover(self._client, self._cluster, content, wait_s)
+                return await recover(self._client, self.cluster, content, wait_s)
             case QuorumBackupQuery(stale):
                 return BackupInfo(await take_backup(self._client, stale))
             case GetSettingQuery(name, stale=True):
