@@ -191,12 +191,14 @@ class LogQuery(msgspec.Struct, frozen=True, tag="log", tag_field="request"):
 
     ``since``: the earliest time (seconds since 1970). ``after``: the number of the last change that is known already.
     ``where``: a tree, or a path in one. It replaces ``tree``, which agents of e8db0998 go by.
+    ``fold``: only the latest change of each path. Agents of e8db0998 ignore it.
     """
 
     tree: str | None = None
     since: float = 0
     after: Int64 | None = None
     where: Named | None = None
+    fold: bool = False
 
 
 class HooksQuery(msgspec.Struct, frozen=True, tag="hooks", tag_field="request"):
@@ -286,12 +288,14 @@ class ChangeRecord(msgspec.Struct, frozen=True, omit_defaults=True):
 class ChangesTold(msgspec.Struct, frozen=True):
     """Changes, oldest first, and the number of the last one, for the next request.
 
-    ``omitted``: how many earlier changes match, but did not fit into the reply.
+    ``omitted``: how many earlier changes match, but did not fit into the reply. ``counts``: if the changes are folded,
+    how many each stands for.
     """
 
     changes: tuple[ChangeRecord, ...]
     last: int = 0
     omitted: int = 0
+    counts: tuple[int, ...] = ()
 
 
 class ConflictCopy(msgspec.Struct, frozen=True):

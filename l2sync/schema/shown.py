@@ -74,7 +74,8 @@ class ShownLocalChange(msgspec.Struct, frozen=True):
 class ShownChange(msgspec.Struct, frozen=True):
     """A path that was ``added``, ``changed``, ``deleted`` or ``moved`` (from ``source``), at ``at_ms`` since 1970.
 
-    ``author``: the node that made the change. ``here``: whether that is this node.
+    ``author``: the node that made the change. ``here``: whether that is this node. ``count``: in a folded log, the
+    number of changes that this one stands for.
     """
 
     at_ms: int
@@ -86,6 +87,7 @@ class ShownChange(msgspec.Struct, frozen=True):
     path_base64: bytes
     source: str | UnsetType = UNSET
     source_base64: bytes | UnsetType = UNSET
+    count: int | UnsetType = UNSET
 
 
 class ShownEvent(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -149,10 +151,10 @@ def shown_local_change(one: LocalChange) -> ShownLocalChange:
     return ShownLocalChange(one.tree, one.root, display_path(one.path), one.path, one.what)
 
 
-def shown_change(one: ChangeRecord) -> ShownChange:
+def shown_change(one: ChangeRecord, count: int | UnsetType = UNSET) -> ShownChange:
     source = (UNSET, UNSET) if one.source is None else (display_path(one.source), one.source)
     place = (display_path(one.path), one.path)
-    return ShownChange(one.at_ms, one.tree, one.what, one.author, one.here, *place, *source)
+    return ShownChange(one.at_ms, one.tree, one.what, one.author, one.here, *place, *source, count)
 
 
 def shown_event(one: Event) -> ShownEvent:

@@ -10,8 +10,8 @@ import contextlib
 import os
 import threading
 import time
-from collections import deque
-from collections.abc import Callable, Iterable, Iterator
+from collections import OrderedDict, deque
+from collections.abc import Callable, Collection, Iterable, Iterator
 from pathlib import Path
 
 import msgspec
@@ -62,6 +62,36 @@ class _Some:
     def take(self) -> ChangeRecord:
         """Remove the first change, and return it."""
         record = self.records.popleft()
+        self.bytes -= _size(record)
+        return record
+
+
+class _Folded:
+    """The latest change of each path, oldest first, with the number of changes that it stands for.
+
+    A move takes over the changes of its source, so a file that is replaced by renames leaves no temporary names.
+    """
+
+    def __init__(self) -> None:
+        self._latest = OrderedDict[tuple[str, bytes], tuple[ChangeRecord, int]]()
+        self.bytes = 0
+
+    @property
+    def records(self) -> Collection[tuple[ChangeRecord, int]]:
+        return self._latest.values()
+
+    def add(self, record: ChangeRecord) -> None:
+        count = 1
+        for path in (record.path, record.source):
+            if path is not None and (earlier := self._latest.pop((record.tree, path), None)):
+                self.bytes -= _size(earlier[0])
+                count += earlier[1]
+        self._latest[record.tree, record.path] = record, count
+        self.bytes += _size(record)
+
+    def take(self) -> ChangeRecord:
+        """Remove the first change, and return it."""
+        _, (record, _) = self._latest.popitem(last=False)
         self.bytes -= _size(record)
         return record
 
@@ -150,13 +180,16 @@ class ChangeLog:
         with open(self._place, "ab", opener=lambda path, flags: os.open(path, flags, 0o600)) as file:
             file.write(lines)
 
-    def read(self, tree: str | None, since: float, after: int | None, path: TreePath = ROOT) -> ChangesTold:
+    def read(
+        self, tree: str | None, since: float, after: int | None, path: TreePath = ROOT, fold: bool = False
+    ) -> ChangesTold:
         """Return the changes since a time (s since 1970), at most the latest 10,000.
 
         ``tree``: only those of one tree. ``after``: only those with a higher number. ``path``: only those at or
-        below it, and moves from there.
+        below it, and moves from there. ``fold``: only the latest one of each path, with counts.
         """
-        told, omitted = _Some(), 0
+        told: _Some | _Folded = _Folded() if fold else _Some()
+        omitted = 0
         with self._guard:
             last = self._number
             recent = self._recent.records.copy() if after is not None and after >= self._floor else None
@@ -179,6 +212,9 @@ class ChangeLog:
             self.write()
             with self._lock:
                 tell(self._kept())
+        if isinstance(told, _Folded):
+            counts = tuple(count for _, count in told.records)
+            return ChangesTold(tuple(record for record, _ in told.records), last, omitted, counts)
         return ChangesTold(tuple(told.records), last, omitted)
 
     def _kept(self) -> Iterator[ChangeRecord]:

@@ -279,7 +279,7 @@ class ControlService:
     async def _changes(self, query: LogQuery) -> ChangesTold:
         tree, path = (query.tree, ROOT) if query.where is None else self.naming.tree_or_path(query.where)
         self.naming.trees(tree)
-        return await self._threads.run(lambda: self.change_log.read(tree, query.since, query.after, path))
+        return await self._threads.run(lambda: self.change_log.read(tree, query.since, query.after, path, query.fold))
 
     async def _subscribe(self, query: SubscribeQuery) -> EventsTold:
         if query.tree:

@@ -119,3 +119,15 @@ def test_a_reply_counts_the_changes_that_do_not_fit(tmp_path: Path, monkeypatch:
     kept.note("www", added(*"abcde"), here=True)
     assert (names(kept), kept.read(None, 0, None).omitted) == (["d", "e"], 3)
     assert kept.read("etc", 0, None).omitted == 0
+
+
+def test_busy_files_push_nothing_out_of_a_folded_log(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(change_log, "MAX_IN_REPLY", 4)
+    kept = ChangeLog(tmp_path, Clock())
+    kept.note("www", added("oldest", "calm"), here=False)
+    kept.note("etc", added("a"), here=False)
+    kept.note("www", added(*"ab" * 50, "a"), here=False)
+    log = kept.read(None, 0, None, fold=True)
+    rows = [(one.tree, one.path, count) for one, count in zip(log.changes, log.counts, strict=True)]
+    assert rows == [("www", b"calm", 1), ("etc", b"a", 1), ("www", b"b", 50), ("www", b"a", 51)]
+    assert (log.omitted, log.last) == (1, log.changes[-1].number)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import repeat
 from typing import Annotated
 
 import msgspec
@@ -71,11 +72,15 @@ class VersionsAsked(Place, frozen=True, forbid_unknown_fields=True):
 
 
 class LogAsked(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Which changes to tell: of one tree, since a time, or after the ``last`` one of an earlier answer."""
+    """Which changes to tell: of one tree, since a time, or after the ``last`` one of an earlier answer.
+
+    ``fold``: only the latest change of each path, with a ``count``.
+    """
 
     tree: TreeName | None = None
     since: _Since = 0
     after: Annotated[int, msgspec.Meta(ge=0, le=2**63 - 1)] = 0
+    fold: bool = False
 
 
 class Log(msgspec.Struct, frozen=True):
@@ -212,8 +217,10 @@ class Trees:
     @operation("GET", "/log", Role.READ, large=True)
     async def log(self, given: LogAsked) -> Log:
         """Tell who changed what, and when."""
-        told = await self._agent.ask(LogQuery(given.tree, given.since, given.after or None), ChangesTold)
-        return Log(tuple(map(shown_change, told.changes)), told.last)
+        query = LogQuery(given.tree, given.since, given.after or None, fold=given.fold)
+        told = await self._agent.ask(query, ChangesTold)
+        changes = map(shown_change, told.changes, told.counts or repeat(msgspec.UNSET))
+        return Log(tuple(changes), told.last)
 
     @operation("POST", "/rescan", Role.OPERATE)
     async def rescan(self, given: OfTree) -> Rescanned:

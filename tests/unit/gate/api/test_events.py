@@ -200,3 +200,12 @@ async def test_a_listener_is_told_that_events_are_left_out(tmp_path: Path) -> No
         async with listening(bench, **{"Last-Event-ID": f"{10**17}-{journal.last + 7}"}) as listener:
             kinds = [(await listener.next())[0] for _ in range(4)]
             assert sorted(kinds) == ["event", "missed", "missed_events", "status"]
+
+
+async def test_the_log_is_folded_on_request(tmp_path: Path) -> None:
+    log = ChangeLog(tmp_path)
+    log.note("t", [(Entry(path=TreePath(b"x"), kind=Kind.FILE, author="web2"), None)] * 3, here=False)
+    async with gate(tmp_path) as bench:
+        bench.agent.control_service.change_log = log
+        assert [one["count"] for one in (await bench.get("log", fold=True))["changes"]] == [3]
+        assert ["count" in one for one in (await bench.get("log"))["changes"]] == [False] * 3
