@@ -53,7 +53,7 @@ def document(operations: Iterable[Operation], place: str) -> dict[str, Any]:
         {
             "openapi": "3.1.0",
             "info": {"title": "l2sync", "version": __version__, "description": _ABOUT},
-            "servers": [{"url": place}],
+            "servers": [{"url": place}, {"url": ".", "description": "Relative to this document, as behind a proxy."}],
             "security": [{"token": []}, {}],
             "paths": paths,
             "components": {

@@ -5,6 +5,7 @@ from __future__ import annotations
 import enum
 import json
 from collections.abc import Awaitable, Callable, Mapping
+from contextvars import ContextVar
 from typing import TypeAlias
 from weakref import WeakSet
 
@@ -36,6 +37,8 @@ class Role(enum.IntEnum):
     """May change what runs, who is a member, and the settings."""
 
 
+caller_role = ContextVar("caller_role", default=Role.NONE)
+"""The role of the caller whose request this task serves."""
 _public: WeakSet[Endpoint] = WeakSet()
 
 
@@ -51,6 +54,7 @@ def needs(role: Role, endpoint: Endpoint, routine: bool = False, for_workloads: 
     async def checked(request: Request) -> Response:
         caller = request.state.caller
         caller_name.set(caller.name)
+        caller_role.set(caller.role)
         only_reads.set(caller.role <= Role.READ)
         allowed = caller.role >= role or (for_workloads and caller.is_workload)
         if role <= Role.READ:

@@ -29,6 +29,7 @@ from .local_users import LocalUsers
 from .problems import problem
 from .roles import is_public
 from .settings import PRIVATE_CA_VERIFY_FLAGS, GateSettings, HttpSettings
+from .slash_redirect import redirect_slashes
 
 _HANDSHAKE_S = 5
 
@@ -53,7 +54,9 @@ def build_app(
         cors = Middleware(CORSMiddleware, allow_origins=origins, allow_methods=methods, allow_headers=headers)
         layers.insert(0, cors)
     handlers: dict[Any, Any] = {Exception: _failed, HTTPException: _refused, ClientDisconnect: _gone}
-    return Starlette(routes=routes, middleware=layers, exception_handlers=handlers)
+    app = Starlette(routes=routes, middleware=layers, exception_handlers=handlers)
+    redirect_slashes(app.router)
+    return app
 
 
 async def _gone(request: Request, error: Exception) -> Response:

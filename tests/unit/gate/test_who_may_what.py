@@ -67,3 +67,11 @@ async def test_who_may_only_read_changes_nothing(tmp_path: Path) -> None:
 @pytest.mark.parametrize("path", ["/l2sync/v1/setting", "/l2sync/v1/quorum/add", "/l2sync/groups/shop"])
 async def test_who_operates_does_not_administrate(tmp_path: Path, path: str) -> None:
     assert await Caller(tmp_path, "operate").send("POST", path) == 403
+
+
+@pytest.mark.parametrize("role", ["read", "operate", "admin"])
+async def test_a_caller_can_ask_for_its_role(tmp_path: Path, role: str) -> None:
+    caller = Caller(tmp_path, role)
+    async with httpx2.AsyncClient(transport=httpx2.ASGITransport(caller.app), base_url="http://10.0.0.1") as client:
+        reply = await client.get("/l2sync/v1/caller", headers=caller.headers)
+    assert reply.json() == {"name": "token ann", "role": role}

@@ -7,11 +7,12 @@ from typing import Annotated, cast
 import msgspec
 
 from l2sync.client.errors import RequestFailed
+from l2sync.client.fair_limiter import caller_name
 from l2sync.client.trio_client import TrioClient
 from l2sync.gate.api.errors import Refused
 from l2sync.gate.api.operation import Nothing, operation
 from l2sync.gate.api.status_source import StatusSource
-from l2sync.gate.http.roles import Role
+from l2sync.gate.http.roles import Role, caller_role
 from l2sync.schema.overlay import SegmentsInfo, SegmentsQuery
 from l2sync.schema.requests import BanQuery, ForgetQuery, Query, ReloadQuery
 from l2sync.schema.shown_segments import ShownSegments, shown_segments
@@ -33,6 +34,13 @@ class ToUnban(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     all: bool = False
 
 
+class CallerInfo(msgspec.Struct, frozen=True):
+    """The caller's name in the gate's log, and its role: ``read``, ``operate`` or ``admin``."""
+
+    name: str
+    role: str
+
+
 class Cluster:
     """The operations. ``agent`` is asked, and ``source`` for the status."""
 
@@ -43,6 +51,11 @@ class Cluster:
     async def status(self, given: Nothing) -> Status:
         """Tell whether all online nodes are in sync, and if not, why: the same as l2sync status --json."""
         return cast(Status, (await self._source.take()).text)  # it is JSON already
+
+    @operation("GET", "/caller", Role.READ)
+    async def caller(self, given: Nothing) -> CallerInfo:
+        """Show the caller's name and role."""
+        return CallerInfo(caller_name.get(), caller_role.get().name.lower())
 
     @operation("GET", "/segments", Role.READ)
     async def segments(self, given: Nothing) -> ShownSegments:

@@ -98,3 +98,14 @@ async def test_a_banned_node_is_named_to_the_agent(tmp_path: Path) -> None:
         answer = await bench.client.post("/l2sync/v1/ban", json={"node": "web9"})
         assert answer.json() == {"text": ""}
         assert bench.agent.of(api.BanRequest)[0].name == "web9"
+
+
+async def test_the_status_names_the_cluster(tmp_path: Path) -> None:
+    async with gate(tmp_path) as bench:
+        assert (await bench.get("status"))["cluster"] == "web"
+
+
+async def test_a_missing_slash_is_added_by_a_relative_redirect(tmp_path: Path) -> None:
+    async with gate(tmp_path) as bench:
+        answer = await bench.client.get("/l2sync/v1?a=b")
+        assert (answer.status_code, answer.headers["location"]) == (307, "./v1/?a=b")
