@@ -39,17 +39,19 @@ def pictures() -> Iterator[Picture]:
     well = status(PEERS, (WWW, CONF, MAIL))
     held = status(PEERS, (WWW, HELD, MAIL), f"conf: {HELD.paused_reason}")
     gone = replace(PEERS[3], state="offline", rtt_ms=None, in_sync=None, since=NOW - 9000)
+    behind = [replace(peer, in_sync=False, trees_in_sync=("conf",)) for peer in PEERS[:3]]
     yield Picture("in-sync", well)
     yield Picture("in-sync-dark", well, dark=True)
     yield Picture("held", held)
-    yield Picture("full-disk", status((*PEERS[:3], gone), (FULL, CONF), "www: 2 entries cannot be updated here"))
+    yield Picture("full-disk", status((*behind, gone), (FULL, CONF), "www: 2 entries cannot be updated here"))
     yield Picture("conflicts", well, "conflicts")
     yield Picture("find", well, "find/www:index.html")
 
 
 def take(agent: ScriptedAgent, opened: Browser, wanted: Picture, place: Path) -> None:
     """Take one picture."""
-    agent.tell(as_of_now(wanted.status, NOW, time.time()))
+    named = replace(wanted.status, cluster="web", node=replace(wanted.status.node, version=PEERS[0].version))
+    agent.tell(as_of_now(named, NOW, time.time()))
     with watched_page(opened, wanted.dark, wanted.width) as tab:
         tab.goto(f"{PAGE}#{wanted.view}")
         tab.locator("main").wait_for()

@@ -39,10 +39,18 @@ NOW = screens.NOW
 GIB = 1 << 30
 _SECOND = 10**9
 _DAY = 86_400 * _SECOND
-_FILES = ("index.html", "css/site.css", "news/2027/opening.html", "img/team.webp", "js/cart.js")
+_FILES = (
+    "index.html",
+    "css/site.css",
+    "news/2027/opening.html",
+    "img/team.webp",
+    "js/cart.js",
+    "feed.xml",
+    "robots.txt",
+)
 
 PEERS = tuple(
-    PeerInfo(n, f"web{n}", "online", 0.2 + n / 37, 0.2, 1500, True, since=NOW - n * 7000, version="0.1.0")
+    PeerInfo(n, f"web{n}", "online", 0.2 + n / 37, 0.2, 1500, True, since=NOW - n * 7000, version="0.2.0")
     for n in range(2, 6)
 )
 WWW = replace(screens.WWW, conflicts=1, disk_free=310 * GIB, disk_size=900 * GIB)
@@ -87,14 +95,17 @@ def _workloads(now: int) -> Iterator[SettingInfo]:
 
 
 def _changes(now: int) -> ChangesTold:
-    """A change a minute."""
-    ways = zip(cycle(("changed", "added", "changed", "deleted")), cycle(_FILES), cycle(("web4", "web1", "web3")))
+    """A change a minute, and one busy file."""
+    ways = zip(
+        cycle(("changed", "added", "changed", "deleted", "changed")), cycle(_FILES), cycle(("web4", "web1", "web3"))
+    )
     return ChangesTold(
         tuple(
-            ChangeRecord(number, (now - (2600 - 61 * number) * _SECOND) // 10**6, "www", path.encode(), what, author)
-            for number, (what, path, author) in enumerate(islice(ways, 40))
+            ChangeRecord(number, (now - (560 - 61 * number) * _SECOND) // 10**6, "www", path.encode(), what, author)
+            for number, (what, path, author) in enumerate(islice(ways, len(_FILES)))
         ),
-        40,
+        len(_FILES),
+        counts=(1, 1, 2, 1, 1, 1440, 1),
     )
 
 

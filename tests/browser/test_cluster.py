@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import json
 import os
 import re
+import time
 from collections.abc import Iterator
 
 import pytest
 from playwright.sync_api import Browser, Page, expect
 
+from l2sync import __version__
 from tests.rig.agents import Agent, Cluster, wait
 from tests.rig.quorum.faults import found_quorum, run
 
@@ -54,7 +57,36 @@ def names(agent: Agent) -> set[bytes]:
 def test_one_look_tells_that_all_is_in_sync(tab: Page) -> None:
     tab.goto(PAGE)
     expect(tab.get_by_role("heading", level=1)).to_have_text("In sync on 3 of 3 hosts")
-    expect(tab.get_by_role("region", name="Hosts").get_by_role("listitem")).to_have_count(3)
+    expect(tab.get_by_role("region", name="Hosts").get_by_role("listitem")).to_have_text(
+        [re.compile(f"web{number}{re.escape(__version__)}.*www in sync") for number in range(3)]
+    )
+    expect(tab.get_by_role("banner")).to_contain_text("cluster test")
+    expect(tab).to_have_title("In sync on 3 of 3 hosts \N{EN DASH} test \N{EN DASH} web0 \N{EN DASH} l2sync")
+
+
+def test_a_tree_is_paused_and_resumed_by_clicks(cluster: Cluster, tab: Page) -> None:
+    first, second, _ = cluster.agents
+    tab.goto(PAGE)
+    headline = tab.get_by_role("heading", level=1)
+    for duration, has_end in (("For 1 hour", True), ("Until it is resumed", False)):
+        tab.get_by_role("button", name="Pause www").click()
+        tab.get_by_role("combobox", name="Duration").select_option(duration)
+        before = time.time()
+        tab.get_by_role("dialog").get_by_role("button", name="Pause").click()
+        expect(headline).to_have_text("www is paused on web0")
+        until = json.loads(run(first, "status", "--json").stdout)["trees"][0]["paused_until"]
+        assert before + 3599 <= until <= time.time() + 3601 if has_end else until == 0
+        tab.get_by_role("button", name="Resume www").click()
+        expect(headline).to_have_text("In sync on 3 of 3 hosts")
+    # A pause on another host is shown
+    assert run(second, "pause", "www").returncode == 0
+    try:
+        expect(headline).to_have_text("www is paused on web1")
+        hosts = tab.get_by_role("region", name="Hosts").get_by_role("listitem")
+        expect(hosts.nth(1)).to_have_text(re.compile("web1.*www paused"))
+    finally:
+        assert run(second, "resume", "www").returncode == 0
+    expect(headline).to_have_text("In sync on 3 of 3 hosts")
 
 
 def test_a_change_appears_while_one_looks(cluster: Cluster, tab: Page) -> None:

@@ -84,7 +84,7 @@ def test_a_button_resumes_a_tree_that_is_paused_here(agent: ScriptedAgent, tab: 
     agent.tell(now(screens.status((screens.WEB2,), (paused,), "www: paused for maintenance")))
     tab.goto(PAGE)
     with tab.expect_request("**/resume") as request:
-        tab.get_by_role("button", name="Resume").click()
+        tab.get_by_role("region", name="Needs you").get_by_role("button", name="Resume").click()
     assert request.value.post_data_json == {"tree": "www"}
 
 

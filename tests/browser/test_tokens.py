@@ -49,6 +49,8 @@ def test_the_page_asks_for_a_token_once_and_forgets_it_with_the_tab(far: tuple[P
     tab.reload()
     expect(headline).to_contain_text("Not in sync")
     # Who may only read is told so, and nothing is done
+    expect(tab.get_by_text("read-only")).to_be_visible()
+    expect(tab.get_by_role("button", name="Pause")).to_have_count(0)
     tab.get_by_role("button", name="Restore the files").click()
     expect(tab.get_by_text("this needs the role operate")).to_be_visible()
     other = tab.context.new_page()

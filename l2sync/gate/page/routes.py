@@ -6,7 +6,7 @@ import hashlib
 from pathlib import Path
 
 from starlette.requests import Request
-from starlette.responses import Response
+from starlette.responses import RedirectResponse, Response
 from starlette.routing import BaseRoute, Route
 
 from l2sync.gate.http.roles import Role, needs
@@ -32,9 +32,20 @@ _HEADERS = {
 
 
 def page_routes() -> list[BaseRoute]:
-    """The page at ``/``, and its files. They are read once, so no request names a path of the file system."""
+    """The page at ``/``, and its files. They are read once, so no request names a path of the file system.
+
+    All URLs in them are relative, so a proxy may put any path prefix before them.
+    """
     files = {file.name: _File(file) for file in STATIC.iterdir() if file.suffix in _TYPES}
-    answers = {"/": files["index.html"].answer, **{f"{PREFIX}{name}": file.answer for name, file in files.items()}}
+
+    async def root(request: Request) -> Response:
+        return await files["slash.js" if request.scope["query_string"] == b"slash.js" else "index.html"].answer(request)
+
+    async def to_root(request: Request) -> Response:
+        return RedirectResponse("../")  # the relative URLs in index.html work only there
+
+    answers = {f"{PREFIX}{name}": file.answer for name, file in files.items()}
+    answers |= {"/": root, f"{PREFIX}index.html": to_root}
     return [Route(path, needs(Role.NONE, answer)) for path, answer in answers.items()]
 
 

@@ -7,6 +7,7 @@ import { count, dateTime } from "./words.js";
 
 const REMOVED = "All other versions are removed on all hosts. They stay among the kept versions if keep_versions_days is set.";
 const MOST_TOLD = 3;
+const PAUSES_S = { "For 15 minutes": 900, "For 1 hour": 3600, "For 4 hours": 14_400, "For 1 day": 86_400, "For 1 week": 604_800, "Until it is resumed": 0 };
 
 /** Have something done; returns the answer, or undefined after a fault, which the user is told. */
 async function act(path, body) {
@@ -36,6 +37,14 @@ export async function restoreTree(tree, holders) {
   if (holders && !(await confirmed({ title, yes: "Replace them", danger: true }))) return;
   const done = await act("/restore", { path: tree.name });
   if (done) notice(done.text || `${tree.name}: restored`);
+}
+
+export async function pause(tree) {
+  const text = ["This host neither sends nor receives its changes meanwhile. The other hosts go on, and both sides' changes are merged afterwards."];
+  const title = `Pause ${tree} on ${state.status.node.name}?`;
+  const chosen = await confirmed({ title, text, yes: "Pause", options: Object.keys(PAUSES_S), label: "Duration" });
+  const done = chosen && (await act("/pause", { tree, for_s: PAUSES_S[chosen] }));
+  if (done) notice(done.text || `${tree}: paused`);
 }
 
 export async function resume(tree) {
@@ -146,6 +155,11 @@ export async function find(path) {
   update({ path, why: null });
   const given = path ? `?path=${path.replace(/[#&+]/g, encodeURIComponent)}` : "";
   await Promise.all([path && load("why", `/why${given}`), load("versions", `/versions${given}`)]);
+}
+
+export async function loadCaller() {
+  // A failed request says nothing of the role, so the buttons stay.
+  update({ caller: await get("/caller").catch(() => state.caller) });
 }
 
 export async function loadQuorum() {

@@ -1,7 +1,8 @@
 // Requests to the API of this gate. A token, if the gate wants one, is kept for this tab only.
 
-const BASE = "/l2sync/v1";
-const TOKEN = "l2sync-token";
+const BASE = "l2sync/v1"; // relative, since a proxy may add a path prefix
+const TOKEN = `l2sync-token ${location.pathname}`; // one proxy may serve several gates, and none may get another's token
+const PROXY_ERRORS = [502, 503, 504];
 const SILENCE_MS = 40_000; // the gate says something every 15 s, and answers each question sooner
 const SELDOM_MS = 10_000;
 const PAUSES_MS = [500, 1000, 2000, 5000];
@@ -52,12 +53,14 @@ async function refusal(answer) {
     const told = JSON.parse(text);
     return new Refused(answer.status, told.code ?? "", told.text ?? text);
   } catch {
+    // The gate's own errors are JSON.
+    if (PROXY_ERRORS.includes(answer.status)) return new Refused(answer.status, "no_gate", "the proxy gets no answer from the gate");
     return new Refused(answer.status, "", text.trim() || `status ${answer.status}`);
   }
 }
 
 /**
- * Call `heard(kind, data)` for each event, and `lost(error)` whenever the connection has ended, for ever.
+ * Call `heard(kind, data, id)` for each event, and `lost(error)` whenever the connection has ended, for ever.
  *
  * A browser has few connections to one host, for all tabs together. So a tab that nobody sees only asks now and then.
  */
@@ -72,7 +75,7 @@ export async function listen(heard, lost) {
           // The past is loaded only now: what happens between an earlier request and the stream would be in neither.
           if (id && !last) for (const missed of ["missed", "missed_events"]) heard(missed);
           last = id ?? last;
-          if (data) heard(kind, JSON.parse(data));
+          if (data) heard(kind, JSON.parse(data), last);
         });
       }
     } catch (error) {

@@ -1,66 +1,85 @@
-// What somebody should know or decide, as a list of items. Each has a tone, a subject, a text and buttons.
+// What somebody should know or decide, as a list of items. Each has a severity, a subject, a text and buttons.
 
 import { approve, ban, forget, rescan, restoreTree, resume } from "./actions.js";
-import { isPausedByUser, problemText, reasonsOf, TONES, unsharedText } from "./situation.js";
+import { isLongAway, Severity, severityOf } from "./severity.js";
+import { aloneSeverity, isAlone, isPausedByUser, isUsable, reasonsOf, unsharedText } from "./situation.js";
+import { mayOperate } from "./state.js";
 import { amount, count, moment, names, since, span } from "./words.js";
 
+const { WARNING, ADVICE, NOTE } = Severity;
 const DOING = { apply: "cannot be updated", read: "cannot be read" };
 const MOST_FAILING = 10;
 const LITTLE = 20; // less than 1/20 of a disk free
-const LONG_AWAY_S = 3600;
+/** Problems that pass by themselves, or whose items are made from other parts of the status. All others are listed. */
+const UNLISTED = new Set("alone away behind scanning joining unshared paused maintenance options waiting held unreadable failing local".split(" "));
+const SUBJECTS = {
+  majority: "quorum",
+  quorum: "quorum",
+  redundancy: "quorum",
+  segments: "segments",
+  interface: "interfaces",
+  reload: "configuration",
+  restart: "configuration",
+  hook: "hooks",
+  hooks: "hooks",
+};
+const REMEDIES = { majority: ["Bring back the members that are away. Workloads then start by themselves."] };
 
 /** The worst first. */
 export function attention(status) {
-  const items = [...ofOutage(status), ...status.trees.flatMap((tree) => ofTree(status, tree)), ...ofHosts(status)];
-  return items.sort((one, other) => TONES.indexOf(other.tone) - TONES.indexOf(one.tone));
+  const items = [...ofProblems(status), ...ofWork(status), ...status.trees.flatMap((tree) => ofTree(status, tree)), ...ofHosts(status)];
+  return items.sort((one, other) => one.severity - other.severity);
 }
 
-function ofOutage(status) {
-  const text = problemText(status, "majority");
-  const more = ["Bring back the members that are away. Workloads then start by themselves."];
-  return text ? [{ tone: "bad", subject: "quorum", text, more }] : [];
+function ofProblems(status) {
+  const listed = status.problems.filter(({ code }) => !UNLISTED.has(code));
+  listed.sort((one, other) => (other.code === "majority") - (one.code === "majority"));
+  const items = listed.map(({ code, text }) => ({ severity: severityOf(code), subject: SUBJECTS[code] ?? status.node.name, text, more: REMEDIES[code] }));
+  if (isAlone(status)) items.push({ severity: aloneSeverity(status), subject: status.node.name, text: "is alone, so its changes reach no other host" });
+  return items;
+}
+
+function ofWork({ workloads = [], queues = [] }) {
+  const waiting = workloads.filter((one) => one.state === "waiting");
+  const failed = queues.filter((one) => one.dead);
+  return [
+    ...waiting.map((one) => ({ severity: ADVICE, subject: one.name, text: "should run, but no host runs it" })),
+    ...failed.map((one) => ({ severity: WARNING, subject: one.name || `queue ${one.number}`, text: `has ${count(one.dead, "dead letter")}` })),
+  ];
 }
 
 function ofTree(status, tree) {
   const items = tree.held.length ? [held(tree)] : [];
-  for (const one of tree.excluded ?? []) items.push({ tone: one.paused ? "warn" : "bad", subject: tree.name, text: one.text });
+  const add = (severity, text, rest) => items.push({ severity, subject: tree.name, text, ...rest });
+  for (const one of tree.excluded ?? []) add(severityOf(one.paused ? "maintenance" : "options"), one.text);
   if (isPausedByUser(tree)) {
-    items.push({ tone: "warn", subject: tree.name, text: tree.paused_reason, buttons: [["Resume", () => resume(tree.name)]] });
-  } else if (!tree.held.length && !["in sync", "partial", "syncing", "scanning", "waiting"].includes(tree.state)) {
-    items.push({ tone: "bad", subject: tree.name, text: tree.paused_reason ?? reasonsOf(status, tree)[0] ?? tree.state });
-  }
-  if (tree.unshared) {
-    const more = ["A tree is synced only with hosts that have a tree of the same name."];
-    items.push({ tone: "warn", subject: tree.name, text: unsharedText(status, tree), more });
-  }
+    const text = `is paused on this host until ${tree.paused_until ? moment(tree.paused_until) : "it is resumed"}`;
+    add(severityOf("maintenance"), text, { buttons: mayOperate() ? [["Resume", () => resume(tree.name)]] : [] });
+  } else if (!tree.held.length && !isUsable(tree)) add(severityOf(tree.state), tree.paused_reason ?? reasonsOf(status, tree)[0] ?? tree.state);
+  if (tree.unshared) add(severityOf("unshared"), unsharedText(status, tree), { more: ["A tree is synced only with hosts that have a tree of the same name."] });
   items.push(...failures(tree));
   for (const { node, path, reason, count: all } of tree.refused) {
     const more = all > 1 ? ` and ${count(all - 1, "other")}` : "";
-    items.push({ tone: "bad", subject: tree.name, text: `${node} does not take ${path || "the root"}${more}: ${reason}` });
+    add(severityOf("behind"), `${node} does not take ${path || "the root"}${more}: ${reason}`);
   }
+  if (tree.disk_free * LITTLE < tree.disk_size) add(ADVICE, `only ${amount(tree.disk_free)} of ${amount(tree.disk_size)} are free on its disk`);
   if (tree.conflicts) {
     const text = `${count(tree.conflicts, "conflict copy", "conflict copies")}: hosts changed the same file at the same time`;
-    items.push({ tone: "warn", subject: tree.name, text, link: ["#conflicts", "Choose versions"] });
+    add(NOTE, text, { link: ["#conflicts", "Choose versions"] });
   }
   if (tree.local_changes) {
     const text = `${count(tree.local_changes, "change")} made here ${tree.local_changes === 1 ? "is" : "are"} not sent, because this tree only receives`;
-    items.push({ tone: "warn", subject: tree.name, text });
+    add(severityOf("local"), text);
   }
-  for (const text of tree.warnings) items.push({ tone: "warn", subject: tree.name, text });
-  if (tree.disk_free * LITTLE < tree.disk_size) {
-    const text = `only ${amount(tree.disk_free)} of ${amount(tree.disk_size)} are free on its disk`;
-    items.push({ tone: "warn", subject: tree.name, text });
-  }
-  if (tree.open_s) {
-    items.push({ tone: "warn", subject: tree.name, text: `mass deletions are allowed for another ${span(tree.open_s)}` });
-  }
+  for (const text of tree.warnings) add(NOTE, text);
+  if (tree.open_s) add(NOTE, `mass deletions are allowed for another ${span(tree.open_s)}`);
   return items;
 }
 
 function held(tree) {
   const whole = tree.held.filter((one) => one.whole);
   const lines = tree.held.map(heldText);
-  const tone = tree.held.every((one) => one.waiting) ? "warn" : "bad";
+  const severity = severityOf(tree.held.every((one) => one.waiting) ? "waiting" : "held");
   const holders = names([...new Set(whole.map((one) => one.by))]);
   const buttons = whole.length
     ? [
@@ -71,7 +90,7 @@ function held(tree) {
         ["Restore the files", () => restoreTree(tree, "")],
         ["Delete them on all hosts", () => approve(tree, "", lines)],
       ];
-  return { tone, subject: tree.name, text: lines[0], more: lines.slice(1), buttons };
+  return { severity, subject: tree.name, text: lines[0], more: lines.slice(1), buttons };
 }
 
 function heldText(one) {
@@ -92,9 +111,9 @@ function failures(tree) {
     const again = waits.length ? [`Next try ${Math.min(...waits) ? `in ${span(Math.min(...waits))}` : "now"}.`] : [];
     const path = (first.path || ".") + (some.length > 1 ? ` and ${count(some.length - 1, "other")}` : "");
     const text = `${path} ${DOING[first.doing] ?? first.doing} here: ${first.reason}`;
-    return { tone: "bad", subject: tree.name, text, more: again, buttons: [["Try now", () => rescan(tree.name)]] };
+    return { severity: severityOf("failing"), subject: tree.name, text, more: again, buttons: [["Try now", () => rescan(tree.name)]] };
   });
-  if (rest > 0) items.push({ tone: "bad", subject: tree.name, text: `${count(rest, "more path")} cannot be updated or read here` });
+  if (rest > 0) items.push({ severity: severityOf("failing"), subject: tree.name, text: `${count(rest, "more path")} cannot be updated or read here` });
   return items;
 }
 
@@ -104,22 +123,14 @@ function ofHosts(status) {
     if (!Object.keys(peer.misbehaving).length) continue;
     const what = Object.entries(peer.misbehaving).map(([reason, times]) => `${reason} (${times})`);
     const buttons = [[`Ban ${peer.name}`, () => ban(peer.name)]];
-    items.push({ tone: "bad", subject: peer.name, text: `violates the protocol: ${names(what)}`, buttons });
+    items.push({ severity: ADVICE, subject: peer.name, text: `violates the protocol: ${names(what)}`, buttons });
   }
   for (const one of status.attendance.away) {
-    const long = one.since && Date.now() / 1000 - one.since > LONG_AWAY_S;
+    const long = isLongAway(one.since);
     const text = one.since ? `away for ${since(one.since)}, last heard at ${moment(one.since)}` : "expected, but never seen";
-    items.push({ tone: "warn", subject: one.name, text, buttons: long ? [["Forget this host", () => forget(one.name)]] : [] });
+    const buttons = long && one.since ? [["Forget this host", () => forget(one.name)]] : [];
+    items.push({ severity: long ? WARNING : severityOf("away"), subject: one.name, text, buttons });
   }
-  for (const problem of status.problems) {
-    if (["few", "link", "index", "refused"].includes(problem.code)) {
-      items.push({ tone: "bad", subject: status.node.name, text: problem.text });
-    } else if (problem.code === "segments") items.push({ tone: "warn", subject: "segments", text: problem.text });
-    else if (problem.code === "interface") items.push({ tone: "warn", subject: "interfaces", text: problem.text });
-    else if (["quorum", "redundancy"].includes(problem.code)) items.push({ tone: "warn", subject: "quorum", text: problem.text });
-    else if (["reload", "restart"].includes(problem.code)) items.push({ tone: "warn", subject: "configuration", text: problem.text });
-    else if (["hook", "hooks"].includes(problem.code)) items.push({ tone: "warn", subject: "hooks", text: problem.text });
-  }
-  for (const text of status.segment.suspects) items.push({ tone: "warn", subject: "segment", text });
+  for (const text of status.segment.suspects) items.push({ severity: ADVICE, subject: "segment", text });
   return items;
 }

@@ -1,17 +1,22 @@
-// Who changed what, and when: newest first, and live.
+// Who changed what, and when: newest first, and live. Each path has one row, for its latest change.
 
 import { get } from "./api.js";
 import { h } from "./dom.js";
 import { placeOf } from "./find.js";
 import { part } from "./parts.js";
 import { state, update } from "./state.js";
-import { dateTime, exactMoment } from "./words.js";
+import { count, dateTime, exactMoment } from "./words.js";
 
-const MOST = 500;
+const MAX_SHOWN = 500;
+const MAX_KEPT = 10_000;
 const DAY_S = 86_400;
 
+let loadedUntil = 0; // the number of the last change that the loaded log includes
+let arrivals = null; // while the log is loaded: the changes that the stream has brought meanwhile
+let loadAgain = false;
+
 export function changesView({ status, changes, changesIn }) {
-  const shown = changes.filter((one) => !changesIn || one.tree === changesIn).slice(-MOST);
+  const shown = [...changes.values()].filter((one) => !changesIn || one.tree === changesIn).slice(-MAX_SHOWN);
   const choice = h(
     "select",
     { id: "tree", "aria-label": "Tree" },
@@ -27,11 +32,16 @@ export function changeRow(one) {
   const from = one.source === undefined ? null : [h("bdi", {}, one.source), " → "];
   return h(
     "li",
-    {},
+    { key: keyOf(one.tree, one.path_base64) },
     h("time", { title: dateTime(one.at_ms / 1000) }, exactMoment(one.at_ms / 1000)),
     h("span", { class: `kind ${one.what}` }, one.what),
     h("span", { class: "author" }, one.author),
-    h("a", { class: "path", href: placeOf(one.tree, one.path_base64) }, `${one.tree}:`, from, h("bdi", {}, one.path)),
+    h(
+      "span",
+      { class: "file" },
+      h("a", { class: "path", href: placeOf(one.tree, one.path_base64) }, `${one.tree}:`, from, h("bdi", {}, one.path)),
+      one.count > 1 && [" ", h("span", { class: "times" }, count(one.count, "change"))],
+    ),
   );
 }
 
@@ -40,23 +50,48 @@ export function chooseTree(event) {
   if (event.target.id === "tree") update({ changesIn: event.target.value });
 }
 
-/** Add a change, unless `loadChanges` has brought it already. */
-export function addChange(change) {
-  const text = JSON.stringify(change);
-  if (state.changes.some((one) => one.at_ms === change.at_ms && one.path === change.path && JSON.stringify(one) === text)) return;
-  state.changes.push(change);
-  if (state.changes.length > 2 * MOST) state.changes.splice(0, MOST);
+function keyOf(tree, base64) {
+  return `${tree}:${base64}`;
+}
+
+/** Make a change the newest row. As in the agent's folded log, it takes over the rows of its path and its source. */
+function fold(rows, change) {
+  let total = change.count ?? 1;
+  for (const path of [change.path_base64, change.source_base64]) {
+    if (path === undefined) continue;
+    total += rows.get(keyOf(change.tree, path))?.count ?? 0;
+    rows.delete(keyOf(change.tree, path));
+  }
+  rows.set(keyOf(change.tree, change.path_base64), { ...change, count: total });
+  if (rows.size > MAX_KEPT) rows.delete(rows.keys().next().value);
+}
+
+/** Add a change from the event stream, unless `loadChanges` has counted it. `id`: begins with the change's number. */
+export function addChange(change, id) {
+  const number = Number.parseInt(id, 10);
+  arrivals?.push({ change, number });
+  if (number <= loadedUntil) return;
+  fold(state.changes, change);
   update();
 }
 
-/** Ask for the changes of the last day. Some of them may have been heard already. */
+/** Replace the rows by the changes of the last day. If that is under way already, it is done once more afterwards. */
 export async function loadChanges() {
-  try {
-    const { changes } = await get(`/log?since=${Math.floor(Date.now() / 1000) - DAY_S}`);
-    const told = new Set(changes.map((one) => JSON.stringify(one)));
-    const newer = state.changes.filter((one) => !told.has(JSON.stringify(one)));
-    update({ changes: [...changes, ...newer].sort((one, other) => one.at_ms - other.at_ms).slice(-MOST) });
-  } catch {
-    // Then the list begins with what happens from now on.
+  loadAgain = true;
+  if (arrivals) return;
+  while (loadAgain) {
+    loadAgain = false;
+    arrivals = [];
+    try {
+      const { changes, last } = await get(`/log?fold=true&since=${Math.floor(Date.now() / 1000) - DAY_S}`);
+      const rows = new Map();
+      for (const change of changes) fold(rows, change);
+      for (const { change, number } of arrivals) if (number > last) fold(rows, change);
+      loadedUntil = last;
+      update({ changes: rows });
+    } catch {
+      loadedUntil = 0; // the list goes on with what happens from now on
+    }
   }
+  arrivals = null;
 }

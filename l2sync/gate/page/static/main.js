@@ -1,7 +1,8 @@
 // Starts the page: hears the agent's status, and draws what the state says.
 
-import { find, loadConflicts, loadQuorum, loadSegments, loadWorkloads } from "./actions.js";
+import { find, loadCaller, loadConflicts, loadQuorum, loadSegments, loadWorkloads } from "./actions.js";
 import { hasToken, listen as hear, Refused, setToken } from "./api.js";
+import { attention } from "./attention.js";
 import { addChange, changesView, chooseTree, loadChanges } from "./changes.js";
 import { conflictsView } from "./conflicts.js";
 import { h, listen, patch } from "./dom.js";
@@ -9,7 +10,8 @@ import { addEvent, eventsView, loadEvents } from "./events.js";
 import { findView, showPath } from "./find.js";
 import { overview } from "./overview.js";
 import { mark } from "./parts.js";
-import { situation } from "./situation.js";
+import { lookOf } from "./severity.js";
+import { situation, TONES } from "./situation.js";
 import { drawWith, state, update } from "./state.js";
 import { showInTab } from "./ui.js";
 import { since } from "./words.js";
@@ -22,14 +24,14 @@ const VIEWS = {
   events: { title: "Events", draw: eventsView },
 };
 const AGAIN_MS = 10_000;
+const MAX_BADGE = 99;
 const STALE_MS = 3000;
 
 function draw() {
   const { status, lost } = state;
-  const { tone, headline, lead } = situation(status, lost);
-  const node = status ? `${status.node.name} – ` : "";
-  showInTab(tone, `${headline} – ${node}l2sync`);
-  const silent = lost && status && Date.now() - state.heardAt > STALE_MS;
+  const { tone: own, headline, lead } = situation(status, lost);
+  const tone = status && !lost ? withWorstProblem(own, status) : own;
+  showInTab(tone, [headline, status?.cluster, status?.node.name, "l2sync"].filter(Boolean).join(" – "));
   const verdict = h(
     "div",
     { class: `verdict ${tone}` },
@@ -39,17 +41,37 @@ function draw() {
   const wanted = h(
     "div",
     { id: "page" },
-    h("header", { class: "top" }, h("span", { class: "brand" }, "l2sync"), status && h("span", {}, `${status.node.version} on ${status.node.name}`), silent && h("span", { class: "stale" }, `as of ${since(state.heardAt / 1000)} ago`)),
+    header(state),
     verdict,
     lost?.status === 401 ? askToken() : status && [menu(), content(Boolean(lost))],
   );
   patch(document.getElementById("page"), wanted);
 }
 
+/** The tone of the headline, or that of the worst problem: no green icon stands above a warning. */
+function withWorstProblem(tone, status) {
+  const [worst] = attention(status);
+  const other = worst && lookOf(worst.severity).tone;
+  return TONES.indexOf(other) > TONES.indexOf(tone) ? other : tone;
+}
+
+function header({ status, lost, heardAt, caller }) {
+  const silent = lost && status && Date.now() - heardAt > STALE_MS;
+  return h(
+    "header",
+    { class: "top" },
+    h("span", { class: "brand" }, "l2sync"),
+    status?.cluster && h("span", {}, "cluster ", h("strong", {}, status.cluster)),
+    status && h("span", {}, `${status.node.version} on ${status.node.name}`),
+    caller?.role === "read" && h("span", {}, "read-only"),
+    silent && h("span", { class: "stale" }, `as of ${since(heardAt / 1000)} ago`),
+  );
+}
+
 function menu() {
   const conflicts = state.status.trees.reduce((sum, tree) => sum + tree.conflicts, 0);
   const links = Object.entries(VIEWS).map(([name, { title }]) =>
-    h("a", { href: `#${name}`, "aria-current": name === state.view && "page" }, title, name === "conflicts" && conflicts > 0 && h("span", { class: "count" }, conflicts)),
+    h("a", { href: `#${name}`, "aria-current": name === state.view && "page" }, title, name === "conflicts" && conflicts > 0 && h("span", { class: "count" }, conflicts > MAX_BADGE ? `${MAX_BADGE}+` : conflicts)),
   );
   return h("nav", { "aria-label": "Views" }, links);
 }
@@ -87,8 +109,8 @@ function turn() {
   showPath(rest.join("/"));
 }
 
-function heard(kind, data) {
-  if (kind === "change") addChange(data);
+function heard(kind, data, id) {
+  if (kind === "change") addChange(data, id);
   else if (kind === "missed") loadChanges();
   else if (kind === "event") addEvent(data);
   else if (kind === "missed_events") loadEvents();
@@ -103,7 +125,7 @@ function heard(kind, data) {
 
 async function refresh() {
   if (state.lost || document.hidden) return;
-  await Promise.all([loadQuorum(), loadSegments(), loadWorkloads()]);
+  await Promise.all([loadCaller(), loadQuorum(), loadSegments(), loadWorkloads()]);
 }
 
 function start() {

@@ -1,41 +1,46 @@
 // The first view: what needs somebody, the trees, the hosts and their links.
 
+import { pause, resume } from "./actions.js";
 import { attention } from "./attention.js";
 import { changeRow } from "./changes.js";
 import { h } from "./dom.js";
-import { mark, part } from "./parts.js";
+import { hostsPart } from "./hosts.js";
+import { mark, part, showMore } from "./parts.js";
 import { queuesPart } from "./queues.js";
 import { quorumPart } from "./quorum.js";
 import { segmentsPart } from "./segments.js";
-import { isStuck, missingText, ofAll, pausedOn, reasonsOf, stateOf } from "./situation.js";
-import { update } from "./state.js";
-import { amount, count, moment, span } from "./words.js";
+import { lookOf } from "./severity.js";
+import { isPausedByUser, isStuck, localTone, missingText, ofAll, pausedOn, reasonsOf, stateOf } from "./situation.js";
+import { mayOperate, update } from "./state.js";
+import { amount, count, span } from "./words.js";
 import { workloadsPart } from "./workloads.js";
 
 const LATEST = 8;
-const MOST_HOSTS = 12;
+const MAX_PROBLEMS = 8;
 
 export function overview(state) {
   const { status } = state;
   return [
-    needs(status),
+    needs(state),
     h(
       "div",
       { class: "columns" },
       h("div", {}, trees(status), workloadsPart(state), queuesPart(state), latest(state)),
-      h("div", {}, hosts(state), segmentsPart(state), quorumPart(state)),
+      h("div", {}, hostsPart(state), segmentsPart(state), quorumPart(state)),
     ),
   ];
 }
 
-function needs(status) {
+function needs({ status, allProblems }) {
   const items = attention(status);
   if (!items.length) return null;
-  const rows = items.map((item, place) =>
-    h(
+  const shown = allProblems ? items : items.slice(0, MAX_PROBLEMS);
+  const rows = shown.map((item, place) => {
+    const { tone, label } = lookOf(item.severity);
+    return h(
       "li",
-      { key: `${item.subject} ${item.buttons ? item.buttons[0]?.[0] : ""} ${place}` },
-      mark(item.tone),
+      { key: `${item.subject} ${item.buttons ? item.buttons[0]?.[0] : ""} ${place}`, class: tone },
+      mark(tone, label),
       h("div", { class: "told" }, h("p", {}, h("strong", {}, item.subject), " ", item.text), (item.more ?? []).map((line) => h("p", {}, line))),
       h(
         "div",
@@ -43,9 +48,10 @@ function needs(status) {
         (item.buttons ?? []).map(([text, act]) => h("button", { act }, text)),
         item.link && h("a", { href: item.link[0] }, item.link[1]),
       ),
-    ),
-  );
-  return part("needs", "Needs you", null, h("ul", { class: "needs" }, rows));
+    );
+  });
+  const more = showMore(items.length - shown.length, "problem", () => update({ allProblems: true }));
+  return part("needs", "Needs you", null, h("ul", { class: "needs" }, rows, more));
 }
 
 function trees(status) {
@@ -56,9 +62,7 @@ function trees(status) {
 
 function treeRow(status, tree) {
   const stuck = isStuck(tree);
-  const calm = status.attendance.here ? "good" : "wait"; // alone, a tree is in sync with nothing
   const paused = pausedOn(status, tree).length > 0;
-  const tone = stuck ? "bad" : paused || tree.unshared ? "warn" : tree.state === "in sync" ? calm : "busy";
   const sentences = stuck || paused || tree.held.length ? [] : reasonsOf(status, tree);
   const size = `${count(tree.entries, "entry", "entries")}, ${amount(tree.bytes)}`;
   const free = tree.disk_size ? `${amount(tree.disk_free)} free` : "";
@@ -66,13 +70,18 @@ function treeRow(status, tree) {
   return h(
     "li",
     { key: tree.name, class: "tree" },
-    h("div", { class: "who" }, mark(tone), h("strong", {}, tree.name), h("span", { class: "state" }, stateOf(tree))),
-    h("span", { class: "end" }, size),
-    h("p", { class: "facts" }, h("code", {}, tree.path), way && h("span", {}, way), free && h("span", { class: "end" }, free)),
+    h("div", { class: "who" }, mark(localTone(status, tree)), h("strong", {}, tree.name), h("span", { class: "state" }, stateOf(tree))),
+    mayOperate() && pauseButton(tree),
+    h("p", { class: "facts" }, h("code", {}, tree.path), way && h("span", {}, way), h("span", { class: "end" }, [size, free].filter(Boolean).join(", "))),
     tree.missing_on?.length ? h("p", { class: "facts" }, `On ${ofAll(status, tree.hosts)}: ${missingText(tree, "it")}`) : null,
     tree.progress && progress(tree),
     sentences.map((line) => h("p", { class: "facts" }, line)),
   );
+}
+
+function pauseButton(tree) {
+  const [text, act] = isPausedByUser(tree) ? ["Resume", resume] : ["Pause", pause];
+  return h("div", { class: "buttons" }, h("button", { act: () => act(tree.name), "aria-label": `${text} ${tree.name}` }, text));
 }
 
 function progress(tree) {
@@ -87,47 +96,8 @@ function progress(tree) {
   );
 }
 
-/** This host first, then those with which something is wrong. */
-function hosts({ status, allHosts }) {
-  const { node, peers, attendance, segment } = status;
-  const known = new Set(peers.map((peer) => peer.name));
-  const absent = attendance.away.filter((one) => !known.has(one.name)).map((one) => ({ name: one.name, state: "away", since: one.since }));
-  const calm = (peer) => peer.state === "online" && peer.in_sync !== false;
-  const order = (one, other) => calm(one) - calm(other) || one.name.localeCompare(other.name, "en", { numeric: true });
-  const others = [...peers, ...absent].sort(order);
-  const shown = allHosts ? others : others.slice(0, MOST_HOSTS);
-  const frames = segment.frame ? `${segment.way}, frames up to ${segment.frame} bytes` : "";
-  const rows = [hostRow(node.name, "good", "this host", node.since, ""), ...shown.map((peer) => peerRow(peer, node))];
-  if (shown.length < others.length) {
-    const act = () => update({ allHosts: true });
-    rows.push(h("li", { key: " more" }, h("button", { act, class: "quiet" }, `Show ${count(others.length - shown.length, "more host")}`)));
-  }
-  return part("hosts", "Hosts", frames, h("ul", { class: "rows" }, rows));
-}
-
-function peerRow(peer, node) {
-  const online = peer.state === "online";
-  const behind = online && peer.in_sync === false;
-  const lacks = peer.owed_bytes ? `lacks ${amount(peer.owed_bytes)}` : behind ? "differs" : "";
-  const link = online && typeof peer.rtt_ms === "number" ? `${peer.rtt_ms.toFixed(2)} ms` : "";
-  const place = peer.segment && `on ${peer.segment}`;
-  const version = peer.version && peer.version !== node.version ? `version ${peer.version}` : "";
-  return hostRow(peer.name, online ? (behind ? "busy" : "good") : "warn", lacks || peer.state, lacks ? 0 : peer.since, link, [place, version].filter(Boolean).join(", "));
-}
-
-function hostRow(name, tone, text, at, link, version) {
-  const when = at ? `${text} since ${moment(at)}` : text;
-  return h(
-    "li",
-    { key: name },
-    h("div", { class: "who" }, mark(tone), h("strong", {}, name), h("span", { class: "state" }, when)),
-    link && h("span", { class: "dim", title: "round trip" }, link),
-    version && h("p", { class: "facts" }, version),
-  );
-}
-
 function latest(state) {
-  const some = state.changes.slice(-LATEST).reverse();
+  const some = [...state.changes.values()].slice(-LATEST).reverse();
   if (!some.length) return null;
   const more = h("a", { href: "#changes" }, "All changes");
   return part("latest", "Latest changes", more, h("ul", { class: "changes" }, some.map(changeRow)));

@@ -1,5 +1,6 @@
 // What the status comes to: one sentence that tells whether all is in sync, one that tells why not, and a tone.
 
+import { isLongAway, lookOf, Severity, severityOf } from "./severity.js";
 import { amount, count, moment, names, since, span } from "./words.js";
 
 /** Tones, from calm to alarming. Each has an image, which is also the icon of the browser's tab. */
@@ -15,9 +16,12 @@ export function situation(status, lost) {
   const outage = problemText(status, "majority");
   if (outage) return { tone: "bad", headline: outageHeadline(status), lead: problemText(status, "quorum") ?? outage };
   const { attendance } = status;
-  if (!attendance.here && (attendance.others || attendance.alone_cause)) return alone(status);
-  const stuck = status.trees.find(isStuck);
-  if (stuck) return { tone: "bad", headline: `Not in sync: ${stuckText(stuck)}`, lead: `${causes(stuck)} ${awayText(status)}`.trim() };
+  const halt = status.problems.find((one) => severityOf(one.code) === Severity.OUTAGE);
+  const critical = status.trees.find(isCritical);
+  if (isAlone(status) && (halt || !critical || isLongAway(attendance.alone_since))) return alone(status);
+  if (halt) return { tone: "bad", headline: "Not in sync: this host cannot sync", lead: halt.text };
+  const stuck = critical ?? status.trees.find(isStuck);
+  if (stuck) return { tone: critical ? "bad" : "warn", headline: `Not in sync: ${stuckText(stuck)}`, lead: `${causes(stuck)} ${awayText(status)}`.trim() };
   const paused = status.trees.find((tree) => pausedOn(status, tree).length);
   if (paused) return { tone: "warn", headline: `${paused.name} is paused on ${names(pausedOn(status, paused))}`, lead: awayText(status) };
   if (!status.in_sync) return busy(status);
@@ -28,6 +32,15 @@ export function situation(status, lost) {
   const missing = status.trees.filter((tree) => tree.missing_on?.length).slice(0, MAX_NAMED_TREES);
   const absent = [awayText(status), ...missing.map((tree) => `${missingText(tree, tree.name)}.`)].join(" ").trim();
   return { tone: attendance.away.length ? "warn" : "good", headline: `In sync on ${ofAll(status, hosts)}`, lead: absent || wholeText(status) };
+}
+
+/** Whether other hosts are expected or heard, and none is online. */
+export function isAlone({ attendance }) {
+  return !attendance.here && Boolean(attendance.others || attendance.alone_cause);
+}
+
+export function aloneSeverity({ attendance }) {
+  return isLongAway(attendance.alone_since) ? Severity.OUTAGE : Severity.WARNING;
 }
 
 /** The sentence of the first problem with this code, if there is one. */
@@ -57,9 +70,24 @@ export function unsharedText(status, tree) {
 
 /** Whether a tree needs somebody before it can be in sync. */
 export function isStuck(tree) {
-  if (isPausedByUser(tree)) return false;
-  if (mismatched(tree).length) return true;
-  return tree.failing_count > 0 || tree.refused.length > 0 || !PASSING.has(tree.state) || tree.held.some((one) => !one.waiting);
+  return isCritical(tree) || (!isPausedByUser(tree) && (tree.failing_count > 0 || tree.refused.length > 0));
+}
+
+function isCritical(tree) {
+  return mismatched(tree).length > 0 || !isUsable(tree) || tree.held.some((one) => !one.waiting);
+}
+
+/** Whether a tree works on this host, or would without a user's pause. */
+export function isUsable(tree) {
+  return PASSING.has(tree.state) || isPausedByUser(tree);
+}
+
+/** The tone of a tree's state on this host. */
+export function localTone(status, tree) {
+  if (isCritical(tree)) return "bad";
+  if (isStuck(tree) || pausedOn(status, tree).length || tree.unshared) return "warn";
+  if (tree.state !== "in sync") return "busy";
+  return status.attendance.here ? "good" : "wait"; // alone, a tree is in sync with nothing
 }
 
 /** Whether a user has paused a tree on this host. */
@@ -106,7 +134,7 @@ function silence(status, lost) {
 function alone(status) {
   const at = status.attendance.alone_since;
   const lead = at ? `Last heard of another one at ${moment(at)}, ${since(at)} ago.` : "No other host is online.";
-  return { tone: "bad", headline: `Alone: ${status.attendance.alone_cause || "no other host is online"}`, lead };
+  return { tone: lookOf(aloneSeverity(status)).tone, headline: `Alone: ${status.attendance.alone_cause || "no other host is online"}`, lead };
 }
 
 function busy(status) {
@@ -124,13 +152,13 @@ function stuckText(tree) {
   const held = tree.held.find((one) => !one.waiting);
   if (held?.whole) return `${tree.name} is held by ${held.by}`;
   if (held) return `${tree.name} waits for your decision on a mass deletion`;
+  if (mismatched(tree).length) return `${tree.name} has other options on ${names(mismatched(tree))}`;
+  if (!isUsable(tree)) return `${tree.name} is ${tree.state}${tree.paused_reason ? `, because ${tree.paused_reason}` : ""}`;
   if (tree.failing_count) {
     const doing = tree.failing.every((one) => one.doing === "read") ? "read" : "update";
     return `${tree.name} cannot ${doing} ${count(tree.failing_count, "file")}`;
   }
-  if (tree.refused.length) return `${tree.name} waits for ${names(tree.refused.map((one) => one.node))}`;
-  if (mismatched(tree).length) return `${tree.name} has other options on ${names(mismatched(tree))}`;
-  return `${tree.name} is ${tree.state}${tree.paused_reason ? `, because ${tree.paused_reason}` : ""}`;
+  return `${tree.name} waits for ${names(tree.refused.map((one) => one.node))}`;
 }
 
 /** Why paths fail, if that can be said in a word or two; or that nothing is lost yet. */

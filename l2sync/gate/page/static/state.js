@@ -6,8 +6,10 @@ export const state = {
   heardAt: 0, // when the status came (ms)
   view: "overview",
   allHosts: false, // whether the list of hosts is shown in full
+  allProblems: false,
+  caller: null, // the user's name and role
   conflicts: null,
-  changes: [],
+  changes: new Map(), // the latest change of each path, oldest first
   events: [], // but for batches of changes
   changesIn: "", // the tree whose changes are shown; all trees if empty
   versions: null,
@@ -35,4 +37,9 @@ export function update(parts = {}) {
     planned = false;
     draw();
   });
+}
+
+/** Whether the user's role is known, and is `operate` or above. */
+export function mayOperate() {
+  return ["operate", "admin"].includes(state.caller?.role);
 }

@@ -6,16 +6,16 @@ const NOTICE_MS = 8000;
 
 /**
  * Ask a question; `true` if the answer is yes. `danger`: yes can't be taken back. `options`: also ask for one of them,
- * which is the answer instead of `true`.
+ * which is the answer instead of `true`; `label` names that choice.
  */
-export function confirmed({ title, text = [], yes, danger = false, options }) {
+export function confirmed({ title, text = [], yes, danger = false, options, label = title }) {
   const dialog = document.getElementById("question");
   const form = h(
     "form",
     { method: "dialog" },
     h("h2", { id: "question-title" }, title),
     text.map((line) => h("p", {}, line)),
-    options && h("select", { "aria-label": title }, options.map((one) => h("option", { value: one }, one))),
+    options && h("select", { "aria-label": label }, options.map((one) => h("option", { value: one }, one))),
     h(
       "div",
       { class: "buttons" },
@@ -49,6 +49,6 @@ export function showInTab(tone, text) {
   const title = printable(text);
   if (document.title !== title) document.title = title;
   const icon = document.getElementById("icon");
-  const image = `/page/${tone}.svg`;
+  const image = `page/${tone}.svg`;
   if (icon.getAttribute("href") !== image) icon.setAttribute("href", image);
 }

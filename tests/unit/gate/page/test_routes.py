@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import AsyncIterator
+from urllib.parse import urljoin
 
 import httpx2
 import pytest
@@ -24,7 +25,7 @@ async def browser() -> AsyncIterator[httpx2.AsyncClient]:
 async def test_the_page_and_all_that_it_names_is_there(browser: httpx2.AsyncClient) -> None:
     page = await browser.get("/")
     assert page.headers["content-type"].startswith("text/html")
-    named = set(re.findall(r'"(/page/[\w.]+)"', page.text))
+    named = {f"/{url}" for url in re.findall(r'(?:src|href)="([^#"]+)"', page.text)}
     for file in STATIC.glob("*.js"):
         named |= {f"/page/{name}" for name in re.findall(r'from "\./([\w.]+)"', file.read_text())}
     assert len(named) > 10
@@ -56,3 +57,21 @@ async def test_a_file_is_sent_again_only_after_it_has_changed(browser: httpx2.As
 @pytest.mark.parametrize("path", ["/page/", "/page/routes.py", "/page/../routes.py", "/page/%2e%2e/routes.py"])
 async def test_no_other_file_can_be_had(browser: httpx2.AsyncClient, path: str) -> None:
     assert (await browser.get(path)).status_code == 404
+
+
+def test_no_url_of_an_asset_or_the_api_is_absolute() -> None:
+    for file in STATIC.iterdir():
+        assert not re.search(r"""["'`(]/(page|l2sync)/|(src|href)[=:] ?["'`]/""", file.read_text()), file.name
+
+
+@pytest.mark.parametrize(
+    ("path", "target"),
+    [("page/index.html", ""), ("page/main.js/", "page/main.js"), ("page/main.js//?a=%ff", "page/main.js?a=%ff")],
+)
+async def test_a_redirect_stays_below_the_prefix_of_a_proxy(
+    browser: httpx2.AsyncClient, path: str, target: str
+) -> None:
+    location = (await browser.get(f"/{path}")).headers["location"]
+    outside = "https://proxy.example/prefix/"
+    # urljoin drops empty segments, which browsers keep
+    assert urljoin(outside + path.replace("//", "/empty/"), location) == outside + target
