@@ -7,15 +7,16 @@ from collections.abc import Iterator
 
 import pytest
 
-from .conftest import Hosts, scp
+from .conftest import Hosts
+from .invitations import on_terminal, provide_ssh
 from .machine import INTERFACE, Machine
 from .pages import ROOT
 
 pytestmark = [pytest.mark.root, pytest.mark.slow, pytest.mark.booted]
-POLLED = ("l2sync status", "l2sync join", "l2sync why", "journalctl")
+POLLED = ("l2sync why", "journalctl")
 """Read-only commands whose output depends on work that is still under way."""
-VARIABLE = r"\d{4}-\d\d-\d\d|\d\d:\d\d(:\d\d)?|\d{8}-\d{6}-[0-9a-f]{8}|[\d.]+ ms|\d+\.\d+\.\d+[\w+.]*"
-"""Dates, times, names of conflict copies, round trips and versions."""
+VARIABLE = r"\d{4}-\d\d-\d\d|\d\d:\d\d(:\d\d)?|\d{8}-\d{6}-[0-9a-f]{8}|[\d.]+ ms|\d+\.\d+\.\d+[\w+.]*|(?<=ALONE).*"
+"""Dates, times, names of conflict copies, round trips, versions, and what other tests' hosts make of being alone."""
 
 
 def steps() -> Iterator[tuple[str, str, str]]:
@@ -38,7 +39,10 @@ def check(host: Machine, command: str, shown: str) -> None:
     if command.startswith(POLLED):
         host.poll(command, lambda done: done.returncode == 0 and stable_lines(shown) <= stable_lines(done.stdout))
         return
-    output = host.do(command)
+    if "[y/N] y" in shown:
+        output = host.do(on_terminal(command, "y")).replace("[y/N] ", "[y/N] y\n")
+    else:
+        output = host.do(command)
     assert stable_lines(shown) <= stable_lines(output), f"{command}\n{output}"
 
 
@@ -47,9 +51,9 @@ def test_each_command_prints_what_the_page_shows(hosts: Hosts) -> None:
     for name, machine in machines.items():
         machine.do(f"hostname {name}")
     for name, command, shown in steps():
-        if command.startswith("scp "):
-            scp(command, machines["web1"], machines[name])
-        else:
-            check(machines[name], command, shown)
+        if command.startswith("ssh "):
+            machines["web1"].until("l2sync log www", "index.html")  # a reader is slower than this scan
+            provide_ssh(machines[name], machines["web1"])
+        check(machines[name], command, shown)
     for machine in machines.values():
         machine.halt()
