@@ -44,13 +44,12 @@ def require_service() -> None:
 
 def confirm_merge(config: Config, invited: bool, ask: bool, timeout_s: float) -> None:
     """Show the preview of each new tree that has files, and ask whether to go on. Raises Failure."""
+    # Without a configuration, an index is left from an earlier set-up, perhaps in another cluster.
+    anew = not os.path.exists(config.file) and unit_properties(UNIT, "ActiveState").get("ActiveState") != "active"
     shown = False
     for tree in config.trees:
-        if (
-            has_files(tree.path)
-            and not has_index(config, tree)
-            and (found := _preview(config, tree, invited, timeout_s))
-        ):
+        is_new = anew or not has_index(config, tree)
+        if is_new and has_files(tree.path) and (found := _preview(config, tree, invited, timeout_s)):
             say(["", *preview_lines(found)])
             shown = True
     answer = ask_terminal("Merge, and start the agent? [y/N] ") if shown and ask else None
