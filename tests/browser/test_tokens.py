@@ -43,7 +43,8 @@ def test_the_page_asks_for_a_token_once_and_forgets_it_with_the_tab(far: tuple[P
     tab.get_by_label("Token").fill("a wrong one")
     tab.keyboard.press("Enter")
     expect(tab.get_by_text("doesn't know this token")).to_be_visible()
-    tab.get_by_label("Token").fill(add_token(tmp_path / "gate.toml", "read"))
+    token = add_token(tmp_path / "gate.toml", "read")
+    tab.get_by_label("Token").fill(token)
     tab.keyboard.press("Enter")
     expect(headline).to_contain_text("Not in sync")
     tab.reload()
@@ -56,3 +57,8 @@ def test_the_page_asks_for_a_token_once_and_forgets_it_with_the_tab(far: tuple[P
     other = tab.context.new_page()
     other.goto(url)
     expect(other.get_by_role("heading", level=1)).to_have_text("This gate asks for a token")
+    # A token in the address works in an open tab and in a new one, and does not stay there
+    for page in (other, tab.context.new_page()):
+        page.goto(f"{url}#token={token}")
+        expect(page.get_by_role("heading", level=1)).to_contain_text("Not in sync")
+        expect(page).to_have_url(url)

@@ -100,6 +100,15 @@ function askToken() {
   );
 }
 
+/** Move a token from an address such as #token=l2sync_... to the tab's storage; returns whether there was one. */
+function storeTokenOfAddress() {
+  const [, token] = location.hash.match(/^#token=([\w-]+)$/) ?? [];
+  if (!token) return false;
+  setToken(token);
+  history.replaceState(null, "", location.pathname + location.search);
+  return true;
+}
+
 /** Show the view that the address names, such as #conflicts or #find/www:index.html. */
 function turn() {
   const [name, ...rest] = location.hash.slice(1).split("/");
@@ -132,7 +141,8 @@ function start() {
   drawWith(draw);
   listen(document.getElementById("page"));
   document.addEventListener("change", chooseTree);
-  window.addEventListener("hashchange", turn);
+  window.addEventListener("hashchange", () => (storeTokenOfAddress() ? location.reload() : turn()));
+  storeTokenOfAddress();
   turn();
   hear(heard, (lost) => update({ lost }));
   refresh();
