@@ -152,9 +152,10 @@ def shown_local_change(one: LocalChange) -> ShownLocalChange:
 
 
 def shown_change(one: ChangeRecord, count: int | UnsetType = UNSET) -> ShownChange:
-    source = (UNSET, UNSET) if one.source is None else (display_path(one.source), one.source)
+    source = UNSET if one.source is None else display_path(one.source)
+    exact_source = UNSET if one.source is None else one.source
     place = (display_path(one.path), one.path)
-    return ShownChange(one.at_ms, one.tree, one.what, one.author, one.here, *place, *source, count)
+    return ShownChange(one.at_ms, one.tree, one.what, one.author, one.here, *place, source, exact_source, count)
 
 
 def shown_event(one: Event) -> ShownEvent:
