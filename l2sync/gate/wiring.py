@@ -111,7 +111,8 @@ class _Server:
 
     def _engines(self) -> dict[Engine, WorkloadEngine]:
         secrets = self.settings.token_file, self.settings.key, self._password_file
-        return create_engines(self.settings.workloads, confinement_for(self._control_socket, *secrets))
+        confinement = confinement_for(self._control_socket, *secrets)
+        return create_engines(self.settings.workloads, confinement, self.settings.workload_users)
 
     def _view(self) -> View:
         return self.overlay.view()

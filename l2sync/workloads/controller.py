@@ -183,7 +183,7 @@ class WorkloadController:
         self._log.info("workload_started", token=lease.token)
         nursery.start_soon(self._watch, self.running)
         if workload.health_check is not None:
-            self._health = HealthMonitor(workload, self._engines, lease.token, self._directory(workload))
+            self._health = HealthMonitor(workload, self._engines, lease.token, self._directory(workload), self.running)
             self._health_scope = trio.CancelScope()
             nursery.start_soon(self._stop_when_unhealthy, self._health, self._health_scope, lease)
 

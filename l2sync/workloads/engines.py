@@ -12,11 +12,13 @@ from .libvirt_engine import LibvirtEngine
 from .systemd_engine import SystemdEngine
 
 
-def create_engines(names: Iterable[Engine], confinement: Confinement) -> dict[Engine, WorkloadEngine]:
-    """Instantiate the named engines."""
+def create_engines(
+    names: Iterable[Engine], confinement: Confinement, users: tuple[str, ...]
+) -> dict[Engine, WorkloadEngine]:
+    """Instantiate the named engines. ``users``: as whom the engine ``systemd`` may run commands."""
     factories: dict[Engine, Callable[[], WorkloadEngine]] = {
         "process": lambda: ProcessEngine(confinement=confinement),
-        "systemd": SystemdEngine,
+        "systemd": lambda: SystemdEngine(users),
         "libvirt": LibvirtEngine,
     }
     return {name: factories[name]() for name in names}

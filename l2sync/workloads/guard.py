@@ -6,6 +6,7 @@ import os
 import random
 import resource
 import signal
+from collections.abc import Sequence
 
 from l2sync.process.descendants import forbid_new_privileges
 from l2sync.process.guard import END_TIMES, Deadlines, Guard
@@ -13,11 +14,25 @@ from l2sync.process.guard import END_TIMES, Deadlines, Guard
 from .confinement import Confinement, split_arguments
 
 
-class _WorkloadGuard(Guard):
-    def __init__(self, memory: int, cpus: int, directory: str, confinement: Confinement | None) -> None:
+class WorkloadGuard(Guard):
+    """Runs a command in a directory, without new privileges. A limit of 0 is none."""
+
+    def __init__(self, directory: str, memory: int = 0, cpus: int = 0, confinement: Confinement | None = None) -> None:
         super().__init__()
         self._confinement = confinement
         self._memory, self._cpus, self._directory = memory, cpus, directory
+
+    def run_from_pipe(self, command: Sequence[str]) -> int:
+        """Run the command once the first deadlines have arrived. Returns the status that `main` describes."""
+        try:
+            # The gate may stall from now on, so nothing starts before its deadlines are known.
+            if len(first := os.read(0, END_TIMES.size)) < END_TIMES.size:
+                return 0
+            status = self.run(command, Deadlines(*END_TIMES.unpack(first)))
+            return 128 + signal.SIGKILL if self.interrupted and self.killed else status or 0
+        except OSError as error:
+            self.on_exec_error(error, command[0])
+            return 127
 
     def on_state_change(self) -> None:
         # A wrapper script dies of SIGTERM at once. The program below it still gets the whole stop timeout.
@@ -46,13 +61,4 @@ def main(*arguments: str) -> int:
     Returns its exit status; 127 if it can't run; 137 if it was stopped, and any of its processes had to be killed.
     """
     confinement, (memory, cpus, directory, *command) = split_arguments(arguments)
-    guard = _WorkloadGuard(int(memory), int(cpus), directory, confinement)
-    try:
-        # The gate may stall from now on, so nothing starts before its deadlines are known.
-        if len(first := os.read(0, END_TIMES.size)) < END_TIMES.size:
-            return 0
-        status = guard.run(command, Deadlines(*END_TIMES.unpack(first)))
-        return 128 + signal.SIGKILL if guard.interrupted and guard.killed else status or 0
-    except OSError as error:
-        guard.on_exec_error(error, command[0])
-        return 127
+    return WorkloadGuard(directory, int(memory), int(cpus), confinement).run_from_pipe(command)

@@ -11,8 +11,9 @@ from l2sync.base.time_units import SECOND
 from l2sync.base.values import format_duration
 from l2sync.process.boot_clock import boot_time
 from l2sync.process.output import Output
-from l2sync.schema.workloads import Engine, Workload
+from l2sync.schema.workloads import Engine, Workload, is_command_unit
 
+from .command_unit import RunningCommand
 from .engine import RunningWorkload, WorkloadEngine, exit_reason
 
 _MAX_QUOTED = 400
@@ -22,12 +23,18 @@ _MAX_QUOTED = 400
 class HealthMonitor:
     """Runs the health check of one start of a workload.
 
-    The check is itself a program of the engine ``process``, with the workload's limits and rights. So it runs only
-    where the host allows that engine, and gives nobody a right that declaring a workload would not.
+    The check of a command under systemd runs in its unit (``running``), as its user. Any other is a program of the
+    engine ``process``, with the workload's limits and rights, and runs only where the host allows that engine. So a
+    check gives nobody a right that declaring a workload would not.
     """
 
     def __init__(
-        self, workload: Workload, engines: Mapping[Engine, WorkloadEngine], token: int, directory: str
+        self,
+        workload: Workload,
+        engines: Mapping[Engine, WorkloadEngine],
+        token: int,
+        directory: str,
+        running: RunningWorkload | None = None,
     ) -> None:
         assert workload.health_check is not None
         self.healthy_for = 0
@@ -38,6 +45,8 @@ class HealthMonitor:
             workload, engine="process", rights=rights, command=("/bin/sh", "-c", self._check.command)
         )
         self._engines, self._token = engines, token
+        self._unit = running if isinstance(running, RunningCommand) else None
+        self._in_unit = is_command_unit(workload)
         # The gate's user may be unable to enter the tree of a unit.
         self._directory = directory if workload.engine == "process" else "/"
 
@@ -46,21 +55,26 @@ class HealthMonitor:
         check, started_at, failures = self._check, boot_time(), 0
         while True:
             await trio.sleep(check.interval_s)
-            if (engine := self._engines.get("process")) is None:
-                continue  # a reload has withdrawn it; what runs goes on
+            if (self._unit if self._in_unit else self._engines.get("process")) is None:
+                continue  # the unit has not started, or a reload has withdrawn the engine; what runs goes on
             starting = not self.healthy_for and boot_time() - started_at < check.start_period_s * SECOND
-            if not (problem := await self._run_check(engine)):
+            if not (problem := await self._run_check()):
                 self.healthy_for, failures = boot_time() - started_at, 0
             elif not starting and (failures := failures + 1) >= check.retries:
                 return f"it has failed its health check ({problem})"
 
-    async def _run_check(self, engine: WorkloadEngine) -> str:
+    async def _run_check(self) -> str:
         """Run the check once; returns why it has failed, or nothing."""
         output = Output()
-        running = await engine.start(self._program, self._token, self._directory, output)
-        deadline = boot_time() + int(self._check.timeout_s * SECOND)
-        running.end_at(deadline, deadline)
-        reason = await _wait_or_kill(running)
+        timeout = int(self._check.timeout_s * SECOND)
+        if self._unit is not None:
+            deadline = boot_time() + timeout
+            reason = await self._unit.check(deadline, output)
+        else:
+            running = await self._engines["process"].start(self._program, self._token, self._directory, output)
+            deadline = boot_time() + timeout
+            running.end_at(deadline, deadline)
+            reason = await _wait_or_kill(running)
         if reason == exit_reason(0):
             return ""
         if boot_time() >= deadline:

@@ -10,10 +10,10 @@ from l2sync.base.backoff import Backoff
 from l2sync.base.time_units import SECOND
 from l2sync.base.transitions import Transitions
 from l2sync.schema.events import Incident
-from l2sync.schema.workloads import Run
+from l2sync.schema.workloads import Run, is_command_unit
 
 from .incidents import last_incident
-from .placement import IN_SYNC, PlacementInput, can_leave, eligible_hosts, move_target, rank, start_blocker
+from .placement import IN_SYNC, PlacementInput, can_leave, eligible_hosts, move_target, rank, refusal, start_blocker
 from .replicas import Replicas
 
 _RANK_DELAY = 3 * SECOND // 2
@@ -188,6 +188,7 @@ class WorkloadInstance:
             generation=workload.generation,
             tree=workload.tree,
             since=wall_time,
+            launching=is_command_unit(workload),
             replicas=tuple(sorted({inputs.host, *inputs.equal})) if workload.tree else (),
             declined="" if (target := move_target(workload, inputs.run)) == inputs.host else target,
         )
@@ -209,7 +210,7 @@ class WorkloadInstance:
             or workload.wanted == "stopped"
             or workload.generation != run.generation
             or can_leave(inputs)
-            or (paused and workload.engine not in inputs.engines)  # others may offer it
+            or (paused and (workload.engine not in inputs.engines or refusal(inputs, inputs.host)))  # others may
         ):
             if paused:
                 self._settle(now)
@@ -243,6 +244,7 @@ class WorkloadInstance:
             run,
             successor=run.successor if handing_over else "",  # it may no longer be ready at the next drain
             incident=self.incident,
+            launching=False,
             restarts=self._restarts,
             problem=self._problem if self.phase is Phase.PAUSING else "",
             replicas=tuple(sorted({inputs.host, *lag_s})) if run.tree else (),

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from zlib import crc32
 
-from l2sync.schema.workloads import Engine, Run, Workload, required_engines
+from l2sync.schema.workloads import Engine, Offer, Run, Workload, allow_user_command, is_command_unit, required_engines
 
 IN_SYNC = "in sync"
 """The state of a tree that is equal on all online nodes."""
@@ -44,6 +44,27 @@ class PlacementInput:
     """When the snapshot was begun (ns)."""
     drained: frozenset[str] = frozenset()
     """The hosts that start no workloads, and hand over those that they run."""
+    offers: Mapping[str, Offer] = field(default_factory=dict)
+    """What each host runs. One is missing if its gate is stopped, runs no workloads, or is of an earlier release."""
+
+
+def refusal(inputs: PlacementInput, host: str) -> str:
+    """Why a host is known not to run the workload, and what to do; empty: it may."""
+    workload, offer = inputs.declared, inputs.offers.get(host)
+    if workload is None:
+        return ""
+    if not is_command_unit(workload):
+        missing = [one for one in required_engines(workload) if offer is not None and one not in offer.engines]
+        remedy = "there, run l2sync service enable workloads --engine"
+        return f"{host} does not run the engine {missing[0]}: {remedy} {missing[0]}" if missing else ""
+    remedy = f"there, run {allow_user_command(workload.user)}"
+    if offer is None:
+        return f"{host} has no gate that runs workloads, or one older than 0.2.0: {remedy}"
+    if workload.engine not in offer.engines:
+        return f"{host} does not run the engine systemd: {remedy}"
+    if workload.user not in offer.users:
+        return f"{host} does not allow the user {workload.user}: {remedy}"
+    return f"on {host}, {problem}" if (problem := offer.users[workload.user]) else ""
 
 
 def start_blocker(inputs: PlacementInput) -> str:
@@ -56,6 +77,8 @@ def start_blocker(inputs: PlacementInput) -> str:
     for engine in required_engines(workload):
         if engine not in inputs.engines:
             return f'{host} does not run workloads of the engine {engine}: see "workloads" in its configuration'
+    if is_command_unit(workload) and (reason := refusal(inputs, host)):
+        return reason
     if not workload.tree:
         return ""
     if inputs.tree_state is None:
@@ -108,9 +131,9 @@ def stale_reason(run: Run, workload: Workload, host: str) -> str:
 
 
 def eligible_hosts(inputs: PlacementInput) -> set[str]:
-    """The online hosts whose trees have what the workload wrote last, with this one."""
+    """The online hosts that may run the workload and have what it wrote last, with this one."""
     workload, run = inputs.declared, inputs.run
-    hosts = inputs.online - inputs.drained
+    hosts = {host for host in inputs.online - inputs.drained if not refusal(inputs, host)}
     return {host for host in hosts if workload is None or not stale_reason(run, workload, host)} | {inputs.host}
 
 

@@ -7,13 +7,15 @@ from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
+import msgspec
+
 from l2sync.client.errors import RequestFailed
 from l2sync.client.trio_client import TrioClient
 from l2sync.process.boot_clock import boot_time
 from l2sync.schema.quorum import LeaseInfo, QuorumInfo, QuorumStatusQuery, SettingInfo, SettingsInfo, SettingsQuery
 from l2sync.schema.requests import LagInfo, LagQuery, StatusQuery
 from l2sync.schema.status import Status, TreeInfo
-from l2sync.schema.workloads import DECLARED, DRAINED, LAST_RUN, LOCK, Engine, Run, Workload
+from l2sync.schema.workloads import DECLARED, DRAINED, LAST_RUN, LOCK, OFFER, Engine, Offer, Run, Workload, decode_offer
 
 from .placement import IN_SYNC, PlacementInput, move_target
 from .store import declared, last_run
@@ -43,6 +45,7 @@ class ClusterSnapshot:
     drained: frozenset[str] = frozenset()
     lag: LagInfo = field(default_factory=LagInfo)
     """Of the trees of the workloads that this host runs. It was measured after ``taken_at``."""
+    offers: dict[str, Offer] = field(default_factory=dict)
 
     def placement_input(self, name: str, engines: frozenset[Engine]) -> PlacementInput:
         """The part that concerns one workload."""
@@ -63,6 +66,7 @@ class ClusterSnapshot:
             load=Counter(run.host for run, _ in self.runs.values() if not run.ended_at),
             taken_at=self.taken_at,
             drained=self.drained,
+            offers=self.offers,
         )
 
     def tree(self, name: str) -> TreeInfo | None:
@@ -88,9 +92,10 @@ async def poll_snapshot(agent: TrioClient, previous: ClusterSnapshot, wait_s: fl
         for one in _with_prefix(settings, LAST_RUN)
     }
     drained = frozenset(one.name.removeprefix(DRAINED) for one in _with_prefix(settings, DRAINED))
+    offers = _offers(settings)
     taken_at = boot_time()
     if not workloads:
-        return ClusterSnapshot(taken_at, settings.revision, workloads, runs, drained=drained)
+        return ClusterSnapshot(taken_at, settings.revision, workloads, runs, drained=drained, offers=offers)
     quorum = await agent.ask(QuorumStatusQuery(), QuorumInfo)
     if quorum.locks is None:
         raise RequestFailed("no_majority", quorum.problem)
@@ -100,12 +105,18 @@ async def poll_snapshot(agent: TrioClient, previous: ClusterSnapshot, wait_s: fl
     if host and not is_target and host not in holders.values() and workloads.keys() <= holders.keys():
         # Other hosts run everything, so this one only has to notice when they no longer do.
         return replace(
-            previous, revision=settings.revision, declared=workloads, runs=runs, holders=holders, drained=drained
+            previous,
+            revision=settings.revision,
+            declared=workloads,
+            runs=runs,
+            holders=holders,
+            drained=drained,
+            offers=offers,
         )
     status = await agent.ask(StatusQuery(), Status)
     trees = {run.tree for name, (run, _) in runs.items() if run.tree and holders.get(name) == status.node.name}
     lag = await _measure_lag(agent, trees) if host else LagInfo()
-    return ClusterSnapshot(taken_at, settings.revision, workloads, runs, holders, status, drained, lag)
+    return ClusterSnapshot(taken_at, settings.revision, workloads, runs, holders, status, drained, lag, offers)
 
 
 async def _measure_lag(agent: TrioClient, trees: set[str]) -> LagInfo:
@@ -117,6 +128,14 @@ async def _measure_lag(agent: TrioClient, trees: set[str]) -> LagInfo:
 
 def _with_prefix(settings: SettingsInfo, prefix: str) -> list[SettingInfo]:
     return [one for one in settings.settings if one.name.startswith(prefix)]
+
+
+def _offers(settings: SettingsInfo) -> dict[str, Offer]:
+    offers = {}
+    for one in _with_prefix(settings, OFFER):
+        with suppress(msgspec.DecodeError):
+            offers[one.name.removeprefix(OFFER)] = decode_offer(one.value)
+    return offers
 
 
 def _holders(locks: Iterable[LeaseInfo]) -> dict[str, str]:

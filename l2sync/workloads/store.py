@@ -25,6 +25,7 @@ from l2sync.schema.requests import StatusQuery, TreeHostsQuery
 from l2sync.schema.status import Status
 from l2sync.schema.workloads import (
     DECLARED,
+    DEFAULT_USER,
     DRAINED,
     LAST_RUN,
     LOCK,
@@ -33,6 +34,7 @@ from l2sync.schema.workloads import (
     decode_run,
     decode_workload,
     encode_workload,
+    is_command_unit,
     objection,
     unit_of,
 )
@@ -72,6 +74,8 @@ class WorkloadStore:
     async def add(self, workload: Workload) -> Workload:
         """Declare a workload; returns it with its number. Code ``exists``: its name is taken."""
         now = time.time()
+        if is_command_unit(workload):
+            workload = replace(workload, user=workload.user or DEFAULT_USER)
         new = _checked(replace(workload, number=0, created_at=now, updated_at=now, rights=workload.rights or "basic"))
         await self._refuse_unknown_tree(new.tree)
         await self._refuse_shared(new)

@@ -15,7 +15,9 @@ from l2sync.schema.workloads import Engine, Run
 from .controller import WorkloadController
 from .engine import WorkloadEngine
 from .libvirt_engine import LibvirtEngine
+from .offers import OfferPublisher
 from .snapshot import ClusterSnapshot, poll_snapshot
+from .systemd_engine import SystemdEngine
 
 _POLL_INTERVAL_S = 1.0
 """The interval between snapshots while there are workloads. It bounds how late a free lock is noticed."""
@@ -39,6 +41,8 @@ class Supervisor:
         self._agent = agent
         self._engines = dict(engines)
         self._offered = trio.Event()
+        self._publisher = OfferPublisher(agent)
+        self._offer_due = trio.Event()
         self._outputs: dict[str, Output] = {}
         self._flush_limiter = trio.CapacityLimiter(_MAX_FLUSHES)
         self._closing = False
@@ -49,6 +53,7 @@ class Supervisor:
         """Offer these engines from now on. What runs goes on."""
         self._engines.clear()
         self._engines.update(engines)
+        self._offer_due.set()
         if engines:
             self._offered.set()
 
@@ -58,6 +63,7 @@ class Supervisor:
             await self._offered.wait()
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._destroy_orphans)
+            nursery.start_soon(self._publish_offer)
             while True:
                 busy = self.snapshot.declared or self.controllers
                 try:
@@ -65,6 +71,7 @@ class Supervisor:
                         self._agent, self.snapshot, _POLL_INTERVAL_S if busy else _IDLE_POLL_INTERVAL_S
                     )
                     self.problem = ""
+                    self._offer_due.set()
                 except AgentError as error:
                     self.problem = str(error)
                     await trio.sleep(_RETRY_DELAY_S if busy else _IDLE_RETRY_DELAY_S)
@@ -77,6 +84,14 @@ class Supervisor:
                         nursery.start_soon(self._run_controller, name)
                 for controller in self.controllers.values():
                     controller.wake()
+
+    async def _publish_offer(self) -> None:
+        """In a task of its own, because the user database may be slow."""
+        while True:
+            await self._offer_due.wait()
+            self._offer_due = trio.Event()
+            users = engine.users if isinstance(engine := self._engines.get("systemd"), SystemdEngine) else ()
+            await self._publisher.publish(self.snapshot, tuple(sorted(self._engines)), users)
 
     async def _destroy_orphans(self) -> None:
         """Clean up after an earlier gate whenever libvirt is offered. Only VMs can outlive both gate and guard."""
@@ -122,3 +137,4 @@ class Supervisor:
         with trio.move_on_after(stop_timeout_s + _SHUTDOWN_MARGIN_S):
             if self.controllers:
                 await self._all_stopped.wait()
+        await self._publisher.withdraw()

@@ -1,36 +1,24 @@
 """The systemd engine: runs workloads as units, with their own users, limits and logs.
 
-The unit's standard input is a connection to the gate, which systemd itself opens. So the unit can't be started without
-the gate, and its deadline guard gets the deadlines as if it were the gate's child.
+A declared command runs in l2sync-command@.service. Without one, the workload is l2sync-workload@.service, whose
+program and user the host's administrator has set. That unit never takes a command from the gate.
 """
 
 from __future__ import annotations
 
-import contextlib
-import os
-import select
-import time
-from pathlib import Path
-
 import msgspec
 import trio
 
-from l2sync.process.guard import END_TIMES
 from l2sync.process.output import Output
-from l2sync.schema.workloads import UNIT, Workload, unit_of
+from l2sync.schema.workloads import UNIT, Workload, is_command_unit, unit_of
 
-from .engine import NotStarted, RunningWorkload, exit_reason
-from .usage import Usage
-
-_SOCKET_DIR = Path("/run/l2sync-gate")
-"""Only the gate and root get in."""
-_START_TIMEOUT_S = 15.0
-_POLL_INTERVAL_S = 0.1
-_ENDED_STATES = ("inactive", "failed")
+from .command_unit import start_command
+from .engine import NotStarted, RunningWorkload
+from .units import RunningUnit, start_unit
 
 
 class StartOrder(msgspec.Struct, frozen=True):
-    """The first line on the connection: the command's parameters. The guard's deadlines follow."""
+    """The first line on the connection to l2sync-workload@.service. The guard's deadlines follow."""
 
     name: str
     token: int
@@ -38,79 +26,21 @@ class StartOrder(msgspec.Struct, frozen=True):
 
 
 class SystemdEngine:
-    """Starts units through systemctl. A rule of polkit allows that."""
+    """Starts units. ``users``: those as whom this host's configuration allows commands."""
+
+    def __init__(self, users: tuple[str, ...] = ()) -> None:
+        self.users = users
 
     async def start(self, workload: Workload, token: int, directory: str, output: Output) -> RunningWorkload:
         """Start the unit."""
+        if is_command_unit(workload):
+            return await start_command(workload, token, directory, output)
         unit = unit_of(workload)
-        socket_path = _SOCKET_DIR / unit.removeprefix(UNIT).removesuffix(".service")
-        cpu = f"{workload.cpu * 100:.0f}%" if workload.cpu else ""
         try:
-            with contextlib.suppress(FileNotFoundError):
-                socket_path.unlink()
-            with trio.socket.socket(trio.socket.AF_UNIX) as listener:
-                await listener.bind(str(socket_path))
-                listener.listen(1)
-                limits = f"CPUQuota={cpu}", f"MemoryMax={workload.memory or 'infinity'}"
-                await _systemctl("set-property", "--runtime", unit, *limits)
-                await _systemctl("restart", unit)
-                with trio.fail_after(_START_TIMEOUT_S):
-                    connection, _ = await listener.accept()
-        except (OSError, trio.TooSlowError) as error:
-            return NotStarted(f"{unit} can't be started: {str(error) or 'it does not connect to the gate'}")
-        finally:
-            with contextlib.suppress(OSError):
-                socket_path.unlink()
+            connection = await start_unit(workload, unit.removeprefix(UNIT).removesuffix(".service"))
+        except OSError as error:
+            return NotStarted(f"{unit} can't be started: {error}")
         output.add(f"{unit} has started; its output is in the journal: journalctl -u {unit}\n".encode())
         order = msgspec.json.encode(StartOrder(workload.name, token, directory)) + b"\n"
         await trio.SocketStream(connection).send_all(order)
-        return _RunningUnit(unit, connection)
-
-
-class _RunningUnit:
-    def __init__(self, unit: str, connection: trio.socket.SocketType) -> None:
-        self._unit, self._connection = unit, connection
-        self._measured = time.monotonic(), 0
-
-    def end_at(self, terminate_at: int, kill_at: int) -> None:
-        with contextlib.suppress(OSError):  # it has ended
-            os.write(self._connection.fileno(), END_TIMES.pack(terminate_at, kill_at))
-
-    async def wait(self) -> str:
-        with self._connection, select.epoll() as ended:
-            # systemd shuts down its direction at once, so there is always something to read. Only the hang-up counts.
-            ended.register(self._connection.fileno(), 0)
-            await trio.lowlevel.wait_readable(ended.fileno())
-        # If its guard was killed, systemd ends what is left.
-        while True:
-            properties = await self._show("ActiveState", "ExecMainCode", "ExecMainStatus")
-            if properties.get("ActiveState") in _ENDED_STATES:
-                status = int(properties.get("ExecMainStatus") or 0)
-                signalled = int(properties.get("ExecMainCode") or 0) in (os.CLD_KILLED, os.CLD_DUMPED)
-                return exit_reason(-status if signalled else status)
-            await trio.sleep(_POLL_INTERVAL_S)
-
-    async def measure(self) -> Usage | None:
-        properties = await self._show("CPUUsageNSec", "MemoryCurrent")
-        if len(properties) < 2 or not all(value.isdigit() for value in properties.values()):
-            return None
-        now, spent = time.monotonic(), int(properties["CPUUsageNSec"])
-        (before, spent_before), self._measured = self._measured, (now, spent)
-        return Usage(round((spent - spent_before) / 1e9 / (now - before), 2), int(properties["MemoryCurrent"]))
-
-    async def _show(self, *names: str) -> dict[str, str]:
-        """Properties of the unit; none if systemd does not answer."""
-        try:
-            text = await _systemctl("show", f"--property={','.join(names)}", self._unit)
-        except OSError:
-            return {}
-        return dict(line.split("=", 1) for line in text.splitlines())
-
-
-async def _systemctl(*arguments: str) -> str:
-    """Run systemctl; returns what it prints. Raises OSError with its error."""
-    command = ["systemctl", "--no-ask-password", *arguments]
-    result = await trio.run_process(command, capture_stdout=True, capture_stderr=True, check=False)
-    if result.returncode:
-        raise OSError(result.stderr.decode(errors="replace").strip() or f"systemctl ends with {result.returncode}")
-    return result.stdout.decode()
+        return RunningUnit(unit, connection)

@@ -5,12 +5,22 @@ from __future__ import annotations
 from shlex import quote
 
 from l2sync.client.trio_client import TrioClient
-from l2sync.schema.workloads import Engine, Workload, WorkloadInfo, required_engines
+from l2sync.schema.workloads import (
+    Engine,
+    Workload,
+    WorkloadInfo,
+    allow_user_command,
+    is_command_unit,
+    is_confined,
+    required_engines,
+)
 
-from .placement import IN_SYNC, PlacementInput, can_leave, move_target, stale_reason, start_blocker
+from .placement import IN_SYNC, PlacementInput, can_leave, move_target, refusal, stale_reason, start_blocker
 from .snapshot import ClusterSnapshot, poll_snapshot
 
 ALL_ENGINES: frozenset[Engine] = frozenset(("process", "systemd", "libvirt"))
+ALL_REFUSE = "no host can run it"
+"""Begins the reason of a workload that waits until a host's configuration changes."""
 _EXPECTED_START_S = 15.0
 """A workload that can start does so within this time (s)."""
 
@@ -28,6 +38,7 @@ def describe(inputs: PlacementInput, wall_time: float) -> WorkloadInfo:
     assert workload is not None
     state, why = _state(inputs, wall_time)
     runs = state == "running"
+    refusals = {host: reason for host in sorted(inputs.online) if (reason := refusal(inputs, host))}
     return WorkloadInfo(
         workload=workload,
         cpu_used=run.cpu_used if runs else None,
@@ -36,12 +47,13 @@ def describe(inputs: PlacementInput, wall_time: float) -> WorkloadInfo:
         host=inputs.holder or run.host,
         since=run.ended_at or run.since,
         restarts=run.restarts,
-        replicas=run.replicas,
-        lag_s=run.lag_s if runs else {},
+        replicas=tuple(host for host in run.replicas if host == inputs.holder or not refusal(inputs, host)),
+        lag_s={host: lag for host, lag in run.lag_s.items() if runs and not refusal(inputs, host)},
         in_sync=None if inputs.tree_state is None else inputs.tree_state == IN_SYNC,
         why=why,
         incident=run.incident,
         drained=(inputs.holder or run.host) in inputs.drained,
+        refusals=refusals,
     )
 
 
@@ -57,6 +69,8 @@ def _state(inputs: PlacementInput, wall_time: float) -> tuple[str, str]:
         return "stopping", f"it will end when {target} is ready to go on"
     if workload.wanted == "stopped" or workload.generation != run.generation or can_leave(inputs):
         return "stopping", ""
+    if run.launching:
+        return "starting", ""
     if run.problem:
         return "waiting", f"{run.problem}; it will be started again"
     needs = (f"the tree {workload.tree} in sync, and " if workload.tree else "") + _gate_requirement(workload)
@@ -68,8 +82,11 @@ def _state(inputs: PlacementInput, wall_time: float) -> tuple[str, str]:
 
 
 def _gate_requirement(workload: Workload) -> str:
+    if is_command_unit(workload):
+        return f"l2sync 0.2.0 or later, and {allow_user_command(workload.user)}"
     engines = ", ".join(f'"{engine}"' for engine in required_engines(workload))
-    return f"l2sync gate with workloads = [{engines}] in its configuration"
+    version = " (0.2.0 or later: older ones skip this workload)" if is_confined(workload) else ""
+    return f"l2sync gate with workloads = [{engines}] in its configuration{version}"
 
 
 def _waiting_reason(inputs: PlacementInput, wall_time: float) -> str:
@@ -84,6 +101,10 @@ def _waiting_reason(inputs: PlacementInput, wall_time: float) -> str:
         return f"what it wrote last is only on hosts that are away ({', '.join(run.replicas)}); {remedy}"
     if eligible and inputs.drained.issuperset(eligible):
         return f"all hosts that could run it are drained ({', '.join(sorted(eligible))}): see l2sync workload undrain"
+    # An offer that is missing may be about to be written.
+    known = inputs.offers.keys() >= set(eligible) or wall_time - workload.updated_at >= _EXPECTED_START_S
+    if eligible and known and all(refusal(inputs, host) for host in eligible):
+        return f"{ALL_REFUSE}: {refusal(inputs, inputs.host if inputs.host in eligible else min(eligible))}"
     if run.problem and workload.generation == run.generation:
         return f"on {run.host}, {run.problem} several times; another host will try, if one can"
     if wall_time - max(workload.updated_at, run.ended_at, run.since) < _EXPECTED_START_S:

@@ -41,7 +41,7 @@ def objection(name: str, value: bytes | None) -> str | None:
     """Why agents could not obey this setting; None: they can, or it is none of theirs. No ``value``: it is deleted."""
     if not name.startswith(PREFIX) or value is None:
         return None
-    if name.startswith((workloads.DECLARED, workloads.LAST_RUN)):
+    if name.startswith((workloads.DECLARED, workloads.LAST_RUN, workloads.OFFER)):
         return workloads.objection_to(name, value) or None
     if name.startswith(periodic_runs.PREFIX):
         return periodic_runs.objection_to(name, value) or None

@@ -23,22 +23,25 @@ from l2sync.cli.base.gate_client import GateClient
 from l2sync.cli.base.output import say, say_json
 from l2sync.cli.base.parameters import FILE, Duration, NumberRange, Size, choice
 from l2sync.cli.base.wrapped_command import Wrapper, given_command, wrapped
-from l2sync.cli.status.workloads import render_workloads
+from l2sync.cli.commands.workload_launch import launch
+from l2sync.cli.status.workloads import refusal_notes, render_workloads
 from l2sync.client.trio_client import TrioClient
 from l2sync.process.entry_point import command_line
-from l2sync.schema.workloads import MAX_TIME_S, HealthCheck, Workload, WorkloadInfo, stop_timeout_s
+from l2sync.schema.workloads import MAX_TIME_S, HealthCheck, Workload, WorkloadInfo, is_command_unit, stop_timeout_s
 from l2sync.workloads import drain as draining
 from l2sync.workloads.incidents import last_incident
 from l2sync.workloads.remote_logs import TIMEOUT_S, fetch_log
 from l2sync.workloads.stale_view import list_stale
 from l2sync.workloads.store import WorkloadStore
 from l2sync.workloads.systemd_engine import StartOrder
-from l2sync.workloads.view import list_workloads
+from l2sync.workloads.view import ALL_REFUSE, list_workloads
 
 _T = TypeVar("_T")
 _WAIT_S = 30.0
 _LOOK_S = 0.3
 _MAX_ORDER = 32 << 10
+_REFUSED_S = 5.0
+"""How long all hosts must refuse a workload before waiting ends. Their offers may be about to change (s)."""
 _PROOF_S = 1.0
 """A program that runs for this time is believed to run (s)."""
 
@@ -55,6 +58,9 @@ def workload() -> None:
     and exit with 3 if the change is not done by then, or with 1 if the workload had to be killed.
     `logs` prints the last 256 KiB, or 32 KiB from another host. See docs/workloads.md.
     """
+
+
+workload.add_command(launch)
 
 
 @workload.command("list")
@@ -85,8 +91,9 @@ def list_(as_json: bool, stale: bool, socket: Path | None) -> None:
     type=choice(["process", "systemd", "libvirt"]),
     default="process",
     show_default=True,
-    help="What runs it: the gate, a unit l2sync-workload@UNIT, or a virtual machine.",
+    help="What runs it: the gate, a systemd unit (without COMMAND: l2sync-workload@UNIT), or a virtual machine.",
 )
+@click.option("--user", default="", metavar="NAME", help="With --engine systemd: who runs COMMAND (default: nobody).")
 @click.option("--unit", default="", metavar="U", help="The unit or the virtual machine (default: NAME).")
 @click.option(
     "--rights",
@@ -136,7 +143,7 @@ def add(ctx: click.Context, /, name: str, stopped: bool, no_wait: bool, socket: 
     given["stop_timeout_s"] = given["stop_timeout_s"] or 0
     new = Workload(name=name, command=tuple(given_command(ctx)), wanted=wanted, **given)
     _ask(socket, lambda store: store.add(new))
-    _report(socket, name, "stopped" if stopped else "running", no_wait)
+    _report(socket, name, "stopped" if stopped else "running", no_wait, is_new=is_command_unit(new))
 
 
 @workload.command()
@@ -329,21 +336,29 @@ def _fail_if_killed(socket: Path | None, before: WorkloadInfo, after: WorkloadIn
 
 
 def _report(
-    socket: Path | None, name: str, state: str, no_wait: bool, node: str = "", before: WorkloadInfo | None = None
+    socket: Path | None,
+    name: str,
+    state: str,
+    no_wait: bool,
+    node: str = "",
+    before: WorkloadInfo | None = None,
+    is_new: bool = False,
 ) -> None:
     """Wait until the workload is in this state, and say so. ``node``: the only host that will do.
 
     Raises Failure if that takes too long, or if the program ends at once, as one does whose name is misspelt.
     ``before``: its status before it was asked to stop. A kill since then is a failure, too.
+    ``is_new``: it has never run, so any restart is a failure, also if it was not seen running.
     """
     end = time.monotonic() + _WAIT_S + (stop_timeout_s(before.workload) if before else 0)
     started: WorkloadInfo | None = None
+    refused_end = time.monotonic() + _REFUSED_S
     while not no_wait:
         found = _find(socket, name)
         if found is None:
             raise Failure(f"{name} was removed meanwhile")
-        if started and (found.state != state or found.restarts > started.restarts):
-            output = f"on {started.host}, l2sync workload logs {name} shows its output"
+        if (started and (found.state != state or found.restarts > started.restarts)) or (is_new and found.restarts):
+            output = f"on {(started or found).host}, l2sync workload logs {name} shows its output"
             raise Failure(f"{name} was started, but does not last: {found.why or found.state}; {output}")
         if found.state == state:
             if node not in ("", found.host):
@@ -353,9 +368,12 @@ def _report(
                 time.sleep(_PROOF_S)
                 continue
             say(f"{name} runs on {found.host}" if state == "running" else f"{name} is stopped")
+            for note in refusal_notes(found) if state == "running" else ():
+                say(f"l2sync: {note}", err=True)
             if before is not None:
                 _fail_if_killed(socket, before, found)
             return
-        if time.monotonic() > end:
-            raise Failure(f"{name} is not {state} yet: {found.why or found.state}", Code.TIMEOUT)
+        if time.monotonic() > (refused_end if found.why.startswith(ALL_REFUSE) else end):
+            reason = f"{name} is not {state} yet: {found.why or found.state}"
+            raise Failure([reason, *refusal_notes(found)], Code.TIMEOUT)
         time.sleep(_LOOK_S)

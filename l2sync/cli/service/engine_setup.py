@@ -18,7 +18,7 @@ from l2sync.cli.setup.installed_unit import installed_unit
 
 from .unit_control import GATE, is_active, run_program, start_unit, state, with_journal, write_drop_in
 
-_TEMPLATES = ("l2sync-workload@",)
+_TEMPLATES = ("l2sync-workload@", "l2sync-command@")
 _RULE_DIRECTORIES = tuple(Path(top, "polkit-1/rules.d") for top in ("/etc", "/usr/local/share", "/usr/share"))
 _POLKIT, _DBUS = "polkit.service", "dbus.service"
 _POLKIT_TIMEOUT_S = 30.0

@@ -28,16 +28,19 @@ def with_command(workload: Workload, text: str) -> Workload:
     """
     check_command_length(text)
     extra = {key: value for key, value in workload.extra.items() if key != CANNOT_START} | {_SENT: text}
-    workload = replace(workload, engine="process", unit="", command=(), extra=extra)
+    # A command that has a user keeps it, and so its unit.
+    workload = replace(workload, command=(), extra=extra)
+    if not workload.user:
+        workload = replace(workload, engine="process", unit="")
     if reason := _why_shell(text.strip()):
         # As one word it names no program, so a host that does not know `CANNOT_START` runs nothing wrong either.
         reason = f"its start_command {reason}, and there is no shell: put it into a script, or use sh -c '...'"
         return replace(workload, command=(text,), extra=extra | {CANNOT_START: reason})
     match words := shlex.split(text):
         case ["virsh", "start", name]:
-            return replace(workload, engine="libvirt", unit=name)
+            return replace(workload, engine="libvirt", unit=name, user="")
         case ["systemctl", "start", unit] if unit.startswith(UNIT):
-            return replace(workload, engine="systemd", unit=unit.removeprefix(UNIT).removesuffix(".service"))
+            return replace(workload, engine="systemd", unit=unit.removeprefix(UNIT).removesuffix(".service"), user="")
     return replace(workload, command=tuple(words))
 
 
@@ -49,7 +52,7 @@ def command_of(workload: Workload) -> str:
     match workload.engine:
         case "libvirt":
             return shlex.join(["virsh", "start", name])
-        case "systemd":
+        case "systemd" if not workload.command:
             return shlex.join(["systemctl", "start", UNIT + name])
     return shlex.join(workload.command)
 

@@ -19,6 +19,7 @@ from l2sync.schema.workloads import (
     RightsName,
     StopTimeout,
     Unit,
+    User,
     Workload,
     WorkloadInfo,
 )
@@ -46,6 +47,7 @@ class ToDeclare(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     stop_timeout_s: StopTimeout = 0
     health_check: HealthCheck | None = None
     rights: RightsName = "basic"
+    user: User = ""
 
 
 class Named(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
