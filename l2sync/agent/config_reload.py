@@ -54,6 +54,7 @@ def apply_config(running: NodeRuntime, old: Config, new: Config) -> None:
     attendance.expect, attendance.min_nodes = frozenset(new.cluster.expect), new.cluster.min_nodes
     running.enrol(new)
     running.control_service.hook_reports.configure(len(new.hooks))
+    running.gate_watch.configure(new)
     for before, tree in zip(old.trees, new.trees, strict=True):
         if tree == before and new.cluster.key_file == old.cluster.key_file:
             continue

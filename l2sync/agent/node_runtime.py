@@ -46,6 +46,7 @@ from .config.tree_settings import limits, shared_options, tree_options
 from .control.change_log import ChangeLog
 from .control.event_journal import EventJournal
 from .control.gate_requests import GateRequests
+from .control.gate_watch import GateWatch
 from .control.overlay_requests import OverlayRequests
 from .control.path_names import PathNames
 from .control.queue_feeds import QueueFeeds
@@ -145,6 +146,7 @@ class NodeRuntime:
         self._carrier = GateCarrier(self.quorum, self._tunnel or driver)
         client, gate = QuorumClient(self.quorum), GateRequests(self._carrier, config.cluster.name, self._tunnel)
         queues, roots = QueueClient(client), {tree.name: Path(tree.path) for tree in config.trees}
+        self.gate_watch = GateWatch(config, self._carrier.absent_s)
         self.control_service = ControlService(
             driver,
             self.watches,
@@ -158,6 +160,7 @@ class NodeRuntime:
                 bridge_info(config), keys.keys.values(), self._status, self._hears_far, monotonic_ns
             ),
             reloads=inputs.reloads,
+            gate_problems=self.gate_watch.problems,
             hooks=len(config.hooks),
             sessions_failed=inputs.sessions_failed,
         )

@@ -83,6 +83,7 @@ and node concerned:
 | `quorum` | the quorum has no majority, or this node has lost its quorum log |
 | `majority` | this member reaches no majority, so workloads are stopped |
 | `redundancy` | members of the quorum are missing, and one more failure would end it |
+| `gate` | the gate is enabled, or the configuration needs one, and none has run for 15 s |
 | `segments` | this segment is not joined to the others of the cluster |
 | `hook` | a hook has failed, and is retried |
 | `hooks` | nothing runs the configured hooks, or their configuration has an error |

@@ -287,6 +287,8 @@ class Config(msgspec.Struct, frozen=True):
     hooks: tuple[str, ...] = ()
     """The names of the hooks, also of those with faults. `l2sync.agent.config.hooks` reads and checks them."""
     feeds: tuple[FeedSection, ...] = ()
+    gate_needs: tuple[str, ...] = ()
+    """The keys of [gate] that are set, and work only while a gate runs. The gate checks their values."""
 
 
 _REMEDIES = {
@@ -394,7 +396,9 @@ class _Reader(TableReader):
             raise ConfigError(self.faults)
         hooks = document.get(_HOOK, [])
         names = tuple(map(hook_name, hooks if isinstance(hooks, list) else [hooks]))
-        return Config(self._file, cluster, node, log, tuple(tree for _, tree in trees), names, feeds)
+        gate = document.get("gate")
+        needs = tuple(key for key in ("workloads", "groups") if isinstance(gate, dict) and gate.get(key))
+        return Config(self._file, cluster, node, log, tuple(tree for _, tree in trees), names, feeds, needs)
 
     def _feeds(self, table: object, trees: list[str]) -> tuple[FeedSection, ...]:
         if not isinstance(table, dict) or not isinstance(tables := table.get("feed", []), list):

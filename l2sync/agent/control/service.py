@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from pathlib import Path
 from typing import assert_never
@@ -58,7 +58,7 @@ from l2sync.schema.requests import (
     WhyQuery,
     success,
 )
-from l2sync.schema.status import Status
+from l2sync.schema.status import ProblemInfo, Status
 from l2sync.store import CannotRestore, NotCrossed, Paused
 
 from .agent_status import AgentStatus
@@ -106,6 +106,7 @@ class ControlService:
         reloads: ReloadState,
         hooks: int,
         sessions_failed: int,
+        gate_problems: Callable[[], Iterable[ProblemInfo]] = tuple,
         clock: Callable[[], int] = time.monotonic_ns,
     ) -> None:
         self.driver = driver
@@ -120,12 +121,13 @@ class ControlService:
             journal, driver.tree_executors, self.look, self.agent_status.glance, driver.coalesced_timers
         )
         self.hook_reports = HookReports(hooks, clock)
+        self._gate_problems = gate_problems
         self._threads = RequestThreads(MAX_FILE_READERS)
 
     def status(self) -> Status:
         """The status of the agent now."""
         status = self.agent_status.take()
-        problems = (*status.problems, *self.hook_reports.problems(), *self.reloads.problems())
+        problems = (*status.problems, *self.hook_reports.problems(), *self.reloads.problems(), *self._gate_problems())
         status = self.overlay.completed(replace(status, hooks=self.hook_reports.hooks(), problems=problems))
         status = replace(status, latest=self.events.journal.latest, happened=dict(self.events.journal.happened))
         return replace(

@@ -58,7 +58,7 @@ def judged(seen: Status, most_away: int) -> Level:
 
 def _line(seen: Status) -> str:
     told = ("unshared", "few", "interface", "quorum", "redundancy", "hook", "hooks", "segments", "reload", "restart")
-    few = [problem.text for problem in seen.problems if problem.code in told]
+    few = [problem.text for problem in seen.problems if problem.code in (*told, "gate")]
     few += _dead_letters(seen)
     verdict = seen.verdict or "no verdict, since the agent is an older version"
     outage = [problem.text for problem in seen.problems if problem.code == "majority"]

@@ -43,7 +43,8 @@ _LITTLE = 20
 
 def render_status(status: Status, verbose: bool = False) -> list[Block]:
     """The whole status, the verdict first. ``verbose`` adds details for finding a fault."""
-    parts: list[Block] = [_verdict(status), _node(status.node), Text()]
+    parts: list[Block] = [_verdict(status), _node(status.node)]
+    parts += [*(Text(one.text, "yellow") for one in status.problems if one.code == "gate"), Text()]
     if status.trees:
         parts.append(_trees(status, verbose))
     if moving := [tree for tree in status.trees if tree.progress is not None]:
