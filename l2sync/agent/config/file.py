@@ -101,7 +101,8 @@ class NodeSection(msgspec.Struct, frozen=True):
     """The absolute path of the Unix socket over which commands reach the agent, up to 107 bytes."""
     control_group: str = ""
     """A group that may use the control socket besides root. Its members can do all that root can do with it, such as
-    lock, ban, approve and restore.
+    lock, ban, approve and restore. The gate's service needs `"l2sync"`, which `l2sync init` writes if that group
+    exists.
     """
 
 
@@ -192,7 +193,8 @@ class TreeSection(msgspec.Struct, frozen=True):
     """
     conflicts: Literal["beside", "aside"] = "beside"
     """Where conflict copies are stored: `"beside"` their files, or `"aside"` in `.l2sync/conflicts`, where no service
-    loads them and only root can read them. `l2sync init` writes `"aside"`. All hosts must have the same value.
+    loads them and only root can read them. `l2sync init` writes `"aside"`. All hosts must have the same value, so
+    remove the line while one runs a release that lacks this setting.
 
     When the value is changed, the existing copies are moved. With `"aside"`, any file that is named like a conflict
     copy counts as one, even if it was edited.
