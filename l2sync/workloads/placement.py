@@ -76,7 +76,8 @@ def start_blocker(inputs: PlacementInput) -> str:
         return f"{host} is drained"
     for engine in required_engines(workload):
         if engine not in inputs.engines:
-            return f'{host} does not run workloads of the engine {engine}: see "workloads" in its configuration'
+            remedy = f"there, run l2sync service enable workloads --engine {engine}"
+            return f"{host} does not run workloads of the engine {engine}; {remedy}"
     if is_command_unit(workload) and (reason := refusal(inputs, host)):
         return reason
     if not workload.tree:

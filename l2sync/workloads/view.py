@@ -84,9 +84,9 @@ def _state(inputs: PlacementInput, wall_time: float) -> tuple[str, str]:
 def _gate_requirement(workload: Workload) -> str:
     if is_command_unit(workload):
         return f"l2sync 0.2.0 or later, and {allow_user_command(workload.user)}"
-    engines = ", ".join(f'"{engine}"' for engine in required_engines(workload))
+    engines = " ".join(f"--engine {engine}" for engine in required_engines(workload))
     version = " (0.2.0 or later: older ones skip this workload)" if is_confined(workload) else ""
-    return f"l2sync gate with workloads = [{engines}] in its configuration{version}"
+    return f"l2sync service enable workloads {engines}{version}"
 
 
 def _waiting_reason(inputs: PlacementInput, wall_time: float) -> str:

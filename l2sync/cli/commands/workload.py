@@ -52,7 +52,7 @@ _no_wait = click.option("--no-wait", is_flag=True, help="Do not wait until that 
 def workload() -> None:
     """Have programs run on one host of the cluster at a time, also when a host fails.
 
-    They need a quorum (see l2sync quorum), and hosts that run l2sync gate with workloads in its configuration.
+    They need a quorum (see l2sync quorum), and hosts that run them (see l2sync service enable workloads).
     \f
     A workload is restarted when it ends. Commands with `--no-wait` otherwise wait up to 30 s beyond its stop timeout,
     and exit with 3 if the change is not done by then, or with 1 if the workload had to be killed.

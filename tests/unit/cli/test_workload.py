@@ -70,7 +70,7 @@ def test_a_workload_that_the_other_host_does_not_take_stays_with_the_reason(
     assert "it will end when web2 is ready to go on" in l2sync("workload", "list")[1]
     status, _, error = l2sync("workload", "move", "shop", "web2")
     # Then the command fails, and the list says why, too
-    why = "web2 was to run it, but was not ready in time: that takes the tree www in sync, and l2sync gate with"
+    why = "web2 was to run it, but was not ready in time: that takes the tree www in sync, and l2sync service"
     assert status == 1 and f"shop still runs on web1: {why}" in error
     assert why in " ".join(l2sync("workload", "list")[1].split())
 
