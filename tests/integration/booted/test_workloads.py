@@ -39,7 +39,7 @@ def set_up(machines: Sequence[Machine]) -> None:
     first = machines[0]
     for host in machines:
         host.do("install -d -o www-data -g www-data /srv/www /home/site && usermod -aG audio www-data")
-    first.do("l2sync init --cluster web --tree www=/srv/www --tree site=/home/site --start")
+    first.do("l2sync init --cluster apps --tree www=/srv/www --tree site=/home/site --start")
     invitation = first.do("l2sync invite")
     for host in machines[1:]:
         host.do(f"printf %s {shlex.quote(invitation)} | l2sync init --invite - --start")
