@@ -78,6 +78,7 @@ def control_service_of(
         queues=QueueRequests(QueueClient(client)),
         overlay=OverlayRequests(BridgeInfo("", "web", "web1"), (), lambda: service.status(), bool, time.monotonic_ns),
         reloads=ReloadState(),
+        gate_problems=tuple,
         hooks=0,
         sessions_failed=0,
     )

@@ -106,7 +106,7 @@ class ControlService:
         reloads: ReloadState,
         hooks: int,
         sessions_failed: int,
-        gate_problems: Callable[[], Iterable[ProblemInfo]] = tuple,
+        gate_problems: Callable[[], Iterable[ProblemInfo]],
         clock: Callable[[], int] = time.monotonic_ns,
     ) -> None:
         self.driver = driver
