@@ -33,6 +33,8 @@ _RELEASED = frozenset(
         *("c92bf479460282f8", "3af68d709071d33d", "2bf0ccb022a85f1b"),
         *("af524d01ede2054d", "73ad9f7f860b6a4d", "cef9e7fd4587e332", "d2e67a6d44948a30", "b858930237fb6a87"),
         "dd24b7c0dcc5393a",
+        # e1e2a953, the last commit of 0.1.0: l2sync.service, the man pages, l2sync-gate.service
+        *("78c579e8bd1f437b", "01c605ae1609a0af", "2e51d2534552acd2", "90b227b012929582"),
     }
 )
 """The checksums of the files that the manuals of earlier releases had copied by hand."""
@@ -75,6 +77,18 @@ class MarkedFiles:
         for directory in (*stubs, self._place(DATA)):
             with suppress(OSError):  # it is missing, or holds something else
                 os.rmdir(directory)
+
+    def retire(self, environment: Environment, shared: Path) -> Iterator[str]:
+        """Remove the marked files and those that were copied by hand."""
+        completion = completion_script("bash")
+        for file in (*host_files(environment, shared), HostFile(_MANUAL_COMPLETION, completion, completion)):
+            place = self._place(file.path)
+            if not os.path.lexists(place) or (place.is_symlink() and os.readlink(place) == os.devnull):
+                continue
+            if not _is_replaceable(place, file) and not (file.path == LAUNCHER and place.is_symlink()):
+                yield self._back_up(file.path)
+            place.unlink()
+        yield from self.remove()
 
     def _write(self, file: HostFile) -> Iterator[str]:
         place, content = self._place(file.path), _marked(file)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+import shlex
 import shutil
 import subprocess
 from collections.abc import Iterator
@@ -14,6 +16,8 @@ from .machine import Machine, Room
 from .pages import ROOT
 
 INSTALL_LINE = "apt install ./l2sync_*.deb"
+SITE_PACKAGES = "/usr/lib/l2sync/site-packages"
+LATER = "99.0.0"
 CHECKOUT = "/root/l2sync"
 
 
@@ -74,6 +78,30 @@ def package(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.fixture(scope="package")
+def later_package(package: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """The same package as the release LATER, without the directory of `l2sync demo`."""
+    directory = tmp_path_factory.mktemp("later")
+    files, later = directory / "files", directory / f"l2sync_{LATER}.deb"
+    subprocess.run(["dpkg-deb", "--raw-extract", package, files], check=True)
+    code = files / SITE_PACKAGES[1:] / "l2sync"
+    for file, key, value in (
+        (files / "DEBIAN/control", "Version:", LATER),
+        (code / "__init__.py", "__version__ =", f'"{LATER}"'),
+    ):
+        file.write_text(re.sub(rf"(?m)^{key} .*", f"{key} {value}", file.read_text()))
+    shutil.rmtree(code / "cli/demo")
+    subprocess.run(["dpkg-deb", "-Znone", "--build", files, later], check=True, capture_output=True)
+    shutil.rmtree(files)
+    return later
+
+
+def offer(package: Path, host: Machine) -> None:
+    """Make it the only package in the host's /root."""
+    host.do("rm l2sync_*.deb")
+    shutil.copy(package, host.root / "root")
+
+
+@pytest.fixture(scope="package")
 def hosts(package: Path) -> Iterator[Hosts]:
     """Debian systems on one segment."""
     with Room() as room:
@@ -82,13 +110,10 @@ def hosts(package: Path) -> Iterator[Hosts]:
 
 @pytest.fixture(scope="package")
 def pair(hosts: Hosts) -> tuple[Machine, Machine]:
-    """Two hosts that keep /srv/www identical."""
+    """Two hosts that keep /srv/www identical. They run until the end, so no other cluster has their cluster's name."""
     one, other = hosts.add("web1"), hosts.add("web2")
-    for host in (one, other):
-        host.do("mkdir -p /srv/www /etc/l2sync")
-        if host is other:
-            scp("web1:/etc/l2sync/cluster.key /etc/l2sync/cluster.key", one, other)
-        host.do("l2sync init --cluster web --tree www=/srv/www && systemctl enable --now l2sync")
+    one.do("l2sync init --cluster pair --tree www=/srv/www --start")
+    other.do(f"printf %s {shlex.quote(one.do('l2sync invite'))} | l2sync init --invite - --start")
     for host in (one, other):
         host.until("l2sync status", "IN SYNC on 2")  # a flush before they have met says that nobody is here
     return one, other

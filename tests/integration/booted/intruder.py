@@ -56,7 +56,7 @@ ATTEMPTS = {
     "read passwords": read("/etc/shadow"),
     "make a token": write("/etc/l2sync/tokens"),
     "change the configuration": write("/etc/l2sync/l2sync.toml"),
-    "change a program": write("/usr/local/bin/l2sync"),
+    "change a program": write("/usr/bin/l2sync"),
     "see homes": lambda: Path("/root/.profile").stat(),
     "see processes of others": see_others,
     "signal the first process": lambda: os.kill(1, 0),

@@ -19,7 +19,7 @@ from tests.rig.agents import PATIENCE_S, wait
 INTERFACE = "host0"
 """What systemd-nspawn calls the machine's end of its cable."""
 _PLACE = Path("/dev/shm")
-"""Where the machines' files are (200 MB): to remove them from a disk may take longer than all else."""
+"""Where the machines' files are (1 GB): to remove them from a disk may take longer than all else."""
 _MACHINES = re.compile(r"l2s-(\d+)-\d+-machines")
 """The directory of one run: the process that made it."""
 _DOWNLOADS = re.compile(r"\b(apt|apt-get|pip) install\b")
@@ -129,6 +129,12 @@ class Machine:
             self._nspawn.wait()
             self._nspawn, self._first = None, 0
         _forget(self._id, self.root)
+
+    def kill(self) -> None:
+        """End all its processes at once, as a power failure does."""
+        assert self._first > 0, f"{self.name} does not run"
+        os.kill(self._first, signal.SIGKILL)
+        self.halt()
 
     def remove(self) -> None:
         """End it, and leave nothing of it but its own files."""

@@ -1,50 +1,135 @@
-"""The commands of README and docs/install.md, on fresh Debian systems: two hosts, an upgrade, and removal."""
+"""The Debian package: its contents, and what installation, upgrade, removal and purge do to a host."""
 
 from __future__ import annotations
 
+import re
+import subprocess
+from pathlib import Path
+
 import pytest
 
-from .conftest import CHECKOUT, Hosts
+import l2sync
+
+from .conftest import INSTALL_LINE, LATER, SITE_PACKAGES, Hosts, offer
 from .machine import Machine
-from .pages import INSTALL, blocks, lines, readme_lines
+from .pages import INSTALL, ROOT, blocks, lines
 
 pytestmark = [pytest.mark.root, pytest.mark.slow, pytest.mark.booted]
-GATE_PID = "systemctl show l2sync-gate --property=MainPID --value"
+CONFIG = "/etc/l2sync/l2sync.toml"
+HOOK = rf"""printf '[[hook]]\ntree = "www"\nrun = ["true"]\n' >>{CONFIG}"""
+LEFT = "find / -xdev -name '*l2sync*' -not -path '/root/*' -not -path '/proc/*' -prune | sort"
+FOREIGN_TREES = {
+    "/var/lib/l2sync/more/marked": "mkdir {0}/.l2sync",
+    "/var/lib/l2sync/mounted": "mount --bind /srv/disk {0}",
+    "/etc/l2sync/not started": rf"""printf '[[tree]]\nname = "new"\npath = "%s/"\n' {{0}} >>{CONFIG}""",
+}
+"""Directories below those that a purge removes, and what makes each a tree or a mount."""
 
 
-def test_what_readme_and_init_say_makes_two_hosts_keep_a_tree_identical(pair: tuple[Machine, Machine]) -> None:
-    one, other = pair
-    one.do("echo hello >/srv/www/file && l2sync flush")
-    assert other.do("cat /srv/www/file") == "hello\n"
-    for host in pair:
-        host.do("test -s /usr/local/share/man/man1/l2sync.1 && test -s /usr/local/share/man/man5/l2sync.toml.5")
-        assert host.run("systemctl --failed --plain --no-legend").stdout == ""
+def active_units(host: Machine) -> set[str]:
+    listed = host.do("systemctl list-units --plain --no-legend --state=active,activating --type=service,socket")
+    return set(re.findall(r"^l2sync\S*", listed, re.MULTILINE))
 
 
-def test_optional_steps_upgrade_and_removal(hosts: Hosts) -> None:
-    web = hosts.add("web3")
-    web.type(readme_lines("l2sync init"))
-    web.do("echo mine >/srv/www/file && systemctl enable --now l2sync && l2sync flush")
-    for block in [lines(INSTALL, "The gate"), *blocks(INSTALL, "Optional steps")]:
-        web.type(block, cwd=CHECKOUT)
-    assert "cap_sys_admin" in web.do("systemctl show l2sync --property=CapabilityBoundingSet")
-    web.until("journalctl -u l2sync-gate", "the gate listens at http://127.0.0.1:10000")
-    old_gate = web.do(GATE_PID)
+def main_pid(host: Machine, unit: str) -> int:
+    return int(host.do(f"systemctl show {unit} --property=MainPID --value"))
 
-    web.do("sed -i 's/^__version__ = .*/__version__ = \"0.9.9\"/' l2sync/__init__.py", cwd=CHECKOUT)
-    web.type([*lines(INSTALL, "The agent"), *lines(INSTALL, "The gate")], cwd=CHECKOUT)
-    assert web.do("l2sync flush").startswith("no other node is online")
-    assert web.do("l2sync version").splitlines() == [
-        "l2sync 0.9.9",
-        "data path: compiled",
-        "the agent's data path: compiled",
-    ], "the agent is new, too"
-    assert web.do(GATE_PID) not in (old_gate, "0\n")
-    web.type(lines(INSTALL, "Upgrade"))
 
-    for block in blocks(INSTALL, "Removal"):
-        web.type(block)
-    assert web.do(f"find / -xdev -name '*l2sync*' -not -path '{CHECKOUT}*' -not -path '/proc/*'") == ""
-    assert web.do("ls -A /srv/www") == "file\n"
-    assert "l2sync" not in web.do("systemctl list-units --all && cat /etc/passwd /etc/group")
+def test_lintian_finds_no_error(package: Path) -> None:
+    done = subprocess.run(["lintian", "--fail-on", "error", package], capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+def test_an_installation_is_complete_and_starts_nothing(hosts: Hosts, package: Path) -> None:
+    web = hosts.add("installed-only")
+    git = ["git", "-c", f"safe.directory={ROOT}", "-C", str(ROOT), "rev-parse", "HEAD"]
+    commit = subprocess.run(git, capture_output=True, text=True, check=True).stdout[:8]
+    assert re.match(rf"l2sync_{re.escape(l2sync.__version__)}\+git\d{{14}}\.{commit}", package.name)
+    version, data_path, *_ = web.do("l2sync version").splitlines()
+    assert version.removesuffix(".changed") == f"l2sync {l2sync.__version__}+g{commit}"
+    assert data_path == "data path: compiled"
+    assert web.run("command -v gcc || command -v pip").stdout == ""
+
+    assert active_units(web) == set()
+    units = web.do("systemctl list-unit-files --no-legend 'l2sync*'").splitlines()
+    shipped = {file.name for file in (ROOT / "systemd").iterdir() if file.suffix in (".service", ".socket")}
+    assert {line.split()[0] for line in units} == shipped
+    assert {line.split()[1] for line in units} == {"disabled", "static"}
+    assert web.run("grep -r /usr/local/bin/l2sync /lib/systemd/system").stdout == ""
+    web.do("getent passwd l2sync-gate && getent group l2sync")
+
+    for file in ("man/man1/l2sync.1.gz", "man/man5/l2sync.toml.5.gz", "polkit-1/rules.d/l2sync-workloads.rules"):
+        web.do(f"test -s /usr/share/{file}")
+    web.do("cd /usr/share && test -s doc/l2sync/docs/install.md")
+    web.do("cd /usr/share && grep _L2SYNC_COMPLETE zsh/vendor-completions/_l2sync")
+    web.do("cd /usr/share && grep _L2SYNC_COMPLETE fish/vendor_completions.d/l2sync.fish")
+    complete = "COMP_WORDS=(l2sync stat) COMP_CWORD=1; _l2sync_completion l2sync; echo $COMPREPLY"
+    assert web.do(f"bash -c '. /usr/share/bash-completion/completions/l2sync; {complete}'") == "status\n"
+    licences = web.do("cat /usr/share/doc/l2sync/copyright")
+    locks = "".join((ROOT / f"requirements-{name}.lock").read_text() for name in ("gate", "sasl"))
+    bundled = re.findall(r"^(?!setuptools)([\w-]+)==(\S+)", locks, re.MULTILINE)
+    assert bundled and all(f"\n{name} {at}\n\n--- " in licences.lower().replace("_", "-") for name, at in bundled)
+
+    # An upgrade of Python compiles the bytecode again
+    bytecode = f"ls {SITE_PACKAGES}/l2sync/gate/__pycache__/wiring.*.pyc"
+    web.do(f"rm $({bytecode})")
+    web.do("apt-get install --reinstall python3-minimal", network=True)
+    web.do(bytecode)
     web.halt()
+
+
+def test_upgrade_removal_reinstallation_and_purge(hosts: Hosts, later_package: Path) -> None:
+    web = hosts.add("life")
+    web.do("mkdir /srv/www && echo mine >/srv/www/file && l2sync init --cluster life --tree www=/srv/www")
+    web.do(f"{HOOK} && systemctl enable --now l2sync")
+    for block in [lines(INSTALL, "The gate"), *blocks(INSTALL, "Optional steps")]:
+        web.type(block)
+    assert "cap_sys_admin" in web.do("systemctl show l2sync --property=CapabilityBoundingSet")
+    web.do("printf '[Service]\\nNice=1\\n' >/etc/systemd/system/l2sync.service.d/override.conf")
+    _upgrade(web, later_package)
+    _remove_and_reinstall(web)
+    _purge(web)
+    web.halt()
+
+
+def _upgrade(web: Machine, later_package: Path) -> None:
+    """What runs is restarted, whether it is enabled or not; what does not run stays so."""
+    web.do("l2sync service enable witness --cluster other --listen 127.0.0.1:10001 && systemctl disable l2sync-witness")
+    web.do("systemctl stop l2sync-gate")
+    before = {unit: main_pid(web, unit) for unit in active_units(web)}
+    assert before.keys() == {"l2sync.service", "l2sync-hooks.service", "l2sync-witness.service"}
+    offer(later_package, web)
+    web.type(lines(INSTALL, "Upgrade", "apt install"))
+    assert active_units(web) == before.keys()
+    assert all(main_pid(web, unit) not in (pid, 0) for unit, pid in before.items())
+    both = [f"l2sync {LATER}", "data path: compiled", "the agent's data path: compiled"]
+    assert web.do("l2sync version").splitlines() == both, "the agent is new, too"
+    web.do(f"test ! -e {SITE_PACKAGES}/l2sync/cli/demo")  # no bytecode has kept it
+
+
+def _remove_and_reinstall(web: Machine) -> None:
+    web.do("systemctl start l2sync-gate.socket")
+    data = "cat /etc/l2sync/cluster.key /srv/www/file && ls /var/lib/l2sync/trees/www.db"
+    kept = web.do(data)
+    web.do(lines(INSTALL, "Removal", "apt remove")[0])
+    assert active_units(web) == set()
+    web.do("test ! -e /usr/lib/l2sync")
+    assert web.do(data) == kept
+    web.type([INSTALL_LINE])
+    assert active_units(web) == {"l2sync.service", "l2sync-hooks.service", "l2sync-gate.service"}
+    web.until("l2sync status", "www")
+    assert web.do(data) == kept
+
+
+def _purge(web: Machine) -> None:
+    web.do("mkdir /srv/disk && ln -s /srv/www /var/lib/l2sync/link")
+    for path, line in FOREIGN_TREES.items():
+        web.do(f"mkdir -p '{path}' && {line.format(repr(path))} && echo mine >'{path}/file'")
+    web.do(lines(INSTALL, "Removal", "apt remove")[1])
+    assert active_units(web) == set()
+    files = web.do("find /etc/l2sync /var/lib/l2sync /etc/systemd/system/l2sync* -not -type d").splitlines()
+    mine = {f"{path}/file" for path in FOREIGN_TREES} | {"/etc/systemd/system/l2sync.service.d/override.conf"}
+    assert set(files) == mine
+    left = ["/etc/l2sync", "/etc/systemd/system/l2sync.service.d", "/srv/www/.l2sync", "/var/lib/l2sync"]
+    assert web.do(LEFT).splitlines() == left
+    assert web.do("cat /srv/www/file") == "mine\n"
