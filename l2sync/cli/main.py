@@ -109,6 +109,12 @@ class _Lazy(click.Group):
             with formatter.section(title):
                 formatter.write_dl([(name.ljust(width), purpose) for name, (_, purpose) in section.items()])
 
+    def format_epilog(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        from l2sync.system.shared_files import shared_directory  # only here, for a faster start
+
+        # Not wrapped, so that the path can be copied.
+        formatter.write(f"\nThe manual, which help texts call docs/, is in\n  {shared_directory() / 'docs'}\n")
+
 
 @click.group(cls=_Lazy, context_settings={"help_option_names": ["-h", "--help"]})
 @click.version_option(__version__, prog_name="l2sync", message="%(prog)s %(version)s")

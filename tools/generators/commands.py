@@ -143,6 +143,7 @@ END = """\
 | `/etc/l2sync/tokens` | The hashes of the tokens that `l2sync token` has made. |
 | `/var/lib/l2sync` | The state directory: indexes, node ids, bans, dropped keys, logs of changes and events. |
 | `TREE/.l2sync` | The agent's private directory in each tree: marker, staged files, kept versions. |
+| `docs/` | The manual. `l2sync --help` prints where it is installed. |
 
 Without its state directory, a node scans its trees again and merges them with those of the others. `quorum.db` there
 is the log of a quorum member. It is not used if it was restored from a backup: the other members add the host again.
