@@ -26,7 +26,7 @@ _LAST = 10
 
 @click.command()
 @click.argument("path", type=click.Path(readable=False), required=False)
-@click.option("-n", "--lines", "last", type=click.IntRange(0), metavar="N", help="Only the last N changes.")
+@click.option("-n", "--lines", "last", type=click.IntRange(0, 10**9), metavar="N", help="Only the last N changes.")
 @click.option("-f", "--follow", is_flag=True, help="Keep showing new changes, until Ctrl-C.")
 @click.option("--since", type=Since(), metavar="TIME", help="Only changes since 03:00 or 2026-12-25, or within 1h30m.")
 @click.option("--json", "as_json", is_flag=True, help="Print a line of JSON for each change.")
