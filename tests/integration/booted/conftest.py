@@ -18,7 +18,6 @@ from .pages import ROOT
 INSTALL_LINE = "apt install ./l2sync_*.deb"
 SITE_PACKAGES = "/usr/lib/l2sync/site-packages"
 LATER = "99.0.0"
-CHECKOUT = "/root/l2sync"
 
 
 class Hosts:
@@ -50,7 +49,7 @@ class Hosts:
         self.lent = set_up_sources(machine.root)
         shutil.copy(self._package, machine.root / "root")
         machine.boot(*self.lent)
-        machine.do("systemctl enable systemd-networkd")  # a host's interface is up; which way is its own affair
+        machine.do("systemctl enable --now systemd-networkd")  # a host's interface is up, in whichever way
         machine.do("apt-get update", network=True)
         return machine
 
@@ -58,12 +57,6 @@ class Hosts:
         machine = self._room.add(name, under)
         machine.boot(*self.lent)
         return machine
-
-
-def scp(line: str, source: Machine, target: Machine) -> None:
-    """Do what `scp -p root@HOST:FILE FILE` does. The machines have no ssh."""
-    there, here = line.partition(":")[2].split()
-    shutil.copy(source.root / there[1:], target.root / here[1:])
 
 
 @pytest.fixture(scope="package")

@@ -22,8 +22,3 @@ def lines(page: str, heading: str, having: str = "") -> list[str]:
     """The commands of the one shell block under a heading that contains ``having``."""
     (block,) = [block for block in blocks(page, heading) if having in "\n".join(block)]
     return block
-
-
-def readme_lines(having: str) -> list[str]:
-    """The commands of one block of the README's quick start."""
-    return lines("README.md", "Install, and sync two hosts", having)

@@ -114,6 +114,9 @@ def _remove_and_reinstall(web: Machine) -> None:
     web.do(lines(INSTALL, "Removal", "apt remove")[0])
     assert active_units(web) == set()
     web.do("test ! -e /usr/lib/l2sync")
+    # A purge would now leave the data to another installation, as after a downgrade
+    web.do("printf '[Service]\\nExecStart=/opt/l2sync/bin/l2sync run\\n' >/etc/systemd/system/l2sync.service")
+    web.do("/var/lib/dpkg/info/l2sync.postrm purge && rm /etc/systemd/system/l2sync.service")
     assert web.do(data) == kept
     web.type([INSTALL_LINE])
     assert active_units(web) == {"l2sync.service", "l2sync-hooks.service", "l2sync-gate.service"}
