@@ -241,10 +241,10 @@ class LockManager(Component):
             entry.last_progress_ns = now
 
     def expire(self, now: int) -> None:
-        """End locks of peers that make no progress. This checks once in each ping interval."""
+        """End locks of peers that make no progress, once in each ping interval. This node's own stalls don't count."""
         if now < self._expire_at:
             return
-        settings = self.cluster_state.settings
+        settings, running = self.cluster_state.settings, self.cluster_state.stalls.running_time
         self._expire_at = now + settings.ping_interval
         self._look_who_dissents(now)
         for entry in list(self.table):
@@ -260,10 +260,10 @@ class LockManager(Component):
                 entry.last_progress_ns = entry.first_in_line_ns = now
                 continue
             agreed = self._apart_since is None or self._parted
-            if not agreed and now - entry.first_in_line_ns <= _EXCUSED * settings.claim_patience:
+            if not agreed and running(entry.first_in_line_ns, now) <= _EXCUSED * settings.claim_patience:
                 entry.last_progress_ns = now  # its node can't be granted it either while nodes disagree
-            idle = now - entry.last_progress_ns > settings.claim_patience and entry.purpose != Purpose.USER
-            if idle or now - entry.first_in_line_ns > settings.claim_most:
+            idle = running(entry.last_progress_ns, now) > settings.claim_patience and entry.purpose != Purpose.USER
+            if idle or running(entry.first_in_line_ns, now) > settings.claim_most:
                 holder = self.cluster_state.sessions.get(entry.session)
                 if holder is not None:
                     self.cluster_state.report_violation(holder, "lock held without end")
@@ -293,9 +293,12 @@ class LockManager(Component):
             self._apart_since, self._parted = None, False
             return
         self._apart_since = now if self._apart_since is None else self._apart_since
-        parted = now - self._apart_since > self.cluster_state.settings.claim_patience
+        parted = self._is_overdue(self._apart_since, now)
         self.dirty |= parted and not self._parted
         self._parted = parted
+
+    def _is_overdue(self, since: int, now: int) -> bool:
+        return self.cluster_state.stalls.running_time(since, now) > self.cluster_state.settings.claim_patience
 
     def _expire_stalled_acks(self, entry: LockEntry, now: int) -> None:
         """Give up an ack barrier that a peer never reaches: it named messages that it does not send."""
@@ -308,7 +311,7 @@ class LockManager(Component):
             place = peer.broadcast_in.expected
             if entry.stalled_acks.get(session, (-1, 0))[0] != place:
                 entry.stalled_acks[session] = (place, now)
-            elif now - entry.stalled_acks[session][1] > self.cluster_state.settings.claim_patience:
+            elif self._is_overdue(entry.stalled_acks[session][1], now):
                 self.cluster_state.report_violation(peer, "lying answer")
                 entry.ack_barrier[session] = 0
                 peer.told = place  # otherwise it would hold up every later request as well

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from random import Random
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -213,6 +214,22 @@ def test_a_claim_that_waits_until_all_know_the_same_nodes_is_not_held_without_en
         peer.view = cluster_state.view if second % 20 == 0 else None
         claims.expire(second * 1000 * MS)
     assert cluster_state.violations["web1"]["lock held without end"] == 1 and len(claims.table) == 0
+
+
+@pytest.mark.parametrize(("purpose", "limit"), [(Purpose.BATCH, "claim_patience"), (Purpose.USER, "claim_most")])
+def test_a_stall_of_this_node_ends_no_lock_of_a_peer(purpose: Purpose, limit: str) -> None:
+    state = ClusterState("web0", 1, b"nonce123", 400, Random(1), ClusterSettings(), {}, id=3)
+    peer = Peer(5, "web1", 2, b"nonce456", RoundTrip(state.settings), state=PeerState.ONLINE)
+    state.peers[5] = state.sessions[2] = peer
+    peer.view = state.view
+    locks = LockManager(state, Messenger(state, on_silent=lambda peer, now: None), lambda peer: False, lambda: True)
+    locks.table.add(LockEntry(2, 1, 5, 1, 0, purpose, (b"file",)))
+    patience = getattr(state.settings, limit)
+    state.stalls.timer_ran(1000 * MS, 2 * patience)
+    locks.expire(2 * patience)
+    assert len(locks.table) == 1 and not state.violations
+    locks.expire(3 * patience)
+    assert len(locks.table) == 0
 
 
 @given(st.lists(st.integers(0, 3 * ReplayWindow.WIDTH)), st.lists(st.integers(0, 2 * ReplayWindow.WIDE)))
