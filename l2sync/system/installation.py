@@ -20,6 +20,8 @@ Extra = Literal["gate", "sasl"]
 
 DEB_PREFIX = Path("/usr/lib/l2sync")
 """The virtual environment of the Debian package."""
+BUILD_PACKAGES = "build-essential python3-dev libssl-dev libisal-dev"
+"""The Debian packages that building the C module needs."""
 _PIPX_HOMES = (".local/share/pipx", ".local/pipx")
 _UV_TOOLS = ".local/share/uv/tools"
 

@@ -17,6 +17,8 @@ from l2sync.cli.base.console import console
 from l2sync.cli.base.exit_codes import Failure
 from l2sync.cli.base.output import printable
 from l2sync.schema.wording import amount
+from l2sync.system.installation import BUILD_PACKAGES
+from l2sync.system.shared_files import shared_directory
 
 from .nodes import DemoNode, Snapshot, wait_until_agreed
 from .source import Source, walk
@@ -84,7 +86,8 @@ class Play(ABC):
         if different:
             raise Failure(f"not equal to node1: {', '.join(dict.fromkeys(different))}")
         paths = {status.node.data_path for node in self.nodes if (status := node.status()) is not None}
-        self.say(f"the agents' data path: {' and '.join(sorted(paths))}")
+        for line in data_path_lines(paths):
+            self.say(line)
         witness = "rsync -aHAXnc finds no difference" if compared else "rsync is not installed here"
         count = self.count(self.nodes[0].tree)
         verdict = f"EQUAL: {len(self.nodes)} trees of {count:,} entries; {witness}"
@@ -117,6 +120,22 @@ class Play(ABC):
     def count(self, tree: Path) -> int:
         """The number of entries with the root, as agents count them."""
         return 1 + sum(1 for _ in walk(tree))
+
+
+def data_path_lines(paths: set[str]) -> list[str]:
+    """Name the data paths that the agents ran. For the slow one, say how to get the C module."""
+    lines = [f"the agents' data path: {' and '.join(sorted(paths))}"]
+    if "python" not in paths:
+        return lines
+    lines.append("They ran without the C module, so transfers were slower than they can be.")
+    if os.environ.get("L2SYNC_DATA_PATH") == "python":
+        return [*lines, "To use it, unset L2SYNC_DATA_PATH."]
+    again = "run tools/demo" if (shared_directory() / "tools/demo").exists() else "install l2sync"
+    return [
+        *lines,
+        f"To build it, install these packages, and {again} again:",
+        f"    sudo apt install {BUILD_PACKAGES}",
+    ]
 
 
 def _enough(snapshot: Snapshot, least: int) -> bool:

@@ -31,6 +31,7 @@ from l2sync.link.ethernet.interfaces import (
     read_interface,
     receiving_interface,
 )
+from l2sync.system.installation import BUILD_PACKAGES
 
 from .harden import unit_faults
 from .installed_unit import lease_faults
@@ -46,7 +47,6 @@ _CAPABILITIES = {
     "CAP_NET_RAW": (13, True, "frames cannot be sent or received"),
 }
 """For each capability: its bit (linux/capability.h), whether the agent needs it, and what fails without it."""
-_BUILD_PACKAGES = "build-essential python3-dev libssl-dev libisal-dev"
 _MTU_LEAST = 576
 _WATCHES_FEW = 65_536
 _WATCHES_ENOUGH = 1_048_576
@@ -211,7 +211,7 @@ def _data_path_faults() -> Iterator[Fault]:
     if native.SLOW_REASON is None:
         return
     reason = f"it runs in Python, which takes several times the CPU time for large files ({native.SLOW_REASON})"
-    remedy = f"install what the C module needs (on Debian: apt install {_BUILD_PACKAGES}), and install l2sync again"
+    remedy = f"install what the C module needs (on Debian: apt install {BUILD_PACKAGES}), and install l2sync again"
     if os.environ.get("L2SYNC_DATA_PATH") == "python":
         remedy = "unset L2SYNC_DATA_PATH"
     yield Fault("l2sync", "data path", reason, remedy, fatal=False)

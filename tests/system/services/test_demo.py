@@ -134,6 +134,7 @@ def test_it_proves_equality_and_leaves_nothing(source: Path) -> None:
     assert process.returncode == 0, output
     assert "EQUAL: 2 trees" in output
     assert f"the agents' data path: {DATA_PATH}\n" in output
+    assert ("slower" in output) == (DATA_PATH == "python")
     assert "both versions are kept on every node" in output
     assert traces(process.pid) == []
 

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from l2sync.cli.demo import source
+from l2sync.cli.demo.play import data_path_lines
 from l2sync.cli.demo.report import MAX_LOG_LINES, log_errors
 from l2sync.cli.demo.web import GATE_PORT
 from l2sync.cli.main import run
@@ -53,3 +54,13 @@ def test_the_port_that_the_demo_avoids_is_the_gates() -> None:
 def test_a_wrong_port_is_refused(words: list[str], reason: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert run(["demo", *words]) == 64
     assert reason in capsys.readouterr().err
+
+
+def test_the_slow_data_path_is_named_with_its_remedy(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delenv("L2SYNC_DATA_PATH", raising=False)
+    assert data_path_lines({"compiled"}) == ["the agents' data path: compiled"]
+    first, slow, *remedy = data_path_lines({"python"})
+    assert first == "the agents' data path: python" and "slower" in slow
+    assert remedy[-1].strip() == "sudo apt install build-essential python3-dev libssl-dev libisal-dev"
+    monkeypatch.setenv("L2SYNC_DATA_PATH", "python")
+    assert "unset L2SYNC_DATA_PATH" in data_path_lines({"python"})[-1]
