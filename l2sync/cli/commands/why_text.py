@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from l2sync.cli.base.output import printable
 from l2sync.cli.status.layout import Indented
 from l2sync.schema.path_report import Explanation, NodeAccount, VersionInfo
-from l2sync.schema.wording import amount, date_time, span
+from l2sync.schema.wording import amount, count, date_time, span
 
 _KINDS = {"file": "a file", "dir": "a directory", "link": "a symbolic link", "fifo": "a FIFO", "socket": "a socket"}
 _REMARKS = {
@@ -84,7 +84,7 @@ def _state(node: NodeAccount, newest: VersionInfo | None) -> str:
 
 def _described(version: VersionInfo) -> str:
     what = _KINDS.get(version.kind, version.kind)
-    size = f" of {version.size:,} bytes" if version.kind == "file" else ""
+    size = f" of {count(version.size, 'byte')}" if version.kind == "file" else ""
     size += f" ({amount(version.size)})" if version.kind == "file" and version.size >= 1024 else ""
     owner = printable(version.owner) or f"{version.uid}:{version.gid}"
     return f"{what}{size}, mode {version.mode:04o}, owner {owner}"

@@ -140,3 +140,8 @@ def test_json_is_all_that_the_agent_said(agent: FakeAgent, l2sync: Run) -> None:
 def test_a_path_outside_of_all_trees_is_wrong_usage(agent: FakeAgent, l2sync: Run) -> None:
     agent.refuse("outside", "/etc/passwd is in none of the trees (/srv/www)")
     assert l2sync("why", "/etc/passwd") == (64, "", "l2sync: /etc/passwd is in none of the trees (/srv/www)\n")
+
+
+def test_one_byte_is_singular(agent: FakeAgent, l2sync: Run) -> None:
+    agent.answer = lambda query: success(told(newest={**VERSION, "size": 1}))
+    assert "a file of 1 byte, " in l2sync("why", "x")[1]
