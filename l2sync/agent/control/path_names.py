@@ -60,9 +60,19 @@ class PathNames:
     def tree_or_path(self, where: Named) -> tuple[str, TreePath]:
         """Like `find`, but a tree's name means that tree even if a file has this name. Raises Refusal."""
         word = os.fsdecode(where.word)
-        if word in self._roots or not ("/" in word or where.there or self.means_path(where)):
+        if not word or word in self._roots or not ("/" in word or where.there or self.means_path(where)):
             return self.trees(word)[0], ROOT
         return self.find(where)
+
+    def refuse_mistyped_tree(self, where: Named) -> None:
+        """Raise Refusal if an argument names no file, and looks like TREE or TREE:PATH with an unknown tree."""
+        name = os.fsdecode(where.word).partition(":")[0]
+        if where.there or "/" in name:
+            return
+        try:
+            self.trees(name)
+        except Refusal as refusal:
+            raise Refusal(refusal.code, f"{refusal}; for a path, write ./{display_path(where.word)}") from None
 
     def trees(self, tree: str | None) -> list[str]:
         """The tree with this name, or all trees (None). Raises Refusal if there is none."""

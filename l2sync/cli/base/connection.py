@@ -85,7 +85,10 @@ def ask_patiently(client: Client, query: Query, hindrances: Callable[[Status], I
 def named(word: str | bytes) -> Named:
     """Describe an argument that names a path or a tree. The agent itself does not read the file system for it."""
     written = os.fsencode(word)
-    path = os.path.abspath(written)
+    try:
+        path = os.path.abspath(written)
+    except FileNotFoundError:  # the working directory is deleted, but TREE and TREE:PATH need none
+        return Named(written, word=written)
     real = os.path.join(os.path.realpath(os.path.dirname(path)), os.path.basename(path))
     return Named(path, real, written, os.path.lexists(path))
 

@@ -13,14 +13,16 @@ import trio
 
 from l2sync.cli.base.connection import named
 from l2sync.client.errors import RequestFailed
-from l2sync.modtree import TreePath
+from l2sync.modtree import Entry, Kind, TreePath
 from l2sync.node import api
 from l2sync.schema.requests import (
+    ChangesTold,
     ConflictCopy,
     ConflictsQuery,
     DecideQuery,
     FlushQuery,
     LockQuery,
+    LogQuery,
     Named,
     Rescanned,
     RescanQuery,
@@ -70,6 +72,32 @@ async def test_an_unknown_tree_is_refused(tmp_path: Path):
             with pytest.raises(RequestFailed, match="'u'") as caught:
                 await d.ask(query)
             assert caught.value.code == "unknown_tree"
+
+
+async def test_log_refuses_a_mistyped_tree_also_from_inside_a_tree(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    async with agent(tmp_path) as d:
+        monkeypatch.chdir(d.root)
+        (d.root / "quiet").touch()
+        d.control_service.change_log.note("t", [(Entry(path=TreePath(b"gone"), kind=Kind.FILE), None)], True)
+        for word, count in {"gone": 1, "t": 1, "quiet": 0, "./u": 0, "t:u": 0}.items():
+            assert len((await d.ask(LogQuery(where=named(word)), ChangesTold)).changes) == count
+        last = (await d.ask(LogQuery(), ChangesTold)).last
+        assert not (await d.ask(LogQuery(after=last, where=named("gone")), ChangesTold)).changes
+        for word in ("u", "u:a/b", ""):
+            with pytest.raises(RequestFailed, match="the trees are: t") as caught:
+                await d.ask(LogQuery(where=named(word)))
+            assert caught.value.code == "unknown_tree"
+
+
+async def test_a_tree_can_be_named_from_a_deleted_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    async with agent(tmp_path) as d:
+        (d.root / "release").mkdir()
+        monkeypatch.chdir(d.root / "release")
+        (d.root / "release").rmdir()
+        for word in ("t", "t:a"):
+            await d.ask(LogQuery(where=named(word)))
+        with pytest.raises(RequestFailed, match=r"\./a is in none of the trees"):
+            await d.ask(LogQuery(where=named("./a")))
 
 
 async def test_rescan_and_conflicts_tell_what_they_found(tmp_path: Path):
