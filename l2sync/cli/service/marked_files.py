@@ -73,10 +73,10 @@ class MarkedFiles:
         """Remove all marked files."""
         for path in self.find():
             yield from self._remove(path)
-        stubs = [directory for directory, _, _ in os.walk(self._place(ROOT_STUB), topdown=False)]
+        stubs = [Path(directory) for directory, _, _ in os.walk(self._place(ROOT_STUB), topdown=False)]
         for directory in (*stubs, self._place(DATA)):
             with suppress(OSError):  # it is missing, or holds something else
-                os.rmdir(directory)
+                directory.rmdir()
 
     def retire(self, environment: Environment, shared: Path) -> Iterator[str]:
         """Remove the marked files and those that were copied by hand."""
