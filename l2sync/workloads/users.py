@@ -21,7 +21,7 @@ class Account(NamedTuple):
     groups: list[int]
 
 
-def look_up(user: str, gate_uid: int) -> Account:
+def look_up(user: str, gate_uid: int | None = None) -> Account:
     """The account of a user as whom commands may run, if it is listed. It may block. Raises UserRefused."""
     try:
         entry = pwd.getpwnam(user)

@@ -91,8 +91,9 @@ def workloads(engines: Sequence[str], users: Sequence[str]) -> None:
 
     Whoever may use the control socket of any host of the cluster can then run programs here.
     \f
-    The engine `systemd` needs polkit and D-Bus. It may run commands as www-data, nobody and the owners of the trees'
-    roots, never as root: the command adds them to `workload_users`. For `libvirt`, the gate joins that group.
+    The engine `systemd` needs polkit and D-Bus. If `workload_users` is empty, the command sets it to www-data, nobody
+    and the owners of the trees' roots, except for root and members of groups such as sudo or docker. For `libvirt`, the
+    gate joins that group.
     """
     with changing_services():
         require_gate_packages()

@@ -15,7 +15,9 @@ from l2sync.agent.config.file import Config
 from l2sync.cli.base.exit_codes import Code, Failure
 from l2sync.cli.base.systemctl import systemctl
 from l2sync.cli.setup.installed_unit import installed_unit
+from l2sync.workloads.users import UserRefused, look_up
 
+from .gate_account import ROOT_EQUIVALENT
 from .unit_control import GATE, is_active, run_program, start_unit, state, with_journal, write_drop_in
 
 _TEMPLATES = ("l2sync-workload@", "l2sync-command@")
@@ -23,6 +25,7 @@ _RULE_DIRECTORIES = tuple(Path(top, "polkit-1/rules.d") for top in ("/etc", "/us
 _POLKIT, _DBUS = "polkit.service", "dbus.service"
 _POLKIT_TIMEOUT_S = 30.0
 _LIBVIRT_SOCKETS = ("libvirtd.socket", "virtqemud.socket")
+_ADMIN_GROUPS = (*ROOT_EQUIVALENT, "sudo", "wheel", "admin", "libvirt")
 
 
 def check_engines(engines: Collection[str]) -> None:
@@ -89,18 +92,42 @@ def _polkit_refusal() -> str:
 
 
 def workload_users(config: Config, present: Sequence[str], named: Sequence[str]) -> list[str]:
-    """The new value of `workload_users`. Raises Failure if a ``named`` user is root, or does not exist."""
+    """The new value of `workload_users`. Raises Failure if no command may run as a ``named`` user.
+
+    Only an empty list gets the defaults: an administrator may have removed one, and other hosts can change an owner.
+    """
     for name in named:
         if (user := _user_id(name)) is None:
             raise Failure(f'--allow-user: there is no user "{name}" on this host', Code.USAGE)
         if user == 0:
             reason = "whoever may declare a workload on any host would be root on this one"
             raise Failure(f"--allow-user: {name} is not allowed, because {reason}", Code.USAGE)
+        try:
+            look_up(name)
+        except UserRefused as error:
+            raise Failure(f"--allow-user: {error}", Code.USAGE) from None
+    return list(dict.fromkeys([*(present or _default_users(config)), *named]))
+
+
+def _default_users(config: Config) -> list[str]:
     owners = []
     for tree in config.trees:
         with suppress(OSError, KeyError):
             owners.append(pwd.getpwuid(os.stat(tree.path).st_uid).pw_name)
-    return list(dict.fromkeys([*present, *filter(_user_id, ("www-data", "nobody", *owners)), *named]))
+    return [name for name in ("www-data", "nobody", *owners) if _is_unprivileged(name)]
+
+
+def _is_unprivileged(name: str) -> bool:
+    """Whether commands may run as this user, and none of its groups is known to lead to root."""
+    try:
+        groups = look_up(name).groups
+    except UserRefused:
+        return False
+    for group in _ADMIN_GROUPS:
+        with suppress(KeyError):
+            if grp.getgrnam(group).gr_gid in groups:
+                return False
+    return True
 
 
 def _user_id(name: str) -> int | None:

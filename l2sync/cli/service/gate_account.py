@@ -26,7 +26,7 @@ from .unit_control import GATE, is_active, run_program, state, write_drop_in
 GROUP, USER = "l2sync", "l2sync-gate"
 _DYNAMIC_IDS = range(61184, 65520)
 """The ids that systemd gives to dynamic users."""
-_ROOT_EQUIVALENT = ("docker", "lxd", "incus-admin", "disk", "shadow")
+ROOT_EQUIVALENT = ("docker", "lxd", "incus-admin", "disk", "shadow")
 
 
 def gate_unit() -> InstalledUnit:
@@ -39,7 +39,7 @@ def gate_unit() -> InstalledUnit:
 def check_control_group(config: Config) -> None:
     """Raises ConfigError if `control_group` names a group that is missing, or that the gate must not get."""
     name = config.node.control_group
-    if name not in ("", GROUP) and (control_group_id(config) == 0 or name in _ROOT_EQUIVALENT):
+    if name not in ("", GROUP) and (control_group_id(config) == 0 or name in ROOT_EQUIVALENT):
         reason = f'the gate would have to join the group "{name}", which gives far more than the control socket'
         remedy = f"remove that line, add its members to the group {GROUP}, and repeat the command"
         raise ConfigError([Fault(config.file, "node.control_group", reason, remedy)])
