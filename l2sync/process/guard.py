@@ -139,6 +139,8 @@ class Guard:
         if now >= min(self._lease.kill_at, self._shutdown.kill_at):
             self.interrupted |= self.status is None
             self.killed = True
+            if self.status is None:  # so the group's id is still the command's
+                send_signal([-self._leader], signal.SIGKILL)  # first, since a scan of /proc is slow under a CPU quota
             self._signal_all(signal.SIGKILL)
             kill_children()
         elif now >= min(self._lease.terminate_at, self._shutdown.terminate_at) and not self._terminated:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import random
 import resource
@@ -12,6 +13,21 @@ from l2sync.process.descendants import forbid_new_privileges
 from l2sync.process.guard import END_TIMES, Deadlines, Guard
 
 from .confinement import Confinement, split_arguments
+
+_MAX_NICENESS = 19
+
+
+def has_cpu_quota(root: str = "/") -> bool:
+    """Whether this process's own control group limits its CPU time, under cgroup v1 or v2."""
+    with contextlib.suppress(OSError), open(f"{root}proc/self/cgroup", errors="surrogateescape") as groups:
+        for line in groups:
+            _, controllers, path = line.rstrip("\n").split(":", 2)
+            if controllers and "cpu" not in controllers.split(","):
+                continue
+            name = f"{controllers}{path}/cpu.cfs_quota_us" if controllers else f"{path}/cpu.max"
+            with contextlib.suppress(OSError), open(f"{root}sys/fs/cgroup/{name}") as quota:
+                return quota.read(1).isdigit()  # otherwise "max" or -1
+    return False
 
 
 class WorkloadGuard(Guard):
@@ -42,6 +58,11 @@ class WorkloadGuard(Guard):
     def prepare_child(self) -> None:
         super().prepare_child()
         forbid_new_privileges()
+        if has_cpu_quota():
+            # The guard shares the quota, and a busy command would delay the kill beyond the lease.
+            # Niceness only counts within the control group, so the command loses nothing to other services.
+            with contextlib.suppress(OSError):
+                os.nice(_MAX_NICENESS)
         os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
         os.chdir(self._directory)
         if self._confinement is not None:

@@ -6,6 +6,7 @@ import contextlib
 import os
 import signal
 import subprocess
+import sys
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -136,6 +137,33 @@ def test_a_command_dies_with_its_guard(tmp_path: Path) -> None:
 def test_a_command_has_the_limits_of_its_workload() -> None:
     with running("ulimit -d; nproc", memory=64 << 20, processors=1) as process:
         assert process.stdout is not None and process.stdout.read().split() == [b"65536", b"1"]
+
+
+@pytest.mark.parametrize(
+    ("groups", "name", "quota", "expected"),
+    [
+        ("0::/a:b\n", "a:b/cpu.max", "10000 100000\n", True),
+        ("0::/a\n", "a/cpu.max", "max 100000\n", False),
+        ("0::/a/b\n", "a/cpu.max", "10000 100000\n", False),
+        ("3:cpuset:/\n2:cpu,cpuacct:/a\n0::/a\n", "cpu,cpuacct/a/cpu.cfs_quota_us", "10000\n", True),
+        ("2:cpu:/a\n0::/a\n", "cpu/a/cpu.cfs_quota_us", "-1\n", False),
+    ],
+)
+def test_only_the_quota_of_its_own_group_counts(
+    tmp_path: Path, groups: str, name: str, quota: str, expected: bool
+) -> None:
+    for file, text in ((tmp_path / "proc/self/cgroup", groups), (tmp_path / "sys/fs/cgroup" / name, quota)):
+        file.parent.mkdir(parents=True)
+        file.write_text(text)
+    assert guard.has_cpu_quota(f"{tmp_path}/") is expected
+
+
+@pytest.mark.parametrize("has_quota", [True, False])
+def test_a_command_yields_to_its_guard_under_a_cpu_quota(has_quota: bool) -> None:
+    code = f"import {guard.__name__} as g; g.has_cpu_quota = lambda: {has_quota}; g.main('0', '0', '/', 'nice')"
+    with subprocess.Popen([sys.executable, "-c", code], 0, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
+        tell(process, 600, 600)
+        assert process.stdout is not None and int(process.stdout.read()) == (19 if has_quota else os.nice(0))
 
 
 @pytest.mark.parametrize(("place", "told"), [("/", "no-such-program: No such file"), ("/none", "/none: No such file")])
