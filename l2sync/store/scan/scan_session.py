@@ -220,6 +220,8 @@ class ScanSession:
             sig, seen = self.seen.pop(path, (b"", None))
             row = rows.get(path)
             if seen is None or not (entry.same_state(seen) or (entry.deleted and seen.deleted)):
+                if seen is not None and not self.receive:
+                    self.seen[path] = sig, seen  # a later report may be on its way: scans must still compare with it
                 sig = row.signature if row is not None and row.alive and row.entry().same_state(entry) else b""
             records.append((entry, sig))
         return records

@@ -345,6 +345,30 @@ def test_what_is_back_before_the_index_has_heard_that_it_was_gone_is_told(
     assert one.scan() == [] and not one.store.unsettled
 
 
+@pytest.mark.parametrize("make", [Path.mkdir, Path.touch])
+@pytest.mark.parametrize("whole", [False, True])
+def test_a_deletion_is_reported_while_the_index_has_only_the_older_of_two_reports(
+    replica: Callable[..., Replica], make: Callable[[Path], None], whole: bool
+) -> None:
+    """A lock that is released, taken and released again, with the index one scan behind."""
+    one = replica("a")
+    lock = one.root / "lock"
+    remove = lock.rmdir if make is Path.mkdir else lock.unlink
+    make(lock)
+    one.scan()
+    remove()
+    released = one.store.scan([path("lock")])
+    make(lock)
+    taken = one.store.scan([path("lock")])
+    one.take(released)
+    remove()
+    released_again = one.store.scan(None if whole else [path("lock")])
+    one.take(taken)
+    one.take(released_again)
+    assert one.entries[path("lock")].deleted
+    assert one.scan() == [] and not one.store.unsettled
+
+
 def test_the_index_is_asked_once_for_all_paths_that_are_named(a: Replica, monkeypatch: pytest.MonkeyPatch) -> None:
     """Given files that the index doesn't know: for each of them, it would be asked for all."""
     asked, rows = list[int](), Index.rows
