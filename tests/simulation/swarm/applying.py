@@ -212,6 +212,8 @@ def _commit(store: Store, key: api.BatchKey, targets: tuple[Target, ...], last: 
     if store.full:
         raise_paused(store)
     store.put(work.done, batch=label if last and label not in store.cut_short else None)
+    for entry in work.done:
+        store.reported.pop(entry.path, None)
     if last:
         store.staged.pop(key, None)
     store.forget_leftovers(entry.path for entry in work.done)

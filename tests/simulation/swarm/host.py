@@ -38,7 +38,7 @@ class Host:
         self.rng = Random(seed)
         self.entropy = Random(~seed)
         self.store = Store(TREE, self.rng.getrandbits(63) + 1)
-        self.receives = number in world.scenario.receivers
+        self.receives = self.store.receives = number in world.scenario.receivers
         self.store.privileged = number not in world.scenario.unprivileged
         self.aside: set[Thing] = set()
         """What the agent has set aside."""

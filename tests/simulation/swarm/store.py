@@ -96,6 +96,9 @@ class Store:
         """What others have deleted, by the path it was at."""
         self.busy: dict[TreePath, dict[bytes, bytes]] = {}
         """Files that changed while they were sent, with the chunks that scans have hashed since."""
+        self.reported: dict[TreePath, Observation] = {}
+        """The last report of each path, until the index has it. Not kept in a receive-only tree."""
+        self.receives = False
         self.privileged = True
         self.full = False
         self.unreadable: dict[TreePath, str] = {}
@@ -125,8 +128,8 @@ class Store:
         )
 
     def differences(self, paths: Iterable[TreePath] | None) -> list[Observation]:
-        """What is not as the index says, at, above and below these paths."""
-        looked = set(self.volume.live) | set(self.index.entries)
+        """What is not as the index says, or as it was last reported, at, above and below these paths."""
+        looked = set(self.volume.live) | set(self.index.entries) | set(self.reported)
         if paths is not None:
             near = set(paths) | {parent(path) for path in paths if path != ROOT}
             tops = [path for path in paths if path != ROOT]
@@ -136,7 +139,7 @@ class Store:
             if any(covers(bad, path) for bad in self.unreadable):
                 continue
             seen = self.observe(path)
-            if seen.look() != look_of(self.index.get(path)) and not (seen.deleted and not self.index.alive(path)):
+            if seen.look() != look_of(self.index.get(path)) or seen.look() != self.reported.get(path, seen).look():
                 found.append(seen)
         return found
 
@@ -150,6 +153,8 @@ class Store:
             self.adopted += self._adopt(self.cut_short)
             self.cut_short.clear()
         found = self.differences(paths)
+        if not self.receives:
+            self.reported.update((seen.path, seen) for seen in found)
         self.keep_bytes(found)
         bad = dict(self.unreadable)
         yield
@@ -168,6 +173,9 @@ class Store:
         if self.full:
             raise Paused("no space for the index")
         self.put(entries, counter)
+        for path in {entry.path for entry in entries} & self.reported.keys():
+            if self.reported[path].look() == look_of(self.index.get(path)):
+                del self.reported[path]
         return None
 
     def make_durable(self, found: list[Observation]) -> None:
@@ -328,6 +336,7 @@ class Store:
         self.cut_short.clear()
         self.adopted.clear()
         self.busy.clear()
+        self.reported.clear()
         self.index.keep_journals()
         self._adopt()
         known = {label for label, _ in self.index.leftover}
