@@ -62,9 +62,21 @@ class Farewells:
             if theirs is not None and (mine is None or not mine.version.covers(theirs.version)):
                 return False
             if other.receives:
+                if _has_news_below(other, host, path):
+                    return False
                 continue  # what its users do is told to nobody
             if other.store.observe(path).look() != look_of(theirs):
                 return False
             if path in live and any(below != path and covers(path, below) and below not in self.gone for below in live):
                 return False
         return True
+
+
+def _has_news_below(other: Host, host: Host, path: TreePath) -> bool:
+    """Whether ``other`` has a living version below a path that ``host`` doesn't know. That keeps the directory."""
+    for below, theirs in other.store.index.entries.items():
+        if below != path and covers(path, below) and not theirs.deleted and theirs.version.dots:
+            mine = host.store.index.get(below)
+            if mine is None or not mine.version.covers(theirs.version):
+                return True
+    return False
