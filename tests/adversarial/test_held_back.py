@@ -88,6 +88,28 @@ def test_a_register_held_back_over_a_restart_ends_nobodys_session_for_good(seed:
     assert work_goes_on(world, b"after")
 
 
+def test_a_session_that_was_replaced_and_never_noticed_goes_on_with_its_unicast_stream() -> None:
+    world = World(3, seed=0)
+    web0, web1, web2 = world.hosts
+    world.start(web0, web2)
+    world.run(3 * SECOND)
+    held = a_life_that_nobody_met(world, web1, Kind.REGISTER)
+    world.write(web0, b"before", b"web1 replies to this batch")
+    world.run(2 * SECOND)
+    stranger = Stranger(world, web1)
+    stranger.silent = True
+    world.run(1600 * MS)
+    stranger.plays(held, web0, web2)
+    stranger.silent = False
+    assert node(web1).cluster.session not in node(web0).cluster.cluster_state.sessions
+    assert world.run(60 * SECOND, lambda: met(world))
+    world.write(web0, b"after", b"and to this one")
+    world.run(3 * SECOND)
+    sender, receiver = node(web1).cluster, node(web0).cluster
+    sent = sender.cluster_state.sessions[receiver.session].unicast_next
+    assert receiver.cluster_state.sessions[sender.session].unicast_in.expected == sent, "acked, but not delivered"
+
+
 @pytest.mark.parametrize("later", [2, 90], ids=lambda s: f"{s} s later")
 def test_a_welcome_held_back_over_a_restart_ends_no_session(later: int) -> None:
     world = World(3, seed=4)

@@ -19,6 +19,7 @@ from .peer import Peer, PeerState
 from .route_modes import JOINING, MEASURING, UNCOUNTED, FanOut
 from .settings import ClusterSettings
 from .stalls import Stalls
+from .streams import EpochStream
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,6 +28,8 @@ class Retired:
 
     at: int
     highest: int
+    unicast_in: EpochStream | None = None
+    """Its stream to this node. A session that is alive may never notice that it was removed, and continues it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -271,14 +274,17 @@ class ClusterState:
     def place(self, peer: Peer) -> None:
         """Add a peer by its session, which is known from now on."""
         self.sessions[peer.session] = peer
-        self.retired.pop(peer.session, None)
+        retired = self.retired.pop(peer.session, None)
+        if retired is not None and retired.unicast_in is not None:
+            peer.unicast_in = retired.unicast_in
         self.placements += 1
 
     def retire(self, session: int, now: int) -> None:
         """Remove a session that seems to have ended. If it is alive after all, it has to register again, but later."""
-        peer = self.sessions.get(session)
-        self.retired[session] = Retired(now, peer.replay.highest if peer is not None else -1)
-        self.sessions.pop(session, None)
+        peer = self.sessions.pop(session, None)
+        if peer is not None and peer.unicast_in.held:
+            peer.unicast_in.end()
+        self.retired[session] = Retired(now, -1) if peer is None else Retired(now, peer.replay.highest, peer.unicast_in)
         self.placements += 1
         self.budget.hold(session, "messages", 0)
 
