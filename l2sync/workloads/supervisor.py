@@ -10,6 +10,7 @@ import trio
 from l2sync.client.errors import AgentError
 from l2sync.client.trio_client import TrioClient
 from l2sync.process.output import Output
+from l2sync.schema.events import EventsTold, SubscribeQuery
 from l2sync.schema.workloads import Engine, Run
 
 from .controller import WorkloadController
@@ -45,6 +46,7 @@ class Supervisor:
         self._offer_due = trio.Event()
         self._outputs: dict[str, Output] = {}
         self._flush_limiter = trio.CapacityLimiter(_MAX_FLUSHES)
+        self._last_event: int | None = None
         self._closing = False
         self._all_stopped = trio.Event()
         self._log = structlog.get_logger()
@@ -74,7 +76,10 @@ class Supervisor:
                     self._offer_due.set()
                 except AgentError as error:
                     self.problem = str(error)
-                    await trio.sleep(_RETRY_DELAY_S if busy else _IDLE_RETRY_DELAY_S)
+                    if busy:
+                        await trio.sleep(_RETRY_DELAY_S)
+                    else:
+                        await self._wait_for_master()
                 for name in self.snapshot.declared:
                     if name not in self.controllers and not self._closing:
                         output = self._outputs.setdefault(name, Output())
@@ -84,6 +89,16 @@ class Supervisor:
                         nursery.start_soon(self._run_controller, name)
                 for controller in self.controllers.values():
                     controller.wake()
+
+    async def _wait_for_master(self) -> None:
+        """Wait until the quorum's master changes, as when the quorum is started, but only for the idle retry delay."""
+        # The first call only learns the event number, so that no change between a poll and the next call is missed.
+        wait_s = 0 if self._last_event is None else _IDLE_RETRY_DELAY_S
+        try:
+            query = SubscribeQuery(self._last_event, kinds=("master",), wait_s=wait_s)
+            self._last_event = (await self._agent.ask(query, EventsTold)).last
+        except AgentError:
+            await trio.sleep(_IDLE_RETRY_DELAY_S)
 
     async def _publish_offer(self) -> None:
         """In a task of its own, because the user database may be slow."""

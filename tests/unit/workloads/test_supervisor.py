@@ -10,10 +10,13 @@ from typing import Any
 import pytest
 import trio
 from msgspec.structs import replace
+from trio.testing import MockClock
 
+from l2sync.client.errors import RequestFailed
 from l2sync.gate.api.operations.workloads import OfLog, WorkloadLog, Workloads
 from l2sync.process.boot_clock import boot_time
 from l2sync.replicated import SetSetting, pack
+from l2sync.schema.events import EventsTold, SubscribeQuery
 from l2sync.schema.quorum import LeaseInfo, LeaseQuery
 from l2sync.schema.requests import FlushQuery
 from l2sync.schema.workloads import DECLARED, LAST_RUN, LOCK, Run, Workload
@@ -265,3 +268,35 @@ async def test_a_removed_workload_gives_its_lock_back_while_another_host_runs_th
         await until(lambda: "shop" in supervisor.controllers)
         await store.remove("other")
         await until(lambda: link.locks == [elsewhere])
+
+
+class LateQuorum(QuorumSettings):
+    """An agent whose cluster has no quorum until ``started`` is set."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.started = trio.Event()
+        self.refusals = 0
+
+    async def ask(self, query: Any, kind: Any, within_s: float = 0) -> Any:
+        if isinstance(query, SubscribeQuery):
+            with trio.move_on_after(query.wait_s):
+                await self.started.wait()
+            return EventsTold(last=1 + self.started.is_set())
+        if not self.started.is_set():
+            self.refusals += 1
+            raise RequestFailed("no_majority", "no member of a quorum answers")
+        return await super().ask(query, kind)
+
+
+def test_an_idle_gate_rarely_asks_for_a_quorum_but_notices_its_start_at_once() -> None:
+    async def scenario() -> None:
+        link = LateQuorum()
+        async with gate(link) as supervisor:
+            await trio.sleep(61)
+            assert supervisor.problem and link.refusals <= 8
+            link.started.set()
+            await trio.sleep(1)
+            assert not supervisor.problem
+
+    trio.run(scenario, clock=MockClock(autojump_threshold=0))
