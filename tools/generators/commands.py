@@ -181,7 +181,8 @@ def described(one: click.Command, path: str) -> Iterator[str]:
     arguments = [piece for piece in one.collect_usage_pieces(context) if piece != "[OPTIONS]"]
     yield f"### {path}"
     yield textwrap.indent(" ".join([path, *(["[OPTIONS]"] if rows else []), *socket, *arguments]), "    ")
-    yield from (inspect.cleandoc(part) for part in (one.help or "").split("\f"))
+    help_text = re.sub(r"(?m)^ *\x08\n", "", one.help or "")  # click's mark of a block that is not rewrapped
+    yield from (inspect.cleandoc(part) for part in help_text.split("\f"))
     if rows:
         yield table(("option", "meaning"), rows)
     if isinstance(one, click.Group):

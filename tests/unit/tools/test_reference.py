@@ -64,3 +64,8 @@ def test_text_is_never_taken_for_markup() -> None:
     page = markdown("x", "z", text)
     assert r"`a|b` and \*.swp, see [gate.md](../gate.md)" in page
     assert r"| `-x [a\|b]` | 0\<=x |" in page
+
+
+def test_clicks_marks_do_not_reach_the_pages() -> None:
+    for page in ("docs/l2sync.1", "docs/reference/commands.md"):
+        assert not {"\b", "\f"} & set((ROOT / page).read_text())
