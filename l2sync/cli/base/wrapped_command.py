@@ -23,8 +23,10 @@ class Wrapper(click.Command):
         try:
             return super().parse_args(ctx, args[:at])
         except click.UsageError as error:
-            if at == len(args) and "unexpected extra argument" in error.message:
-                raise click.UsageError(f"{error.message}; write a command after --", error.ctx) from None
+            # An option that resembles none of ours is probably the command's.
+            foreign = isinstance(error, click.NoSuchOption) and not error.possibilities
+            if at == len(args) and (foreign or "unexpected extra argument" in error.message):
+                raise click.UsageError(f"{error.message.rstrip('.')}; write a command after --", error.ctx) from None
             raise
 
     def collect_usage_pieces(self, ctx: click.Context) -> list[str]:

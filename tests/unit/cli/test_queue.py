@@ -112,6 +112,8 @@ def test_a_command_that_can_not_run_gets_no_message(queues: QueueAgent, l2sync: 
     assert l2sync("queue", "recv", "jobs", "--", "no such command")[0] == 127
     status, _, error = l2sync("queue", "recv", "jobs", "make")
     assert status == 64 and "unexpected extra argument (make); write a command after --" in error
+    status, _, error = l2sync("queue", "recv", "jobs", "make", "-j")
+    assert status == 64 and "'-j'; write a command after --" in error
     assert not queues.asked
 
 
