@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import os
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from pathlib import Path
 
 from msgspec.structs import replace
 
 from l2sync.agent.config.errors import ConfigError
 from l2sync.agent.config.file import Config, TreeSection
+from l2sync.agent.host.key_steps import check_of
 from l2sync.agent.preview import CannotPreview, Preview, has_index, preview
 from l2sync.cli.base.agent_status import ask_status
 from l2sync.cli.base.connection import agent
@@ -21,6 +22,7 @@ from l2sync.cli.status.layout import show
 from l2sync.cli.status.tables import render_status
 from l2sync.schema.status import Status, TreeInfo
 
+from .invite import running_keys
 from .join import preview_lines
 from .terminal import ask_terminal
 from .tree_roots import has_files
@@ -42,10 +44,21 @@ def require_service() -> None:
         raise Failure(f"{UNIT} is not installed; run l2sync service install, {_REPEAT}")
 
 
-def confirm_merge(config: Config, invited: bool, ask: bool, timeout_s: float) -> None:
+def require_previewable(config: Config, keys: Iterable[bytes]) -> None:
+    """Check that no agent of another cluster runs on files, whose merge it would keep from view. Raises Failure."""
+    running = {check for _, check in running_keys(config)}
+    if running and running.isdisjoint(map(check_of, keys)) and any(has_files(tree.path) for tree in config.trees):
+        raise Failure(
+            "the agent runs with another key than the invitation, so its files can't be compared with the cluster's; "
+            f"run systemctl stop l2sync, {_REPEAT}"
+        )
+
+
+def confirm_merge(config: Config, invited: bool, new_key: bool, ask: bool, timeout_s: float) -> None:
     """Show the preview of each new tree that has files, and ask whether to go on. Raises Failure."""
-    # Without a configuration, an index is left from an earlier set-up, perhaps in another cluster.
-    anew = not os.path.exists(config.file) and unit_properties(UNIT, "ActiveState").get("ActiveState") != "active"
+    # Without a configuration or a key, an index is left from an earlier set-up, perhaps in another cluster.
+    anew = new_key or not os.path.exists(config.file)
+    anew = anew and unit_properties(UNIT, "ActiveState").get("ActiveState") != "active"
     shown = False
     for tree in config.trees:
         is_new = anew or not has_index(config, tree)

@@ -26,12 +26,12 @@ from l2sync.link.ethernet.interfaces import port_fault
 from l2sync.system.replace_file import replace_file
 
 from .check import checked_config
-from .first_start import confirm_merge, report, require_service, start_service
+from .first_start import confirm_merge, report, require_previewable, require_service, start_service
 from .harden import DROP_IN, drop_in, write_drop_in
 from .host_checks import ethernet_interfaces, has_interface, likely_interfaces
 from .host_plan import HostPlan, invited_trees
 from .invitation import END, Invitation, InvitationError, parse_invitation
-from .next_steps import on_other_hosts, what_next
+from .next_steps import on_other_hosts, to_join_instead, what_next
 from .terminal import ask_terminal
 from .tree_roots import make_directories, prepare_root
 
@@ -148,8 +148,10 @@ def _set_up(
     wrote_key = (text is not None or invited) and _provide_key(key_file, invitation)
     new_cluster = wrote_key and not invited
     try:
+        if start and invitation is not None:
+            require_previewable(config, invitation.keys.values())
         if start and not new_cluster:
-            confirm_merge(config, invited, ask, timeout_s)
+            confirm_merge(config, invited, wrote_key, ask, timeout_s)
         _write_config(config, text)
     except BaseException:
         if wrote_key:
@@ -171,8 +173,11 @@ def _set_up(
         return
     checked_config(Path(config.file))
     start_service(restart=text is not None or wrote_key or harden)
-    if not report(config, invited, new_cluster, timeout_s).attendance.here:
+    status = report(config, invited, new_cluster, timeout_s)
+    if not status.attendance.here:
         say(on_other_hosts(config))
+        if status.segment.other_key:
+            say(to_join_instead(config))
 
 
 def _read_invitation(source: str) -> Invitation:
@@ -267,7 +272,8 @@ def _provide_key(file: Path, invitation: Invitation | None) -> bool:
     if invitation is not None and keys != invitation.keys:
         raise Failure(
             f"{file} has another key than the invitation, and is not overwritten; "
-            "if no cluster needs that key, remove the file, and repeat this command"
+            "if no cluster needs that key, stop the agent (systemctl stop l2sync), remove the file, "
+            "and repeat this command"
         )
     return False
 

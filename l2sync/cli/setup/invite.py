@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import socket
 import sys
 from collections.abc import Iterator
 from pathlib import Path
@@ -59,7 +60,9 @@ def invite(config: Path, force: bool) -> None:
         keys = load_steps(Path(loaded.node.state_dir)).apply(keys)
     except ConfigError as error:
         hint = ["only root can read the cluster key: run this as root"] if os.geteuid() else []
-        raise Failure([*error.lines, *hint], Code.CONFIG) from None
+        # Under ssh, this appears on the new host, which has files of the same names.
+        lines = [f"{socket.gethostname()} can't invite:", *error.lines, *hint]
+        raise Failure(lines, Code.CONFIG) from None
     _require_keys_in_use(loaded, keys)
     if omitted := ", ".join(_omitted(loaded)):
         say(f"l2sync: not in the invitation; set on the new host if it needs them: {omitted}", err=True)
@@ -67,13 +70,18 @@ def invite(config: Path, force: bool) -> None:
     say(format_invitation(Invitation(loaded.cluster.name, keys, trees, loaded.cluster.ethertype)))
 
 
-def _require_keys_in_use(config: Config, keys: dict[int, bytes]) -> None:
-    """Raises Failure if the agent runs with other keys: the cluster might not understand a host that has these."""
+def running_keys(config: Config) -> list[tuple[int, str]]:
+    """The id and check value of each key of the running agent, the active one first. Empty if no agent answers."""
     try:
         with Client(Path(config.node.control_socket), PROBE_S) as client:
-            running = [(key.id, key.check) for key in ask_status(client).node.keys]
+            return [(key.id, key.check) for key in ask_status(client).node.keys]
     except AgentError:
-        return
+        return []
+
+
+def _require_keys_in_use(config: Config, keys: dict[int, bytes]) -> None:
+    """Raises Failure if the agent runs with other keys: the cluster might not understand a host that has these."""
+    running = running_keys(config)
     stored = [(key_id, check_of(key)) for key_id, key in keys.items()]
     if running and (running[0] != stored[0] or set(running) != set(stored)):
         raise Failure(

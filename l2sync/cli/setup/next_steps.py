@@ -29,6 +29,16 @@ def on_other_hosts(config: Config) -> list[str]:
     return ["", "Then, on each other host:", f"    {invitation_line(Path(config.file))}{options}"]
 
 
+def to_join_instead(config: Config) -> list[str]:
+    """The steps for a host that has got a key of its own, although its cluster exists."""
+    return [
+        "",
+        f"But a cluster {config.cluster.name} with another key is on this segment. To join that one instead:",
+        f"    systemctl stop l2sync && rm {shlex.quote(config.cluster.key_file)}",
+        "    ssh HOST l2sync invite | l2sync init --invite - --start",
+    ]
+
+
 def what_next(config: Config, first: bool) -> list[str]:
     """The steps after an `init` without --start. ``first``: whether the key is new."""
     return [

@@ -69,6 +69,20 @@ def join_with_files(host: Machine, first: Machine) -> None:
     host.until("stat -c '%U %a' /data", "www-data 2750")
 
 
+def join_after_starting_alone(host: Machine, first: Machine) -> None:
+    """The line for the first host was typed here, too. Files that were written since then win, so the user is asked."""
+    host.do("systemctl stop l2sync && rm -r /etc/l2sync /var/lib/l2sync /srv/www")
+    host.do(f"{FIRST} --privileged && echo mistake >/srv/www/index.html")
+    host.until("l2sync log", "index.html")
+    host.until(f"{FIRST} --privileged", "To join that one instead")
+    fails(host, JOIN, 1, "has another key than the invitation")
+    host.do("rm /etc/l2sync/cluster.key")
+    fails(host, JOIN, 1, "run systemctl stop l2sync")
+    host.do("systemctl stop l2sync")
+    fails(host, on_terminal(f"{JOIN} --timeout 120", "n"), 1, "yours wins")
+    assert first.do("cat /srv/www/index.html") == "first\n"
+
+
 def test_hosts_join_a_tree_that_a_user_owns(hosts: Hosts) -> None:
     first, second, third = (hosts.add(f"invite{number}") for number in (1, 2, 3))
     try:
@@ -76,6 +90,7 @@ def test_hosts_join_a_tree_that_a_user_owns(hosts: Hosts) -> None:
         join_without_a_tree(second, first)
         accept_roots_files(second, first)
         join_with_files(third, first)
+        join_after_starting_alone(second, first)
     finally:
         for host in (first, second, third):
             host.halt()

@@ -19,7 +19,7 @@ from l2sync.agent.config.template import configuration_text
 from l2sync.agent.host.key_file import add_key, read_keys, write_key
 from l2sync.agent.host.key_steps import KeySteps, check_of, save_steps
 from l2sync.cli.base.exit_codes import Failure
-from l2sync.cli.setup.first_start import require_service
+from l2sync.cli.setup.first_start import require_previewable, require_service
 from l2sync.cli.setup.invitation import (
     Invitation,
     InvitationError,
@@ -247,6 +247,22 @@ def test_only_a_new_root_gets_the_clusters_owner_and_mode(join: Run, tmp_path: P
         assert (status.st_uid, status.st_gid, status.st_mode & 0o7777, status.st_mtime) == (12345, 12346, 0o2750, 0)
     else:
         assert status.st_uid == 0 and status.st_mtime > 0
+
+
+def test_a_host_that_cannot_invite_names_itself(l2sync: Run, tmp_path: Path) -> None:
+    status, _, err = l2sync("invite", "--config", tmp_path / "none.toml")
+    assert status == 78 and f"{os.uname().nodename} can't invite" in err and "does not exist" in err
+
+
+def test_files_are_not_merged_unseen_while_an_agent_runs_with_another_key(first: Path, agent: FakeAgent) -> None:
+    first.write_text(first.read_text().replace(load_config(first).node.control_socket, str(agent.path)))
+    config = load_config(first)
+    agent.answer = lambda query: success({"node": {"keys": [{"id": 1, "check": check_of(KEY)}]}})
+    require_previewable(config, [bytes(32)])
+    (first.parent / "www/index.html").touch()
+    require_previewable(config, [bytes(32), KEY])
+    with pytest.raises(Failure, match="run systemctl stop l2sync"):
+        require_previewable(config, [bytes(32)])
 
 
 def test_an_owner_that_this_host_lacks_is_named(join: Run, tmp_path: Path) -> None:
