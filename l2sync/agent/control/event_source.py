@@ -52,7 +52,7 @@ class EventSource:
         self._tree_executors = tree_executors
         self._look = look
         self._glance = glance
-        """What it returns changes when a tree gets out of sync."""
+        """What it returns changes when a tree gets out of sync, or the quorum gets another master."""
         self._coalesced_timers = coalesced_timers
         self._news = trio.Event()
         self._readers = RequestThreads(_READERS)

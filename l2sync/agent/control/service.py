@@ -117,9 +117,7 @@ class ControlService:
         self.naming = PathNames(roots)
         self.locks = ClientLocks(driver, watches, self.naming, self.agent_status)
         self.quorum, self.queues, self.overlay, self.reloads = quorum, queues, overlay, reloads
-        self.events = EventSource(
-            journal, driver.tree_executors, self.look, self.agent_status.glance, driver.coalesced_timers
-        )
+        self.events = EventSource(journal, driver.tree_executors, self.look, self._glance, driver.coalesced_timers)
         self.hook_reports = HookReports(hooks, clock)
         self._gate_problems = gate_problems
         self._threads = RequestThreads(MAX_FILE_READERS)
@@ -298,6 +296,9 @@ class ControlService:
             with contextlib.suppress(Refusal):  # the answer says so, if it lasts
                 return replace(query, after=await self.events.start(query) or None)
         return query
+
+    def _glance(self) -> object:
+        return self.agent_status.glance(), self.quorum.master()
 
     def look(self) -> Look:
         """The status now, and what else events tell."""
