@@ -212,3 +212,24 @@ def test_a_command_fails_over_and_never_runs_twice(cluster: list[Machine]) -> No
     ticks = sorted((int(line.split()[2]), int(line.split()[1])) for line in lines if line.startswith("tick "))
     tokens = [token for _, token in ticks]
     assert tokens == sorted(tokens) and len(set(tokens)) >= 3
+
+
+def shut_down_with_a_workload(host: Machine) -> None:
+    host.do(f"l2sync init --cluster halted --tree www=/srv/www --start && {ENABLE} && l2sync quorum start")
+    host.until("l2sync workload list", "there are no workloads")
+    add(host, "halted", "", "exec sleep 1000")
+    drop_in = host.root / "etc/systemd/system/l2sync-gate.service.d/result.conf"
+    drop_in.parent.mkdir(exist_ok=True)
+    drop_in.write_text("[Service]\nExecStopPost=+/bin/sh -c 'printenv SERVICE_RESULT >/etc/gate-result'\n")
+    host.do("systemctl daemon-reload")
+    host.halt()
+    assert (host.root / "etc/gate-result").read_text() == "success\n"
+
+
+def test_a_gate_with_a_workload_stops_at_shutdown(hosts: Hosts) -> None:
+    """Without D-Bus, it would wait for the unit's end, and keep the lock, until the machine is killed."""
+    host = hosts.add("halted")
+    try:
+        shut_down_with_a_workload(host)
+    finally:
+        host.halt()
