@@ -168,7 +168,8 @@ def test_a_slow_deletion_that_is_held_comes_back_with_what_had_gone_before(brake
 def test_a_deletion_that_was_let_through_comes_back_whole(braked: Cluster) -> None:
     a, b, c = braked.agents
     before = snapshot(braked, b)
-    subprocess.run(["rm", "-rf", a.tree / "a"], check=True)
+    with a.stopped():  # a scan in the midst of it would record a new time for the directory
+        subprocess.run(["rm", "-rf", a.tree / "a"], check=True)
     assert wait(lambda: not (b.tree / "a").exists() and not (c.tree / "a").exists())
     braked.flush()
     done = a.ask("restore", "www")
