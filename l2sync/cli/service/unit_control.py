@@ -38,8 +38,6 @@ def changing_services() -> Iterator[None]:
             yield
     except ConfigError as error:
         raise Failure(error.lines, Code.CONFIG) from None
-    except OSError as error:
-        raise Failure(f"{error.filename}: {error.strerror}" if error.filename else str(error)) from None
 
 
 def run_program(*command: str) -> subprocess.CompletedProcess[str]:
