@@ -191,8 +191,8 @@ def moved_aside(loser: Entry) -> Entry:
 
 
 def _aside(dot: tuple[int, int], path: TreePath) -> tuple[int, int]:
-    told = blake3(b"moved aside %d %d " % dot + path).digest(length=8)
-    return int.from_bytes(told, "big"), 1
+    digest = blake3(b"moved aside %d %d " % dot + path).digest(length=8)
+    return int.from_bytes(digest, "big"), 1
 
 
 def is_moved_aside(one: Entry, other: Entry) -> bool:

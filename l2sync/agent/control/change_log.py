@@ -188,34 +188,34 @@ class ChangeLog:
         ``tree``: only those of one tree. ``after``: only those with a higher number. ``path``: only those at or
         below it, and moves from there. ``fold``: only the latest one of each path, with counts.
         """
-        told: _Some | _Folded = _Folded() if fold else _Some()
+        selected: _Some | _Folded = _Folded() if fold else _Some()
         omitted = 0
         with self._guard:
             last = self._number
             recent = self._recent.records.copy() if after is not None and after >= self._floor else None
 
-        def tell(found: Iterable[ChangeRecord]) -> None:
+        def select(found: Iterable[ChangeRecord]) -> None:
             nonlocal omitted
             for one in found:
                 if one.at_ms < since * 1000 or tree not in (None, one.tree) or not (after or 0) < one.number <= last:
                     continue
                 if path and not _concerns(one, path):
                     continue
-                told.add(one)
-                while len(told.records) > MAX_IN_REPLY or told.bytes > MOST_TOLD_BYTES:
-                    told.take()
+                selected.add(one)
+                while len(selected.records) > MAX_IN_REPLY or selected.bytes > MOST_TOLD_BYTES:
+                    selected.take()
                     omitted += 1
 
         if recent is not None:
-            tell(recent)
+            select(recent)
         else:
             self.write()
             with self._lock:
-                tell(self._kept())
-        if isinstance(told, _Folded):
-            counts = tuple(count for _, count in told.records)
-            return ChangesTold(tuple(record for record, _ in told.records), last, omitted, counts)
-        return ChangesTold(tuple(told.records), last, omitted)
+                select(self._kept())
+        if isinstance(selected, _Folded):
+            counts = tuple(count for _, count in selected.records)
+            return ChangesTold(tuple(record for record, _ in selected.records), last, omitted, counts)
+        return ChangesTold(tuple(selected.records), last, omitted)
 
     def _kept(self) -> Iterator[ChangeRecord]:
         """Read the changes in both files, the oldest first."""

@@ -279,11 +279,11 @@ class ControlService:
     async def _changes(self, query: LogQuery) -> ChangesTold:
         tree, path = (query.tree, ROOT) if query.where is None else self.naming.tree_or_path(query.where)
         self.naming.trees(tree)
-        told = await self._threads.run(lambda: self.change_log.read(tree, query.since, query.after, path, query.fold))
+        reply = await self._threads.run(lambda: self.change_log.read(tree, query.since, query.after, path, query.fold))
         # From inside a tree, any word may be a deleted file. Only the log can tell that from a typo.
-        if query.where is not None and query.after is None and not told.changes:
+        if query.where is not None and query.after is None and not reply.changes:
             self.naming.refuse_mistyped_tree(query.where)
-        return told
+        return reply
 
     async def _subscribe(self, query: SubscribeQuery) -> EventsTold:
         if query.tree:

@@ -49,10 +49,10 @@ def log(
     if last is None and follow and not since:
         last = _LAST
     with contextlib.suppress(KeyboardInterrupt):
-        for told in _portions(query, last, follow, socket):
-            for line in () if as_json else _lines(told):
+        for changes in _portions(query, last, follow, socket):
+            for line in () if as_json else _lines(changes):
                 say(line)
-            for one in told if as_json else ():
+            for one in changes if as_json else ():
                 say_json(msgspec.json.encode(shown_change(one)))
 
 
@@ -64,15 +64,15 @@ def _portions(
         try:
             with agent(socket) as client:
                 while True:
-                    told = client.ask(query, ChangesTold)
-                    skipped = -1 if last is None or query.after is not None else len(told.changes) - last
-                    if told.omitted and skipped < 0:
-                        left_out = f"{count(told.omitted, 'earlier change')} left out, for the size of a reply"
+                    reply = client.ask(query, ChangesTold)
+                    skipped = -1 if last is None or query.after is not None else len(reply.changes) - last
+                    if reply.omitted and skipped < 0:
+                        left_out = f"{count(reply.omitted, 'earlier change')} left out, for the size of a reply"
                         say(f"l2sync: {left_out}; changes.jsonl in the state directory has them", err=True)
-                    yield told.changes[max(0, skipped) :]
+                    yield reply.changes[max(0, skipped) :]
                     if not follow:
                         return
-                    query = msgspec.structs.replace(query, after=told.last)
+                    query = msgspec.structs.replace(query, after=reply.last)
                     time.sleep(_AGAIN_S)
         except Failure as error:
             if query.after is None or error.code == Code.USAGE:
@@ -80,9 +80,9 @@ def _portions(
         time.sleep(_AGAIN_S)
 
 
-def _lines(told: Iterable[ChangeRecord]) -> Iterator[str]:
+def _lines(changes: Iterable[ChangeRecord]) -> Iterator[str]:
     """One line for each change. Files that were moved together from one directory to another share one."""
-    for way, run in groupby(told, _way):
+    for way, run in groupby(changes, _way):
         some = list(run)
         if way is None or len(some) == 1:
             yield from map(_line, some)

@@ -74,8 +74,8 @@ def _check_for_programs(file: Path) -> None:
     shown = []
     if config is not None and ok:
         shown = [{"name": tree.name, "path": tree.path, "trust": trust_of(config, tree)} for tree in config.trees]
-    told = {"config": str(file), "ok": ok, "faults": faults, "trees": shown}
-    say_json(msgspec.json.encode(told), indent=2)
+    report = {"config": str(file), "ok": ok, "faults": faults, "trees": shown}
+    say_json(msgspec.json.encode(report), indent=2)
     if not ok:
         raise click.exceptions.Exit(Code.NO)
 

@@ -218,9 +218,9 @@ class Trees:
     async def log(self, given: LogAsked) -> Log:
         """Tell who changed what, and when."""
         query = LogQuery(given.tree, given.since, given.after or None, fold=given.fold)
-        told = await self._agent.ask(query, ChangesTold)
-        changes = map(shown_change, told.changes, told.counts or repeat(msgspec.UNSET))
-        return Log(tuple(changes), told.last)
+        reply = await self._agent.ask(query, ChangesTold)
+        changes = map(shown_change, reply.changes, reply.counts or repeat(msgspec.UNSET))
+        return Log(tuple(changes), reply.last)
 
     @operation("POST", "/rescan", Role.OPERATE)
     async def rescan(self, given: OfTree) -> Rescanned:
