@@ -19,6 +19,7 @@ import os
 import select
 import signal
 import struct
+import warnings  # noqa: F401 (execvp imports it, after a change to a user who may be unable to read Python's files)
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
