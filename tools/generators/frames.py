@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from textwrap import dedent
+from inspect import cleandoc
 from typing import cast
 
 from construct import BytesInteger, Const, Construct, FormatField, GreedyBytes, Renamed, Struct, Subconstruct
@@ -148,7 +148,7 @@ def nested(layout: Struct) -> list[type[schema.Message]]:
 
 def described(cls: type[schema.Message], heading: str) -> list[str]:
     """Purpose and fields of a message, then those of what stands within it."""
-    parts = [heading, dedent(cls.__doc__ or "").split(" Hand-packed besides")[0].strip(), table(cls.FORMAT)]
+    parts = [heading, cleandoc(cls.__doc__ or "").split(" Hand-packed besides")[0].strip(), table(cls.FORMAT)]
     for inner in nested(cls.FORMAT):
         parts += [f"{inner.__name__}: {(text := inner.__doc__ or '')[:1].lower()}{text[1:]}", table(inner.FORMAT)]
     return parts
