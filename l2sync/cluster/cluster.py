@@ -80,7 +80,11 @@ class Cluster:
         self.path_mtu = PathMtu(self.cluster_state, mtu)
         self.relay_chain = RelayChain(self.cluster_state, self.messenger)
         self.lock_manager = LockManager(
-            self.cluster_state, self.messenger, self.membership.doubts, lambda: self.id != NOID
+            self.cluster_state,
+            self.messenger,
+            self.membership.doubts,
+            lambda: self.id != NOID,
+            self.membership.expects_peers,
         )
         self._connect()
         self.counters = self.cluster_state.counters

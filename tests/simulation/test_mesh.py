@@ -83,6 +83,27 @@ def unlock(host: Host, world: World, number: int = 1) -> None:
     host.node.submit(UnlockRequest(100 + number, number), world.now)
 
 
+@pytest.mark.parametrize("gap_ms", [0, 45, 150, 290])
+def test_the_first_two_hosts_start_together_and_only_one_gets_the_lock(gap_ms: int) -> None:
+    """Neither answers a hello before it has an id, so each becomes a member alone."""
+    world = mesh(2, {(0, 1)})
+    for host in world.hosts:
+        world.start(host)
+        lock(host, b"one", world)
+        world.run(gap_ms * MS)
+    world.run(5 * SECOND)
+    assert sum(1 in host.answers for host in world.hosts) == 1
+
+
+def test_a_host_that_has_said_hello_and_died_holds_up_no_lock_for_long() -> None:
+    world = mesh(2, {(0, 1)})
+    world.start()
+    lock(world.hosts[0], b"one", world)
+    world.run(150 * MS)
+    world.kill(world.hosts[1])
+    assert world.run(3 * SECOND, lambda: 1 in world.hosts[0].answers)
+
+
 @pytest.mark.parametrize("shape", SHAPES)
 @pytest.mark.seeds(quick=1, deep=3)
 def test_no_two_hosts_hold_one_lock_at_any_time_and_each_gets_it(shape: str, seed: int) -> None:

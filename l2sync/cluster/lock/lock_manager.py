@@ -41,7 +41,8 @@ class LockManager(Component):
     earlier request overlaps it. All nodes order requests alike, so two nodes never hold overlapping locks.
 
     ``doubts``: tells whether a peer may have forgotten this node and its locks. ``joined``: tells whether this node is
-    a member. Before that, nothing is granted.
+    a member. Before that, nothing is granted. ``expects_peers``: tells whether it is about to meet nodes that may hold
+    locks. Until then, users' locks wait.
     """
 
     messages = (Lock, Unlockall, Ping)
@@ -52,6 +53,7 @@ class LockManager(Component):
         messenger: Messenger,
         doubts: Callable[[Peer], bool],
         joined: Callable[[], bool],
+        expects_peers: Callable[[], bool],
     ) -> None:
         self.cluster_state = cluster_state
         self.messenger = messenger
@@ -62,7 +64,9 @@ class LockManager(Component):
         """When all own locks and requests are sent again (ns). Until then nothing is granted."""
         self.unagreed = False
         """Whether a request of ours waits only until all nodes agree on who is online."""
-        self._doubts, self._joined = doubts, joined
+        self._doubts, self._joined, self._expects_peers = doubts, joined, expects_peers
+        self._postponed = False
+        """Whether a user's request waits for ``expects_peers``."""
         self._apart_since: int | None = None
         self._parted = False
         """Whether nodes have disagreed on who is online for so long that batches are granted locks all the same."""
@@ -196,7 +200,7 @@ class LockManager(Component):
         """
         if not self.dirty or not self._joined():
             return
-        self.dirty = self.unagreed = False
+        self.dirty = self.unagreed = self._postponed = False
         for entry in self.own():
             if entry.granted or self.tell_at is not None:
                 continue
@@ -212,6 +216,9 @@ class LockManager(Component):
             passes = entry.lamport == HELD or (self._parted and entry.purpose != Purpose.USER)
             if not passes and self.dissenting():
                 self.unagreed = True
+                continue
+            if entry.purpose == Purpose.USER and self._expects_peers():
+                self._postponed = True
                 continue
             entry.enter(LockState.GRANTED)
             self.cluster_state.report(Granted(entry.number))
@@ -355,6 +362,7 @@ class LockManager(Component):
     def handle_timer(self, now: int) -> None:
         """Expire locks, and send own requests again if that is due."""
         self.expire(now)
+        self.dirty |= self._postponed
         if self._raised:
             self._raised = False
             self._raise(now)

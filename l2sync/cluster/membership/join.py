@@ -97,6 +97,7 @@ class Membership(Component):
         """By unanswered session: when our register last named it (ns)."""
         self.registering_since = 0
         """When this node last began to register (ns)."""
+        self._has_settled = False
         self.joining_since = 0
         """When this node first took an id (ns)."""
 
@@ -311,6 +312,13 @@ class Membership(Component):
         """Whether a peer may have forgotten this node: it has yet to answer our register."""
         return self.active and peer.session in self.cluster_state.unanswered
 
+    def expects_peers(self) -> bool:
+        """Whether this node has just joined, and has heard nodes that it has not met: they may have begun alone too.
+
+        That ends after ``settled``, because anybody can replay a hello.
+        """
+        return not self._has_settled and len(self.pending_peers) > 0
+
     # --- time -------------------------------------------------------------------------------------
 
     def handle_timer(self, now: int) -> None:
@@ -329,6 +337,7 @@ class Membership(Component):
             else:
                 self._send_register(now)
         if self.active:
+            self._has_settled |= now - self.joining_since > self.cluster_state.settings.settled
             self.liveness.handle_timer(now)
 
     def _give_up_on_unanswered(self, now: int) -> None:

@@ -201,6 +201,7 @@ def test_a_claim_that_waits_until_all_know_the_same_nodes_is_not_held_without_en
         Messenger(cluster_state, on_silent=lambda peer, now: None),
         doubts=lambda peer: False,
         joined=lambda: True,
+        expects_peers=lambda: False,
     )
     claims.table.add(LockEntry(2, 1, 5, 1, 0, Purpose.BATCH, (b"file",)))
     # Given nodes that come and go, so that again and again not all know the same ones
@@ -222,7 +223,8 @@ def test_a_stall_of_this_node_ends_no_lock_of_a_peer(purpose: Purpose, limit: st
     peer = Peer(5, "web1", 2, b"nonce456", RoundTrip(state.settings), state=PeerState.ONLINE)
     state.peers[5] = state.sessions[2] = peer
     peer.view = state.view
-    locks = LockManager(state, Messenger(state, on_silent=lambda peer, now: None), lambda peer: False, lambda: True)
+    messenger = Messenger(state, on_silent=lambda peer, now: None)
+    locks = LockManager(state, messenger, lambda peer: False, joined=lambda: True, expects_peers=lambda: False)
     locks.table.add(LockEntry(2, 1, 5, 1, 0, purpose, (b"file",)))
     patience = getattr(state.settings, limit)
     state.stalls.timer_ran(1000 * MS, 2 * patience)
