@@ -9,6 +9,7 @@ import re
 import stat
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Any, TypeAlias
 
@@ -103,7 +104,7 @@ def _candidates(text: str, table: str, key: str, value: Value, file: str) -> Ite
             continue
         if key not in values:
             written = f"{table}.{key}" if table and not number else key
-            yield replacing(number, lambda old, written=written: _inserted(old, written, value))  # type: ignore[misc]
+            yield replacing(number, partial(_inserted, key=written, value=value))
         yield replacing(number, lambda old: _assigned(old, table, key, value))
     yield lambda: f"{text}\n[{table}]\n{assignment(key, value)}\n"
 

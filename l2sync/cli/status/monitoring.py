@@ -18,6 +18,20 @@ from l2sync.client.errors import RequestFailed
 from l2sync.schema.status import Status
 from l2sync.schema.wording import count
 
+_WARNING_CODES = (
+    "unshared",
+    "few",
+    "interface",
+    "quorum",
+    "redundancy",
+    "hook",
+    "hooks",
+    "segments",
+    "reload",
+    "restart",
+    "gate",
+)
+
 
 class Level(IntEnum):
     """Exit statuses of monitoring plugins."""
@@ -57,8 +71,7 @@ def judged(seen: Status, most_away: int) -> Level:
 
 
 def _line(seen: Status) -> str:
-    told = ("unshared", "few", "interface", "quorum", "redundancy", "hook", "hooks", "segments", "reload", "restart")
-    few = [problem.text for problem in seen.problems if problem.code in (*told, "gate")]
+    few = [problem.text for problem in seen.problems if problem.code in _WARNING_CODES]
     few += _dead_letters(seen)
     verdict = seen.verdict or "no verdict, since the agent is an older version"
     outage = [problem.text for problem in seen.problems if problem.code == "majority"]

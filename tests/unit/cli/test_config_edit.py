@@ -29,7 +29,7 @@ def written_by_init(release: str) -> str:
     if release:
         with tarfile.open(RELEASED / f"{release}.tar.xz") as archive:
             member = next(one for one in archive if one.name.endswith("/template.py"))
-            source = archive.extractfile(member).read().decode()  # type: ignore[union-attr]
+            source = archive.extractfile(member).read().decode()
         # The modules that it imports have moved since.
         lines = [line for line in source.splitlines() if not line.startswith(("from l2sync", "from ."))]
         names: dict[str, Any] = {"DEFAULT_SOCKET": "/run/s", "DEFAULT_STATE_DIR": "/var/lib/l2sync"}
