@@ -43,12 +43,14 @@ def accepts(new, old):
 
 
 @pytest.mark.slow
-def test_exports_of_the_last_release_keep_working(tmp_path):
-    with tarfile.open(ROOT / "tests/integration/released/e8db0998.tar.xz") as archive:
+@pytest.mark.parametrize("release", ["e8db0998", "dc18690b"])
+def test_exports_of_a_release_keep_working(tmp_path, release):
+    with tarfile.open(ROOT / f"tests/integration/released/{release}.tar.xz") as archive:
         for member in archive:
             if member.isfile():
                 (tmp_path / member.name).parent.mkdir(parents=True, exist_ok=True)
                 (tmp_path / member.name).write_bytes(archive.extractfile(member).read())
     old, new = exports(tmp_path), exports(ROOT)
-    assert "l2sync.store.TreeStore.take_up" in old and "l2sync.store.TreeStore.reconfigure" not in old
+    assert "l2sync.store.TreeStore.take_up" in old
+    assert ("l2sync.store.TreeStore.reconfigure" in old) == (release == "dc18690b"), "the release's own code was read"
     assert [name for name in old if name not in new or not accepts(new[name], old[name])] == []
