@@ -175,7 +175,8 @@ def _outlived(stands: Entry, wanted: Entry, latest: list[Entry]) -> bool:
 def _as_the_rules_say(world: World) -> None:
     """Of the versions as they were written, the one stands that no later one has seen; of several, the greatest."""
     final, tainted = world.hosts[0].store.index.entries, world.ledger.tainted
-    for path, entries in sorted(world.ledger.versions.items()):
+    for path in sorted(world.ledger.versions):
+        entries = world.ledger.version_log.surviving(path)
         written: dict[tuple[int, int], Entry] = {}
         for entry in entries:
             known = written.get(entry.dot)

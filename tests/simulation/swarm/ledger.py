@@ -16,9 +16,11 @@ from l2sync.node import api
 from l2sync.node.base.component import Component
 
 from .farewells import Farewells
+from .versions import VersionLog
 
 if TYPE_CHECKING:
     from .host import Host
+    from .index import Index
     from .volume import Inode
     from .world import World
 
@@ -74,8 +76,8 @@ class Ledger:
         """By host: what its index has known to stand on its disk: from then on no power loss is an excuse."""
         self.buried: dict[int, set[TreePath]] = {}
         """By host: what its index has known to be deleted there."""
-        self.versions: dict[TreePath, dict[Entry, int]] = {}
-        """Every version that came to any index, with the host that had it first."""
+        self.version_log = VersionLog()
+        self.versions = self.version_log.written
         self.dots: dict[tuple[int, int], tuple[TreePath, Thing]] = {}
         self.tainted: set[int] = set()
         """Replicas whose index was put back: their counters may have counted something else before."""
@@ -191,7 +193,7 @@ class Ledger:
             small = (one for one in self.versions.get(entry.path, ()) if not one.deleted and one.size <= SMALL)
             self.swept.update((entry.path, one) for one in small if cleared(one).dot == entry.dot)
         if entry.dot[1]:  # else it is nobody's write: what a restore undid, or what waited and gave way to a change
-            self.versions.setdefault(entry.path, {}).setdefault(as_written(entry), host.number)
+            self.version_log.record(host.number, as_written(entry))
         elif inode is None and entry.deleted:
             self.gave_up(host, entry.path)
         secured = self.secured.setdefault(host.number, {})
@@ -208,34 +210,25 @@ class Ledger:
             raise Violation(f"one dot, two versions: {entry.dot} names {said[0]!r} and {entry.path!r}, or two contents")
 
     def forget(self, host: Host) -> None:
-        """A host's index was put back: versions that nobody else has ever heard of never were."""
+        """A host's index was put back: it has dropped those of its versions that nobody else has."""
         self.tainted.add(host.store.index.replica)
         self.excused.add(host.number)
         self.farewells.forget()
-        told: set[tuple[TreePath, Entry]] = set()
-        for other in self.world.hosts:
-            if other is not host:
-                told |= set(other.store.index.entries.items())
-        for path, entries in self.versions.items():
-            for entry in [e for e, first in entries.items() if first == host.number and (path, e) not in told]:
-                if host.store.index.get(path) != entry or entry.dot[0] == host.store.index.replica:
-                    del entries[entry]
+        for path in self.versions:
+            self.version_log.drop(path, self._other_indexes(host), author=host.number)
 
     def gave_up(self, host: Host, path: TreePath) -> None:
-        """What the others have is to come there, in place of what a user took away: versions that nobody else has are
-        gone."""
-        others = [other.store.index.get(path) for other in self.world.hosts if other is not host]
-        versions = self.versions.get(path, {})
-        for entry in list(versions):
-            if not any(other is not None and other.version.covers(entry.version) for other in others):
-                del versions[entry]
+        """A host drops the versions of a path that nobody else has, to get what the others have."""
+        self.version_log.drop(path, self._other_indexes(host))
 
     def state_lost(self) -> None:
-        """A host's index is lost. What no other knows either has no history any more: a user may remove it unseen."""
-        for path in [
-            path for path in self.versions if not any(host.store.index.get(path) for host in self.world.hosts)
-        ]:
-            del self.versions[path]
+        """A host's index is lost. A path that no other index has either is dropped: a user may remove it unseen."""
+        for path in self.versions:
+            if not any(host.store.index.get(path) for host in self.world.hosts):
+                self.version_log.drop(path, ())
+
+    def _other_indexes(self, host: Host) -> list[Index]:
+        return [other.store.index for other in self.world.hosts if other is not host]
 
     # --- locks ------------------------------------------------------------------------------------
 

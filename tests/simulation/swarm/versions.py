@@ -1,0 +1,56 @@
+"""The append-only record of all versions of all paths, from which the judges know who had seen what."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from l2sync.modtree import Entry, TreePath
+
+from .index import Index
+
+
+class VersionLog:
+    """Each version as its author made it. Nothing is ever erased, or rebuilt from an index.
+
+    A node persists a version before it sends it. So the first index that has a dot is the author's, and the vector there
+    says what the author had seen. Merges extend that vector later, which says nothing about the author.
+
+    A host may drop versions that nobody else has. That is one more record, and it is void if the version comes to an
+    index afterwards, as when it was in flight.
+    """
+
+    def __init__(self) -> None:
+        self.written: dict[TreePath, dict[Entry, int]] = {}
+        """By path: its versions, each with the number of the host that made it."""
+        self._indexed: dict[TreePath, list[Entry]] = {}
+        """By path: all entries that came to any index, in order."""
+        self._dropped: dict[TreePath, list[tuple[Entry, int]]] = {}
+        """By path: the dropped versions, each with the length of ``_indexed`` at that time."""
+
+    def record(self, host: int, entry: Entry) -> None:
+        """Note that an entry has come to a host's index. It is a new version unless a merge made it of a known one."""
+        self._indexed.setdefault(entry.path, []).append(entry)
+        versions = self.written.setdefault(entry.path, {})
+        if not any(_is_merged_from(entry, version) for version in versions):
+            versions[entry] = host
+
+    def drop(self, path: TreePath, remaining: Iterable[Index], author: int | None = None) -> None:
+        """Note that a path's versions are dropped if no ``remaining`` index includes them; ``author``: only his."""
+        kept = [entry for index in remaining if (entry := index.get(path)) is not None]
+        for version, host in self.written.get(path, {}).items():
+            if author in (None, host) and not _includes(kept, version):
+                self._dropped.setdefault(path, []).append((version, len(self._indexed[path])))
+
+    def surviving(self, path: TreePath) -> dict[Entry, int]:
+        """The part of ``written`` for a path that was not dropped for good."""
+        indexed = self._indexed[path]
+        gone = {version for version, at in self._dropped.get(path, ()) if not _includes(indexed[at:], version)}
+        return {version: host for version, host in self.written[path].items() if version not in gone}
+
+
+def _is_merged_from(entry: Entry, version: Entry) -> bool:
+    return entry.dot == version.dot and entry.look() == version.look() and entry.version.covers(version.version)
+
+
+def _includes(entries: Iterable[Entry], version: Entry) -> bool:
+    return any(entry.version.covers(version.version) for entry in entries)
