@@ -12,8 +12,8 @@ from .index import Index
 class VersionLog:
     """Each version as its author made it. Nothing is ever erased, or rebuilt from an index.
 
-    A node persists a version before it sends it. So the first index that has a dot is the author's, and the vector there
-    says what the author had seen. Merges extend that vector later, which says nothing about the author.
+    A node persists a version before it sends it. So the first index that has a dot is the author's, and the vector
+    there says what the author had seen. Merges extend that vector later, which says nothing about the author.
 
     A host may drop versions that nobody else has. That is one more record, and it is void if the version comes to an
     index afterwards, as when it was in flight.
