@@ -112,7 +112,7 @@ class Host:
                 push_bytes=64 << 10 if self.world.scenario.seed % 2 else 1 << 20,
             ),
         )
-        self.world.ledger.started(self)
+        self.world.locks.started(self)
         self._tell_wall(self.life)
         self.node.start(self.now)
         self.pump()

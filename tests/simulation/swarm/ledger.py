@@ -3,17 +3,13 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from blake3 import blake3
 
-from l2sync.cluster import Event, Granted, PeerState
-from l2sync.cluster.lock.lock_table import LockEntry
 from l2sync.modtree import Entry, Kind, Observation, TreePath, as_written, cleared
 from l2sync.modtree.merge import is_conflict_copy
 from l2sync.node import api
-from l2sync.node.base.component import Component
 
 from .farewells import Farewells
 from .versions import VersionLog
@@ -45,17 +41,6 @@ def thing_of_entry(entry: Observation) -> Thing:
     return entry.kind, entry.chunks if entry.kind is Kind.FILE else entry.target
 
 
-class _Grants(Component):
-    """Tells which locks a node is granted, before its other components hear of them."""
-
-    def __init__(self, tell: Callable[[int], None]) -> None:
-        self._tell = tell
-
-    def cluster_reported(self, event: Event, now: int) -> None:
-        if isinstance(event, Granted):
-            self._tell(event.number)
-
-
 class Ledger:
     """``made``: what users put where; ``ended``: what a user who saw it there replaced, moved or removed."""
 
@@ -85,8 +70,6 @@ class Ledger:
         self.excused: set[int] = set()
         """Hosts whose index was put back or lost: what they find they take for their users' work."""
         self.counts: Counter[str] = Counter()
-        self._granted: dict[int, dict[int, frozenset[int]]] = {}
-        """By host, its granted claims, each with the sessions it saw online then."""
 
     def say(self, text: str) -> None:
         """One line of history."""
@@ -155,13 +138,6 @@ class Ledger:
 
     # --- nodes ------------------------------------------------------------------------------------
 
-    def started(self, host: Host) -> None:
-        """An agent has started: hear what it is granted."""
-        node = host.node
-        assert node is not None
-        self._granted[host.number] = {}
-        node.components.arrange(_Grants(lambda number: self._was_granted(host, number)), *node.components.in_order)
-
     def notified(self, host: Host, effect: api.Notify) -> None:
         """A node tells its log something."""
         self.counts[effect.event] += 1
@@ -229,34 +205,3 @@ class Ledger:
 
     def _other_indexes(self, host: Host) -> list[Index]:
         return [other.store.index for other in self.world.hosts if other is not host]
-
-    # --- locks ------------------------------------------------------------------------------------
-
-    def _was_granted(self, host: Host, number: int) -> None:
-        node = host.node
-        assert node is not None
-        online = frozenset(p.session for p in node.cluster.peers.values() if p.state is PeerState.ONLINE)
-        self._granted[host.number][number] = online
-        mine = node.cluster.locks.get(node.cluster.session, number)
-        if mine is None:
-            return
-        for other in self.world.running():
-            if other is host or other.node is None:
-                continue
-            for theirs, seen in self._standing(other):
-                if theirs.session in online and node.cluster.session in seen and mine.overlaps(theirs):
-                    raise Violation(
-                        f"two holders: {host.name} and {other.name} both hold {sorted(set(mine.paths + theirs.paths))}"
-                    )
-
-    def _standing(self, host: Host) -> list[tuple[LockEntry, frozenset[int]]]:
-        node = host.node
-        assert node is not None
-        found = []
-        for number, online in list(self._granted[host.number].items()):
-            claim = node.cluster.locks.get(node.cluster.session, number)
-            if claim is None:
-                del self._granted[host.number][number]
-            else:
-                found.append((claim, online))
-        return found

@@ -13,6 +13,7 @@ from tests.rig.simulated_segment import Rules, SimulatedSegment
 
 from .host import Host
 from .ledger import Ledger
+from .locks import LockJudge
 from .order import OrderJudge
 from .plan import MS, SECOND, Scenario
 
@@ -46,6 +47,7 @@ class World:
         )
         self.segment = _network(scenario, rules)
         self.ledger = Ledger(self)
+        self.locks = LockJudge(self)
         self.order = OrderJudge(self)
         self._queue: list[tuple[int, int, Callable[[], None]]] = []
         self._order = 0
