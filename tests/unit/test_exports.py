@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import subprocess
 import sys
 import tarfile
@@ -33,7 +34,8 @@ print(json.dumps(found))
 
 def exports(checkout):
     """Each exported name and public member, with its parameters: their names, and whether they are optional."""
-    return json.loads(subprocess.check_output([sys.executable, "-c", LIST_EXPORTS], cwd=checkout))
+    twins = {**os.environ, "L2SYNC_DATA_PATH": "python"}  # compiled functions have no signatures
+    return json.loads(subprocess.check_output([sys.executable, "-c", LIST_EXPORTS], cwd=checkout, env=twins))
 
 
 def accepts(new, old):
