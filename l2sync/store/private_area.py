@@ -17,12 +17,14 @@ _STAGING = b"staging"
 STAGING_AREA = PRIVATE + b"/" + _STAGING
 COPIES = b"conflicts"
 COPY_AREA = PRIVATE + b"/" + COPIES
+_RECORDS = b"ancestors"
+RECORD_AREA = PRIVATE + b"/" + _RECORDS
 _OTHERS = 0o077
 """Permission bits of group and others.
 
 The group's bits are also the mask of an access control list: while they are clear, no entry of the list counts.
 """
-_DIRECTORIES = (b"staging", b"versions", b"aside", COPIES)
+_DIRECTORIES = (b"staging", b"versions", b"aside", COPIES, _RECORDS)
 _FILES = (b"id", b"written")
 _HALF_MARKED = "id.new"
 """The marker while it is written for the first time. A crash may leave it."""

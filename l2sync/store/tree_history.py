@@ -10,7 +10,7 @@ from l2sync.modtree import Entry, TreePath
 
 from .fs.tree_root import Beneath
 from .history.resolve_conflict import Resolver, Settled
-from .history.restore import restore, restore_missing, wanted
+from .history.restore import RestoreResult, restore, restore_missing, wanted
 from .history.versions import Kept, Versions, kept_versions
 from .index.index import Index
 from .root.privileges import Privileges
@@ -47,25 +47,34 @@ class TreeHistory:
         finally:
             beneath.close()
 
-    def restore(self, path: TreePath, version: bytes | None) -> tuple[list[TreePath], dict[TreePath, str]]:
+    def restore_versions(self, path: TreePath, version: bytes | None, absent: str = "") -> RestoreResult:
         """Bring back a kept version (None: the newest; for a directory, all below it that is missing).
 
-        Returns the paths to be scanned, and the paths that could not be brought back, with the reason. Raises
-        CannotRestore, Paused.
+        ``absent``: which hosts may have changes that the index lacks, in words. Raises CannotRestore, Paused.
         """
         with self._access.trusted() as beneath, self._versions.keeping_anyway(beneath) as keeping:
-            return restore(beneath, self._index, keeping, wanted(beneath, path, version), self._trust)
+            return restore(beneath, self._index, keeping, wanted(beneath, path, version), self._trust, absent)
 
-    def give_back(self, paths: Iterable[TreePath]) -> tuple[list[TreePath], list[TreePath]]:
+    def restore(self, path: TreePath, version: bytes | None) -> tuple[list[TreePath], dict[TreePath, str]]:
+        """As `restore_versions`. Returns the paths to be scanned, and those that failed, with the reason."""
+        result = self.restore_versions(path, version)
+        return result.changed, result.failed
+
+    def restore_deleted(self, paths: Iterable[TreePath]) -> tuple[RestoreResult, list[TreePath]]:
         """Bring back the newest kept version of each of these paths, which other nodes have deleted.
 
-        Returns the paths to be scanned, and the paths that are still missing. Raises Paused.
+        Returns the result, and the paths that are still missing. Raises Paused.
         """
         gone = set(paths)
         if not gone:
-            return [], []
+            return RestoreResult(), []
         with self._access.trusted() as beneath, self._versions.keeping_anyway(beneath) as keeping:
             return restore_missing(beneath, self._index, keeping, gone, self._trust)
+
+    def give_back(self, paths: Iterable[TreePath]) -> tuple[list[TreePath], list[TreePath]]:
+        """As `restore_deleted`. Returns the paths to be scanned, and those that are still missing."""
+        result, missing = self.restore_deleted(paths)
+        return result.changed, missing
 
     def keep_deleted(self, on: bool) -> None:
         """While ``on``, keep what other nodes delete for longer than ten minutes (decision 66)."""
@@ -92,4 +101,4 @@ class TreeHistory:
         with self._access.trusted() as beneath, self._versions.keeping(beneath) as keeping:
             # Other nodes' deletions are kept for some minutes even if no versions are. A user who resolves a conflict
             # has seen what goes. So `brief` keeps a losing version only if the versions belong to several users.
-            yield Resolver(beneath, keeping, self._node_name, brief=self._versions.brief)
+            yield Resolver(beneath, self._index, keeping, self._node_name, brief=self._versions.brief)

@@ -58,7 +58,7 @@ class TreeStore:
         self.trust = Privileges(options.privileged, index, options.withheld)
         """Decides which entries of other hosts are refused."""
         self._mounts = Mounts(name, guard.root, index, options.cross_mounts)
-        self._versions = Versions(options.keep_versions_ns, options.keep_versions_bytes, options.keep_deleted_ns)
+        self._versions = Versions(index, options.keep_versions_ns, options.keep_versions_bytes, options.keep_deleted_ns)
         self._scans = ScanSession(index, guard, self._mounts, self.ignore_rules, options.devices, self._versions)
         self._scans.receive = options.receive
         self.open_files = self._scans.open_files

@@ -20,6 +20,7 @@ from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.fs.xattrs import access_list
 from l2sync.store.ignore.matcher import IgnoreMatcher
 from l2sync.store.index.index import Index
+from l2sync.store.staging.checked_directories import Checked
 from l2sync.store.staging.staging import StagedBatch
 from l2sync.store.staging.swap import Keep, Raced, put
 
@@ -63,7 +64,7 @@ class CommitDirectories:
         changing = [path for path, job in jobs.items() if job.entry.kind is Kind.DIR]
         self._inplace = InPlace(index, changing, {path: job.entry for path, job in jobs.items()})
 
-    def make(self, job: Job, directory: int, keep: Keep | None) -> None:
+    def make(self, job: Job, directory: Checked, keep: Keep | None) -> None:
         """Make a directory, in place of what stands there.
 
         It gets its owner and mode in the staging area, before it gets its name. So nothing that a user puts at the name

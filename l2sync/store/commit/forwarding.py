@@ -9,6 +9,7 @@ from l2sync.modtree import TreePath, has_copy_name, parent
 from l2sync.store.fs.file_handle import FileHandle
 from l2sync.store.fs.openat import sync_file_system
 from l2sync.store.fs.transit import Transit, is_other_domain
+from l2sync.store.staging.checked_directories import Checked
 from l2sync.store.staging.staging import StagedBatch
 
 from .job import Job
@@ -20,7 +21,7 @@ MAX_TRANSITS = 64
 class Forwarding:
     """Forwards the staged files of one commit to transit directories, once a rename has failed with EXDEV."""
 
-    def __init__(self, batch: StagedBatch, enter: Callable[[TreePath], int]) -> None:
+    def __init__(self, batch: StagedBatch, enter: Callable[[TreePath], Checked]) -> None:
         """``enter`` checks a directory, and opens it for writing in it."""
         self._batch = batch
         self._enter = enter

@@ -15,6 +15,7 @@ from l2sync.store.fs.openat import RENAME_NOREPLACE, rename_beneath
 from l2sync.store.fs.stat import kind_of
 from l2sync.store.fs.transit import HIDDEN, Transit, is_other_domain
 from l2sync.store.history.quarantine import bring_aside
+from l2sync.store.staging.checked_directories import Checked
 from l2sync.store.staging.staging import StagedBatch
 from l2sync.store.staging.swap import Keep, put
 
@@ -56,7 +57,7 @@ class HiddenDirectories:
         """Whether the job's directory is to be made by `make`."""
         return job.path in self._members
 
-    def make(self, job: Job, enter: Callable[[TreePath], int]) -> None:
+    def make(self, job: Job, enter: Callable[[TreePath], Checked]) -> None:
         """Make the directory in the staging area, with its owner and mode. Raises InUse, OSError.
 
         ``enter`` checks a directory, and opens it for writing in it.
@@ -76,7 +77,7 @@ class HiddenDirectories:
         self._directories.diverted[job.path] = staged, area
         job.staged, job.made = staged, True
 
-    def _area(self, path: TreePath, enter: Callable[[TreePath], int]) -> int:
+    def _area(self, path: TreePath, enter: Callable[[TreePath], Checked]) -> int:
         """Where to build a directory: if possible where a rename reaches its place, since a copy loses hard links."""
         above, area = parent(path), self._batch.at(path)
         wanted = above not in self._transits and len(self._transits) < MAX_TRANSITS
@@ -84,7 +85,7 @@ class HiddenDirectories:
             self._transits[above] = Transit(enter(above))
         return self._transits[above].fd if above in self._transits else area
 
-    def reveal(self, job: Job, directory: int, keep: Keep | None) -> None:
+    def reveal(self, job: Job, directory: Checked, keep: Keep | None) -> None:
         """Give the directory its name, in place of the file ``job.status``. Raises OSError, Raced."""
         staged, area = self._staged[job.path]
         if job.status is None:

@@ -16,6 +16,7 @@ from l2sync.store.fs.openat import CrossDevice
 from l2sync.store.fs.stat import same_attributes, signature, signed_inode, without_ctime
 from l2sync.store.index.index import Index, Row
 from l2sync.store.scan.hard_links import shared_key
+from l2sync.store.staging.checked_directories import Checked
 from l2sync.store.staging.staging import StagedBatch
 from l2sync.store.staging.swap import Keep, Raced, put_link
 
@@ -93,7 +94,7 @@ class LinkPlan:
                 return None
         return staged
 
-    def put_follower(self, job: Job, directory: int, status: os.stat_result | None, keep: Keep | None) -> None:
+    def put_follower(self, job: Job, directory: Checked, status: os.stat_result | None, keep: Keep | None) -> None:
         """Put a follower in place of the file ``status``, if `stage` could not link it. Raises OSError, Raced."""
         with self._open_leader(job) as leader:
             job.inode = put_link(leader, name(job.path), directory, status, keep).st_ino

@@ -13,6 +13,7 @@ from l2sync.native import read_signatures, rename_files
 from l2sync.store.fs import selinux
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.stat import is_signature_of
+from l2sync.store.staging.checked_directories import Checked
 from l2sync.store.staging.staging import StagedBatch, StagedFile
 
 from .job import Job
@@ -52,7 +53,7 @@ class NewFiles:
                 self._waiting[above] = {child: file}
         return others
 
-    def place(self, enter: Callable[[TreePath], int]) -> list[Job]:
+    def place(self, enter: Callable[[TreePath], Checked]) -> list[Job]:
         """Move the files to their names where these are free. Returns jobs for the others.
 
         ``enter`` checks a directory, and opens it for writing in it.

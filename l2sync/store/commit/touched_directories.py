@@ -8,15 +8,16 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Container, Mapping
 
-from l2sync.modtree import ROOT, Entry, Kind, TreePath, ancestors, has_copy_name, parent
+from l2sync.modtree import Entry, TreePath, ancestors, has_copy_name, parent
 from l2sync.store.fs.file_handle import set_time
 from l2sync.store.fs.fsync import sync_directories
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import Swapped
-from l2sync.store.fs.stat import owner_of, signature, signed_mtime, signed_owner, without_ctime
+from l2sync.store.fs.stat import owner_of, signature, signed_mtime, without_ctime
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.fs.xattrs import access_list
 from l2sync.store.index.index import Row
+from l2sync.store.staging.checked_directories import Checked, CheckedDirectories
 
 _FEW = 4
 """Up to this number, directories are synced one by one. Above it, syncing the whole file system is faster."""
@@ -48,48 +49,47 @@ class TouchedDirectories:
         """All directories that the commit was to make or change, also those that failed."""
         self._note = note
         self._times: dict[TreePath, int | None] = {}
-        self._checked: set[TreePath] = set()
+        self._checked = CheckedDirectories(directories, rows.get, judged.__contains__)
+        self._closed: set[TreePath] = set()
         self.needs_full_sync = False
         """Whether the whole file system must be synced: attributes of files have changed, or a file that a user made is
         taken over (decision 32).
         """
 
-    def enter(self, path: TreePath) -> int:
+    def enter(self, path: TreePath) -> Checked:
         """Open a directory to write in it, and remember its time. Raises OSError.
 
-        Raises Swapped if this directory, or one above it, has another owner or mode than the index says. A user may
-        have exchanged a directory to read files that were meant for another one, or to place files where they can't
-        write. The same holds for a directory whose permissions could not be narrowed.
+        Raises Swapped if this directory, or one above it, is not as the index has it, or could not be narrowed.
         """
-        directory = self._directories.get(path)
+        directory = self._checked.enter(path)
         if path not in self._times:
-            self._check(path)
+            self._check_closed(path)
             row, status = self._rows.get(path), os.fstat(directory)
             now = without_ctime(signature(status))  # a changed ctime alone only means that files came or went
             known = row is not None and row.alive and without_ctime(row.signature) == now
             self._times[path] = signed_mtime(row.signature) if row is not None and known else None
         return directory
 
-    def enter_for(self, path: TreePath) -> int:
+    def enter_for(self, path: TreePath) -> Checked:
         """As `enter`, for the directory in which the name of the file ``path`` is on disk, or is to be."""
         directory = self.enter(parent(path))
         if not has_copy_name(path):
             return directory
-        holder = self._directories.holder(path, creating=True)
+        holder = self._checked.enter_for(path)
         self.needs_full_sync |= holder != directory  # `sync` knows only the directories of the tree
         return holder
 
-    def _check(self, path: TreePath) -> None:
+    def _check_closed(self, path: TreePath) -> None:
         checked = []
-        for above in (path, *ancestors(path)):
-            if above in self._checked:
+        for above in (path, *ancestors(path)) if self._wanted else ():
+            if above in self._closed:
                 break
-            if above not in self._judged:
-                row, status = self._rows.get(above), os.fstat(self._directories.get(above))
-                if not _as_known(above, row, status) or not _as_wanted(self._wanted.get(above), row, status):
+            if above in self._wanted and above not in self._judged:
+                status = os.fstat(self._directories.get(above))
+                if not _as_wanted(self._wanted[above], self._rows.get(above), status):
                     raise Swapped(os.fsdecode(above))
             checked.append(above)
-        self._checked.update(checked)
+        self._closed.update(checked)
 
     def note(self, path: TreePath) -> None:
         """Remember a directory whose attributes the commit has set. Its time stays."""
@@ -115,20 +115,9 @@ class TouchedDirectories:
             self._beneath.sync()
 
 
-def _as_known(path: TreePath, row: Row | None, status: os.stat_result) -> bool:
-    if row is None:
-        return path == ROOT  # a directory that the index lacks has no known owner
-    if row.kind is not Kind.DIR:
-        return False
-    if (seen := signed_owner(row.signature)) is not None:
-        return seen == owner_of(status)
-    entry = row.entry()
-    return (entry.mode, entry.uid, entry.gid) == owner_of(status)
-
-
-def _as_wanted(wanted: Entry | None, row: Row | None, status: os.stat_result) -> bool:
+def _as_wanted(wanted: Entry, row: Row | None, status: os.stat_result) -> bool:
     """Whether a directory that could not get its new attributes is as closed as the new ones ask."""
-    if wanted is None or wanted.mode & FOR_ALL == FOR_ALL:
+    if wanted.mode & FOR_ALL == FOR_ALL:
         return True
     same = row is not None and access_list(row.entry()) == access_list(wanted)
     return same and (wanted.mode, wanted.uid, wanted.gid) == owner_of(status)

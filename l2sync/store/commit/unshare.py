@@ -11,6 +11,7 @@ from l2sync.modtree import Entry, name
 from l2sync.store.fs.chunker import READ
 from l2sync.store.fs.file_handle import FileHandle, same_thing
 from l2sync.store.fs.open_directories import Directories
+from l2sync.store.staging.checked_directories import same_place
 from l2sync.store.staging.staging import StagedBatch
 from l2sync.store.staging.swap import Raced, put
 
@@ -57,7 +58,7 @@ def part(entry: Entry, inode: int, batch: StagedBatch, directories: Directories)
         with FileHandle(file.name, file.area) as held:
             held.give(entry, xattrs)
     batch.sync()  # before the rename, so that a power failure leaves no half file
-    copy = put(file.name, file.area, child, directory, status)
+    copy = put(file.name, file.area, child, same_place(directory), status)
     if not same:
         return 0
     return file.inode if copy is None else copy.st_ino
@@ -111,7 +112,7 @@ class SharedInodes:
         status = self._directories.stat(mate.path)
         if status is None or status.st_ino != shared:
             raise Raced
-        area, above = self._batch.at(mate.path), self._directories.holder(mate.path)
+        area, above = self._batch.at(mate.path), same_place(self._directories.holder(mate.path))
         if (staged := self._links.stage(mate)) is None:
             self._links.put_follower(mate, above, status, None)
         elif (copy := put(staged, area, name(mate.path), above, status)) is not None:

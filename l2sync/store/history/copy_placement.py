@@ -22,6 +22,7 @@ from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.index.index import Index
 from l2sync.store.private_area import COPIES, COPY_AREA
 from l2sync.store.root.mounts import View, entered
+from l2sync.store.staging.checked_directories import same_place
 from l2sync.store.staging.swap import Raced, move, set_aside
 
 from .quarantine import new_place
@@ -90,7 +91,7 @@ def _place(beneath: Beneath, directory: int, path: TreePath) -> None:
     if beneath.copies_aside:
         set_aside(child, directory, child, make_folder(system, directory), status)
     else:
-        move(child, holder, child, directory, None)
+        move(child, holder, child, same_place(directory), None)
     set_time(directory, before.st_mtime_ns)
 
 

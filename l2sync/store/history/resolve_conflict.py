@@ -14,6 +14,8 @@ from l2sync.store.fs.in_use import InUse, has_writer
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.stat import same_attributes
 from l2sync.store.fs.tree_root import Beneath
+from l2sync.store.index.index import Index
+from l2sync.store.staging.checked_directories import Checked, CheckedDirectories, NotAsIndexed
 from l2sync.store.staging.staging import StagedBatch
 from l2sync.store.staging.swap import Keep, Raced, dispose, move, put_back, set_aside
 
@@ -47,7 +49,10 @@ class Resolver:
     several users.
     """
 
-    def __init__(self, beneath: Beneath, keeping: Keeping | None, author: str, brief: bool = False) -> None:
+    def __init__(
+        self, beneath: Beneath, index: Index, keeping: Keeping | None, author: str, brief: bool = False
+    ) -> None:
+        self._index = index
         self._beneath, self._keeping, self._author, self._brief = beneath, keeping, author, brief
 
     def keep_one(self, path: TreePath, winner: Entry, standing: Entry | None, copies: Sequence[Entry]) -> Settled:
@@ -63,7 +68,7 @@ class Resolver:
                 replaced = [standing] if standing is not None and winner is not standing else []
                 seen = {one.path: self._seen(one, directories) for one in (*copies, *replaced)}
                 owners = {status.st_uid for status in (*seen.values(), directories.stat(path)) if status is not None}
-                directory = directories.get(parent(path))
+                directory = self._enter(parent(path), directories)
                 keep = self._keep(path, done) if not self._brief or len(owners) > 1 else None
                 expected = seen.get(path)
                 if winner is not standing:
@@ -100,7 +105,7 @@ class Resolver:
         return done
 
     def _rename(self, copy: TreePath, directories: Directories) -> TreePath:
-        holder, directory = directories.holder(copy), directories.get(parent(copy))
+        holder, directory = directories.holder(copy), self._enter(parent(copy), directories)
         for number in range(1, _MOST_TRIES):
             path = settled_path(copy, number)
             try:
@@ -110,6 +115,12 @@ class Resolver:
             os.fsync(directory)
             return path
         raise CannotResolve("there are too many files of that name")
+
+    def _enter(self, path: TreePath, directories: Directories) -> Checked:
+        try:
+            return CheckedDirectories(directories, self._index.row).enter(path)
+        except NotAsIndexed as error:
+            raise CannotResolve(error.strerror) from None
 
     def _seen(self, entry: Entry, directories: Directories) -> os.stat_result:
         """The status of what stands there. Raises CannotResolve if it isn't the version that the user was shown."""

@@ -1,36 +1,59 @@
-"""Restores kept versions. A restored file is a copy and counts as the user's own change; the version stays kept."""
+"""Restores kept versions. A restored file is a copy and counts as the user's own change; the version stays kept.
+
+It is never open to a user whom the directories above it kept out. If they would let one in now, it is refused. If that
+can't be known, it comes back for its owner only (decision 131).
+"""
 
 from __future__ import annotations
 
-import contextlib
 import os
-import time
-from collections.abc import Iterable
+import stat
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
 
 import msgspec
 
 from l2sync.base.display_path import display_path
-from l2sync.modtree import ROOT, Entry, Kind, TreePath, name, parent
+from l2sync.modtree import Entry, Kind, TreePath, name, parent
+from l2sync.store.fs.access import Access
 from l2sync.store.fs.chunker import READ
 from l2sync.store.fs.descriptor import opened
-from l2sync.store.fs.file_handle import FileHandle, make, set_time
+from l2sync.store.fs.file_handle import FileHandle, make
 from l2sync.store.fs.open_directories import Directories
-from l2sync.store.fs.openat import DIRECTORY, NOT_THERE
+from l2sync.store.fs.openat import DIRECTORY
 from l2sync.store.fs.stat import kind_of
 from l2sync.store.fs.tree_root import Beneath
+from l2sync.store.fs.xattrs import ACCESS_ACL
 from l2sync.store.index.index import Index
 from l2sync.store.root.privileges import Privileges
 from l2sync.store.root.root_guard import pausing
+from l2sync.store.staging.checked_directories import directory_name
 from l2sync.store.staging.staging import StagedBatch
 from l2sync.store.staging.swap import Raced, put
 
+from .ancestor_records import agent_only, read_record
+from .exposure import grants_more, opened_level
+from .restore_directories import CannotRestore, Level, RestoreDirectories
 from .versions import Keeping, Kept, kept_versions
 
+__all__ = ["CannotRestore", "RestoreResult", "restore", "restore_missing", "wanted"]
+
 _LABEL = "restore"
+_OPEN = Access(0o777, 0, 0)
+_NO_RECORD = "the permissions of the directories above it were not recorded"
 
 
-class CannotRestore(Exception):
-    """A version doesn't exist or can't be restored. The text says why."""
+@dataclass(slots=True)
+class RestoreResult:
+    """The result of a restore.
+
+    ``changed``: the paths to be scanned. ``failed``: those that were not restored, with the reason. ``narrowed``: those
+    that came back for their owner only, with the reason and the remedy.
+    """
+
+    changed: list[TreePath] = field(default_factory=list)
+    failed: dict[TreePath, str] = field(default_factory=dict)
+    narrowed: dict[TreePath, str] = field(default_factory=dict)
 
 
 def wanted(beneath: Beneath, path: TreePath, version: bytes | None) -> list[Kept]:
@@ -66,112 +89,166 @@ def _is_gone(path: TreePath, directories: Directories) -> bool:
 
 
 def restore(
-    beneath: Beneath, index: Index, keeping: Keeping, versions: Iterable[Kept], trust: Privileges
-) -> tuple[list[TreePath], dict[TreePath, str]]:
+    beneath: Beneath, index: Index, keeping: Keeping, versions: Sequence[Kept], trust: Privileges, absent: str = ""
+) -> RestoreResult:
     """Put copies of these versions in place. What stands there becomes a kept version.
 
-    Returns the changed paths, to be scanned, and the paths that failed, with the reason. Raises OSError if the whole
+    ``absent``: which hosts may have changes that the index lacks, in words; empty if none. Raises OSError if the whole
     tree has a problem.
     """
-    batch = StagedBatch(beneath, _LABEL)
-    changed: list[TreePath] = []
-    failed: dict[TreePath, str] = {}
+    batch, result = StagedBatch(beneath, _LABEL), RestoreResult()
     try:
         with Directories(beneath, fixed=True) as directories:
-            restorer = _Restorer(beneath, index, keeping, batch, directories, trust)
+            above = RestoreDirectories(batch, index, directories, trust, versions)
+            restorer = _Restorer(keeping, batch, directories, above, trust, absent)
             for kept in versions:
                 try:
-                    changed += restorer.bring_back(kept)
+                    restorer.bring_back(kept, result)
                 except CannotRestore as error:
-                    failed[kept.path] = str(error)
+                    result.failed[kept.path] = str(error)
                 except OSError as error:
                     if pausing(error, beneath.home.private):
                         raise
-                    failed[kept.path] = error.strerror or str(error)
-            restorer.end()
+                    result.failed[kept.path] = error.strerror or str(error)
+            above.end()
             keeping.sync()
     finally:
         batch.close()
-    return changed, failed
+    return result
 
 
 def restore_missing(
     beneath: Beneath, index: Index, keeping: Keeping, paths: Iterable[TreePath], trust: Privileges
-) -> tuple[list[TreePath], list[TreePath]]:
+) -> tuple[RestoreResult, list[TreePath]]:
     """Restore the newest version of each of these paths at which nothing stands.
 
-    Returns the changed paths, to be scanned, and the paths that are still missing. Raises OSError as `restore` does.
+    Returns the result, and the paths that are still missing. Raises OSError as `restore` does.
     """
     with Directories(beneath) as directories:
         gone = {path for path in paths if directories.stat(path) is None}
     found = sorted(kept_versions(beneath, directories=True), key=lambda kept: kept.kept_ns)
     newest = {kept.path: kept for kept in found if kept.path in gone}
-    changed, failed = restore(beneath, index, keeping, [newest[path] for path in sorted(newest)], trust)
-    return changed, sorted((gone - newest.keys()) | failed.keys())
+    result = restore(beneath, index, keeping, [newest[path] for path in sorted(newest)], trust)
+    return result, sorted((gone - newest.keys()) | result.failed.keys())
 
 
 class _Restorer:
     def __init__(
         self,
-        beneath: Beneath,
-        index: Index,
         keeping: Keeping,
         batch: StagedBatch,
         directories: Directories,
+        above: RestoreDirectories,
         trust: Privileges,
+        absent: str,
     ) -> None:
-        self._beneath, self._index, self._keeping, self._trust = beneath, index, keeping, trust
-        self._batch, self._directories = batch, directories
-        self._times: dict[TreePath, int] = {}
-        """Times of the directories that were made again.
+        self._beneath, self._keeping, self._trust, self._absent = batch.beneath, keeping, trust, absent
+        self._batch, self._directories, self._above = batch, directories, above
 
-        They are set last, since what is put into a directory changes its time.
-        """
-
-    def end(self) -> None:
-        """Set the times of the directories that were made."""
-        for path in sorted(self._times, reverse=True):
-            with contextlib.suppress(OSError):
-                set_time(self._directories.get(path), self._times[path])
-
-    def bring_back(self, kept: Kept) -> list[TreePath]:
-        """Restore one version. Returns the paths that have changed. Raises CannotRestore, OSError."""
+    def bring_back(self, kept: Kept, result: RestoreResult) -> None:
+        """Restore one version, and add the paths that have changed to the result. Raises CannotRestore, OSError."""
+        levels = self._above.plan(kept)
         if kept.kind is Kind.DIR:
-            return self._provide(kept.path)
-        made = self._provide(parent(kept.path))
-        directory = self._directories.holder(kept.path, creating=True)
-        standing = self._directories.stat(kept.path)
+            if levels[-1].missing is not None and (record := read_record(self._beneath, kept.place)):
+                self._check_recorded(kept, record, levels, _OPEN)
+            self._make_missing(levels, result)
+            return
+        standing = None if levels[-1].missing is not None else self._directories.stat(kept.path)
         if standing is not None and kind_of(standing) is Kind.DIR:
             raise CannotRestore("there is a directory now: move it away first")
-        staged = self._copy(kept)
         if standing is not None and self._keeping.too_large(standing):
             raise CannotRestore("the file there is larger than keep_versions_size: move it away first")
+        with opened(self._beneath.open(parent(kept.place), DIRECTORY)) as place:
+            entry = self._entry(kept, place)
+            if (why := self._trust.refuses(entry, self._beneath)) is not None:
+                raise CannotRestore(f"{why}; the kept version is {_text(kept.place)}")
+            doubt = self._check(kept, levels, Access.of(entry))
+            self._make_missing(levels, result)
+            directory = self._above.checked.enter_for(kept.path)
+            staged = self._copy(_for_owner(entry) if doubt else entry, kept.id, place)
         try:
             area, keep = self._batch.at(kept.path), self._keeping.of(kept.path, _LABEL)
             put(staged, area, name(kept.path), directory, standing, keep)
         except Raced:
             raise CannotRestore("it is being changed at this moment: try again") from None
         os.fsync(directory)
-        return [*made, kept.path]
+        result.changed.append(kept.path)
+        if doubt and kept.kind is Kind.FILE:
+            result.narrowed[kept.path] = f"only its owner has access, because {doubt}; chmod {entry.mode:o} opens it"
 
-    def _copy(self, kept: Kept) -> bytes:
-        with opened(self._beneath.open(parent(kept.place), DIRECTORY)) as area:
-            entry = self._entry(kept, area)
-            if (why := self._trust.refuses(entry, self._beneath)) is not None:
-                raise CannotRestore(f"{why}; the kept version is {_text(kept.place)}")
-            if kept.kind is Kind.FILE:
-                return self._copy_file(entry, kept.id, area)
-            if kept.kind is not Kind.LINK:
-                raise CannotRestore("its file type cannot be restored")
-            staged = self._batch.fresh_name()
-            make(entry, staged, self._batch.at(kept.path), self._beneath.system(kept.path).xattrs)
+    def _make_missing(self, levels: list[Level], result: RestoreResult) -> None:
+        for level in levels:
+            if level.missing is not None:
+                self._above.make(level)
+                result.changed.append(level.path)
+
+    def _check(self, kept: Kept, levels: list[Level], file: Access) -> str | None:
+        """Why a file may come back for its owner only; None if it may come back as it was. Raises CannotRestore."""
+        record = read_record(self._beneath, kept.place)
+        if len(record) < len(levels):
+            return self._check_unrecorded(kept, levels, file)
+        self._check_recorded(kept, record, levels, file)
+        before = record[: len(levels)]
+        if self._absent:
+            # Of two directories that are made concurrently, the other host's may win, and get the content of both.
+            merged = [_OPEN if self._above.was_deleted(one, kept) else one.access for one in levels]
+            if (level := opened_level(before, merged, file)) is not None:
+                doubt = f"{self._absent}, and may have made {directory_name(levels[level].path)} again, more openly"
+                if kept.kind is Kind.LINK or opened_level(before, merged, file._replace(mode=0o700)) is not None:
+                    raise CannotRestore(f"{doubt}: try again when all hosts are in sync, or {_by_hand(kept)}")
+                return doubt
+        if len(record) > len(levels) and not file.acl and grants_more(record[-1], file):
+            return "this host could not keep its access control list"
+        return None
+
+    def _check_recorded(self, kept: Kept, record: list[Access], levels: list[Level], file: Access) -> None:
+        """Raise CannotRestore if the directories would let in a user whom the recorded ones kept out."""
+        before, now = record[: len(levels)], [one.access for one in levels]
+        if len(before) < len(now):
+            return
+        level = opened_level(before, now, file)
+        if level is None and not self._beneath.system(kept.path).xattrs.keeps(ACCESS_ACL):
+            level = opened_level([one.without_acl() for one in before], [one.without_acl() for one in now], file)
+        if level is not None:
+            # A directory of somebody else's making must go: he may hold open what is in it.
+            another = levels[level].missing is None and self._above.was_deleted(levels[level], kept)
+            remedy = "move that directory away" if another else "close that directory as it was"
+            raise CannotRestore(
+                f"more users would get to it than before: {directory_name(levels[level].path)} was {before[level]} "
+                f"and is {now[level]}; {remedy} and try again, or {_by_hand(kept)}"
+            )
+
+    def _check_unrecorded(self, kept: Kept, levels: list[Level], file: Access) -> str | None:
+        """As `_check`, without a record: only the file's owner is assumed to have passed the directories.
+
+        Not even he is, for one that was made again. The file doesn't become root's instead, since programs such as cron
+        trust root's files.
+        """
+        now, others = [one.access for one in levels], [self._above.is_another(one, kept) for one in levels]
+        before = [agent_only() if other else Access(0o700, file.uid, file.gid) for other in others]
+        if opened_level(before, now, file) is None:
+            return None
+        # A link has no permissions to take away.
+        narrowed = file if kept.kind is Kind.LINK and any(others) else file._replace(mode=0o700)
+        if opened_level(before, now, narrowed) is None:
+            return _NO_RECORD
+        raise CannotRestore(
+            f"{_NO_RECORD}, and {directory_name(levels[others.index(True)].path)} was made again since; "
+            f"move that directory away and try again, or {_by_hand(kept)}"
+        )
+
+    def _copy(self, entry: Entry, child: bytes, place: int) -> bytes:
+        """Stage a copy of a kept version. Returns its name."""
+        if entry.kind is Kind.FILE:
+            with opened(os.open(child, READ, dir_fd=place)) as source:
+                staged = self._batch.copy_open(entry, source, entry.size).name
+            self._batch.sync()
             return staged
-
-    def _copy_file(self, entry: Entry, child: bytes, area: int) -> bytes:
-        with opened(os.open(child, READ, dir_fd=area)) as source:
-            staged = self._batch.copy_open(entry, source, entry.size)
-        self._batch.sync()
-        return staged.name
+        if entry.kind is not Kind.LINK:
+            raise CannotRestore("its file type cannot be restored")
+        staged = self._batch.fresh_name()
+        make(entry, staged, self._batch.at(entry.path), self._beneath.system(entry.path).xattrs)
+        return staged
 
     def _entry(self, kept: Kept, area: int) -> Entry:
         with FileHandle(kept.id, area) as held:
@@ -189,45 +266,14 @@ class _Restorer:
             xattrs=xattrs,
         )
 
-    def _provide(self, path: TreePath) -> list[TreePath]:
-        """Make the missing directories of a path, with the attributes of their tombstones. Returns those that were
-        made.
 
-        If there is no tombstone, or its attributes are refused, only the agent's user may enter the directory: it may
-        have been closed to others (decision 71).
-        """
-        if path == ROOT:
-            return []
-        status = self._directories.stat(path)
-        if status is not None:
-            if kind_of(status) is not Kind.DIR:
-                raise CannotRestore(f"{_text(path)} is not a directory now: move it away first")
-            return []
-        made = self._provide(parent(path))
-        above = self._directories.get(parent(path))
-        row = self._index.row(path)
-        before = row.entry() if row is not None else None
-        entry = Entry(path=path, kind=Kind.DIR, mode=0o700, uid=os.geteuid(), gid=os.getegid(), mtime_ns=time.time_ns())
-        if before is not None and before.mode & 0o100:
-            as_it_was = msgspec.structs.replace(
-                entry, mode=before.mode, uid=before.uid, gid=before.gid, xattrs=before.xattrs
-            )
-            if self._trust.refuses(as_it_was, self._beneath) is None:
-                entry = as_it_was
-            self._times[path] = before.mtime_ns
-        staged, area = self._batch.fresh_name(), self._batch.at(path)
-        made_one = make(entry, staged, area, self._beneath.system(path).xattrs)
-        try:
-            made_one = put(staged, area, name(path), above, None) or made_one
-        except Raced:
-            raise CannotRestore(f"something else was just made at {_text(path)}: try again") from None
-        self._directories.hold(path, made_one)
-        try:
-            os.fsync(above)
-        except OSError as error:
-            if error.errno not in NOT_THERE:
-                raise
-        return [*made, path]
+def _for_owner(entry: Entry) -> Entry:
+    """The entry without rights for others. Its list stays, with an empty mask, so that one chmod undoes this."""
+    return msgspec.structs.replace(entry, mode=entry.mode & stat.S_IRWXU) if entry.kind is Kind.FILE else entry
+
+
+def _by_hand(kept: Kept) -> str:
+    return f"copy {_text(kept.place)} yourself"
 
 
 def _text(path: bytes) -> str:

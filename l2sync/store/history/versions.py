@@ -2,7 +2,8 @@
 
 A kept version of ``d/f`` is ``.l2sync/versions/d/f/ID``: the file itself, moved there with all its attributes. So the
 directory is complete even if the index is lost. The ID says when the file was replaced, and by whom. A deleted
-directory is kept as an empty one; its tombstone has its attributes (decision 22).
+directory is kept as an empty one (decision 22). Each version has a record of the directories above it: see
+`ancestor_records`.
 
 What other nodes delete is kept for ten minutes in any case, so that a mass deletion can be undone. This never waits for
 the disk, and never stops the deletion (decision 66).
@@ -17,10 +18,11 @@ import stat
 import time
 from collections import deque
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 
 from l2sync.modtree import PRIVATE, InvalidPath, Kind, TreePath, name, parent, tree_path
+from l2sync.store.fs.chunker import READ
 from l2sync.store.fs.copy import Copy
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.fsync import sync_directories
@@ -30,9 +32,13 @@ from l2sync.store.fs.stat import kind_of, signature, without_ctime
 from l2sync.store.fs.statx import refresh_status
 from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.index.index import Index
+from l2sync.store.private_area import RECORD_AREA
 from l2sync.store.private_area import STAGING_AREA as STAGING
 
+from .ancestor_records import RecordBuilder, RecordWriter, record_name, record_sizes, remove_records
+
 AREA = PRIVATE + b"/versions"
+_RECORD_AREA = TreePath(RECORD_AREA)
 _ID = re.compile(rb"(\d{8}-\d{6})\.(\d{9})-[A-Za-z0-9._-]{1,64}")
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _EACH = 1024
@@ -68,7 +74,9 @@ class Versions:
     kept at least. ``most``: the bytes that all versions may take. The oldest ones go first.
     """
 
-    def __init__(self, keep_ns: int, most: int, deleted_ns: int = 0) -> None:
+    def __init__(self, index: Index, keep_ns: int, most: int, deleted_ns: int = 0) -> None:
+        self._index = index
+        self.records = RecordWriter()
         self.keep_ns = keep_ns
         self.deleted_ns = deleted_ns
         self.most = most
@@ -95,7 +103,7 @@ class Versions:
     def keeping_anyway(self, beneath: Beneath) -> Iterator[Keeping]:
         """As `keeping`, but also if no versions are kept: a restore must not lose the user's own file."""
         with Directories(beneath) as directories:
-            yield Keeping(self, beneath, directories)
+            yield Keeping(self, beneath, directories, RecordBuilder(beneath, self._index))
 
     def note(self, kept: Kept) -> None:
         """Add a version that was kept."""
@@ -112,8 +120,7 @@ class Versions:
         if self.keep_ns <= 0 and self.deleted_ns <= 0:
             return
         if self._known is None:
-            found = kept_versions(beneath, directories=True)
-            self._known = deque(sorted(found, key=lambda one: one.kept_ns))
+            self._known = deque(sorted(_count(beneath), key=lambda one: one.kept_ns))
             self._sum = sum(one.cost for one in self._known)
         while self._known and (self._sum > self.most or self.expired(now_ns)):
             self._remove_oldest(beneath)
@@ -159,14 +166,17 @@ class Versions:
 class Keeping:
     """Keeps the files that one commit replaces. `sync` must run before the index records the commit."""
 
-    def __init__(self, versions: Versions, beneath: Beneath, directories: Directories) -> None:
+    def __init__(self, versions: Versions, beneath: Beneath, directories: Directories, builder: RecordBuilder) -> None:
         self._versions = versions
+        self._builder = builder
+        self._new_records: list[bytes] = []
         self._beneath = beneath
         self._directories = directories
         self._touched: set[TreePath] = set()
 
     def of(self, path: TreePath, author: str) -> Mover:
-        """A function that keeps the file of ``path``, which a version of ``author`` replaces."""
+        """A function that keeps the file of ``path``, which a version of ``author`` replaces. Raises OSError."""
+        self._builder.of_directory(parent(path))  # an error of the index must not come when the file has left its place
         return Mover(self, path, author)
 
     @property
@@ -175,12 +185,28 @@ class Keeping:
         return self._versions.brief
 
     def directory(self, path: TreePath, author: str) -> None:
-        """Keep a deleted directory, as an empty one. Never raises OSError, since its tombstone has its attributes."""
+        """Keep a deleted directory, as an empty one. Never raises OSError, since no content is lost."""
         with contextlib.suppress(OSError):
             now = time.time_ns()
-            label = _id(now, author)
-            os.mkdir(label, 0o700, dir_fd=self._directory(TreePath(AREA + b"/" + path)))
-            self._versions.note(Kept(path, label, Kind.DIR, 0, 0, now, _EACH))
+            record = self._builder.of_directory(path)
+            kept = Kept(path, _id(now, author), Kind.DIR, 0, 0, now, _EACH + len(record))
+            with self._recorded(kept, record):
+                os.mkdir(kept.id, 0o700, dir_fd=self._directory(TreePath(AREA + b"/" + path)))
+            self._versions.note(kept)
+
+    @contextlib.contextmanager
+    def _recorded(self, kept: Kept, record: bytes) -> Iterator[None]:
+        """Write the record of the version that the block keeps. Raises OSError, FileExistsError."""
+        child, area = record_name(kept.place), self._directory(_RECORD_AREA)
+        if self._versions.records.write(record, child, area):
+            self._new_records.append(child)
+        self._touched.add(_RECORD_AREA)
+        try:
+            yield
+        except OSError:
+            with contextlib.suppress(OSError):
+                os.unlink(child, dir_fd=area)
+            raise
 
     def move(self, child: bytes, directory: int, path: TreePath, author: str) -> bool:
         """Move a child of an open directory to the versions of ``path``. Returns False if it can't be kept. Raises
@@ -205,11 +231,12 @@ class Keeping:
         if kind is None or kind not in _KEPT or status.st_nlink > 1 or self.too_large(status):
             return False
         place = self._directory(TreePath(AREA + b"/" + path))
-        now = time.time_ns()
+        now, record = time.time_ns(), self._builder.of_file(path)
         while True:
-            kept = Kept(path, _id(now, author), kind, status.st_size, status.st_mtime_ns, now, cost)
+            kept = Kept(path, _id(now, author), kind, status.st_size, status.st_mtime_ns, now, cost + len(record))
             try:
-                self._carry(child, directory, kept, place)
+                with self._recorded(kept, record):
+                    self._carry(child, directory, kept, place)
                 break
             except FileExistsError:
                 now += 1
@@ -239,9 +266,18 @@ class Keeping:
         """Make the kept files durable, except those that are kept for some minutes only. Raises OSError."""
         if self._versions.brief:
             self._touched.clear()
-        if len(self._touched) > _FEW or not sync_directories(self._touched, self._directories):
+            self._new_records.clear()
+        many = len(self._touched - {_RECORD_AREA}) > _FEW or len(self._new_records) > _FEW
+        for child in () if many else self._new_records:
+            with (
+                contextlib.suppress(FileNotFoundError),
+                opened(self._beneath.open(RECORD_AREA + b"/" + child, READ)) as fd,
+            ):
+                os.fsync(fd)
+        if many or not sync_directories(self._touched, self._directories):
             sync_file_system(self._beneath.fd)
         self._touched.clear()
+        self._new_records.clear()
 
     def _directory(self, path: TreePath) -> int:
         missing = list[TreePath]()
@@ -278,15 +314,17 @@ class Mover:
         return self.keeping.move(child, directory, self.path, self.author)
 
 
-def kept_versions(beneath: Beneath, under: TreePath | None = None, directories: bool = False) -> Iterator[Kept]:
+def kept_versions(
+    beneath: Beneath, under: TreePath | None = None, directories: bool = False, errors: list[OSError] | None = None
+) -> Iterator[Kept]:
     """Every kept version (of a path and of all below it), in no order. ``directories``: include kept directories.
 
-    Never raises OSError.
+    Never raises OSError: it is added to ``errors``.
     """
     waiting = [TreePath(AREA + b"/" + under if under else AREA)]
     while waiting:
         place = waiting.pop()
-        with contextlib.suppress(OSError):
+        try:
             children = list(_children(beneath, place))
             if not children and directories and (named := _named(parent(place), name(place))) is not None:
                 yield Kept(named[0], name(place), Kind.DIR, 0, 0, named[1], _EACH)
@@ -295,6 +333,42 @@ def kept_versions(beneath: Beneath, under: TreePath | None = None, directories: 
                     waiting.append(TreePath(place + b"/" + child))
                 elif (kept := _kept(place, child, status)) is not None:
                     yield kept
+        except OSError as error:
+            if errors is not None:
+                errors.append(error)
+
+
+def deletions_of(beneath: Beneath, path: TreePath) -> list[Kept]:
+    """The kept directories of one path: one for each time that another node deleted it. Raises OSError."""
+    place, found = TreePath(AREA + b"/" + path), []
+    with contextlib.suppress(FileNotFoundError), opened(beneath.open(place, DIRECTORY)) as fd:
+        for child in map(os.fsencode, os.listdir(fd)):
+            with contextlib.suppress(NotADirectoryError):
+                if (named := _named(place, child)) and _is_empty_directory(child, fd):
+                    found.append(Kept(path, child, Kind.DIR, 0, 0, named[1], _EACH))
+    return found
+
+
+def _is_empty_directory(child: bytes, directory: int) -> bool:
+    with opened(os.open(child, DIRECTORY, dir_fd=directory)) as fd:
+        return not os.listdir(fd)
+
+
+def is_by(kept: Kept, author: str) -> bool:
+    """Whether a version of this node has replaced the kept one."""
+    return kept.id == _id(kept.kept_ns, author)
+
+
+def _count(beneath: Beneath) -> list[Kept]:
+    """All versions, each with its record in its cost. Records that have no version any more are removed."""
+    errors, sizes = list[OSError](), record_sizes(beneath)
+    found = [
+        replace(kept, cost=kept.cost + sizes.pop(record_name(kept.place), 0))
+        for kept in kept_versions(beneath, directories=True, errors=errors)
+    ]
+    if sizes and all(isinstance(error, FileNotFoundError) for error in errors):
+        remove_records(beneath, sizes)
+    return found
 
 
 def _kept(place: TreePath, child: bytes, status: os.stat_result) -> Kept | None:
@@ -336,6 +410,7 @@ def _remove(beneath: Beneath, kept: Kept) -> None:
         above = parent(kept.place)
         remove = os.rmdir if kept.kind is Kind.DIR else os.unlink
         remove(kept.id, dir_fd=directories.get(above))
+        remove_records(beneath, [record_name(kept.place)])
         while above != AREA:
             os.rmdir(name(above), dir_fd=directories.get(parent(above)))
             above = parent(above)

@@ -7,17 +7,18 @@ import os
 import time
 from collections.abc import Collection
 
-from l2sync.modtree import ROOT, Entry, TreePath, may_follow, name, parent
+from l2sync.modtree import Entry, TreePath, may_follow, name
 from l2sync.store.commit.content_sources import is_already
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import DIRECTORY
-from l2sync.store.fs.stat import owner_of, signature, signed_owner, without_ctime
+from l2sync.store.fs.stat import signature, without_ctime
 from l2sync.store.fs.timestamp_granularity import flag_if_racy
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.history.versions import Versions, lying_aside
-from l2sync.store.index.index import Index, Row
+from l2sync.store.index.index import Index
 from l2sync.store.private_area import STAGING_AREA
+from l2sync.store.staging.checked_directories import CheckedDirectories
 from l2sync.store.staging.swap import put_back
 
 from .finish_half_done import Finishing
@@ -34,12 +35,12 @@ def give_back(index: Index, beneath: Beneath, versions: Versions) -> None:
         return
     wanted = {entry.path for entry in index.journal.entries()}
     places = [(path, without_ctime(sig)) for path, sig in index.seen() if without_ctime(sig) in aside]
-    rows = index.rows({parent(path) for path, _ in places})
     with (
         contextlib.suppress(OSError),
         Directories(beneath, fixed=True) as directories,
         versions.keeping_anyway(beneath) as keeping,
     ):
+        checked = CheckedDirectories(directories, index.row)
         for path, sig in places:
             system, batch, child = aside[sig]
             if path in wanted:
@@ -47,28 +48,15 @@ def give_back(index: Index, beneath: Beneath, versions: Versions) -> None:
             with contextlib.suppress(OSError), opened(system.open(STAGING_AREA + b"/" + batch, DIRECTORY)) as area:
                 if os.stat(child, dir_fd=area, follow_symlinks=False).st_nlink > 1:
                     continue  # it still has another name
-                if not _came_home(child, area, path, rows.get(parent(path)), directories):
+                if not _came_home(child, area, path, checked):
                     keeping.move(child, area, path, "")
         keeping.sync()
 
 
-def _came_home(child: bytes, area: int, path: TreePath, known: Row | None, directories: Directories) -> bool:
-    """Put a file back at its path. Returns whether that was done.
-
-    It isn't if the directory has another owner, or a wider mode, than the file's old one. A user may have exchanged it
-    to read files that were closed to them.
-    """
+def _came_home(child: bytes, area: int, path: TreePath, checked: CheckedDirectories) -> bool:
+    """Put a file back at its path. Returns False if that fails, or a directory above is not as indexed."""
     try:
-        home = directories.get(parent(path))
-        if parent(path) != ROOT:
-            if known is None:
-                return False
-            entry = known.entry()
-            seen = signed_owner(known.signature) or (entry.mode, entry.uid, entry.gid)
-            (mode, *owner), (before, *whose) = owner_of(os.fstat(home)), seen
-            if owner != whose or mode & ~before:
-                return False
-        put_back(child, area, name(path), directories.holder(path, creating=True))
+        put_back(child, area, name(path), checked.enter_for(path))
     except OSError:
         return False
     return True

@@ -28,6 +28,7 @@ from l2sync.store.fs.stat import signature, without_ctime
 from l2sync.store.fs.statx import refresh_status
 from l2sync.store.fs.transit import Transit
 
+from .checked_directories import Checked, same_place
 from .deferred_free import DeferredFree
 
 PARTIAL = b".l2sync-partial"
@@ -53,7 +54,7 @@ def put(
     staged: bytes,
     area: int,
     child: bytes,
-    directory: int,
+    directory: Checked,
     expected: os.stat_result | None,
     keep: Keep | None = None,
     freeing: DeferredFree | None = None,
@@ -74,7 +75,7 @@ def move(
     old: bytes,
     area: int,
     child: bytes,
-    directory: int,
+    directory: Checked,
     expected: os.stat_result | None,
     keep: Keep | None = None,
     freeing: DeferredFree | None = None,
@@ -91,7 +92,7 @@ def move(
 
 
 def put_link(
-    source: FileHandle, child: bytes, directory: int, expected: os.stat_result | None, keep: Keep | None
+    source: FileHandle, child: bytes, directory: Checked, expected: os.stat_result | None, keep: Keep | None
 ) -> os.stat_result:
     """As `put`, for a new name of a file that can't be linked into the staging area. Returns the status of that name.
 
@@ -165,7 +166,7 @@ def _replace(
     return True
 
 
-def put_if_free(staged: bytes, area: int, child: bytes, directory: int) -> bool:
+def put_if_free(staged: bytes, area: int, child: bytes, directory: Checked) -> bool:
     """Move a staged file to a free name. Returns False if that fails for any reason."""
     try:
         if selinux.policy is not None:
@@ -253,7 +254,7 @@ def put_back(spare: bytes, area: int, child: bytes, directory: int) -> None:
     If a user has made another one at its name, it becomes a conflict copy. Raises OSError.
     """
     try:
-        move(spare, area, child, directory, None)
+        move(spare, area, child, same_place(directory), None)
     except Raced:
         _put_beside(spare, area, child, directory)
 
@@ -301,7 +302,7 @@ def _put_beside(aside: bytes, area: int, child: bytes, directory: int) -> None:
     try:
         rescue_as_copy(aside, area, copy, directory)
     except CrossDevice:
-        move(aside, area, copy, directory, None)
+        move(aside, area, copy, same_place(directory), None)
 
 
 def _inode(child: bytes, directory: int) -> tuple[int, int]:

@@ -48,6 +48,7 @@ NAMES_IN = {
     "former_markers": {"unlink"},
     "kept_chunks": {"unlink"},
     "content_sources": {"unlink"},
+    "ancestor_records": {"link", "unlink"},
     "versions": {"rename_beneath", "mkdir", "unlink", "rmdir"},
     "reusable_staging": {"unlink", "rmtree"},
     "mounts": {"rmtree"},

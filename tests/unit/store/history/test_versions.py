@@ -322,6 +322,7 @@ def test_a_directory_that_comes_back_lets_nobody_in_who_was_kept_out(keeping: Pa
     b.mirror(a)
     if not known:
         b.store.index.forget([TreePath(b"d")])
+        shutil.rmtree(b.root / ".l2sync/ancestors")
     assert not b.store.history.restore(TreePath(b"d"), None)[1]
     assert stat.S_IMODE(os.stat(b.root / "d").st_mode) == (0o770 if known else 0o700)
     assert ("system.posix_acl_access" in os.listxattr(b.root / "d")) == known
