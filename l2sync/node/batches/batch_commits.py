@@ -19,6 +19,7 @@ from .commit_stages import CommitStages
 from .incoming_batch import IncomingBatch
 from .incoming_state import ONCE_COMPLETE, CommitState, ContentState
 from .merge_plan import is_news, make_plan
+from .orphans import release_orphans, without_orphans
 from .pointer_filter import without_dangling_links, without_early_pointers
 from .receive_budget import ReceiveBudget
 from .staging_requests import StagingRequests
@@ -78,7 +79,9 @@ class BatchCommits:
             entries = [entry for entry in batch.relevant if entry.path not in batch.failed]
             # Another batch may have brought more meanwhile. No local change gives way to what was replaced since.
             entries = [entry for entry in entries if is_news(shared.tree.get(entry.path), entry)]
-            entries = without_dangling_links(batch, without_early_pointers(self.ctx, batch, entries))
+            release_orphans(shared, entries, now)
+            entries = without_orphans(batch, without_early_pointers(self.ctx, batch, entries), now)
+            entries = without_dangling_links(batch, entries)
             entries += make_way(self.ctx, shared, entries, now)
             plan = make_plan(shared.tree, entries, yields=shared.receives_only)
             if shared.stale_rejoin is not None:

@@ -11,6 +11,7 @@ from l2sync.node.tree.shared_tree import SharedTree
 
 from .incoming_batch import IncomingBatch
 from .merge_plan import is_news
+from .orphans import release_orphans
 from .pointer_filter import without_early_pointers
 
 _SENDS_ONLY = 'changes of other hosts are not taken here: direction = "send"'
@@ -32,6 +33,7 @@ def choose_relevant(ctx: Context, batch: IncomingBatch, now: int) -> None:
         news = _adopt_standing(ctx, shared, news, now)
     if shared.sends_only:
         _decline(shared, news, now)
+    release_orphans(shared, news, now)
     held = [entry.path for entry in news if _held_back(shared, entry, now)] if shared.path_failures.failing else []
     batch.put_off = {path: shared.path_failures.failing[path].reason for path in held}
     news = [entry for entry in news if entry.path not in batch.put_off]

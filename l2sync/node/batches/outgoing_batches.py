@@ -32,6 +32,7 @@ from .batch_composer import BatchComposer, NextBatch
 from .batch_pacing import BatchPacing
 from .batch_packing import pieces, pushable
 from .incoming_batch import FEW_ENTRIES
+from .orphans import NO_DIRECTORY
 from .outgoing_batch import Lane, OfferState, OutgoingBatch, Pass, Progress
 from .pointer_filter import CATCHING_UP
 from .refused_paths import RefusedPaths
@@ -198,7 +199,7 @@ class OutgoingBatches(Component):
             entries = (entry for entry in batch.entries if entry.path not in batch.withdrawn)
             log.committed(self.ctx.cluster.peers[peer].session, entries)
         for path, reason in message.failed:
-            if reason in (CATCHING_UP, known.get(TreePath(path))):
+            if reason in (CATCHING_UP, NO_DIRECTORY, known.get(TreePath(path))):
                 continue
             self.ctx.notify(
                 "peer_failed",

@@ -69,11 +69,10 @@ class OrderJudge:
         return all(one.kind is Kind.DIR for above in ancestors(file.path) for one in versions.get(above, ()))
 
     def _is_missing(self, host: Host, path: TreePath) -> bool:
-        """Whether a file is not there, has not failed there, and the host's own users are not in its way."""
+        """Whether a file is not there, and the host's own users are not in its way."""
         touched = self.world.ledger.farewells.touched[host.number]
         in_the_way = any(place in touched for place in (path, *ancestors(path)) if place)
-        (shared,) = host.node.trees.values()
-        return path not in host.store.volume.live and not in_the_way and path not in shared.path_failures.failing
+        return path not in host.store.volume.live and not in_the_way
 
 
 def _shows_nothing_new(host: Host, pointer: Entry) -> bool:
