@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import stat
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from l2sync.modtree import ROOT
-from tests.rig.world import MS, SECOND
+from l2sync.modtree import ROOT, TreePath
+from l2sync.node.api import Committed, Observed
+from tests.rig.world import MS, SECOND, Host
 
 from .linked import LinkedWorld
 
@@ -40,3 +42,38 @@ def test_a_link_follows_a_file_that_arrived_before_its_directory(world: LinkedWo
     assert world.run(3 * SECOND, (copy / "version").is_symlink)
     assert (copy / "releases/2/index.html").exists()
     assert not [note for host in world.hosts for note in host.notes if note.event in ("entries_failed", "peer_failed")]
+
+
+def rename_over_a_conflict(world: LinkedWorld, mode: int) -> None:
+    """The first host writes a file, and renames a directory with this mode to d. The second edits d/f meanwhile."""
+    (origin, other, _), source = world.hosts, world.disks[0].root
+    (source / "older").write_text("written before the rename")
+    (source / "stage").mkdir()
+    (source / "stage/f").write_text("staged")
+    (source / "stage").chmod(mode)
+    (source / "d").rename(source / "former")
+    (source / "stage").rename(source / "d")
+    (world.disks[1].root / "d/f").write_text("edited")
+    seen = world.disks[0].scan(None).observations
+    world.report(origin, Observed("www", seen, renamed=frozenset({TreePath(b"d"), TreePath(b"d/f")})))
+    world.report(other, world.disks[1].scan(None))
+
+
+def test_a_conflict_copy_does_not_open_a_renamed_directory_early(world: LinkedWorld) -> None:
+    copy = world.disks[1].root
+    rename_over_a_conflict(world, 0o777)
+    assert world.run(SECOND, lambda: stat.S_IMODE((copy / "d").stat().st_mode) == 0o777)
+    assert (copy / "older").exists() and list(copy.glob("d/f.conflict-*"))
+
+
+def test_a_renamed_directory_is_closed_before_a_conflict_copy_is_put_into_it(world: LinkedWorld) -> None:
+    copy, modes = world.disks[1].root, list[int]()
+
+    def observe(host: Host, event: object) -> None:
+        if host is world.hosts[1] and isinstance(event, Committed) and list(copy.glob("d/f.conflict-*")):
+            modes.append(stat.S_IMODE((copy / "d").stat().st_mode))
+
+    world.observer = observe
+    rename_over_a_conflict(world, 0o700)
+    assert world.run(10 * SECOND, world.at_peace)
+    assert set(modes) == {0o700}

@@ -43,7 +43,7 @@ class CommitStages:
             path: frozenset(copies & by_path.keys()) for path, copies in plan.conflict_copies.items() if path in by_path
         }
         copies = frozenset().union(*copies_of.values())
-        above = {a for copy in copies for a in ancestors(copy) if a in by_path and by_path[a].entry.kind is Kind.DIR}
+        above = {a for copy in copies for a in ancestors(copy) if a in by_path and _precedes_copies(by_path[a])}
 
         @cache
         def height(path: TreePath) -> int:
@@ -81,3 +81,17 @@ class CommitStages:
         self.lacking.update(target.entry.path for target in self.doing if target.entry.path not in made)
         self.changed.update(event.changed)
         self.failed.update(event.failed)
+
+
+def _precedes_copies(target: Target) -> bool:
+    """Whether a target must be in place before a conflict copy is made below it.
+
+    That holds for a directory that is new, or may take a permission away. Any other stays in the last stage, so that a
+    renamed directory does not get its attributes before older changes are in place.
+    """
+    new, old = target.entry, target.expected
+    if new.kind is not Kind.DIR:
+        return False
+    if old is None or old.kind is not Kind.DIR or (old.uid, old.gid, old.xattrs) != (new.uid, new.gid, new.xattrs):
+        return True
+    return bool(old.mode & ~new.mode or (old.mode ^ new.mode) & ~0o777)

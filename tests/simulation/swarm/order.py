@@ -56,7 +56,7 @@ class OrderJudge:
         """A host has put entries in place. Raises Violation."""
         for pointer in () if self._faults or self.world.ledger.excused else event.applied:
             origin, files = self._older.get(pointer.dot, (host, ()))
-            if origin is host or ".conflict-" in repr(pointer.path) or _shows_nothing_new(host, pointer):
+            if origin is host or ".conflict-" in repr(pointer.path):
                 continue
             for file in files:
                 if self._undisturbed(origin, file) and self._is_missing(host, file.path):
@@ -73,13 +73,6 @@ class OrderJudge:
         touched = self.world.ledger.farewells.touched[host.number]
         in_the_way = any(place in touched for place in (path, *ancestors(path)) if place)
         return path not in host.store.volume.live and not in_the_way
-
-
-def _shows_nothing_new(host: Host, pointer: Entry) -> bool:
-    """Whether a directory stood there before. It then gets its attributes early if a conflict copy is made in it."""
-    (shared,) = host.node.trees.values()
-    before = shared.tree.get(pointer.path)
-    return pointer.kind is Kind.DIR and before is not None and before.kind is Kind.DIR
 
 
 def _is_older(file: Entry, pointer: Entry) -> bool:
