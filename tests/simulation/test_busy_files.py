@@ -13,7 +13,7 @@ from l2sync.modtree import Kind, TreePath
 from l2sync.node.api import Observed
 from tests.rig.simulated_disk import Node, SimDisk
 from tests.rig.simulated_segment import Rules
-from tests.rig.world import SECOND, Host, World
+from tests.rig.world import MS, SECOND, Host, World
 
 from .swarm.busy import make_busy
 from .swarm.plants import planted
@@ -88,6 +88,24 @@ def test_a_link_waits_for_the_next_version_of_a_withdrawn_file() -> None:
     world.report(a, a.disk.scan(None))
     assert world.run(SECOND, lambda: b"current" in b.disk.files)
     assert contents(b) == contents(a)
+
+
+def test_a_host_that_was_away_gets_what_it_missed_while_a_log_is_written() -> None:
+    """Given a host that was cut off during a change, when a log gets ten lines a second, then it gets the change."""
+    world = started(3)
+    first, writer, away = world.hosts
+    world.segment.partition([first.port, writer.port], [away.port])
+    world.run(5 * SECOND)
+    world.write(first, b"missed", b"while it was away")
+    world.run(2 * SECOND)
+    world.segment.heal()
+
+    def write_line() -> None:
+        world.write(writer, b"log", b"%d" % world.now)
+        world.at(world.now + 100 * MS, write_line)
+
+    write_line()
+    assert world.run(10 * SECOND, lambda: b"missed" in contents(away))
 
 
 @pytest.mark.seeds(quick=1, deep=20)
