@@ -359,6 +359,8 @@ class Restored(msgspec.Struct, frozen=True):
     root: str
     paths: tuple[bytes, ...]
     failed: tuple[tuple[bytes, str], ...] = ()
+    narrowed: tuple[tuple[bytes, str], ...] = ()
+    """Those of ``paths`` that came back for their owner only, with the reason and the remedy."""
 
 
 _encoder = msgspec.json.Encoder()

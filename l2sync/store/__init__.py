@@ -3,7 +3,7 @@
 from .commit.outcomes import CommitResult
 from .history.copy_placement import locate_copies
 from .history.resolve_conflict import CannotResolve, Settled
-from .history.restore import CannotRestore
+from .history.restore_directories import CannotRestore
 from .ignore.matcher import matcher
 from .index.damage import fails_check, is_damage, put_aside
 from .index.database import INDEX_FORMAT

@@ -11,6 +11,7 @@ from l2sync.modtree import Chunk, Entry, Target, TreePath
 
 from .commit.applier import Applier
 from .commit.outcomes import CommitResult
+from .commit.unclosed_directories import UnclosedDirectories
 from .commit.waiting_paths import WaitingPaths
 from .fs.open_directories import Directories
 from .fs.timestamp_granularity import flag_if_racy
@@ -59,6 +60,7 @@ class Batches:
         self._scans = scans
         self._staged: dict[BatchKey, StagedBatch] = {}
         self._reusable_staging = ReusableStaging(index)
+        self._unclosed = UnclosedDirectories(index)
         self.waiting = WaitingPaths(index, scans.placed)
         """The paths that wait for a file to be closed."""
         self.spares = SpareFiles(index)
@@ -79,6 +81,7 @@ class Batches:
         self._end(key, keep=False)
         batch = self._staged[key] = StagedBatch(beneath, _label(key))
         refused = self._trust.refused(entries, beneath)
+        self._unclosed.note(entry for entry in entries if entry.path in refused)
         entries = [entry for entry in entries if entry.path not in refused]
         batch.journaled = self._index.journal.write(batch.label, entries)
         directories = Directories(beneath)
@@ -121,7 +124,10 @@ class Batches:
         """
         targets = list(targets)
         # Before the journal is written, because recovery would adopt what the journal names (decision 61).
-        refused = self._trust.refused((target.entry for target in targets), beneath)
+        entries = [target.entry for target in targets]
+        refused = self._trust.refused(entries, beneath)
+        self._unclosed.note(entry for entry in entries if entry.path in refused)
+        refused |= self._unclosed.refused([entry for entry in entries if entry.path not in refused])
         targets = [target for target in targets if target.entry.path not in refused]
         self._guard.before_commit(beneath)
         batch = self._of(key, beneath)
@@ -155,6 +161,8 @@ class Batches:
         except BaseException:
             interrupted.add(batch.label)
             raise
+        if unapplied := {*result.failed, *result.changed}:
+            self._unclosed.note(entry for entry in entries if entry.path in unapplied)
         result.failed.update(refused)
         self._scans.placed.note(records, applier.known)
         with suppress(Paused):  # the next operation raises it

@@ -10,7 +10,7 @@ from l2sync.modtree import Entry, TreePath
 
 from .fs.tree_root import Beneath
 from .history.resolve_conflict import Resolver, Settled
-from .history.restore import RestoreResult, restore, restore_missing, wanted
+from .history.restore import Absent, RestoreResult, restore, restore_missing, wanted
 from .history.versions import Kept, Versions, kept_versions
 from .index.index import Index
 from .root.privileges import Privileges
@@ -47,20 +47,20 @@ class TreeHistory:
         finally:
             beneath.close()
 
-    def restore_versions(self, path: TreePath, version: bytes | None, absent: str = "") -> RestoreResult:
+    def restore_versions(self, path: TreePath, version: bytes | None, absent: Absent) -> RestoreResult:
         """Bring back a kept version (None: the newest; for a directory, all below it that is missing).
 
-        ``absent``: which hosts may have changes that the index lacks, in words. Raises CannotRestore, Paused.
+        Raises CannotRestore, Paused.
         """
         with self._access.trusted() as beneath, self._versions.keeping_anyway(beneath) as keeping:
             return restore(beneath, self._index, keeping, wanted(beneath, path, version), self._trust, absent)
 
     def restore(self, path: TreePath, version: bytes | None) -> tuple[list[TreePath], dict[TreePath, str]]:
-        """As `restore_versions`. Returns the paths to be scanned, and those that failed, with the reason."""
-        result = self.restore_versions(path, version)
+        """As `restore_versions` with no host absent. Returns the changed paths, and the reasons of the failed ones."""
+        result = self.restore_versions(path, version, {})
         return result.changed, result.failed
 
-    def restore_deleted(self, paths: Iterable[TreePath]) -> tuple[RestoreResult, list[TreePath]]:
+    def restore_deleted(self, paths: Iterable[TreePath], absent: Absent) -> tuple[RestoreResult, list[TreePath]]:
         """Bring back the newest kept version of each of these paths, which other nodes have deleted.
 
         Returns the result, and the paths that are still missing. Raises Paused.
@@ -69,11 +69,11 @@ class TreeHistory:
         if not gone:
             return RestoreResult(), []
         with self._access.trusted() as beneath, self._versions.keeping_anyway(beneath) as keeping:
-            return restore_missing(beneath, self._index, keeping, gone, self._trust)
+            return restore_missing(beneath, self._index, keeping, gone, self._trust, absent)
 
     def give_back(self, paths: Iterable[TreePath]) -> tuple[list[TreePath], list[TreePath]]:
-        """As `restore_deleted`. Returns the paths to be scanned, and those that are still missing."""
-        result, missing = self.restore_deleted(paths)
+        """As `restore_deleted` with no host absent. Returns the changed paths, and those that are still missing."""
+        result, missing = self.restore_deleted(paths, {})
         return result.changed, missing
 
     def keep_deleted(self, on: bool) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import time
 from collections.abc import Mapping
 from pathlib import Path
 
@@ -10,6 +11,8 @@ from l2sync.agent.runtime.tree_executor import TreeExecutor
 from l2sync.base.display_path import display_path
 from l2sync.modtree import TreePath
 from l2sync.schema.requests import KeptVersion, Restored
+from l2sync.schema.status import Status
+from l2sync.store.history.restore import Absent
 
 
 def kept_versions(
@@ -35,8 +38,17 @@ def kept_versions(
     return sorted(found, key=lambda one: one.kept_ns)
 
 
-async def bring_back(tree_executor: TreeExecutor, root: Path, path: TreePath, version: str | None) -> Restored:
+def absent_hosts(status: Status, tree: str) -> Absent:
+    """The hosts that are away or don't sync a tree now."""
+    away = {one.name: one.since for one in status.attendance.away if tree in one.trees or not one.trees}
+    return away | {other.node: time.time() for one in status.trees if one.name == tree for other in one.excluded}
+
+
+async def bring_back(
+    tree_executor: TreeExecutor, root: Path, path: TreePath, version: str | None, absent: Absent
+) -> Restored:
     """Restore a kept version of a path. Raises CannotRestore, Paused, OSError."""
     name = None if version is None else os.fsencode(version)
-    paths, failed = await tree_executor.worker.run(lambda: tree_executor.store.history.restore(path, name))
-    return Restored(tree_executor.name, str(root), tuple(paths), tuple(failed.items()))
+    done = await tree_executor.worker.run(lambda: tree_executor.store.history.restore_versions(path, name, absent))
+    failed, narrowed = tuple(done.failed.items()), tuple(done.narrowed.items())
+    return Restored(tree_executor.name, str(root), tuple(done.changed), failed, narrowed)

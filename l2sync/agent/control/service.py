@@ -69,7 +69,7 @@ from .event_journal import EventJournal
 from .event_source import EventSource
 from .flush import flush
 from .hook_reports import HookReports
-from .kept_versions import bring_back, kept_versions
+from .kept_versions import absent_hosts, bring_back, kept_versions
 from .overlay_requests import OverlayRequests
 from .path_names import PathNames, Refusal
 from .pause import pause, resume
@@ -381,8 +381,11 @@ class ControlService:
         tree, path = self.naming.find(where)
         if query.version is None and self.driver.node.undoes(tree, path):
             return await self._undo(tree, path)
+        with contextlib.suppress(Exception):  # if this fails, a directory that has changed is refused
+            await self.watches[tree].scan([path])
+        executor, absent = self.driver.tree_executors[tree], absent_hosts(self.status(), tree)
         try:
-            restored = await bring_back(self.driver.tree_executors[tree], self.roots[tree], path, query.version)
+            restored = await bring_back(executor, self.roots[tree], path, query.version, absent)
         except (CannotRestore, Paused, OSError) as error:
             raise Refusal("failed", str(error)) from None
         self.driver.node.restored(tree, map(TreePath, restored.paths))

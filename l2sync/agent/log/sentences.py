@@ -27,6 +27,8 @@ _SAYINGS = {
     "brake_opened": "{tree}: {by} allows mass deletions for {seconds} s",
     "decided": "{tree}: {by} has decided: {how}",
     "set_aside": "{tree}: moved aside to {place}",
+    "not_restored": "{tree}: {path} cannot be restored: {reason}",
+    "restored_narrowed": "{tree}: {path} is restored, but {reason}",
     "not_set_aside": "{tree}: {path} cannot be moved aside: {reason}",
     "waiting_for_link": "waiting for the interface: {reason}",
     "not_reloaded": "the configuration could not be reloaded: {fault}",

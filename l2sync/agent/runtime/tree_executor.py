@@ -6,16 +6,20 @@ A failure is reported too, so the node never waits in vain.
 from __future__ import annotations
 
 import stat
+import time
 from collections.abc import Awaitable, Callable
+from itertools import islice
 from typing import NamedTuple, TypeVar
 
 import outcome
 import trio
 
+from l2sync.base.time_units import SECOND
 from l2sync.base.wakeups import Urgency
 from l2sync.modtree import Kind, TreePath
 from l2sync.node import api
 from l2sync.store import Seen, TreeOptions, TreeStore
+from l2sync.store.history.restore import RestoreResult
 
 from .crash_marker import Work
 from .disk_jobs import DiskJobs
@@ -25,6 +29,8 @@ from .tree_scans import TreeScans
 from .worker import Worker
 
 T = TypeVar("T")
+_MAX_LOGGED = 20
+"""Paths of one restore that the log names for each kind of warning."""
 DiskRequest = (
     api.AcceptRoot
     | api.Forget
@@ -278,16 +284,21 @@ class TreeExecutor:
             self.scans.begin(None)
 
     def _give_back(self, effect: api.GiveBack) -> None:
-        def finish(result: outcome.Outcome[tuple[list[TreePath], list[TreePath]]]) -> None:
+        def finish(result: outcome.Outcome[tuple[RestoreResult, list[TreePath]]]) -> None:
             try:
-                changed, missing = result.unwrap()
+                done, missing = result.unwrap()
             except Exception as error:
                 self.jobs.failed("give_back", error)
-                changed, missing = [], list(effect.paths)
-            told = api.GaveBack(self.name, effect.token, tuple(missing))
-            self.scans.begin(changed, lambda _: self.jobs.report(told))
+                done, missing = RestoreResult(), list(effect.paths)
+            for path, reason in islice(done.failed.items(), _MAX_LOGGED):
+                self.jobs.log.warning("not_restored", path=path, reason=reason)
+            for path, reason in islice(done.narrowed.items(), _MAX_LOGGED):
+                self.jobs.log.warning("restored_narrowed", path=path, reason=reason)
+            told = api.GaveBack(self.name, effect.token, tuple(missing), done.summary())
+            self.scans.begin(done.changed, lambda _: self.jobs.report(told))
 
-        self.worker.post(lambda: self.store.history.give_back(effect.paths), finish)
+        absent = {host: time.time() - silent / SECOND for host, silent in effect.absent}
+        self.worker.post(lambda: self.store.history.restore_deleted(effect.paths, absent), finish)
 
     def _explain(self, effect: api.Explain) -> None:
         def finish(result: outcome.Outcome[Seen]) -> None:

@@ -23,7 +23,7 @@ def restore(what: str, version: str | None, socket: Path | None) -> None:
 
     PATH is a path in a tree, or TREE:PATH. The command restores the version that another node replaced or deleted. In
     a directory, it restores all deleted files. The current version of a file becomes a kept version. All nodes get the
-    restored files.
+    restored files. A file is refused if the directories above it would now let in more users than they did.
 
     TREE is a tree's name or its root directory. The command restores the files of a mass deletion that is held, or
     else of the last one within ten minutes. Files that were moved, created or edited since stay as they are.
@@ -36,6 +36,9 @@ def restore(what: str, version: str | None, socket: Path | None) -> None:
     `restore TREE` waits until the files are back, and names those that no online node has. Without a held deletion, it
     restores the last one of 20 entries or more. If the whole tree is held, it takes the content of the other nodes.
 
+    If that can't be known, the file comes back for its owner only, and the command says why: the version was kept by
+    0.2.0 or earlier, or a closed directory above it was deleted while a host is away.
+
     In a receive-only tree, PATH limits the undo to that path and what is below it. What was written here moves to
     `.l2sync/aside/`. Another node with the tree must be online.
     """
@@ -47,7 +50,7 @@ def restore(what: str, version: str | None, socket: Path | None) -> None:
         done = client.decode(reply, Restored)
     for one in done.paths:
         say(f"restored {shown_path(done.tree, name_of(one))}")
-    for one, reason in done.failed:
+    for one, reason in (*done.narrowed, *done.failed):
         say(f"l2sync: {shown_path(done.tree, name_of(one))}: {printable(reason)}", err=True)
     if done.failed:
         raise click.exceptions.Exit(Code.NO)

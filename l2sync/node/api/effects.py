@@ -284,6 +284,8 @@ class GiveBack:
     tree: str
     token: int
     paths: tuple[TreePath, ...]
+    absent: tuple[tuple[str, int], ...] = ()
+    """The nodes whose changes of the tree don't arrive now, each with the time since it was last heard (ns)."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -145,6 +145,8 @@ class GaveBack:
     tree: str
     token: int
     missing: tuple[TreePath, ...]
+    note: str = ""
+    """For the user: why kept versions were refused, or came back with fewer permissions."""
 
 
 @dataclass(frozen=True, slots=True)

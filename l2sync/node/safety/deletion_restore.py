@@ -71,6 +71,8 @@ class _RestoreRequest:
     count: int = 0
     lost: int = 0
     names: list[str] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
+    """Why nodes have refused their kept versions, or restored them with fewer permissions."""
     told: _Expected | None = None
     """The paths that these deletions took."""
     sources: list[tuple[int | None, int, int]] = field(default_factory=list)
@@ -171,6 +173,8 @@ class DeletionRestore(Component):
                 pending.lost += message.gone
                 pending.names.append(message.text)
             elif pending.asked == session:
+                if pending.awaits_answer and message.text:
+                    pending.notes.append(message.text)
                 pending.awaits_answer = False
 
     def forget(self, shared: SharedTree, now: int) -> None:
@@ -257,8 +261,9 @@ class DeletionRestore(Component):
         lost = pending.lost + len(pending.told.paths)
         names = ", ".join(filter(None, (*pending.names, _listed(sorted(pending.told.paths)))))
         back = f"{pending.shared.name}: {pending.count - lost:,} of {pending.count:,} entries are back"
-        detail = f"{back}; no node that is online has the others: {names}" if lost else back
-        self.ctx.emit(Answer(pending.request, not lost, detail))
+        detail = f"{back}; no node that is online {'may restore' if pending.notes else 'has'} the others: {names}"
+        parts = [detail if lost else back, *dict.fromkeys(pending.notes)]
+        self.ctx.emit(Answer(pending.request, not lost, "; ".join(parts)))
 
 
 def _by_somebody(entry: Entry | None) -> bool:

@@ -17,6 +17,7 @@ from l2sync.node.base.per_tree import PerTree
 from l2sync.node.tree.shared_tree import SharedTree
 
 from .deletion_times import TOGETHER_S, DeletionSpans, deleted
+from .excluded_peers import excluded
 
 KEPT_S = 600
 """Seconds for which each node keeps what others have deleted, at least (decision 66)."""
@@ -71,13 +72,20 @@ class KeptDeletions(Component):
         self._restored[shared.name] |= paths
         self._token += 1
         self._jobs[self._token] = shared.name, len(paths), answered
-        self.ctx.emit(GiveBack(shared.name, self._token, tuple(sorted(paths))))
+        self.ctx.emit(GiveBack(shared.name, self._token, tuple(sorted(paths)), self._absent(shared)))
+
+    def _absent(self, shared: SharedTree) -> tuple[tuple[str, int], ...]:
+        """The peers that are offline or don't sync the tree, each with the time since it was last heard (ns)."""
+        online = {peer.name for peer in self.ctx.online()}
+        peers = self.ctx.cluster.peers.values()
+        silent = {peer.name: self.ctx.now - peer.last_seen for peer in peers if peer.name not in online}
+        return (*silent.items(), *((one.node, 0) for one in excluded(self.ctx, shared)))
 
     def disk_reported(self, shared: SharedTree, event: DiskEvent, now: int) -> None:
         """The disk has restored what it had."""
         if isinstance(event, GaveBack) and (job := self._jobs.pop(event.token, None)) is not None:
             _, count, answered = job
-            answered(shared, Decision(shared.tag, Verdict.DONE, len(event.missing), count), now)
+            answered(shared, Decision(shared.tag, Verdict.DONE, len(event.missing), count, text=event.note), now)
 
     def forget(self, shared: SharedTree, now: int) -> None:
         """The disk's answers about this tree are dropped from now on, so no peer may wait for them."""

@@ -8,12 +8,14 @@ from __future__ import annotations
 
 import os
 import stat
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from typing import TypeAlias
 
 import msgspec
 
 from l2sync.base.display_path import display_path
+from l2sync.base.time_units import SECOND
 from l2sync.modtree import Entry, Kind, TreePath, name, parent
 from l2sync.store.fs.access import Access
 from l2sync.store.fs.chunker import READ
@@ -36,8 +38,10 @@ from .exposure import grants_more, opened_level
 from .restore_directories import CannotRestore, Level, RestoreDirectories
 from .versions import Keeping, Kept, kept_versions
 
-__all__ = ["CannotRestore", "RestoreResult", "restore", "restore_missing", "wanted"]
-
+Absent: TypeAlias = Mapping[str, float]
+"""The hosts whose changes of the tree don't arrive now, each with the time when it was last heard (s since 1970)."""
+_HEARD_MARGIN_S = 900
+"""By how much that time may be too early: it is saved only now and then."""
 _LABEL = "restore"
 _OPEN = Access(0o777, 0, 0)
 _NO_RECORD = "the permissions of the directories above it were not recorded"
@@ -54,6 +58,15 @@ class RestoreResult:
     changed: list[TreePath] = field(default_factory=list)
     failed: dict[TreePath, str] = field(default_factory=dict)
     narrowed: dict[TreePath, str] = field(default_factory=dict)
+
+    def summary(self) -> str:
+        """One line on the paths that did not come back as they were; empty if there are none."""
+        reasons = self.failed or self.narrowed
+        if not reasons:
+            return ""
+        counts = ((len(self.failed), "refused"), (len(self.narrowed), "restored for the owner only"))
+        path = min(reasons)
+        return f"{', '.join(f'{count:,} {what}' for count, what in counts if count)}; {_text(path)}: {reasons[path]}"
 
 
 def wanted(beneath: Beneath, path: TreePath, version: bytes | None) -> list[Kept]:
@@ -89,12 +102,11 @@ def _is_gone(path: TreePath, directories: Directories) -> bool:
 
 
 def restore(
-    beneath: Beneath, index: Index, keeping: Keeping, versions: Sequence[Kept], trust: Privileges, absent: str = ""
+    beneath: Beneath, index: Index, keeping: Keeping, versions: Sequence[Kept], trust: Privileges, absent: Absent
 ) -> RestoreResult:
     """Put copies of these versions in place. What stands there becomes a kept version.
 
-    ``absent``: which hosts may have changes that the index lacks, in words; empty if none. Raises OSError if the whole
-    tree has a problem.
+    Raises OSError if the whole tree has a problem.
     """
     batch, result = StagedBatch(beneath, _LABEL), RestoreResult()
     try:
@@ -118,7 +130,7 @@ def restore(
 
 
 def restore_missing(
-    beneath: Beneath, index: Index, keeping: Keeping, paths: Iterable[TreePath], trust: Privileges
+    beneath: Beneath, index: Index, keeping: Keeping, paths: Iterable[TreePath], trust: Privileges, absent: Absent
 ) -> tuple[RestoreResult, list[TreePath]]:
     """Restore the newest version of each of these paths at which nothing stands.
 
@@ -128,7 +140,7 @@ def restore_missing(
         gone = {path for path in paths if directories.stat(path) is None}
     found = sorted(kept_versions(beneath, directories=True), key=lambda kept: kept.kept_ns)
     newest = {kept.path: kept for kept in found if kept.path in gone}
-    result = restore(beneath, index, keeping, [newest[path] for path in sorted(newest)], trust)
+    result = restore(beneath, index, keeping, [newest[path] for path in sorted(newest)], trust, absent)
     return result, sorted((gone - newest.keys()) | result.failed.keys())
 
 
@@ -140,7 +152,7 @@ class _Restorer:
         directories: Directories,
         above: RestoreDirectories,
         trust: Privileges,
-        absent: str,
+        absent: Absent,
     ) -> None:
         self._beneath, self._keeping, self._trust, self._absent = batch.beneath, keeping, trust, absent
         self._batch, self._directories, self._above = batch, directories, above
@@ -189,11 +201,11 @@ class _Restorer:
             return self._check_unrecorded(kept, levels, file)
         self._check_recorded(kept, record, levels, file)
         before = record[: len(levels)]
-        if self._absent:
-            # Of two directories that are made concurrently, the other host's may win, and get the content of both.
+        if hosts := [host for host, heard in self._absent.items() if heard + _HEARD_MARGIN_S >= kept.kept_ns / SECOND]:
+            # They may have seen the deletion. Of two directories made concurrently, theirs may win, and get the file.
             merged = [_OPEN if self._above.was_deleted(one, kept) else one.access for one in levels]
             if (level := opened_level(before, merged, file)) is not None:
-                doubt = f"{self._absent}, and may have made {directory_name(levels[level].path)} again, more openly"
+                doubt = f"{min(hosts)} is away or paused, and may have made {directory_name(levels[level].path)} again"
                 if kept.kind is Kind.LINK or opened_level(before, merged, file._replace(mode=0o700)) is not None:
                     raise CannotRestore(f"{doubt}: try again when all hosts are in sync, or {_by_hand(kept)}")
                 return doubt

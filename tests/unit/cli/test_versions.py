@@ -62,6 +62,11 @@ def test_what_came_back_and_what_did_not_is_told(agent: FakeAgent, l2sync: Run) 
     assert agent.asked == [RestoreQuery(Named(*[b"/srv/www/d"] * 3), "x")]
 
 
+def test_a_file_that_came_back_for_its_owner_only_is_named(agent: FakeAgent, l2sync: Run) -> None:
+    agent.answer = lambda query: success(Restored("www", "/srv/www", (b"f",), (), ((b"f", "only its owner"),)))
+    assert l2sync("restore", "/srv/www/f") == (0, "restored www:f\n", "l2sync: www:f: only its owner\n")
+
+
 def test_that_nothing_can_come_back_is_a_no(agent: FakeAgent, l2sync: Run) -> None:
     agent.refuse("failed", "f: no version of it is kept")
     assert l2sync("restore", "f") == (1, "", "l2sync: f: no version of it is kept\n")

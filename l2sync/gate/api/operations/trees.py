@@ -142,6 +142,8 @@ class ShownPath(msgspec.Struct, frozen=True):
     path: str
     path_base64: bytes
     failed: str | msgspec.UnsetType = msgspec.UNSET
+    narrowed: str | msgspec.UnsetType = msgspec.UNSET
+    """Why it came back for its owner only."""
 
 
 class ShownRestored(msgspec.Struct, frozen=True):
@@ -195,7 +197,8 @@ class Trees:
         if reply.text:
             return ShownRestored(reply.text)
         done = self._agent.decode(reply, Restored)
-        paths = tuple(ShownPath(display_path(path), path) for path in done.paths)
+        why = dict(done.narrowed)
+        paths = tuple(ShownPath(display_path(path), path, narrowed=why.get(path, msgspec.UNSET)) for path in done.paths)
         failed = tuple(ShownPath(display_path(path), path, reason) for path, reason in done.failed)
         return ShownRestored("", done.tree, paths, failed)
 

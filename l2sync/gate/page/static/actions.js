@@ -116,7 +116,9 @@ export async function restoreVersion(version) {
   const done = await act("/restore", { tree: version.tree, path_base64: version.path_base64, version: version.id });
   if (!done) return;
   const [fault] = done.failed ?? [];
-  notice(fault ? `${fault.path} could not be restored: ${fault.failed}` : `${version.path} is restored on all hosts`, Boolean(fault));
+  const narrowed = done.paths?.find((one) => one.narrowed)?.narrowed;
+  const restored = `${version.path} is restored on all hosts${narrowed ? `, but ${narrowed}` : ""}`;
+  notice(fault ? `${fault.path} could not be restored: ${fault.failed}` : restored, Boolean(fault || narrowed));
   await find(state.path);
 }
 

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import ast
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 import l2sync.store
+from l2sync.store.staging import swap
 
 ATTRIBUTES = {"chown", "fchown", "lchown", "chmod", "fchmod", "lchmod", "utime", "setxattr", "removexattr"}
 NAMES = {
@@ -98,6 +100,20 @@ def test_no_attribute_is_set_by_a_name(module: Path) -> None:
         if name in ATTRIBUTES:
             assert ast.unparse(node.args[0]) in {"fd", "file", "self.path", "directory", "system.fd"}, node.lineno
             assert not {one.arg for one in node.keywords} & {"dir_fd", "follow_symlinks"}, node.lineno
+
+
+def test_every_file_enters_a_tree_through_one_check() -> None:
+    """mypy lets only a `Checked` descriptor into the functions of `swap` that give a file its name."""
+
+    def calling(called: str) -> set[str]:
+        return {module.stem for module in MODULES if re.search(rf"(?<![\w.]){called}\(", module.read_text())}
+
+    assert calling("Checked") == {"checked_directories"}
+    # These leave a file in the directory that has it, or undo a move out of it.
+    assert calling("same_place") == {"checked_directories", "swap", "unshare", "copy_placement"}
+    assert calling("put_back") == {"swap", "quarantine", "resolve_conflict", "adopt"}
+    for function in (swap.put, swap.move, swap.put_link, swap.put_if_free):
+        assert function.__annotations__["directory"] == "Checked"
 
 
 def test_the_lists_hold_nothing_that_is_not_there() -> None:

@@ -16,6 +16,7 @@ from l2sync.base.time_units import DAY
 from l2sync.modtree import TreePath
 from l2sync.store import CannotResolve
 from l2sync.store.fs.openat import RENAME_EXCHANGE, rename_beneath
+from l2sync.store.fs.xattrs import Xattrs
 from l2sync.store.history import versions
 from tests.rig.replica import Replica, differences
 
@@ -282,7 +283,24 @@ def test_owners_by_name(replica: Make) -> None:
     assert os.getxattr(a.root / "top/closed", "system.posix_acl_access") == before
 
 
-# --- hosts that are away ---
+# --- other hosts ---
+
+
+def test_it_reaches_no_host_that_could_not_close_the_directory(two: Pair) -> None:
+    a, b = two
+    delete(a, b)
+    make_directory(a.root / "top/closed", 0o755, USER)
+    b.mirror(a)
+    make_directory(b.root / "top/closed", 0o700)
+    closing = b.scan()
+    os.utime(a.root / "top/closed", ns=(5, 5))  # as its owner may
+    assert a.receive(b, closing).changed == [b"top/closed"]
+    restore(b)
+    restored = [entry for entry in b.scan() if entry.path != b"top/closed"]
+    assert "top/closed could not be closed" in a.receive(b, restored).failed[KEY] and not can_read(a)
+    a.scan()
+    assert not a.receive(b, closing).failed and not a.receive(b, restored).failed
+    assert (a.root / KEY.decode()).exists() and not can_read(a)
 
 
 def test_it_is_private_while_an_absent_host_may_have_made_the_directory_again(two: Pair) -> None:
@@ -291,11 +309,18 @@ def test_it_is_private_while_an_absent_host_may_have_made_the_directory_again(tw
     make_directory(a.root / "top/closed", 0o755)
     concurrent = a.scan()
     for _ in range(2):  # the second time, the directory stands
-        done = b.store.history.restore_versions(KEY, None, "a is away")
+        done = b.store.history.restore_versions(KEY, None, {"a": time.time()})
         assert not done.failed and "a is away" in done.narrowed[KEY] and "chmod 644" in done.narrowed[KEY]
         b.scan()
     b.receive(a, concurrent)
     assert attributes(b.root / "top/closed")[0] == 0o755 and not can_read(b)
+
+
+def test_a_host_that_left_long_before_the_deletion_changes_nothing(two: Pair) -> None:
+    a, b = two
+    delete(a, b)
+    done = b.store.history.restore_versions(KEY, None, {"c": time.time() - 3600})
+    assert not done.failed and not done.narrowed and attributes(b.root / KEY.decode())[0] == 0o644
 
 
 @pytest.mark.parametrize("closed", [True, False])
@@ -303,8 +328,24 @@ def test_an_absent_host_changes_nothing_if_no_closed_directory_was_deleted(two: 
     a, b = two
     (a.root / "top/closed").chmod(0o700 if closed else 0o755)
     delete(a, b, "top/closed/sub" if closed else "top")
-    done = b.store.history.restore_versions(KEY, None, "a is away")
+    done = b.store.history.restore_versions(KEY, None, {"a": time.time()})
     assert not done.failed and not done.narrowed and attributes(b.root / KEY.decode())[0] == 0o644
+
+
+def test_a_list_that_this_host_cannot_store_is_not_dropped(replica: Make, monkeypatch: pytest.MonkeyPatch) -> None:
+    a = replica("a", privileged=True)
+    a.root.chmod(0o755)
+    (a.root / "f").write_text("secret")
+    setfacl(a.root / "f", "-m", f"u:{USER}:-,o::r")
+    entries = a.scan()
+    monkeypatch.setattr(Xattrs, "probe", lambda *_: Xattrs(frozenset({b"user."}), frozenset()))
+    b = replica("b", privileged=True, keep_versions_ns=DAY, keep_versions_bytes=1 << 20)
+    b.scan()
+    b.receive(a, entries)
+    delete(a, b, "f")
+    assert "access control list" in b.store.history.restore_versions(TreePath(b"f"), None, {}).narrowed[TreePath(b"f")]
+    a.mirror(b)
+    assert (a.root / "f").exists() and not can_read(a, b"f")
 
 
 # --- versions without a record ---
@@ -323,7 +364,7 @@ def test_without_a_record_it_comes_back_for_its_owner_only(two: Pair, damage: by
     lose_records(b, damage)
     make_directory(b.root / "top/closed", 0o755, USER)
     b.scan()
-    done = b.store.history.restore_versions(KEY, None)
+    done = b.store.history.restore_versions(KEY, None, {})
     assert not done.failed and "chmod 644" in done.narrowed[KEY]
     a.mirror(b)
     for host in two:

@@ -20,7 +20,7 @@ from l2sync.base.time_units import DAY
 from l2sync.modtree import TreePath
 from l2sync.store.fs.openat import RENAME_EXCHANGE, rename_beneath
 from l2sync.store.history import versions
-from l2sync.store.history.restore import CannotRestore
+from l2sync.store.history.restore_directories import CannotRestore
 from l2sync.store.history.versions import Kept
 from l2sync.store.staging import swap
 from tests.rig.replica import Replica, differences

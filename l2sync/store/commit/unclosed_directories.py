@@ -1,0 +1,62 @@
+"""Directories that another host has closed, and that this host could not close yet.
+
+The other host writes and restores files in the belief that the directory protects them. So until it does here, such a
+file fails, also in later batches. After a restart, the comparison of trees brings the directory's version again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+from l2sync.base.display_path import display_path
+from l2sync.modtree import ROOT, Entry, Kind, TreePath, ancestors
+from l2sync.store.fs.access import Access
+from l2sync.store.history.exposure import opened_level
+from l2sync.store.index.index import Index
+from l2sync.store.staging.checked_directories import indexed_access
+
+_OPEN = Access(0o777, 0, 0)
+
+
+class UnclosedDirectories:
+    """The versions of existing directories that were not applied, and would keep out more users."""
+
+    def __init__(self, index: Index) -> None:
+        self._index = index
+        self._wanted: dict[TreePath, Entry] = {}
+
+    def note(self, unapplied: Iterable[Entry]) -> None:
+        """Remember entries that were refused, have failed, or met a user's change.
+
+        The root doesn't count: its permissions are each host's own decision (decision 71).
+        """
+        for entry in unapplied:
+            if entry.kind is Kind.DIR and entry.path != ROOT and self._exposes(entry, _OPEN):
+                self._wanted[entry.path] = entry
+
+    def refused(self, entries: Sequence[Entry]) -> dict[TreePath, str]:
+        """Those of a commit's entries that would be open to more users here than on their host, with the reason."""
+        if not self._wanted:
+            return {}
+        self._wanted = {path: entry for path, entry in self._wanted.items() if self._exposes(entry, _OPEN)}
+        # The commit itself checks the directories of which it has a version.
+        unclosed = self._wanted.keys() - {entry.path for entry in entries}
+        found = dict[TreePath, str]()
+        for entry in entries:
+            for above in unclosed.intersection(ancestors(entry.path)) if not entry.deleted else ():
+                if self._exposes(self._wanted[above], Access.of(entry)) and self._is_new_content(entry):
+                    found[entry.path] = (
+                        f"{display_path(above)} could not be closed as on the other host: see l2sync why"
+                    )
+        return found
+
+    def _exposes(self, wanted: Entry, file: Access) -> bool:
+        row = self._index.row(wanted.path)
+        if row is None or row.kind is not Kind.DIR or row.entry().version.covers(wanted.version):
+            return False
+        return opened_level([Access.of(wanted)], [indexed_access(row)], file) is not None
+
+    def _is_new_content(self, entry: Entry) -> bool:
+        """A change of owner goes on: the directory may be waiting for it (decision 47)."""
+        before = self._index.entry(entry.path)
+        return before is None or before.deleted or (before.uid == entry.uid and not before.same_content(entry))
