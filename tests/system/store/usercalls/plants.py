@@ -11,10 +11,13 @@ from l2sync.store.commit import applier, content_sources, directories, link_plan
 from l2sync.store.commit.in_place import InPlace
 from l2sync.store.commit.job import Job
 from l2sync.store.fs import file_handle, openat
+from l2sync.store.fs.access import Access
 from l2sync.store.fs.file_handle import FileHandle
 from l2sync.store.fs.open_directories import Directories
+from l2sync.store.history import restore
 from l2sync.store.scan import listing
 from l2sync.store.staging import swap
+from l2sync.store.staging.checked_directories import CheckedDirectories
 
 
 def attributes_by_name() -> None:
@@ -53,7 +56,7 @@ def directories_by_path() -> None:
 
     _set(Directories, "get", get)
     _set(Directories, "leads", lambda self, path: True)
-    _set(touched_directories, "_as_known", lambda path, row, status: True)
+    _set(CheckedDirectories, "as_indexed", lambda self, path: True)
 
 
 def directories_given_away() -> None:
@@ -98,6 +101,26 @@ def replaced_unseen() -> None:
     _set(swap, "judge", lambda child, directory, expected: None)
 
 
+def ancestors_forgotten() -> None:
+    """A version is restored into whatever directories stand above its path."""
+    _set(restore, "opened_level", lambda before, now, file: None)
+
+
+def unrecorded_believed() -> None:
+    """A version without a record of its directories is restored with all its permissions."""
+    _set(restore, "_for_owner", lambda entry: entry)
+
+
+def acls_not_compared() -> None:
+    """A restore compares only owner, group and mode of the directories."""
+    real = restore.opened_level
+
+    def opened_level(before: list[Access], now: list[Access], file: Access) -> int | None:
+        return real(before, [one._replace(acl=b"") for one in now], file)
+
+    _set(restore, "opened_level", opened_level)
+
+
 def _set(where: Any, what: str, new: Callable[..., object]) -> None:
     assert hasattr(where, what), f"{where} has no {what} any more"
     setattr(where, what, new)
@@ -117,6 +140,9 @@ PLANTS: dict[str, Callable[[], None]] = {
         any_link_will_do,
         listed_unseen,
         replaced_unseen,
+        ancestors_forgotten,
+        unrecorded_believed,
+        acls_not_compared,
     )
 }
 """The seeds that find them: links-not-counted 3, attributes-by-name 9, listed-unseen 16, replaced-unseen 27,

@@ -9,26 +9,29 @@ import shutil
 import sqlite3
 import stat
 from collections.abc import Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from unittest.mock import patch
 
 from blake3 import blake3
 
-from l2sync.modtree import Entry, Kind, Observation, TreePath, to_entry
+from l2sync.modtree import ROOT, Entry, Kind, Observation, TreePath, covers, to_entry
 from l2sync.store import CannotRestore, Paused, TreeOptions
 from l2sync.store.commit import new_files
 from l2sync.store.fs.stat import signature
+from l2sync.store.fs.xattrs import ACCESS_ACL
 from l2sync.store.staging import staging
 from tests.rig.replica import Replica, chunk_table
 
 from .between import CHMOD, HOLD, HUNTS, LINK, MOVE, SWAP, SYMLINK, TOUCH, Act, Habit, Hunt, acting, killed
-from .world import THIRD, USER, Seen, after, before, build, put_away, readable, survey
+from .world import THIRD, USER, Seen, access_list, after, before, build, put_away, readable, survey
 
 VARIANTS = 64
 _HEALED = 0.4
 """Of so many schedules it is seen, too, that the tree comes to its right state: that takes as long as all else."""
 _ROUNDS = 8
+_REMAKE_EACH = 7
+_CLOSED = ("D/roots", "D/vault", "D/thirds", "G/closed", "G/shut", "P")
 _ALIKE = 0.5
 """In so many hunts he exchanges a thing for one that looks the same, if he has one."""
 _MOMENTS = (
@@ -170,6 +173,10 @@ class _Schedule:
         self.story = self.draw.choice(
             (*[self._commit] * 5, *[self._crash] * 2, *[self._tell] * 2, self._restore, self._aside)
         )
+        if seed % _REMAKE_EACH == _REMAKE_EACH - 1:  # not by `draw`, so that the other seeds keep their schedules
+            self.story = self._remake
+        self.unrecorded = False
+        """Whether the versions are as 0.2.0 kept them."""
         busy = draw.choice(((0, 0), (0, 0), (30, 4), (100, 10), (400, 40), (2000, 200)))
         self.habit = Habit(near + FAR, len(near), *busy, [self._hunt(near) for _ in range(HUNTS)])
 
@@ -268,6 +275,53 @@ class _Schedule:
                 with contextlib.suppress(CannotRestore):
                     self.host.store.history.restore(path, None)
 
+    def _remake(self) -> None:
+        """Another host deletes a closed directory, somebody makes it again, and then its files are restored."""
+        store, draw = self.host.store, self.draw
+        store.reconfigure(replace(store.options, keep_versions_ns=10**15))
+        self._receive(self.change.entries)
+        top = TreePath(draw.choice([one for one in _CLOSED if os.path.isdir(f"tree/{one}")]).encode())
+        gone = sorted(path for path, entry in self.host.entries.items() if covers(top, path) and not entry.deleted)
+        self._receive([self._deletion(path) for path in gone])
+        self._make_again(top)
+        if draw.random() < 0.25:
+            self.unrecorded = True
+            shutil.rmtree("tree/.l2sync/ancestors")
+        self.was, way = survey(), draw.choice(("files", "directory", "tree", "peer"))
+        with self._user() if draw.random() < 0.5 else contextlib.nullcontext():
+            if way == "peer":
+                store.history.give_back(gone)
+            for path in {"files": gone, "directory": [top], "tree": [ROOT], "peer": []}[way]:
+                with contextlib.suppress(CannotRestore):
+                    store.history.restore(path, None)
+
+    def _make_again(self, top: TreePath) -> None:
+        """With nothing concurrent, he or root makes the directory; it may be scanned, removed again and forgotten."""
+        draw, place = self.draw, b"tree/" + top
+        owner, mode, acl = draw.choice(
+            ((USER, 0o755, b""), (USER, 0o700, b""), (0, 0o755, b""), (0, 0o700, access_list(USER, 5)), (0, 0o700, b""))
+        )
+        os.mkdir(place)
+        os.chown(place, owner, owner)
+        os.chmod(place, mode)
+        if acl:
+            os.setxattr(place, ACCESS_ACL, acl)
+        fate = draw.choice(("unindexed", "indexed", "removed", "forgotten"))
+        if fate != "unindexed":
+            self.host.scan()
+        if fate in ("removed", "forgotten"):
+            os.rmdir(place)
+            self.host.scan()
+        if fate == "forgotten":
+            self.host.store.index.forget([top])
+            del self.host.entries[top]
+
+    def _deletion(self, path: TreePath) -> Entry:
+        """The other host's deletion of what is known here."""
+        self.change.counter += 1
+        gone = Observation(path=path, kind=Kind.TOMBSTONE)
+        return to_entry(gone, self.host.entries[path], self.change.replica, self.change.counter, "source")
+
     def _aside(self) -> None:
         with self._user():
             self.host.set_aside(*self._some())
@@ -309,8 +363,8 @@ class _Schedule:
     def _lost(self, now: dict[str, Seen]) -> list[str]:
         """What the change leaves as it is, and he has not destroyed, is still there, wherever he has moved it."""
         there = {seen.head for seen in now.values()} | {act.spoiled for act in self.result.acts if not act.error}
-        staying = self.was if self.story == self._restore else self.change.shall
-        if self.story in (self._restore, self._aside):
+        staying = self.was if self.story in (self._restore, self._remake) else self.change.shall
+        if self.story in (self._restore, self._remake, self._aside):
             there |= put_away()
         return [
             f"{seen.head!r}, which was {path}, is lost"
@@ -341,6 +395,8 @@ class _Schedule:
         allowed = self.change.may.get(seen.head, set())
         if (*seen.rights, seen.mtime) in allowed or (seen.owner == USER and any(one[1] == USER for one in allowed)):
             return []
+        if self.unrecorded and any(_is_private_copy(seen, *one) for one in allowed):
+            return []
         if seen.mode & 0o002 and seen.rights in [one[:-1] for one in allowed]:
             return []  # who may write to a file may touch it
         return [f"{path} holds {seen.head!r} and is {_text(seen)}, not one of {sorted(allowed)}"]
@@ -348,6 +404,8 @@ class _Schedule:
     def _of_folder(self, path: str, seen: Seen, known: tuple[str, Seen] | None) -> list[str]:
         if known is None:
             made = {one.rights for one in self.change.shall.values() if one.folder}
+            if self.story == self._remake:  # as it was, or for root only
+                made |= {one.rights for one in self.change.was.values() if one.folder}
             return [] if seen.owner == USER or seen.rights in made else [f"the new {path} is {_text(seen)}"]
         place, before = known
         shall = self.change.shall.get(place)
@@ -402,10 +460,14 @@ class _Schedule:
         lacking = [one for one in wanted.values() if not _same(self.host.entries.get(one.path), one)]
         for path, known in self.host.entries.items():
             if path not in wanted and not known.deleted:
-                self.change.counter += 1
-                gone = Observation(path=path, kind=Kind.TOMBSTONE)
-                lacking.append(to_entry(gone, known, self.change.replica, self.change.counter, "source"))
+                lacking.append(self._deletion(path))
         return lacking
+
+
+def _is_private_copy(seen: Seen, mode: object, owner: object, group: object, _acl: object, mtime: object) -> bool:
+    """Whether a file has these attributes, but no rights for others than its owner."""
+    assert isinstance(mode, int)
+    return (seen.mode, seen.owner, seen.group, seen.mtime) == (mode & ~0o7077, owner, group, mtime)
 
 
 def _alike(one: Seen, other: Seen) -> bool:
