@@ -28,7 +28,6 @@ from .config_reload import apply_config, goes_on
 from .control.path_names import Refusal
 from .control.reload_state import ReloadState
 from .control.server import ControlServer
-from .host.capabilities import warn_without_leases
 from .host.clocks import Clocks
 from .host.coalesced_timers import CoalescedTimers
 from .host.control_group import control_group_id
@@ -75,7 +74,6 @@ def run_agent(file: Path) -> None:
     config, keys = _read(file)
     set_up_logs(config.log.format, config.log.level)
     _warn_of_ambiguities(config)
-    warn_without_leases()
     tame_allocator()
     agent = Agent(file, config, keys)
     tame_collector()

@@ -11,6 +11,7 @@ from l2sync.modtree import PRIVATE, MalformedEntry, TreePath
 from .batches import Batches
 from .fs.copy_area import rescuing_into
 from .fs.tree_root import Beneath
+from .fs.writers import WriterTest
 from .ignore.matcher import IgnoredDirectories
 from .index.index import Index
 from .root.mounts import Mounts
@@ -32,6 +33,7 @@ class TreeAccess:
         ignored: IgnoredDirectories,
         batches: Batches,
         copies_aside: bool,
+        writers: WriterTest,
     ) -> None:
         self._index = index
         self._guard = guard
@@ -40,6 +42,7 @@ class TreeAccess:
         self._ignored = ignored
         self._batches = batches
         self._copies_aside = copies_aside
+        self._writers = writers
         self._recovered = False
         self._index_failed = False
         self._held: Beneath | None = None
@@ -86,7 +89,7 @@ class TreeAccess:
             self._ignored.hide(frozenset(TreePath(top + b"/" + PRIVATE) for top in self._mounts.view.crossed))
             if self._mounts.fresh:
                 self._batches.clean(beneath, self._mounts.fresh)
-            with rescuing_into(beneath):
+            with rescuing_into(beneath), self._writers.operation(beneath):
                 yield
         finally:
             self._mounts.leave(beneath)

@@ -23,6 +23,7 @@ from .index.index import Index
 from .index.owner_switch import open_index, take_over
 from .live_databases import LiveDatabases
 from .options import TreeOptions
+from .root.marker import MARKER
 from .root.mounts import Mounts, View
 from .root.privileges import Privileges
 from .root.root_guard import Paused, RootGuard
@@ -77,7 +78,14 @@ class TreeStore:
         guard.subscribe(self._relieve)
         self._databases = LiveDatabases(index, self.ignore_rules)
         self._access = TreeAccess(
-            index, guard, self._mounts, self.trust, self.ignored, self._batches, options.copies_aside
+            index,
+            guard,
+            self._mounts,
+            self.trust,
+            self.ignored,
+            self._batches,
+            options.copies_aside,
+            self.open_files.writers,
         )
         self.history = TreeHistory(self._access, index, guard.root, self._versions, self.trust, node_name)
         """Kept versions and conflicts, for those who bring them back and settle them."""
@@ -184,7 +192,11 @@ class TreeStore:
                 self._batches.spares.expire(beneath)
                 if self._versions.expired(time.time_ns()):
                     self._versions.thin(beneath, time.time_ns())
-                self._databases.check(beneath)
+                if self.open_files.writers.recheck(beneath, MARKER):
+                    with self._access.trusted():
+                        pass  # entering the tree probes its file systems
+                with self.open_files.writers.operation(beneath):
+                    self._databases.check(beneath)
         except Paused as paused:
             self.hashing.clear()  # its descriptors would keep the file system from being unmounted
             self.held = paused.held

@@ -75,6 +75,7 @@ and node concerned:
 | `unreadable` | paths cannot be read here |
 | `failing` | paths cannot be updated here |
 | `local` | local changes are not sent (`direction = "receive"`) |
+| `leases` | the agent cannot see all processes that have files of a tree open for writing |
 | `joining` | this node has not joined the cluster yet |
 | `refused` | the cluster refuses this node |
 | `link` | the interface is down, or all of them |

@@ -19,7 +19,7 @@ _REMEDY = "run the agent on the file server, or change the tree on this host onl
 def network_faults(config: Config, key: str, tree: TreeSection) -> Iterator[Fault]:
     """A warning for the tree's root, and for each mount that belongs to the tree, if it is a network file system."""
     root = Path(tree.path)
-    for place in (root, *(_crossed_mounts(root) if tree.cross_mounts else ())):
+    for place in (root, *(crossed_mounts(root) if tree.cross_mounts else ())):
         with contextlib.suppress(OSError):
             if (kind := network_type(place)) is not None:
                 reason = (
@@ -29,7 +29,7 @@ def network_faults(config: Config, key: str, tree: TreeSection) -> Iterator[Faul
                 yield Fault(config.file, key, reason, _REMEDY, fatal=False)
 
 
-def _crossed_mounts(root: Path) -> list[Path]:
+def crossed_mounts(root: Path) -> list[Path]:
     """The mount points below the root. Those that a user's program serves are never entered, so they are left out."""
     try:
         points, of_users = mount_points(root)

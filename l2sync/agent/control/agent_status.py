@@ -81,7 +81,14 @@ class AgentStatus:
         if (problem := self._quorum.problem()) is not None:
             others.append(ProblemInfo("quorum", problem))
         others += self._quorum.majority_problems()
+        others += self._lease_problems()
         return judge(told, (*self._hindrances(status), *unseen), warnings=others)
+
+    def _lease_problems(self) -> Iterable[ProblemInfo]:
+        """The trees in which a file's writers can go unseen."""
+        for name, executor in self._driver.tree_executors.items():
+            if (warning := executor.store.open_files.writers.warning) is not None and warning.blind:
+                yield ProblemInfo("leases", f"{name}: {warning.reason}; {warning.remedy}", name)
 
     def _enslaved_interfaces(self) -> list[str]:
         """Reason and remedy for each interface that is a port of a bridge or bond. Its socket reports no error."""

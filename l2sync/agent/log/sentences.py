@@ -129,7 +129,7 @@ _SAYINGS = {
     "watch_limit": "{tree}: {reason}",
     "watch_overflow": "{tree}: {reason}; {remedy}",
     "not_watched": "{tree}: changes cannot be watched: {reason}; {remedy}",
-    "no_leases": "CAP_LEASE is missing: {reason}; {remedy}",
+    "no_leases": "{tree}: {reason}; {remedy}",
     "no_fanotify": "fanotify cannot be used: {reason}; {remedy}",
     "private_directory_restored": "{tree}: {reason}",
     "attributes_carried": "{tree}: {namespaces} attributes are not set on this host: {reason}",

@@ -16,6 +16,7 @@ from l2sync.base.time_units import SECOND
 from l2sync.base.wakeups import Wake
 from l2sync.modtree import TreePath
 from l2sync.store import Touched, Watcher
+from l2sync.store.fs.writers import LeaseWarning
 
 from .disk_jobs import DiskJobs
 from .pending_scans import PendingScans
@@ -73,6 +74,7 @@ class TreeWatch:
         self._reading = trio.Lock()
         self._opened = trio.Event()
         self._warned = False
+        self._lease_warning: LeaseWarning | None = None
         self._ear = trio.CancelScope()
         self._behind = False
         """Whether the watcher has read reports from the kernel that it has yet to process in a thread."""
@@ -399,6 +401,7 @@ class TreeWatch:
             for what in news:
                 self._log.warning("private_directory_restored", reason=what)
             held = self.tree_executor.store.held
+            self._log_lease_warning()
         except OSError as error:
             reason = str(error)
         if reason is not None:
@@ -412,6 +415,12 @@ class TreeWatch:
             await self._begin()
         elif remounted:
             await self._begin()
+
+    def _log_lease_warning(self) -> None:
+        warning = self.tree_executor.store.open_files.writers.warning
+        if warning is not None and warning != self._lease_warning:
+            self._log.warning("no_leases", reason=warning.reason, remedy=warning.remedy)
+        self._lease_warning = warning
 
     def _ask_store(self) -> tuple[str | None, bool, list[str]]:
         """Check the tree. It runs in the worker's thread.

@@ -38,6 +38,8 @@ def check(config: Path, as_json: bool) -> None:
     warns if the systemd service cannot write to a tree: trees in `/usr`, `/boot` and `/efi` need `l2sync harden`, and
     trees in `/tmp` and `/var/tmp` cannot be used, because the service has private ones. And it warns if the C module is
     missing, so that the slower data path in Python runs.
+
+    On each file system of a tree, it tries the test for open files with a scratch file, and warns if that fails.
     """
     if as_json:
         _check_for_programs(config)

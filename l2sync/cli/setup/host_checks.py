@@ -16,7 +16,7 @@ from l2sync.agent.config.file import Config, TreeSection
 from l2sync.agent.config.host_identity import identity_faults
 from l2sync.agent.config.network_file_systems import network_faults
 from l2sync.agent.config.writers import who_renames_in
-from l2sync.agent.host.capabilities import CAP_CHOWN, CAP_LEASE, WITHOUT_LEASES, effective_capabilities
+from l2sync.agent.host.capabilities import effective_capabilities
 from l2sync.agent.host.control_group import control_group_id
 from l2sync.agent.host.key_file import read_keys
 from l2sync.agent.host.key_steps import load_steps
@@ -35,14 +35,14 @@ from l2sync.system.installation import BUILD_PACKAGES
 
 from .harden import unit_faults
 from .installed_unit import lease_faults
+from .lease_checks import tree_lease_faults
 
 _LOCAL = ("veth", "docker", "br-", "virbr", "vnet", "tap", "ifb", "dummy")
 _CAPABILITIES = {
-    "CAP_CHOWN": (CAP_CHOWN, True, "files cannot get their owners"),
+    "CAP_CHOWN": (0, True, "files cannot get their owners"),
     "CAP_DAC_OVERRIDE": (1, True, "files of other users cannot be read and written"),
     "CAP_FOWNER": (3, True, "modes and times of other users' files cannot be set"),
     "CAP_FSETID": (4, False, "set-group-id bits are lost"),
-    "CAP_LEASE": (CAP_LEASE, False, WITHOUT_LEASES),
     "CAP_NET_ADMIN": (12, False, "the receive buffer stays small, so frames are lost and sent again"),
     "CAP_NET_RAW": (13, True, "frames cannot be sent or received"),
 }
@@ -174,6 +174,7 @@ def _tree_faults(config: Config, key: str, tree: TreeSection) -> Iterator[Fault]
     else:
         yield from _owner_faults(config, key, tree)
         yield from network_faults(config, key, tree)
+        yield from tree_lease_faults(config, key, tree)
 
 
 def _owner_faults(config: Config, key: str, tree: TreeSection) -> Iterator[Fault]:

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from l2sync.agent.config.errors import Fault
-from l2sync.agent.host.capabilities import LEASE_REMEDY, WITHOUT_LEASES
+from l2sync.agent.host.lease_support import LEASE_REMEDY, WITHOUT_LEASES
 
 UNIT_DIRECTORIES = tuple(Path(top, "systemd/system") for top in ("/etc", "/run", "/usr/local/lib", "/usr/lib", "/lib"))
 """A file in an earlier one hides those of the same name in later ones."""
@@ -56,16 +56,16 @@ def is_enabled(name: str, directories: Sequence[Path] = UNIT_DIRECTORIES) -> boo
 def lease_faults(directories: Sequence[Path] = UNIT_DIRECTORIES) -> Iterator[Fault]:
     """A warning if the unit and its drop-ins deny CAP_LEASE to the agent."""
     unit = installed_unit("l2sync.service", directories)
-    if unit is not None and not _allows_leases(unit):
+    if unit is not None and not allows_capability(unit, "CAP_LEASE"):
         reason = f"the service lacks this capability: {WITHOUT_LEASES}"
         yield Fault(str(unit.file), "CAP_LEASE", reason, LEASE_REMEDY, fatal=False)
 
 
-def _allows_leases(unit: InstalledUnit) -> bool:
-    """By systemd.exec(5): lists add up, ``~`` subtracts, and an empty list resets."""
+def allows_capability(unit: InstalledUnit, capability: str) -> bool:
+    """Whether the bounding set has it. By systemd.exec(5): lists add up, ``~`` subtracts, an empty list resets."""
     allowed: bool | None = None
     for value in unit.values("CapabilityBoundingSet"):
         inverted, names = value.startswith("~"), re.findall(r"\w+", value.upper())
-        if allowed is None or not names or "CAP_LEASE" in names:
-            allowed = ("CAP_LEASE" in names) != inverted
+        if allowed is None or not names or capability in names:
+            allowed = (capability in names) != inverted
     return allowed is not False

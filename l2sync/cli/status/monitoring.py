@@ -30,6 +30,7 @@ _WARNING_CODES = (
     "reload",
     "restart",
     "gate",
+    "leases",
 )
 
 

@@ -10,10 +10,14 @@ from l2sync.base.display_path import display_path
 
 from .descriptor import opened
 from .file_handle import FileHandle
-from .openat import DIRECTORY, open_beneath
-from .writers import is_open_for_writing
+from .lease_probe import LeaseFault
+from .openat import DIRECTORY, NOT_THERE, open_beneath
+from .writers import current_test, is_open_for_writing
 
 _READ = os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC
+_UNREADABLE = LeaseFault("a file that the agent may not read can't be leased", "let the agent read all files")
+_NO_FILE = (*NOT_THERE, errno.EXDEV, errno.ENAMETOOLONG)
+"""Errors which mean that the name has no file of the tree."""
 
 
 class InUse(OSError):
@@ -29,20 +33,28 @@ class InUse(OSError):
 
 
 def has_writer(child: bytes, directory: int) -> bool:
-    """Whether an open directory's child is a regular file that is open for writing. False if it can't be opened."""
+    """Whether an open directory's child is a regular file that is open for writing.
+
+    Raises OSError if the file is there and could not be tested.
+    """
     try:
         # By O_PATH first: the name may have become a device or a user's mount, and opening these has effects.
         with FileHandle(child, directory) as held:
             return stat.S_ISREG(held.status.st_mode) and _test(held.path, None, _READ)
-    except OSError:
+    except OSError as error:
+        if error.errno not in _NO_FILE:
+            raise
         return False
 
 
 def _test(path: bytes, directory: int | None, flags: int) -> bool:
     try:
         fd = os.open(path, flags, dir_fd=directory)
-    except OSError as error:
-        return error.errno == errno.EWOULDBLOCK  # a file server holds a write lease for its client
+    except BlockingIOError:
+        return True  # a file server holds a write lease for its client
+    except PermissionError:  # an unreadable file can still be replaced
+        with opened(os.open(path, flags | os.O_PATH, dir_fd=directory)) as fd:
+            return current_test().is_open_without_lease(fd, _UNREADABLE)
     try:
         return is_open_for_writing(fd)
     finally:
@@ -62,7 +74,10 @@ def check_moved_unused(child: bytes, area: int, status: os.stat_result) -> None:
 
 
 def check_all_unused(child: bytes, directory: int) -> None:
-    """Raise InUse if the child, or a file at any depth below it, is open for writing. Mounts are skipped."""
+    """Raise InUse if the child, or a file at any depth below it, is open for writing. Mounts are skipped.
+
+    Raises OSError if one could not be tested.
+    """
     if has_writer(child, directory):
         raise InUse
     waiting = [child]
@@ -70,7 +85,9 @@ def check_all_unused(child: bytes, directory: int) -> None:
         path = waiting.pop()
         try:
             fd = open_beneath(directory, path, DIRECTORY)
-        except OSError:
+        except OSError as error:
+            if error.errno not in _NO_FILE:
+                raise
             continue
         with opened(fd), os.scandir(fd) as listing:
             for item in listing:

@@ -16,7 +16,7 @@ from l2sync.store.fs.chunker import READ
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.stat import is_regular, signed_ctime, signed_inode, signed_size
 from l2sync.store.fs.tree_root import Beneath
-from l2sync.store.fs.writers import is_open_for_writing
+from l2sync.store.fs.writers import WriterTest, is_open_for_writing
 from l2sync.store.index.index import Index, Row
 from l2sync.store.root.root_identity import birth_time
 
@@ -43,6 +43,8 @@ class OpenFiles:
         """``reported`` returns the signature of a path that was reported and isn't in the index yet; else nothing."""
         self.limit_ns = 0
         """The longest wait; 0: no file waits."""
+        self.writers = WriterTest()
+        """The tree's test for writers, with its warning."""
         self._index = index
         self._reported = reported
         self._waits: dict[TreePath, _Wait] = {}
@@ -125,12 +127,17 @@ class OpenFiles:
 
 
 def _birth_if_open(path: TreePath, directory: int) -> int | None:
-    """The birth time of a file that is open for writing, in ns since 1970 (0: unknown); None if it isn't open."""
+    """The birth time of a file that is open for writing, in ns since 1970 (0: unknown); None if it isn't open.
+
+    A file counts as open if the test fails.
+    """
     try:
         fd = os.open(name(path), READ, dir_fd=directory)
-        try:
-            return birth_time(fd) if is_open_for_writing(fd) else None
-        finally:
-            os.close(fd)
     except OSError:
         return None  # reading the file meets the same error, and reports it
+    try:
+        return birth_time(fd) if is_open_for_writing(fd) else None
+    except OSError:
+        return 0
+    finally:
+        os.close(fd)

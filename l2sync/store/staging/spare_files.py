@@ -21,6 +21,7 @@ from l2sync.store.fs.file_handle import seize
 from l2sync.store.fs.openat import DIRECTORY
 from l2sync.store.fs.stat import signature, signed_inode
 from l2sync.store.fs.tree_root import Beneath
+from l2sync.store.fs.writers import current_test
 from l2sync.store.index.index import Index
 from l2sync.store.private_area import STAGING_AREA
 
@@ -154,14 +155,14 @@ def _rights(entry: Entry) -> tuple[object, ...]:
 
 
 def _make_private(spare: bytes, area: int, size: int) -> bool:
-    """Take a file from its owner, and give it a new size. Returns False if it has another name.
+    """Take a file from its owner, and give it a new size. Returns False if it has another name, or may be mapped.
 
     Raises OSError, with EAGAIN if a process has it open or mapped: only then the kernel refuses a write lease.
     """
     with opened(os.open(spare, _OPEN, dir_fd=area)) as fd:
-        if os.fstat(fd).st_nlink > 1:
+        if os.fstat(fd).st_nlink > 1 or not current_test().exact:
             return False
-        # As in `is_open_for_writing`: the default signal for a broken lease would end the process.
+        # As in `try_lease`: the default signal for a broken lease would end the process.
         fcntl.fcntl(fd, fcntl.F_SETSIG, signal.SIGURG)
         fcntl.fcntl(fd, fcntl.F_SETLEASE, fcntl.F_WRLCK)
         seize(fd)

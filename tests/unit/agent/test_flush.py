@@ -41,6 +41,7 @@ async def test_a_flush_looks_at_all_of_a_tree_where_that_is_a_matter_of_a_moment
         d.node.answer = grant
         d.node.trees = (TreeInfo("t", "/t", state, entries, 1, "", 0, None, 0),)
         store = SimpleNamespace(trust=SimpleNamespace(privileged=True), warnings=(), room=(5, 9))
+        store.open_files = SimpleNamespace(writers=SimpleNamespace(warning=None))
         d.driver.tree_executors["t"] = SimpleNamespace(store=store)
         await d.ask(FlushQuery("t", 60))
         assert d.watch.looked_at_all is all_of_it
@@ -90,6 +91,7 @@ async def test_what_was_reported_and_not_looked_at_is_not_in_sync_and_no_flush_s
         d.node.answer = grant
         d.node.trees = (TreeInfo("t", "/t", "in sync", 1, 1, "", 0, None, 0),)
         store = SimpleNamespace(trust=SimpleNamespace(privileged=True), warnings=(), room=(5, 9))
+        store.open_files = SimpleNamespace(writers=SimpleNamespace(warning=None))
         d.driver.tree_executors["t"] = SimpleNamespace(store=store)
         found = await d.ask(StatusQuery(), dict)
         assert found["in_sync"] and (found["trees"][0]["disk_free"], found["trees"][0]["disk_size"]) == (5, 9)

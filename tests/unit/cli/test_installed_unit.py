@@ -1,13 +1,11 @@
-"""A host that has kept a unit without CAP_LEASE is told so, by `l2sync check` and in the log."""
+"""A host that has kept a unit without CAP_LEASE is told so by `l2sync check`."""
 
 from __future__ import annotations
 
 from pathlib import Path
 
 import pytest
-import structlog
 
-from l2sync.agent.host import capabilities
 from l2sync.cli.setup.installed_unit import lease_faults
 
 UNIT = (Path(__file__).parents[3] / "systemd/l2sync.service").read_text()
@@ -41,13 +39,3 @@ def test_the_unit_counts_with_its_drop_ins(tmp_path: Path, unit: str, drop_in: s
         (local / "l2sync.service.d/more.conf").write_text(f"[Service]\nCapabilityBoundingSet={drop_in}\n")
     found = [(fault.file, fault.fatal) for fault in lease_faults([local, packaged])]
     assert found == [(str(local / "l2sync.service"), False)] * warns
-
-
-@pytest.mark.parametrize(("held", "warns"), [(0x8000301F, True), (0x9000301F, False), (0, False)])
-def test_the_agent_warns_if_it_has_files_of_other_users(
-    monkeypatch: pytest.MonkeyPatch, held: int, warns: bool
-) -> None:
-    monkeypatch.setattr(capabilities, "effective_capabilities", lambda: held)
-    with structlog.testing.capture_logs() as logs:
-        capabilities.warn_without_leases()
-    assert [entry["event"] for entry in logs] == ["no_leases"] * warns

@@ -26,6 +26,7 @@ ATTRIBUTES_IN = {
     "file_handle": ATTRIBUTES,  # on descriptors, and on /proc/self/fd/N
     "xattrs": {"setxattr", "removexattr"},  # the same; and to try out what is kept, on the private directory, open
     "timestamp_granularity": {"utime"},  # to measure it, on the private directory, open
+    "lease_probe": {"fchown"},  # its own empty scratch file, open
     "timestamp_range": {"utime"},  # to try out what is kept, on the private directory, open
     "marker": {"utime", "removexattr"},  # the root, open: the private directory is made in it; that, open
 }
@@ -42,6 +43,7 @@ NAMES_IN = {
     "quarantine": {"rename_beneath", "mkdir"},  # an administrator's: all that stands there, whatever it is
     "copy_area": {"rename_beneath", "mkdir"},  # from our own area, to free names only; folders in the copy area
     "hidden_directories": {"rename_beneath", "rmtree"},  # in our own area, under a name that no exchange has used
+    "lease_probe": {"unlink"},  # a random name that it has just made
     # The rest is in the private directory, where nobody else has names.
     "staging": {"mkdir", "unlink", "rmdir", "write_files"},
     "copy_placement": {"rename_beneath", "rmdir"},

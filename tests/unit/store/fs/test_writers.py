@@ -5,7 +5,7 @@ from __future__ import annotations
 import errno
 import fcntl
 import mmap
-import os
+import re
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -13,8 +13,9 @@ from pathlib import Path
 
 import pytest
 
-from l2sync.store.fs import writers
+from l2sync.store.fs import process_files
 from l2sync.store.fs.writers import is_open_for_writing
+from tests.rig.leases import REFUSALS, mapping, refuse_leases, show_processes, writing
 
 
 @pytest.fixture
@@ -50,24 +51,67 @@ def test_a_reader_is_no_writer_whatever_it_locks(file: Path, fd: int) -> None:
         assert not is_open_for_writing(fd)
 
 
-@pytest.mark.parametrize("code", [errno.EACCES, errno.EINVAL, errno.EAGAIN], ids=errno.errorcode.get)
-def test_without_leases_only_a_write_lock_counts(
+@pytest.mark.parametrize("code", REFUSALS, ids=errno.errorcode.get)
+def test_without_leases_descriptors_and_mappings_are_found_in_proc(
     file: Path, fd: int, monkeypatch: pytest.MonkeyPatch, code: int
 ) -> None:
-    real = fcntl.fcntl
+    refuse_leases(monkeypatch, code)
+    with writing(file):
+        assert is_open_for_writing(fd)
+    for protection in (mmap.PROT_READ | mmap.PROT_WRITE, mmap.PROT_READ):  # mprotect can make the second writable
+        with mapping(file, protection):
+            assert is_open_for_writing(fd)
+    with file.open("rb") as reader, mmap.mmap(reader.fileno(), 0, access=mmap.ACCESS_READ):
+        fcntl.flock(reader, fcntl.LOCK_EX)
+        fcntl.lockf(reader, fcntl.LOCK_SH)
+        with writing(file.with_name("other")):
+            assert not is_open_for_writing(fd)
 
-    def refusing(fd: int, command: int, argument: int | bytes) -> object:
-        if command == fcntl.F_SETLEASE:
-            raise OSError(code, os.strerror(code))
-        return real(fd, command, argument)
 
-    monkeypatch.setattr(fcntl, "fcntl", refusing)
-    monkeypatch.setattr(writers, "is_remote", lambda _: code == errno.EAGAIN)
+def test_a_writer_that_proc_hides_is_seen_by_its_write_lock(
+    file: Path, fd: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    refuse_leases(monkeypatch, errno.EINVAL)
+    show_processes(monkeypatch, [])
     with file.open("r+b") as other:
         fcntl.lockf(other, fcntl.LOCK_SH)
         assert not is_open_for_writing(fd)
         fcntl.lockf(other, fcntl.LOCK_EX, 1, 120)
         assert is_open_for_writing(fd)
+
+
+ORPHANED_THREAD = """
+import ctypes, os, sys, threading, time
+
+def hold():
+    while "zombie" not in open(f"/proc/{os.getpid()}/status").read():
+        time.sleep(0.01)
+    print(flush=True)
+    sys.stdin.read()
+    os._exit(0)
+
+file = open(sys.argv[1], "a")
+threading.Thread(target=hold).start()
+ctypes.CDLL(None).pthread_exit(None)
+"""
+
+
+def test_a_writer_is_found_whose_first_thread_has_ended(file: Path, fd: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    refuse_leases(monkeypatch, errno.EINVAL)
+    command = [sys.executable, "-c", ORPHANED_THREAD, str(file)]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
+        assert process.stdout is not None and process.stdout.readline()
+        assert is_open_for_writing(fd)
+
+
+def test_a_writer_is_found_where_fdinfo_has_no_inode_number(
+    file: Path, fd: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    refuse_leases(monkeypatch, errno.EINVAL)
+    monkeypatch.setattr(process_files, "_INODE", re.compile(b"never"))
+    with writing(file):
+        assert is_open_for_writing(fd)
+    assert not is_open_for_writing(fd)
 
 
 BREAK_THE_LEASE = """
