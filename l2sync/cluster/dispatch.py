@@ -154,7 +154,7 @@ class FrameDispatcher:
             return
         self.lock_manager.hear_stream(peer, ack.stream)
         # The answer to a register was sent before the two had met, so its view isn't valid for the pair.
-        self.lock_manager.hear_view(peer, header.serial, ack.view if ack.registration is None else None)
+        self.lock_manager.hear_view(peer, header.serial, ack.view if ack.registration is None else None, ack.stream)
         if any(pending.to is None for pending in self.messenger.acknowledged(peer, ack, now)):
             self.lock_manager.answered(peer)
 
@@ -204,7 +204,7 @@ class FrameDispatcher:
         """A peer's stream goes on at a later message: a release of a lock may have been among those left out."""
         mark = len(self.cluster_state.events)
         if self.messenger.jump(peer, base):
-            self.lock_manager.part(peer)
+            self.lock_manager.part(peer, now)
             following = self.cluster_state.take_events(mark)
             for event in (Released(peer.id, peer.session, 0, False), *following):
                 self.cluster_state.report(event)

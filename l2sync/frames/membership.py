@@ -232,7 +232,7 @@ class Ban(Message):
 class Base(Message):
     """The sender's broadcast stream has continued between its register and the answer. The receiver skips that part.
 
-    The receiver drops the sender's lock requests that it knows. Valid ones follow from this place on.
+    The receiver ends the sender's lock requests that it knows, users' after 10 s. Valid ones follow from this place on.
     """
 
     base: int

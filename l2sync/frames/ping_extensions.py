@@ -24,6 +24,8 @@ class Feature(IntFlag):
     """It announces the options and the pauses of its trees, and reads those of others."""
     WAITING_PATHS = 0x40
     """It reads the ``waiting`` payload of an updtree."""
+    ANNOUNCE_GRANTS = 0x100
+    """It sends a user's lock again with logical time 0 as soon as that is granted."""
 
 
 ALL_FEATURES = Feature(sum(Feature))

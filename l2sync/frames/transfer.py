@@ -28,7 +28,10 @@ _UNLOCKALL = struct.Struct(">IB")
     Record(
         "number"
         / Int32ub
-        * "of the lock request, counted by its sender in its session from 1; a batch has the same number",
+        * (
+            "of the lock request, counted by its sender in its session from 1; a batch has the same number; "
+            "from 0xFFFF0000 on: a stand-in for the user locks of an offline node"
+        ),
         "lamport"
         / Int64ub
         * "the request's logical time, which orders all requests (then session, then number); 0: granted already",

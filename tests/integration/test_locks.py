@@ -11,6 +11,8 @@ import pytest
 
 from tests.rig.agents import Cluster, wait
 
+from .test_earlier_version import unpack
+
 pytestmark = [pytest.mark.root, pytest.mark.slow]
 
 
@@ -51,3 +53,35 @@ def test_when_an_agent_is_killed_its_command_is_ended_before_another_gets_the_lo
             _, err = holder.communicate(timeout=60)
         assert "the lock is lost" in err and holder.returncode == 128 + signal.SIGTERM
         assert float(seen.read_text().split()[-1]) < granted - 2
+
+
+@pytest.mark.parametrize(
+    ("end", "release"), [(signal.SIGKILL, None), (signal.SIGTERM, None), (signal.SIGTERM, "dc18690b")]
+)
+def test_a_restarted_agent_does_not_grant_the_lock_of_its_last_session_at_once(
+    tmp_path: Path, end: signal.Signals, release: str | None
+) -> None:
+    with Cluster(2, tmp_path) as cluster:
+        first, second = cluster.agents
+        first.code = unpack(release, tmp_path / "earlier") if release else None
+        cluster.start()
+        cluster.settle()
+        held = cluster.place / "held"
+        command = first.command("lock", "--on-loss", "end", str(first.tree), "--", "sh", "-c", f">{held}; sleep 120")
+        with subprocess.Popen(command) as holder:
+            try:
+                assert wait(held.exists)
+                assert wait(
+                    lambda: (
+                        "web0 has locked" in second.ask("lock", "--wait", "1", str(second.tree), "--", "true").stderr
+                    )
+                )
+                lost = time.monotonic()
+                first.end(end)
+                first.start()
+                assert wait(first.answers)
+                assert first.ask("lock", "--wait", "60", str(first.tree), "--", "true", timeout=90).returncode == 0
+                assert time.monotonic() - lost >= 10
+            finally:
+                holder.terminate()
+        assert wait(lambda: not (second.status() or {})["locks"])

@@ -56,11 +56,11 @@ EVENTS = {
     },
     "Lock": {
         ("REQUESTED", "GRANTED"): "all have acked it, and no earlier request overlaps",
-        ("REQUESTED", "OUTLIVING"): "it is a user's, and its node went offline",
+        ("REQUESTED", "OUTLIVING"): "it is a user's, and its node went offline or skipped messages",
         ("REQUESTED", "ENDED"): "released, withdrawn or expired",
         ("GRANTED", "ENDED"): "released",
         ("OUTLIVING", "REQUESTED"): "its node is back, and has announced it again",
-        ("OUTLIVING", "ENDED"): "its node stayed away",
+        ("OUTLIVING", "ENDED"): "it was not announced again within 10 s",
     },
     "Outgoing batch": {
         ("LOCKING", "LOCKED"): "the lock is granted",

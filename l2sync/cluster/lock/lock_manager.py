@@ -24,10 +24,9 @@ from l2sync.frames import (
     Unlockall,
 )
 
-from .lock_table import LockEntry, LockState, LockTable
+from .lock_table import HELD, LockEntry, LockState, LockTable, is_stand_in, is_waiting
+from .stand_ins import StandIns
 
-HELD = 0
-"""The logical time that is sent for a lock that is already held. It comes before all requests."""
 _EXCUSED = 10
 """A peer's request may wait this many times ``claim_patience`` while nodes disagree on who is online.
 
@@ -58,6 +57,7 @@ class LockManager(Component):
         self.cluster_state = cluster_state
         self.messenger = messenger
         self.table = LockTable()
+        self._stand_ins = StandIns(cluster_state, messenger, self.table)
         self.dirty = False
         """Whether something has happened that may let a request be granted."""
         self.tell_at: int | None = None
@@ -72,8 +72,10 @@ class LockManager(Component):
         """Whether nodes have disagreed on who is online for so long that batches are granted locks all the same."""
         self._made = 0
         self._expire_at = 0
-        self._raised = False
-        """Whether a user of this node has just been granted a lock that batches of ours may need."""
+        self._unannounced: list[LockEntry] = []
+        """The locks that users of this node have just been granted. Peers have yet to learn that."""
+        self._view_barriers: dict[int, int] = {}
+        """By online session: the sequence number that its broadcast stream had reached when its view changed."""
 
     def lock(
         self, tree: int, paths: Iterable[bytes], purpose: int, now: int, urgency: Urgency = Urgency.AT_ONCE
@@ -148,13 +150,14 @@ class LockManager(Component):
                 self.dirty = True
 
     def own(self) -> list[LockEntry]:
-        """The locks and requests of this node."""
-        return [entry for entry in self.table if entry.session == self.cluster_state.session]
+        """The locks and requests of this node, without its stand-ins."""
+        session = self.cluster_state.session
+        return [entry for entry in self.table if entry.session == session and not is_stand_in(entry)]
 
     def receive(self, peer: Peer, message: Message, header: Header, now: int) -> None:
         """A ping says whom its sender has online."""
         if isinstance(message, Ping):
-            self.hear_view(peer, header.serial, message.view)
+            self.hear_view(peer, header.serial, message.view, message.stream)
 
     def deliver(self, peer: Peer, message: Message, now: int) -> None:
         """Handle a peer's lock request or release."""
@@ -222,24 +225,36 @@ class LockManager(Component):
                 continue
             entry.enter(LockState.GRANTED)
             self.cluster_state.report(Granted(entry.number))
-            self._raised |= entry.purpose == Purpose.USER
+            if entry.purpose == Purpose.USER:
+                self._unannounced.append(entry)
 
     def hear_stream(self, peer: Peer, following: int) -> None:
         """Note how far a peer's broadcast stream goes, as it says: ``following`` is its next sequence number."""
         peer.told = max(peer.told, following)
 
-    def hear_view(self, peer: Peer, serial: int, view: int | None) -> None:
-        """Note a peer's view of who is online. An older frame may arrive later, so only the newest serial counts."""
+    def hear_view(self, peer: Peer, serial: int, view: int | None, stream: int = 0) -> None:
+        """Note a peer's view of who is online. An older frame may arrive later, so only the newest serial counts.
+
+        ``stream``: the next sequence number of the peer's broadcast stream when it had this view.
+        """
         if serial > peer.view_serial:
-            self.dirty |= view != peer.view
+            if view != peer.view:
+                self.dirty = True
+                self._view_barriers[peer.session] = stream
             peer.view, peer.view_serial = view, serial
 
     def dissenting(self) -> list[Peer]:
-        """The online peers whose view of who is online differs from ours.
+        """The online peers whose view of who is online differs from ours, or does not count yet.
 
-        Such a peer may have a node online that we don't know, and that node may hold a lock on our paths.
+        Such a peer may have a node online that we don't know, and that node may hold a lock on our paths. A new view
+        counts when all that the peer sent before it is delivered here: that includes its stand-ins for a lost node.
         """
-        return [peer for peer in self.cluster_state.online() if peer.view != self.cluster_state.view]
+        view, barriers = self.cluster_state.view, self._view_barriers
+        return [
+            peer
+            for peer in self.cluster_state.online()
+            if peer.view != view or (peer.broadcast_in and peer.broadcast_in.expected < barriers.get(peer.session, 0))
+        ]
 
     def progress(self, session: int, number: int, now: int) -> None:
         """Note that the batch which needs this lock has made progress, so that the lock does not expire."""
@@ -254,6 +269,7 @@ class LockManager(Component):
         settings, running = self.cluster_state.settings, self.cluster_state.stalls.running_time
         self._expire_at = now + settings.ping_interval
         self._look_who_dissents(now)
+        self.dirty |= self._stand_ins.expire(now)
         for entry in list(self.table):
             if entry.session == self.cluster_state.session:
                 self._expire_stalled_acks(entry, now)
@@ -262,7 +278,7 @@ class LockManager(Component):
                 if now >= entry.ends_at:
                     self._end(entry)
                 continue
-            if self.table.earlier(entry) is not None:
+            if is_waiting(self.table, entry):
                 # It waits for another lock. Its time counts from when it is first in line.
                 entry.last_progress_ns = entry.first_in_line_ns = now
                 continue
@@ -281,6 +297,13 @@ class LockManager(Component):
         self._count(entry.session)
         self.cluster_state.report(Released(entry.node, entry.session, entry.number, False))
         self.dirty = True
+
+    def _announce_grants(self, now: int) -> None:
+        """Tell all peers which locks users of this node have got."""
+        granted, self._unannounced = self._unannounced, []
+        for entry in granted:
+            if entry.granted:
+                self._tell(entry, now)
 
     def _raise(self, now: int) -> None:
         """Put our batches' requests under a user's new lock before all others: these wait for that lock."""
@@ -338,36 +361,49 @@ class LockManager(Component):
         peer.view = None
 
     def left(self, peer: Peer, now: int) -> None:
-        """End the locks of a peer that went offline. Users' locks last a while longer: their commands may still run."""
-        if not self.cluster_state.bans.banned(peer.name):
-            left = [c for c in self.table if c.session == peer.session and c.purpose == Purpose.USER]
-            for entry in [c for c in left if self.table.earlier(c) is None]:
-                entry.enter(LockState.OUTLIVING)
-                entry.ends_at = now + self.cluster_state.settings.claim_outlives
-        for entry in [c for c in self.table if c.session == peer.session and c.state is not LockState.OUTLIVING]:
-            self.table.release(entry.session, entry.number)
-        self._count(peer.session)
-        self.dirty = True
+        """End the locks of a peer that went offline. Users' locks get a grace period: their commands may still run.
 
-    def part(self, peer: Peer) -> None:
-        """End the locks of a peer whose stream has skipped messages: a release may have been among them."""
-        self.table.release(peer.session, 0)
+        That holds for requests too, because the announcement of a grant may have been lost.
+        """
+        self._view_barriers.pop(peer.session, None)
+        if self.cluster_state.bans.banned(peer.name):
+            self.table.release(peer.session, 0)
+        self.part(peer, now)
+        locks = [entry for entry in self.table if entry.session == peer.session and not is_stand_in(entry)]
+        for entry in locks:
+            entry.ends_at = now + self.cluster_state.settings.claim_outlives  # again, if the peer was back meanwhile
+        self._stand_ins.add(locks, now)
+
+    def part(self, peer: Peer, now: int) -> None:
+        """End the locks of a peer whose stream breaks off or skips messages: a release may have been among them.
+
+        Users' locks end after the grace period, unless the peer announces them again.
+        """
+        for entry in [entry for entry in self.table if entry.session == peer.session]:
+            if entry.purpose != Purpose.USER:
+                self.table.release(*entry.key)
+            elif entry.state is not LockState.OUTLIVING:
+                entry.enter(LockState.OUTLIVING)
+                # A stand-in is a grace period already, and gets no second one.
+                since = entry.first_in_line_ns if is_stand_in(entry) else now
+                entry.ends_at = since + self.cluster_state.settings.claim_outlives
         self._count(peer.session)
         self.dirty = True
 
     def next_deadline(self) -> int | None:
         """When `handle_timer` has to be called next (ns); None if nothing is due."""
-        return 0 if self._raised else self.tell_at
+        return 0 if self._unannounced else self.tell_at
 
     def handle_timer(self, now: int) -> None:
         """Expire locks, and send own requests again if that is due."""
         self.expire(now)
         self.dirty |= self._postponed
-        if self._raised:
-            self._raised = False
+        if self._unannounced:
+            self._announce_grants(now)
             self._raise(now)
         if self.tell_at is not None:
             self.tell_at = None
+            self._stand_ins.announce_all(now)
             for entry in self.own():
                 self._tell(entry, now)
             self.dirty = True

@@ -3,12 +3,18 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Container, Iterable, Iterator
+from collections.abc import Callable, Container, Iterable, Iterator
 from dataclasses import dataclass, field
 from enum import Enum, auto
 
 from l2sync.base.transitions import Transitions
+from l2sync.frames import Purpose
 
+HELD = 0
+"""The logical time that is sent for a lock that is already held. It comes before all requests."""
+FIRST_STAND_IN = 0xFFFF0000
+"""Lock numbers from here on are those of `StandIns`."""
+_AFTER_ALL_SESSIONS = 1 << 64
 _EACH = 64
 """Bytes of overhead for each path."""
 _BASE = 16
@@ -19,11 +25,11 @@ class LockState(Enum):
     """How far a lock is, as this node knows it."""
 
     REQUESTED = auto()
-    """It is requested. Of another node's lock this one does not know whether it is granted."""
+    """It is requested. Another node's lock stays in this state when it is granted."""
     GRANTED = auto()
     """This node holds the lock."""
     OUTLIVING = auto()
-    """A user's lock whose node is offline. It lasts a while longer, because the user's command may still run."""
+    """A user's lock in its grace period: its node went offline, but the user's command may still run."""
     ENDED = auto()
     """It was released or withdrawn, or has expired."""
 
@@ -58,7 +64,7 @@ class LockEntry:
     """One node's lock, or its request for one, on paths of one tree. It gets all of the paths or none.
 
     ``stamp`` is the same on all nodes, and orders all requests: logical time, then session, then number. A peer's
-    entry with logical time 0 is held already, and so comes before all requests.
+    entry with logical time 0 is held already, and so comes before all requests. Stand-ins come between the two.
 
     For a request of our own: ``waiting`` has the sessions whose ack is missing, or doesn't count yet. ``last`` is the
     sequence number in our broadcast stream up to which they must have acked. ``ack_barrier`` has, by session, the
@@ -83,7 +89,7 @@ class LockEntry:
     last: int = 0
     state: LockState = LockState.REQUESTED
     ends_at: int = 0
-    """When a lock ends that outlives its node (ns)."""
+    """When the grace period of a lock ends, or a stand-in of this node (ns)."""
 
     def enter(self, state: LockState) -> None:
         """Note how far the lock is."""
@@ -100,6 +106,8 @@ class LockEntry:
 
     @property
     def stamp(self) -> tuple[int, int, int]:
+        if is_stand_in(self):
+            return HELD, _AFTER_ALL_SESSIONS + self.session, self.number
         return self.lamport, self.session, self.number
 
     @property
@@ -118,6 +126,11 @@ class LockEntry:
             return False
         ours, theirs = set(self.paths), set(other.paths)
         return not ours.isdisjoint(theirs) or _any_below(ours, theirs) or _any_below(theirs, ours)
+
+
+def is_stand_in(entry: LockEntry) -> bool:
+    """Whether an entry stands in for the user locks of a node that went offline."""
+    return entry.number >= FIRST_STAND_IN and entry.purpose == Purpose.USER
 
 
 class LockTable:
@@ -195,7 +208,24 @@ class LockTable:
             del self._sizes[session]
         return found
 
-    def earlier(self, entry: LockEntry) -> LockEntry | None:
-        """The earliest entry that overlaps this one and comes before it; None if there is none."""
-        first = min(self._rivals.get(entry.key, ()), key=lambda c: c.stamp, default=None)
+    def earlier(self, entry: LockEntry, counts: Callable[[LockEntry], bool] | None = None) -> LockEntry | None:
+        """The earliest entry that overlaps this one and comes before it, among those that ``counts`` accepts."""
+        first = min(filter(counts, self._rivals.get(entry.key, ())), key=lambda c: c.stamp, default=None)
         return first if first is not None and first.stamp < entry.stamp else None
+
+
+def is_waiting(table: LockTable, entry: LockEntry) -> bool:
+    """Whether a peer's entry waits for another one. If not, it may be held: only its own node knows that.
+
+    An earlier entry alone does not show that. A user's lock that was announced as held waits for nothing, nor does a
+    stand-in. And a user's lock and the batches under it are held together, whichever comes first.
+    """
+    if entry.purpose == Purpose.USER and (entry.lamport == HELD or is_stand_in(entry)):
+        return False
+    return table.earlier(entry, lambda other: not _nested(entry, other) and not _nested(other, entry)) is not None
+
+
+def _nested(batch: LockEntry, user: LockEntry) -> bool:
+    """Whether the first of two overlapping entries is a batch under a lock of its own node's user."""
+    under_a_lock = batch.purpose == Purpose.BATCH and batch.lamport == HELD
+    return under_a_lock and user.purpose == Purpose.USER and user.session == batch.session

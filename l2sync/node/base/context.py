@@ -10,6 +10,7 @@ from random import Random
 
 from l2sync.base.time_units import SECOND
 from l2sync.cluster import Cluster, LockEntry, Peer, PeerState, SelfState
+from l2sync.cluster.lock.lock_table import is_stand_in
 from l2sync.frames import ALL_FEATURES, Feature, Kind, LocalError, TreeNote, TreeState, features_in, note_in
 from l2sync.node.api import Effect, NodeSettings, Notify
 from l2sync.node.tree.shared_tree import SharedTree
@@ -110,6 +111,8 @@ class Context:
 
     def holder(self, lock: LockEntry) -> str:
         """The name of the node that holds or wants this lock."""
+        if is_stand_in(lock):
+            return "an offline node"
         known = self.cluster.cluster_state.sessions.get(lock.session)
         if known is None:
             return self.name if lock.session == self.cluster.session else self.name_of(lock.node)

@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from l2sync.base.deadlines import earliest
 from l2sync.base.wakeups import Wake
 from l2sync.cluster import Event, PeerOffline, Released
+from l2sync.cluster.lock.lock_table import is_waiting
 from l2sync.frames import Done, Entries, Kind, Stage, SymbolSpan
 from l2sync.native import Buffer
 from l2sync.node.api import (
@@ -217,7 +218,7 @@ class IncomingBatches(Component):
         if other.released or other.key[0] == batch.key[0] or other.has_pointers:
             return other.released
         lock = self.ctx.cluster.locks.get(*other.key)
-        return other.staged and lock is not None and self.ctx.cluster.locks.earlier(lock) is None
+        return other.staged and lock is not None and not is_waiting(self.ctx.cluster.locks, lock)
 
     def gone(self, key: BatchKey, paths: set[bytes], now: int) -> None:
         """The origin no longer has the content of these paths (none: of any). A later batch brings newer versions."""

@@ -98,7 +98,7 @@ class PathState:
         locks = self.ctx.cluster.locks
         lock = locks.get(self.ctx.cluster.session, number)
         before = locks.earlier(lock) if lock is not None and not lock.granted else None
-        return "" if before is None else f", waiting for a lock of {self.ctx.name_of(before.node)}"
+        return "" if before is None else f", waiting for a lock of {self.ctx.holder(before)}"
 
 
 def _about(told: FailedPath) -> Note:

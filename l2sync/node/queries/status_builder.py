@@ -14,6 +14,7 @@ from l2sync.modtree import ROOT, TreePath, covers
 from l2sync.node.base.context import Context, exclusion
 from l2sync.node.batches.incoming_batches import IncomingBatches
 from l2sync.node.batches.outgoing_batches import OutgoingBatches
+from l2sync.node.queries.lock_status import is_held, shown_locks
 from l2sync.node.safety.excluded_peers import excluded
 from l2sync.node.safety.version_mismatch import VersionMismatches
 from l2sync.node.tree.path_failures import entries_told
@@ -218,20 +219,17 @@ class StatusBuilder:
 
     def locks(self, tree: SharedTree | None = None, path: TreePath = ROOT) -> Iterable[LockInfo]:
         """All locks, or those of one tree that cover a path or something below it."""
-        names = {peer.session: peer.name for peer in self.ctx.cluster.peers.values()}
-        names[self.ctx.cluster.session] = self.ctx.name
-        locks = self.ctx.cluster.locks
-        for lock in locks:
+        for lock in shown_locks(self.ctx):
             shared = self.ctx.by_name_tag(lock.tree)
             if tree is not None and not (shared is tree and _bears_on(lock.paths, path)):
                 continue
             yield LockInfo(
-                names.get(lock.session, f"node {lock.node}"),
+                self.ctx.holder(lock),
                 lock.number,
                 shared.name if shared is not None else f"{lock.tree:016x}",
                 tuple(display_path(path) or "/" for path in lock.paths),
                 "user" if lock.purpose == 2 else "batch",
-                lock.granted or (lock.session != self.ctx.cluster.session and locks.earlier(lock) is None),
+                is_held(self.ctx, lock),
             )
 
 
