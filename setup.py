@@ -3,6 +3,7 @@
 import re
 import shutil
 import subprocess
+import zlib
 from pathlib import Path
 
 from setuptools import Extension, setup
@@ -70,10 +71,16 @@ class Sdist(sdist):
         write_version(base_dir, self.distribution.get_version())
 
 
+def source_checksum() -> int:
+    """The CRC-32 of the C sources. l2sync/native/__init__.py computes the same, to notice an outdated module."""
+    return zlib.crc32(b"".join(path.read_bytes() for path in sorted(HERE.glob("l2sync/native/[!.]*.[ch]"))))
+
+
 NATIVE = Extension(
     "l2sync.native._compiled",
     sources=[f"l2sync/native/{name}.c" for name in ("module", "aead", "erasure", "files", "mmsg")],
     depends=["l2sync/native/compiled.h"],
+    define_macros=[("SOURCE_CHECKSUM", f'"{source_checksum()}"')],
     libraries=["crypto", "isal"],
     extra_compile_args=["-O2", "-Wall", "-Wextra", "-fvisibility=hidden", "-fstack-protector-strong"],
     py_limited_api=True,

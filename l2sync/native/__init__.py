@@ -5,12 +5,25 @@ the twins run in any case.
 """
 
 import os
+import zlib
 from typing import TYPE_CHECKING
 
 from .frame_run import Buffer, FrameRun, gather
 
 SLOW_REASON: str | None = None
 """Why the Python twins run; None if the compiled functions do."""
+
+
+def _is_outdated(module: object) -> bool:
+    """Whether the C sources in this package are not those of the module. The Debian package has none."""
+    here = os.path.dirname(__file__)
+    names = sorted(name for name in os.listdir(here) if name.endswith((".c", ".h")) and not name.startswith("."))
+    checksum = 0
+    for name in names:
+        with open(os.path.join(here, name), "rb") as source:
+            checksum = zlib.crc32(source.read(), checksum)
+    return bool(names) and getattr(module, "SOURCE_CHECKSUM", None) != str(checksum)
+
 
 if TYPE_CHECKING:
     from . import twin as _chosen
@@ -20,9 +33,9 @@ else:
             raise ImportError("L2SYNC_DATA_PATH=python is set")
         import l2sync.native._compiled as _chosen
 
-        if not hasattr(_chosen, "lstat_signatures"):  # the newest function
-            raise ImportError("the C module was built from an older source: build it again")
-    except ImportError as error:
+        if _is_outdated(_chosen):
+            raise ImportError("the C module was built from other sources: build it again")
+    except (ImportError, OSError) as error:
         SLOW_REASON = "it was installed without the C module" if isinstance(error, ModuleNotFoundError) else str(error)
         from . import twin as _chosen
 

@@ -14,11 +14,20 @@ static PyMethodDef methods[] = {
     {NULL, NULL, 0, NULL},
 };
 
+/* setup.py defines SOURCE_CHECKSUM. */
+static int add_constants(PyObject *self) { return PyModule_AddStringMacro(self, SOURCE_CHECKSUM); }
+
+static PyModuleDef_Slot slots[] = {
+    {Py_mod_exec, add_constants},
+    {0, NULL},
+};
+
 static struct PyModuleDef module = {
     PyModuleDef_HEAD_INIT,
     .m_name = "l2sync.native._compiled",
     .m_doc = "The inner loops of the data path. l2sync.native.twin documents them.",
     .m_methods = methods,
+    .m_slots = slots,
 };
 
 PyMODINIT_FUNC PyInit__compiled(void) { return PyModuleDef_Init(&module); }

@@ -52,12 +52,34 @@ def test_the_c_module_is_built_where_a_compiler_is(checkout: Path, monkeypatch, 
     shutil.copytree(ROOT / "l2sync/native", checkout / "l2sync/native", ignore=shutil.ignore_patterns("*.so"))
     monkeypatch.setenv("CC", compiler)
     built(checkout)
+    assert data_path(checkout) == path
+
+
+@pytest.mark.system
+@pytest.mark.root
+def test_a_c_module_is_not_used_beside_other_sources_than_its_own(checkout: Path) -> None:
+    shutil.copytree(ROOT / "l2sync/native", checkout / "l2sync/native", ignore=shutil.ignore_patterns("*.so"))
+    built(checkout)
+    sources = sorted((checkout / "build/lib/l2sync/native").glob("*.[ch]"))
+    for source in sources:
+        text = source.read_text()
+        source.write_text(text + "\n")
+        assert data_path(checkout) == "python", source
+        source.write_text(text)
+    assert data_path(checkout) == "compiled", "times don't count: installers set them as they like"
+    for source in sources:
+        source.unlink()
+    assert data_path(checkout) == "compiled", "as in the Debian package"
+
+
+def data_path(checkout: Path) -> str:
     # Without the site's hooks, or an editable install would lend its own module.
     code = f"import sys; sys.path += {sys.path[1:]}; from l2sync import native; print(native.DATA_PATH)"
     done = subprocess.run(
         [sys.executable, "-S", "-E", "-c", code], cwd=checkout / "build/lib", capture_output=True, text=True
     )
-    assert done.stdout == f"{path}\n", done.stderr
+    assert done.returncode == 0, done.stderr
+    return done.stdout.strip()
 
 
 def test_a_module_that_was_removed_is_not_installed_again(checkout: Path) -> None:
