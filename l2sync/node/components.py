@@ -61,7 +61,7 @@ class Components:
         anti_entropy = AntiEntropy(ctx, self.tombstone_gc, self.incoming_batches, self.outgoing_batches, self._busy)
         files_in_use = FilesInUse(ctx)
         catch_up = CatchUp(ctx, self.incoming_batches, self._busy)
-        catch_up_responder = CatchUpResponder(ctx, self.tombstone_gc, self.outgoing_batches)
+        catch_up_responder = CatchUpResponder(ctx, self.tombstone_gc, self.incoming_batches, self.outgoing_batches)
         self.ctx = ctx
         self.arrange(
             # First the log: what a component says of an event follows the event.

@@ -140,6 +140,29 @@ def test_a_link_follows_what_another_host_has_built() -> None:
     serves_whole_releases(world, b"releases/2")
 
 
+@pytest.mark.parametrize("has_to_compare", [False, True])
+def test_a_link_follows_a_batch_that_was_under_way_when_a_host_returned(has_to_compare: bool) -> None:
+    world = started(3)
+    builder, deployer, away = world.hosts
+    world.kill(away)
+    world.run(5 * SECOND)
+    world.submit(deployer, LockRequest(1, "www", (tree_path(b"film"),)))
+    assert world.run(SECOND, lambda: 1 in deployer.answers)
+    world.write(builder, b"film", b"waits for the lock")
+    world.run(SECOND)
+    world.start(away)
+    assert world.run(5 * SECOND, world.joined)
+    if has_to_compare:
+        world.symlink(deployer, b"first", b"nothing")
+        assert world.run(5 * SECOND, lambda: b"first" in away.disk.files)
+    world.run(4 * SECOND)
+    world.submit(deployer, UnlockRequest(2, 1))
+    assert world.run(SECOND, lambda: b"film" in deployer.disk.files)
+    world.symlink(deployer, b"latest", b"film")
+    assert world.run(5 * SECOND, lambda: b"latest" in away.disk.files)
+    assert b"film" in away.disk.files
+
+
 @pytest.mark.system
 def test_a_link_follows_its_release_across_segments() -> None:
     world = with_small_batches(Segments(rate=1_000_000))

@@ -117,6 +117,8 @@ class BatchCommits:
             shared.peers_in_sync &= set() if batch is None else {batch.peer}
         if batch is not None and batch.rounds is not None:
             shared.offer([entry.path for entry in event.applied if entry.path in batch.rounds.gave_way], now)
+            if batch.maybe_missed:
+                shared.unsent.pointers.maybe_missed.update(entry.path for entry in event.applied if not entry.deleted)
             if batch.rounds.conflict_copies:
                 copies = shared.unsent.pointers.copies
                 copies.update(*batch.rounds.conflict_copies.values())
@@ -210,7 +212,7 @@ class BatchCommits:
         if batch.committing or self._batches.get(batch.key) is not batch:
             return
         self._staging.discard(batch)
-        if batch.relevant or batch.content is ContentState.LISTING:
+        if batch.relevant or batch.passed_over or batch.content is ContentState.LISTING:
             batch.shared.caught_up.missed(self.ctx.now)
         self._remove(batch, CommitState.DROPPED)
         self.ctx.emit(Discard(batch.shared.name, batch.key))

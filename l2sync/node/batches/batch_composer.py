@@ -180,6 +180,9 @@ class BatchComposer:
         if pointers.copies:
             shared.offer(sorted(pointers.copies.intersection(shared.tree.conflicts)), self.ctx.now)
             pointers.copies.clear()
+        if pointers.maybe_missed:
+            paths, pointers.maybe_missed = sorted(pointers.maybe_missed), set()
+            shared.offer((path for path in paths if (one := shared.tree.get(path)) and not one.deleted), self.ctx.now)
         ordered = {path: pointers.waiting[path] for path in in_order(shared.tree, pointers.waiting)}
         pointers.waiting = {}
         pointers.blockers = {path for paths in self._behind_locks[shared].values() for path in paths}

@@ -81,6 +81,8 @@ class IncomingBatch:
     """The batch has few entries and little content. It is complete when its content is here, whatever the disk has."""
     passed_over: bool = False
     """The tree could not take changes when the entries came. A comparison brings them later."""
+    maybe_missed: bool = False
+    """A peer came online, or was catching up, while the batch was under way. It may not get the batch."""
     baseless: list[TreePath] = field(default_factory=list)
     """Paths whose entries were sent as patches of entries that this node lacks. The list can't be read then."""
     chunks: tuple[Chunk, ...] = ()

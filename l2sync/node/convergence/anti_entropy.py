@@ -136,6 +136,7 @@ class AntiEntropy(Component):
                 shared.write_counter.confirm()
                 self.tombstone_gc.in_step(shared)
                 shared.path_failures.none_lacking()
+                shared.unsent.pointers.maybe_missed.clear()
             current.differ_since, current.wait, current.is_theirs = None, 0, False
             return
         if current.differ_since is None:

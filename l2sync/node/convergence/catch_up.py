@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 
 from l2sync.base.time_units import SECOND
 from l2sync.cluster import Event, Peer, PeerOffline, PeerPinged
-from l2sync.frames import Compare, Compared, Feature, Kind, Outcome, Piece, pack_updtree
+from l2sync.frames import Compare, Compared, Feature, Kind, Outcome, Piece, Purpose, pack_updtree
 from l2sync.modtree import ROOT, TreePath, tree_path
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context, TreeReadiness, readiness
@@ -71,8 +71,15 @@ class CatchUp(Component):
                     continue
                 if now - known.caught_up.missed_at < _STALE_PING or peer.session in known.caught_up.deferred:
                     continue
-                if known.scanned and not self._under_way(known) and state.digest == known.digest:
+                if not known.scanned or self._under_way(known):
+                    continue
+                if self._has_batch_lock(known):  # a batch that this node lacks, and the peer has yet to commit
+                    known.caught_up.missed_at = now
+                elif state.digest == known.digest:
                     known.caught_up.reached(peer)
+
+    def _has_batch_lock(self, shared: SharedTree) -> bool:
+        return any(lock.tree == shared.name_tag and lock.purpose == Purpose.BATCH for lock in self.ctx.cluster.locks)
 
     def settle(self, now: int) -> None:
         """Send the requests that are due. A time-out is noticed at the node's next ping."""

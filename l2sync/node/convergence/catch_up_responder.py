@@ -7,12 +7,13 @@ from dataclasses import dataclass, field
 from itertools import islice
 
 from l2sync.base.time_units import SECOND
-from l2sync.cluster import Event, PeerOffline
+from l2sync.cluster import Event, PeerOffline, PeerOnline
 from l2sync.frames import Compare, Compared, Kind, Outcome, RemoteError, pack_updtree
 from l2sync.modtree import Differences, ModTree, TreePath, ancestors, child_path
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context
 from l2sync.node.base.per_tree import PerTree
+from l2sync.node.batches.incoming_batches import IncomingBatches
 from l2sync.node.batches.outgoing_batches import OutgoingBatches
 from l2sync.node.safety.tombstone_gc import TombstoneGc
 from l2sync.node.tree.shared_tree import SharedTree
@@ -40,8 +41,15 @@ class _Comparison:
 class CatchUpResponder(Component):
     """Replies to `Compare`. Ordinary changes are sent as they are found; pointers and deletions are kept to the end."""
 
-    def __init__(self, context: Context, tombstone_gc: TombstoneGc, outgoing_batches: OutgoingBatches) -> None:
+    def __init__(
+        self,
+        context: Context,
+        tombstone_gc: TombstoneGc,
+        incoming_batches: IncomingBatches,
+        outgoing_batches: OutgoingBatches,
+    ) -> None:
         self.ctx = context
+        self._incoming_batches = incoming_batches
         self._tombstone_gc = tombstone_gc
         self._outgoing_batches = outgoing_batches
         self._comparisons = PerTree[dict[int, _Comparison]](lambda _: {})
@@ -56,6 +64,7 @@ class CatchUpResponder(Component):
         if not ready or not (request.first or peer in comparisons):
             self._reply(peer, shared, Compared(request.number, Outcome.REFUSED, 0, ()), now)
             return
+        self._mark_incoming(shared)
         found = [shared.tree.differences(to_tree_piece(piece), listed=False) for piece in request.pieces]
         deeper = [place for one in found for place in one.deeper]
         comparison = comparisons[peer] = _Comparison(now, request, deeper, _below(shared.tree, found))
@@ -106,10 +115,19 @@ class CatchUpResponder(Component):
             shared.unsent.pointers.replay = None
 
     def cluster_reported(self, event: Event, now: int) -> None:
-        """A peer is offline."""
+        """A peer is online or offline."""
         if isinstance(event, PeerOffline):
             for shared in self.ctx.trees.values():
                 self._end(event.id, shared)
+        elif isinstance(event, PeerOnline):
+            for shared in self.ctx.trees.values():
+                self._mark_incoming(shared)
+
+    def _mark_incoming(self, shared: SharedTree) -> None:
+        """Note that a peer may miss the batches now under way. Comparing with this node would not show it that."""
+        for batch in self._incoming_batches.batches.values():
+            if batch.shared is shared:
+                batch.maybe_missed = True
 
     def handle_timer(self, now: int) -> None:
         """Go on with long lists of what peers lack, and forget comparisons that were given up."""

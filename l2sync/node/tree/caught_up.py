@@ -19,7 +19,7 @@ class CaughtUp:
     misses: int = 0
     """How often a batch was missed."""
     missed_at: int = -(1 << 62)
-    """When the last one was (ns)."""
+    """When the last one was, or was still under way (ns)."""
     _since: dict[int, tuple[int, int]] = field(default_factory=dict)
     """The peers that are caught up with: the last batch that came too early, and `stream_gaps` then."""
 

@@ -31,6 +31,8 @@ class PointerQueue:
     """Entries whose content was gone, each with the time up to which pointers wait for its next version (ns)."""
     copies: set[TreePath] = field(default_factory=set)
     """Conflict copies that this node has made as a receiver. No batch carried them, so the next group sends them."""
+    maybe_missed: set[TreePath] = field(default_factory=set)
+    """What this node has committed of batches that a peer may have missed unknowingly. The next group sends it."""
 
     def __len__(self) -> int:
         """The number of pointers that are in no batch yet."""
