@@ -2,15 +2,21 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import shutil
 import subprocess
+import threading
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from itertools import pairwise
 from pathlib import Path
 
 import pytest
 
+from l2sync.base.time_units import SECOND
+from l2sync.node.tree.deletion_guard import LEAST, QUIET
 from tests.rig.agents import JUDGE, Agent, Cluster, times, wait
 
 pytestmark = [pytest.mark.root, pytest.mark.slow]
@@ -87,10 +93,86 @@ def braked(place: Path) -> Iterator[Cluster]:
         yield made
 
 
+def entries(agent: Agent) -> set[Path]:
+    paths = (path.relative_to(agent.tree) for path in agent.tree.rglob("*"))
+    return {path for path in paths if path.parts[0] != ".l2sync"}
+
+
+def restore_all(made: Cluster, before: set[Path]) -> None:
+    done = made.agents[2].ask("restore", "www")
+    assert done.returncode == 0, done.stderr
+    made.flush()
+    assert all(entries(agent) == before for agent in made.agents)
+    made.judge()
+
+
+def test_no_more_than_the_first_few_entries_of_a_running_rm_leak(braked: Cluster) -> None:
+    a, b, c = braked.agents
+    before, began = entries(b), time.monotonic_ns()
+    empty(a.tree)
+    may_have_paused = time.monotonic_ns() - began >= QUIET
+    assert wait(lambda: all_held(braked) and "(100 %" in held(b))
+    allowed = len(before) // 2 if may_have_paused else LEAST - 1
+    assert len(before - entries(b)) <= allowed and len(before - entries(c)) <= allowed
+    restore_all(braked, before)
+
+
+class PacedDeletion:
+    """Deletes files without a pause: the first few at once, then one by one until ``hurry`` is set, then the rest."""
+
+    def __init__(self, files: list[Path]) -> None:
+        self.files = files
+        self.hurry = threading.Event()
+        self.times = [time.monotonic_ns()]
+        """A time before the first file was deleted, and one after each (ns)."""
+
+    def run(self) -> None:
+        for number, file in enumerate(self.files):
+            if number >= 2 * LEAST:
+                self.hurry.wait(0.05)
+            file.unlink()
+            self.times.append(time.monotonic_ns())
+
+    @property
+    def may_have_paused(self) -> bool:
+        """Whether the machine has held it up so much that the guard may rightly take it for ended, or for slow."""
+        gaps = [later - earlier for earlier, later in pairwise(self.times)]
+        return any(sum(gaps[at : at + 5]) >= 0.8 * QUIET for at in range(len(gaps)))
+
+
+@pytest.mark.parametrize("stall_s", [0, 1.5 * QUIET / SECOND], ids=["running agent", "stalling agent"])
+def test_nothing_more_leaks_once_the_agent_has_met_a_running_deletion(braked: Cluster, stall_s: float) -> None:
+    """The agent meets the deletion in its midst. If the agent stalls, it must not take that for the deletion's end."""
+    a, b, c = braked.agents
+    before = entries(b)
+    for _ in range(5):
+        deletion = PacedDeletion(sorted(path for path in a.tree.rglob("f*") if path.is_file()))
+        with ThreadPoolExecutor(1) as pool:
+            running = pool.submit(deletion.run)
+            try:
+                assert wait(lambda: "many files are being deleted here" in str(a.status()))
+                with a.stopped() if stall_s else contextlib.nullcontext():
+                    met_at = len(deletion.times) - 1
+                    time.sleep(stall_s)
+                time.sleep(1.5 * QUIET / SECOND)  # time for the guard to let the first part pass, if it is going to
+            finally:
+                deletion.hurry.set()
+            running.result()
+        assert wait(lambda: all_held(braked))
+        lost = before - (entries(b) & entries(c))
+        assert len(lost) <= len(before) // 2
+        if not deletion.may_have_paused and met_at < len(before) // 2:
+            assert len(lost) < LEAST
+            restore_all(braked, before)
+            return
+        restore_all(braked, before)
+    pytest.fail("the machine is too busy to delete files without a pause")
+
+
 def test_nothing_of_a_mass_deletion_leaks_while_all_else_goes_on_and_all_comes_back(braked: Cluster) -> None:
     a, b, c = braked.agents
     before = snapshot(braked, b)
-    with a.stopped():  # if rm stalls, what it has deleted so far is a small deletion, which rightly passes
+    with a.stopped():  # of a running rm, the first few entries may rightly pass: see the tests above
         empty(a.tree)
     assert wait(lambda: all_held(braked))
     (a.tree / "on a").write_text("a")

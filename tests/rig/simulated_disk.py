@@ -26,6 +26,7 @@ from l2sync.modtree import (
     tree_path,
 )
 from l2sync.node.api import (
+    AwaitScans,
     CheckWriters,
     ChunkRead,
     ChunksRead,
@@ -51,6 +52,7 @@ from l2sync.node.api import (
     RememberKept,
     ReplaceReplicaId,
     Rescan,
+    ScansDone,
     SetAside,
     Store,
     Stored,
@@ -266,6 +268,8 @@ class SimDisk:
                 return self.scan(None) if look else None
             case GiveBack(_, token, paths):
                 return self._give_back(paths), GaveBack(self.name, token, tuple(set(paths) - self.files.keys()))
+            case AwaitScans(_, asked_at):
+                return ScansDone(self.name, asked_at)
             case CheckWriters(_, paths):
                 return WritersChecked(self.name, tuple(path for path in paths if path not in self.open_for_writing))
             case Explain() if self.mute:

@@ -62,6 +62,8 @@ class RealDisk:
                 store.forget(digests)
             case api.Rescan(_, paths, number):
                 return replace(self.scan(paths), number=number)
+            case api.AwaitScans(_, asked_at):
+                return api.ScansDone(_NAME, asked_at)
             case api.ContinueScan():
                 return self.look_on(anew=False)
             case api.Prepare(_, key, entries, chunks):

@@ -106,6 +106,21 @@ def test_a_deletion_that_takes_its_time_is_held_as_a_whole_and_comes_back_as_a_w
     assert contents(a) == contents(b) == before
 
 
+@pytest.mark.parametrize("lag", [2 * SECOND, 8 * SECOND])
+def test_a_slow_scan_is_not_taken_for_the_end_of_a_deletion(lag: int) -> None:
+    world = filled(2, files := 100)
+    a, b = world.hosts
+    world.touch(a, *[a.disk.delete(b"a/f%d" % i) for i in range(0, 60, 2)])
+    world.run(SECOND // 2)
+    a.slow = lag + SECOND  # the disk answers in order: first with the scan
+    a.disk.delete(b"a")
+    a.disk.delete(b"b")
+    world.run(lag)
+    world.report(a, a.disk.scan(None))
+    assert world.run(80 * SECOND, lambda: state(world) == {"held"})
+    assert len(contents(b)) == files
+
+
 def test_a_scan_after_a_start_is_held_as_well_and_a_start_forgets_no_hold() -> None:
     world = filled()
     a, b, _ = world.hosts

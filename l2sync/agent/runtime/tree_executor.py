@@ -49,6 +49,7 @@ DiskRequest = (
     | api.ReloadIndex
     | api.Explain
     | api.CheckWriters
+    | api.AwaitScans
 )
 
 
@@ -128,6 +129,8 @@ class TreeExecutor:
                 self.scans.begin(paths, number=number)
             case api.ContinueScan():
                 self.scans.go_on()
+            case api.AwaitScans(tree, asked_at):
+                self._await_scans(api.ScansDone(tree, asked_at))
             case api.ReloadIndex():
                 self._reload_index()
             case api.Explain():
@@ -152,6 +155,10 @@ class TreeExecutor:
                 self._give_back(effect)
             case api.KeepDeleted(_, on):
                 self.jobs.attempt("keep_deleted", lambda: self.store.history.keep_deleted(on))
+
+    def _await_scans(self, answer: api.ScansDone) -> None:
+        # By way of the worker, because the barrier may end at once, while the node's effects are being carried out.
+        self.scans.barrier.begin(lambda: self.jobs.do(lambda: None, lambda _: answer, lambda _: answer))
 
     def reconfigure(self, options: TreeOptions, look: bool) -> None:
         """Apply new options. ``look``: then scan the whole tree."""

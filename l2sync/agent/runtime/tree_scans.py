@@ -19,6 +19,7 @@ from .crash_marker import Work
 from .disk_jobs import DiskJobs
 from .ordered_reports import AfterEvents, OrderedReports
 from .pending_scans import PendingScans, Scan
+from .scan_barrier import ScanBarrier
 
 Done = Callable[[int | Exception], None]
 
@@ -83,8 +84,9 @@ class TreeScans:
         after_events: AfterEvents,
         on_pending: Callable[[], None],
         clock: Callable[[], int],
+        is_blind: Callable[[], bool],
     ) -> None:
-        """``on_pending`` is called when paths have to be scanned again."""
+        """``on_pending`` is called when paths have to be scanned again. ``is_blind``: changes may go unreported."""
         self._jobs = jobs
         self._store = jobs.store
         self._log = jobs.log
@@ -99,6 +101,8 @@ class TreeScans:
         """Paths whose readings in the background have ended while a scan was under way."""
         self.reports = OrderedReports(jobs, pending, self, after_events, clock)
         """The results on their way to the node."""
+        self.barrier = ScanBarrier(pending, self.reports, after_events, self._owe_unreported, clock)
+        self._is_blind = is_blind
         self._portions: _Portions | None = None
         self._unreadable: dict[TreePath, str] = {}
         """The unreadable paths and their reasons, as last reported to the node."""
@@ -211,6 +215,7 @@ class TreeScans:
         else:
             self.pending.succeed(scan, look.unsettled, now, look.waiting, look.logs, look.hashing)
         self.reports.advance()
+        self.barrier.advance()
         self._take_hashed()
 
     def _post_look(
@@ -302,6 +307,10 @@ class TreeScans:
     def unfinished(self, path: TreePath) -> str | None:
         """Why a file at or below this path isn't sent yet, in words that follow "It is"; None if none waits."""
         return self.pending.unclosed.explain(path, self._clock())
+
+    def _owe_unreported(self) -> None:
+        if self._is_blind():
+            self.owe_all()
 
     def owe_all(self) -> None:
         """The whole tree has to be scanned."""

@@ -61,7 +61,7 @@ class TreeWatch:
         coalesced_timers: CoalescedTimers,
         clock: Callable[[], int] = time.monotonic_ns,
     ) -> None:
-        scans = TreeScans(jobs, pending, node, self._after_events, self._awake, clock)
+        scans = TreeScans(jobs, pending, node, self._after_events, self._awake, clock, lambda: self.blind)
         self.tree_executor = TreeExecutor(jobs, scans, looker, self._mute, clock)
         self.pending = pending
         self._node = node

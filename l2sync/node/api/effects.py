@@ -151,6 +151,18 @@ class Rescan:
 
 
 @dataclass(frozen=True, slots=True)
+class AwaitScans:
+    """Answer with `ScansDone` when the node has the scans of all changes made up to now. ``asked_at``: that time (ns).
+
+    Files that are still being written, and paths whose scans fail, are not awaited.
+    """
+
+    duty: ClassVar = Duty.DISK
+    tree: str
+    asked_at: int
+
+
+@dataclass(frozen=True, slots=True)
 class Explain:
     """Look at one path now: what is there, and is it ignored? Answer: `Explained` with this ``token``."""
 
@@ -355,6 +367,7 @@ Effect: TypeAlias = (
     | ReloadIndex
     | Explain
     | CheckWriters
+    | AwaitScans
     | ReplaceReplicaId
     | RememberIds
     | RememberBans

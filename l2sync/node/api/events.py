@@ -117,6 +117,14 @@ class Explained:
 
 
 @dataclass(frozen=True, slots=True)
+class ScansDone:
+    """Answer to `AwaitScans`, with its ``asked_at``."""
+
+    tree: str
+    asked_at: int
+
+
+@dataclass(frozen=True, slots=True)
 class WritersChecked:
     """Answer to `CheckWriters`: the paths whose files have been closed."""
 
@@ -178,6 +186,7 @@ DiskEvent: TypeAlias = (
     | ChunksRead
     | Explained
     | WritersChecked
+    | ScansDone
     | GaveBack
     | TakenUp
     | TreePaused

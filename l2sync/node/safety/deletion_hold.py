@@ -26,6 +26,7 @@ from l2sync.node.api import (
     Persist,
     Request,
     Rescan,
+    ScansDone,
     TreePaused,
     TreeResumed,
 )
@@ -157,6 +158,8 @@ class HoldManager(Component):
         match event:
             case Committed():
                 self.pending_deletions.committed(shared, event, now)
+            case ScansDone():
+                self.pending_deletions.scans_done(shared, event.asked_at)
             case TreePaused():
                 self.disk_paused(shared, event, now)
             case TreeResumed():

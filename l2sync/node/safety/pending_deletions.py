@@ -3,6 +3,9 @@
 Large deletions wait until they have come to rest. Those that are too large then wait for a user. Held deletions are
 kept as local changes, so the tree as the node knows it still has the files. Across restarts the index remembers how
 much a held deletion had taken; the next scan finds the deletions themselves.
+
+That no scan reports more does not show that a deletion has ended: the agent may lag behind the disk. So none passes
+before the disk has confirmed that the node knows all changes up to the time of the judgement.
 """
 
 from __future__ import annotations
@@ -12,7 +15,7 @@ from collections.abc import Callable, Collection, Sequence
 from l2sync.base.deadlines import earliest
 from l2sync.base.time_units import SECOND
 from l2sync.modtree import MOVED, Entry, Kind, Observation, Target, TreePath, covers, only_time
-from l2sync.node.api import Commit, Committed, KeptBack, Persist, RememberKept, ScanParts
+from l2sync.node.api import AwaitScans, Commit, Committed, KeptBack, Persist, RememberKept, ScanParts
 from l2sync.node.base.context import Context
 from l2sync.node.base.per_tree import PerTree
 from l2sync.node.tree.deletion_guard import QUIET, Loss, Losses
@@ -25,6 +28,8 @@ _MOST = 60_000_000_000
 """ns after which every deletion is judged."""
 _BACK = 2_000_000_000
 """ns without a change after which a held deletion is judged again: enough of the files may be back."""
+_SCANS_TIMEOUT = 10 * SECOND
+"""ns after which `AwaitScans` is repeated."""
 
 
 class PendingDeletions:
@@ -117,10 +122,7 @@ class PendingDeletions:
         held.last, held.count = now, len(shared.local_only.known)
         held.judge_at = now + QUIET
         if held.loss is None:
-            lasted = now - held.begun
-            if lasted >= _PATIENCE and not shared.deletion_guard.may_become_too_much(
-                shared.tree, shared.local_only.gone(), lasted
-            ):
+            if _is_slow(shared, held, now):
                 held.judge_at = now
             held.judge_at = min(held.judge_at, held.begun + _MOST)
 
@@ -137,7 +139,7 @@ class PendingDeletions:
                 continue
             if len(shared.local_only.known) != held.count:
                 held.count, held.last, held.judge_at = len(shared.local_only.known), now, now + _BACK
-            if held.judge_at is not None and held.judge_at <= now:
+            if (due := _judgement_due(held)) is not None and due <= now:
                 if shared.paused is None and (shared.scanned or shared.holds.kept is None):
                     self._judge(shared, held, now)
                 else:
@@ -162,21 +164,31 @@ class PendingDeletions:
                 times.append(self.ctx.timed_at + _BACK)
             if held is not None:
                 changed = len(shared.local_only.known) != held.count
-                times += [held.judge_at, held.alarm_at, self.ctx.timed_at if changed else None]
+                times += [_judgement_due(held), held.alarm_at, self.ctx.timed_at if changed else None]
             for other in shared.holds.deletions_elsewhere.values():
                 times.append(other.alarm_at)
         return earliest(times) if times else None
 
+    def scans_done(self, shared: SharedTree, asked_at: int) -> None:
+        """The node knows all changes up to ``asked_at`` (ns). A judgement that is due follows with the timer."""
+        if (held := shared.holds.deletions) is not None:
+            held.scans_asked_at, held.scanned_until = None, asked_at
+
     def _judge(self, shared: SharedTree, held: Withheld, now: int) -> None:
-        held.judge_at = None
+        """Hold the deletions if they are too many. Else they pass, once it is confirmed that all of them are known."""
         gone, guard = shared.local_only.gone(), shared.deletion_guard
         before, kept = held.loss, shared.holds.kept
         if before is None and kept is not None:  # it began before the restart
             before = Loss(kept.told, kept.of, guard.percent, (), 0, told=kept.told)
         loss = guard.judge(shared.tree, gone, now) if before is None else guard.again(shared.tree, before, gone)
-        if loss is None:
+        if loss is None and _is_confirmed(shared, held):
             self.let_go(shared, now, self._why_released(shared, gone))
             return
+        if loss is None:
+            held.scans_asked_at = now
+            self.ctx.emit(AwaitScans(shared.name, now))
+            return
+        held.judge_at = held.scans_asked_at = None
         first, changed = held.loss is None, str(held.loss) != str(loss)
         held.loss = loss
         if first:
@@ -261,6 +273,26 @@ class PendingDeletions:
         shared.deletion_guard.moves.settle()
         if held is not None and held.loss is not None:
             self.ctx.notify("tree_released", tree=shared.name, reason=how)
+
+
+def _is_slow(shared: SharedTree, held: Withheld, now: int) -> bool:
+    """Whether a deletion has gone on for a while, at a rate at which it will not become too large."""
+    lasted, guard = now - held.begun, shared.deletion_guard
+    return lasted >= _PATIENCE and not guard.may_become_too_much(shared.tree, shared.local_only.gone(), lasted)
+
+
+def _judgement_due(held: Withheld) -> int | None:
+    """When the timer is to judge the deletions (ns); None if not before more happens."""
+    if held.judge_at is None or held.scans_asked_at is None:
+        return held.judge_at
+    return max(held.judge_at, held.scans_asked_at + _SCANS_TIMEOUT)
+
+
+def _is_confirmed(shared: SharedTree, held: Withheld) -> bool:
+    """Whether the judgement was due at a time up to which the node knows all changes."""
+    if held.judge_at is None or held.scanned_until is None:
+        return False
+    return held.judge_at <= held.scanned_until or (held.loss is None and _is_slow(shared, held, held.scanned_until))
 
 
 def _awaits_change(mine: Entry | None) -> bool:

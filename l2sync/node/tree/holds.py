@@ -40,6 +40,11 @@ class Withheld:
     alarm_at: int | None = None
     """When a user is asked, unless the files are back by then; None: he was asked, or nothing is held yet."""
 
+    scans_asked_at: int | None = None
+    """When the disk was asked for all changes so far, before the deletions may pass; None: no answer is awaited."""
+    scanned_until: int | None = None
+    """Up to when the disk has confirmed that all changes are known; None if it has not."""
+
     @property
     def asks(self) -> bool:
         """Whether a user has to decide."""

@@ -286,6 +286,11 @@ class Host:
                 pass
             case api.Rescan(_, paths):
                 self.post(lambda: store.scan(paths), None)
+            case api.AwaitScans(_, asked_at):
+                paths = tuple(sorted(self._touched))
+                if paths:
+                    self.post(lambda: store.scan(paths), None)
+                self.post(lambda: self._scans_done(asked_at), None)
             case api.Explain(_, token, _):
                 self.report(api.Explained(name, token))
             case _:
@@ -323,6 +328,10 @@ class Host:
         yield
         missing = tuple(path for path in paths if path not in self.store.volume.live)
         return api.GaveBack(TREE, token, missing)
+
+    def _scans_done(self, asked_at: int) -> Steps:
+        yield
+        return api.ScansDone(TREE, asked_at)
 
     def _ambushed(self, steps: Steps, paths: tuple[TreePath, ...]) -> Steps:
         """A commit during which a user comes by."""

@@ -55,6 +55,8 @@ class Given:
         while (due := self.pending_deletions.next_deadline()) is not None and due <= end:
             self.now = self.ctx.timed_at = max(self.now, due)
             self.pending_deletions.handle_timer(self.now)
+            if (held := self.shared.holds.deletions) is not None and held.scans_asked_at is not None:
+                self.pending_deletions.scans_done(self.shared, held.scans_asked_at)  # this disk never lags
             self._tell()
         self.now = self.ctx.timed_at = end
 
