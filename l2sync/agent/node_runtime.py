@@ -38,6 +38,7 @@ from l2sync.store import (
     open_watcher,
     put_aside,
 )
+from l2sync.store.index.positions import read_positions
 
 from .config.errors import ConfigError, Fault
 from .config.file import Config, TreeSection
@@ -403,6 +404,7 @@ def _setup(tree: TreeSection, store: TreeStore, suspicion: str | None) -> TreeSe
         outage=suspicion,
         kept=kept_back(store),
         options=shared_options(tree),
+        positions=read_positions(store.index),
     )
 
 

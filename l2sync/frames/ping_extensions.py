@@ -1,4 +1,4 @@
-"""Extensions of a ping: the sender's protocol features, and the options and the pause of each of its trees.
+"""Extensions of a ping: the sender's protocol features, and the options, pause and epoch of each of its trees.
 
 A ping has no spare field, and its parser refuses trailing bytes. So each extension is a `TreeState` under a tag that
 is no tree's. Agents that don't know the extension skip it, as they skip any tree that they don't have.
@@ -26,6 +26,8 @@ class Feature(IntFlag):
     """It reads the ``waiting`` payload of an updtree."""
     ANNOUNCE_GRANTS = 0x100
     """It sends a user's lock again with logical time 0 as soon as that is granted."""
+    POSITIONS = 0x200
+    """It reads the ``positions`` payload of an updtree, and announces the epochs of its trees."""
 
 
 ALL_FEATURES = Feature(sum(Feature))
@@ -75,6 +77,7 @@ def note_tag(name: str) -> int:
 _FEATURES_TAG = _tag(b"\0features")
 _NO_DIGEST = bytes(16)
 _PAUSED = 0x01
+_EPOCH_MASK = _tag(b"\0epoch")
 
 
 def features_state(features: Feature) -> TreeState:
@@ -101,3 +104,13 @@ def note_in(states: Iterable[TreeState], tag: int) -> TreeNote:
         if state.tree == tag:
             return TreeNote(TreeOption(state.entries & 0xFFFF), state.replica if state.state & _PAUSED else None)
     return NO_NOTE
+
+
+def epoch_state(tag: int, epoch: int) -> TreeState:
+    """The extension that announces how often a tree has lost something in this session. ``tag``: its `tree_tag`."""
+    return TreeState(tag ^ _EPOCH_MASK, _NO_DIGEST, epoch, 0)
+
+
+def epoch_in(states: Iterable[TreeState], tag: int) -> int:
+    """The epoch that a ping's tree states have for this `tree_tag`; 0 if they have none."""
+    return next((state.entries for state in states if state.tree == tag ^ _EPOCH_MASK), 0)

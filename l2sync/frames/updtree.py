@@ -28,6 +28,7 @@ class Form(IntEnum):
     COMPARE = 4
     COMPARED = 5
     WAITING = 8
+    POSITIONS = 9
 
 
 class Codec(IntEnum):
@@ -162,6 +163,40 @@ class Waiting(Message):
     paths: tuple[bytes, ...]
 
 
+class Claim(IntEnum):
+    """Who holds the positions of a message."""
+
+    ALL = 0
+    MORE = 1
+    GRANT = 2
+    FIRST = 3
+
+
+@declared(
+    Record(
+        "claim" / Choice(Claim) * "all: the sender holds these; more: these too; grant: the receiver has reached them; "
+        "first: as all, and the receiver is to reply with all of its own",
+        "epoch" / Int32ub * "of a grant: the receiver's epoch, in which it has reached them; otherwise 0",
+        "positions"
+        / Listed(
+            Row(
+                "history" / Int64ub * "a random number of the node that has issued the position",
+                "sequence" / Int64ub * "the position in that history",
+            )
+        )
+        * "the positions, 256 at the most",
+    )
+)
+@dataclass(frozen=True, slots=True)
+class Positions(Message):
+    """Announces or grants positions in a tree's history. Only for nodes with the feature `POSITIONS`."""
+
+    FORM: ClassVar = Form.POSITIONS
+    claim: Claim
+    epoch: int
+    positions: tuple[tuple[int, int], ...]
+
+
 _ENTRIES = struct.Struct(">BIH")
 _LENGTH = struct.Struct(">I")
 
@@ -205,7 +240,7 @@ class Entries(Message):
         return cls(bool(last), first, tuple(entries))
 
 
-Payload = Digests | Ask | Entries | Compare | Compared | Waiting
+Payload = Digests | Ask | Entries | Compare | Compared | Waiting | Positions
 _PAYLOADS: dict[Form, type[Payload]] = {
     Form.DIGESTS: Digests,
     Form.ASK: Ask,
@@ -213,6 +248,7 @@ _PAYLOADS: dict[Form, type[Payload]] = {
     Form.COMPARE: Compare,
     Form.COMPARED: Compared,
     Form.WAITING: Waiting,
+    Form.POSITIONS: Positions,
 }
 _UPDTREE = struct.Struct(">QIBB")
 

@@ -16,6 +16,7 @@ from l2sync.frames import (
     Waiting,
     unpack_updtree,
 )
+from l2sync.frames.updtree import Positions
 
 from .base.component import Component, Sender
 from .base.context import Context, exclusion
@@ -25,6 +26,7 @@ from .convergence.anti_entropy import AntiEntropy
 from .convergence.catch_up import CatchUp
 from .convergence.catch_up_responder import CatchUpResponder
 from .convergence.files_in_use import FilesInUse
+from .convergence.positions import PositionTracker
 from .safety.excluded_peers import decline, refusal
 from .tree.shared_tree import SharedTree
 
@@ -43,6 +45,7 @@ class BatchMessages(Component):
         files_in_use: FilesInUse,
         catch_up: CatchUp,
         catch_up_responder: CatchUpResponder,
+        position_tracker: PositionTracker,
     ) -> None:
         self.ctx = context
         self._outgoing_batches = outgoing_batches
@@ -51,6 +54,7 @@ class BatchMessages(Component):
         self._files_in_use = files_in_use
         self._catch_up = catch_up
         self._catch_up_responder = catch_up_responder
+        self._position_tracker = position_tracker
 
     def receive(self, sender: Sender, message: Message, now: int) -> None:
         """Pass the message on. Raises RemoteError, MalformedEntry or InvalidPath if it is malformed."""
@@ -93,6 +97,8 @@ class BatchMessages(Component):
             self._anti_entropy.take(sender.id, shared, payload, now)
         elif isinstance(payload, Waiting):
             self._files_in_use.take(sender.session, shared, payload)
+        elif isinstance(payload, Positions):
+            self._position_tracker.handle_positions(sender.session, shared, payload, now)
         elif isinstance(payload, Ask):
             self._anti_entropy.ask(shared, payload, now)
         elif isinstance(payload, Compare):

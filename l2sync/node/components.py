@@ -18,6 +18,7 @@ from .convergence.copy_cleanup import CopyCleanup
 from .convergence.digest_announcer import DigestAnnouncer
 from .convergence.files_in_use import FilesInUse
 from .convergence.local_changes import LocalChanges
+from .convergence.positions import PositionTracker
 from .queries.path_query import PathQueries
 from .queries.path_state import PathState
 from .queries.quorum_carrier import QuorumCarrier
@@ -52,12 +53,13 @@ class Components:
         batches = self.outgoing_batches, self.incoming_batches
         progress = TransferProgress(ctx, *batches)
         self.status_builder = StatusBuilder(ctx, *batches, self.requests, self.version_mismatches, progress)
-        self.replication_lag = ReplicationLag(ctx)
         self.quorum_carrier = QuorumCarrier(ctx)
         self.kept_deletions = KeptDeletions(ctx)
         deletion_restore = DeletionRestore(ctx, self._calm, self.kept_deletions)
         hold = HoldManager(ctx, self.tombstone_gc, deletion_restore, self.kept_deletions)
         self.digest_announcer = DigestAnnouncer(ctx, self.outgoing_batches.busy)
+        self.position_tracker = PositionTracker(ctx, self.digest_announcer)
+        self.replication_lag = ReplicationLag(ctx, self.position_tracker)
         anti_entropy = AntiEntropy(ctx, self.tombstone_gc, self.incoming_batches, self.outgoing_batches, self._busy)
         files_in_use = FilesInUse(ctx)
         catch_up = CatchUp(ctx, self.incoming_batches, self._busy)
@@ -69,7 +71,9 @@ class Components:
             # Batches before all that compares or holds trees: a comparison of a tree that is about to change is wasted.
             self.incoming_batches,
             self.outgoing_batches,
-            BatchMessages(ctx, *batches, anti_entropy, files_in_use, catch_up, catch_up_responder),
+            BatchMessages(
+                ctx, *batches, anti_entropy, files_in_use, catch_up, catch_up_responder, self.position_tracker
+            ),
             files_in_use,
             PathQueries(ctx, PathState(ctx, *batches), self.status_builder),
             SurveyResponder(ctx),
@@ -92,6 +96,8 @@ class Components:
             # The digests are announced when nothing changes them any more. Flushes are answered by what was announced.
             self.digest_announcer,
             self.replication_lag,
+            # After all that may take something from a tree, and after the log has followed the peers.
+            self.position_tracker,
             self.requests,
         )
 

@@ -21,6 +21,7 @@ from .history.versions import Versions
 from .ignore.matcher import IgnoreMatcher
 from .index.index import Index
 from .index.owner_switch import open_index, take_over
+from .index.positions import drop_positions
 from .live_databases import LiveDatabases
 from .options import TreeOptions
 from .root.marker import MARKER
@@ -296,6 +297,7 @@ class TreeStore:
         Raises Paused.
         """
         with self._access.trusted() as beneath:
+            drop_positions(self.index)
             changed = self.index.changed(digests)
             standing = changed.union(*map(ancestors, changed))
             done = set_aside(beneath, [path for path in digests if path not in standing])
@@ -305,6 +307,7 @@ class TreeStore:
     def accept(self) -> None:
         """Accept what stands at the root as the tree, as a user says. Raises Paused."""
         with self._access.index_errors():
+            drop_positions(self.index)
             self.guard.accept()
 
     def explain(self, path: TreePath) -> Seen:
@@ -404,6 +407,8 @@ class TreeStore:
         """
         with self._access.index_errors():
             records = self._scans.take_signed(self.index.owners.own(entries))
+            if not all(entry.version.dots for entry, _ in records):
+                drop_positions(self.index)
             self.index.put(records, counter, silent=silent)
             self._batches.spares.check_access(entry for entry, _ in records)
             self.guard.wrote()

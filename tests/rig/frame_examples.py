@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from l2sync import frames
 from l2sync.consensus import pack_message
 from l2sync.consensus.messages import Accept, Changes, Member, Start
-from l2sync.frames import Kind
+from l2sync.frames import Kind, updtree
 
 CLUSTER = "web"
 KEY_ID = 1
@@ -58,6 +58,7 @@ PAYLOADS: dict[str, frames.Payload] = {
     "compare": frames.Compare(7, first=True, last=True, pieces=(PIECE,)),
     "compared": frames.Compared(7, frames.Outcome.MORE, 12, ((b"html", b"a"),)),
     "waiting": frames.Waiting(2, (b"shop.db-shm", b"shop.db-wal")),
+    "positions": updtree.Positions(updtree.Claim.GRANT, 1, ((0x1122334455667788, 5_000_000_000),)),
 }
 
 MESSAGES: dict[Kind, frames.Message] = {

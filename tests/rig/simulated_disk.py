@@ -60,6 +60,8 @@ from l2sync.node.api import (
     TreeSetup,
     WritersChecked,
 )
+from l2sync.node.api.effects import StorePositions
+from l2sync.node.api.events import PositionsStored
 
 CHUNK = 1 << 16
 
@@ -98,6 +100,7 @@ class SimDisk:
     """The ignore pattern that `Explain` reports for a path. Scans don't ignore the path."""
     together: int | None = None
     kept_back: KeptBack | None = None
+    positions: dict[int, int] = field(default_factory=dict)
     lost: bool = False
     tombstone_days: int = 90
     aside: dict[TreePath, Node] = field(default_factory=dict)
@@ -192,11 +195,13 @@ class SimDisk:
             lost=self.lost,
             direction=self.direction,
             kept=self.kept_back,
+            positions=self.positions,
         )
 
     def lose_state(self, replica: int) -> None:
         """Drop the index. The marker still shows that there was one. ``replica``: the new replica id."""
         self.index, self.counter, self.replica, self.together, self.lost = {}, 0, replica, None, True
+        self.positions = {}
 
     def scan(self, paths: tuple[TreePath, ...] | None) -> Observed:
         """Return what differs from the index at and below these paths, or in the whole tree (None)."""
@@ -247,8 +252,18 @@ class SimDisk:
                 self.staged.clear()
                 known = ModTree(self.index.values())
                 return TakenUp(
-                    self.name, known, self.replica, self.counter, self.together, self.lost, kept=self.kept_back
+                    self.name,
+                    known,
+                    self.replica,
+                    self.counter,
+                    self.together,
+                    self.lost,
+                    kept=self.kept_back,
+                    positions=self.positions,
                 )
+            case StorePositions(_, epoch, positions):
+                self.positions = dict(positions)
+                return PositionsStored(self.name, epoch, positions)
             case RememberKept(_, kept):
                 self.kept_back = kept
             case RecordInSync(_, wall):

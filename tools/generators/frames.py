@@ -9,6 +9,7 @@ from construct import BytesInteger, Const, Construct, FormatField, GreedyBytes, 
 
 from l2sync import frames
 from l2sync.frames import schema
+from l2sync.frames.updtree import Positions
 from tests.rig.frame_examples import CLUSTER, KEY, KEY_ID, SESSION, examples
 
 from . import notice
@@ -20,6 +21,7 @@ PAYLOADS: dict[str, type[schema.Message]] = {
     "compare": frames.Compare,
     "compared": frames.Compared,
     "waiting": frames.Waiting,
+    "positions": Positions,
 }
 
 INTRODUCTION = """\

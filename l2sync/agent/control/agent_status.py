@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 
 from msgspec.structs import replace
 
@@ -126,12 +126,15 @@ class AgentStatus:
         """The trees, as the node knows them."""
         return self._driver.node.status(self._clock()).trees
 
-    def lag(self, trees: Iterable[str]) -> LagInfo:
-        """How far the peers are behind with these trees. Unknown trees are left out."""
+    def lag(self, trees: Collection[str], histories: Mapping[str, Collection[str]]) -> LagInfo:
+        """How far the peers are behind with these trees, and who holds their positions. Unknown trees have no lag."""
         scanned = {name: self._watches[name].scanned_until() for name in trees if name in self._watches}
         self._driver.catch_up()
         node, now = self._driver.node, self._clock()
-        return LagInfo({name: node.lag(name, until, now) for name, until in scanned.items()})
+        lag = {name: node.lag(name, until, now) for name, until in scanned.items()}
+        positions = {name: node.positions(name, set(histories.get(name, ())), now) for name in (*trees, *histories)}
+        self._driver.catch_up()  # a measurement has effects
+        return LagInfo(lag, positions)
 
     def _hindrances(self, status: Status) -> Iterable[ProblemInfo]:
         """The problems that stop all syncing."""

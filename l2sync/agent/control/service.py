@@ -137,8 +137,8 @@ class ControlService:
         match query:
             case StatusQuery():
                 return success(self.status())
-            case LagQuery(trees):
-                return success(self.agent_status.lag(trees))
+            case LagQuery(trees, histories):
+                return success(self.agent_status.lag(trees, histories))
             case FlushQuery():
                 return success(text=await self._flush(query))
             case LockQuery(paths, wait):

@@ -18,8 +18,11 @@ from l2sync.base.time_units import SECOND
 from l2sync.base.wakeups import Urgency
 from l2sync.modtree import Kind, TreePath
 from l2sync.node import api
+from l2sync.node.api.effects import StorePositions
+from l2sync.node.api.events import PositionsStored
 from l2sync.store import Seen, TreeOptions, TreeStore
 from l2sync.store.history.restore import RestoreResult
+from l2sync.store.index.positions import read_positions, write_positions
 
 from .crash_marker import Work
 from .disk_jobs import DiskJobs
@@ -39,6 +42,7 @@ DiskRequest = (
     | api.KeepDeleted
     | api.RememberKept
     | api.RecordInSync
+    | StorePositions
     | api.Prepare
     | api.Store
     | api.Commit
@@ -149,6 +153,8 @@ class TreeExecutor:
                 self.jobs.attempt("note_together", lambda: self.store.note_together(wall))
             case api.RememberKept(_, kept):
                 self.jobs.attempt("note_kept", lambda: self.store.note_kept(kept))
+            case StorePositions():
+                self._store_positions(effect)
             case api.SetAside():
                 self._set_aside(effect)
             case api.GiveBack():
@@ -178,7 +184,14 @@ class TreeExecutor:
             store.start_over()
             known = store.known()
             return api.TakenUp(
-                self.name, known, store.replica, store.counter, store.together, store.lost, kept=kept_back(store)
+                self.name,
+                known,
+                store.replica,
+                store.counter,
+                store.together,
+                store.lost,
+                kept=kept_back(store),
+                positions=read_positions(store.index),
             )
 
         def finish(result: outcome.Outcome[api.TakenUp]) -> None:
@@ -196,6 +209,19 @@ class TreeExecutor:
             self.in_use.set()
 
         self.jobs.post(Work.READ_INDEX, read, finish)
+
+    def _store_positions(self, effect: StorePositions) -> None:
+        """Write the positions, and begin a new generation: an older copy of the tree must not pass for them."""
+
+        def work() -> None:
+            with self.store.checked_once():
+                self.store.guard.begin_generation(lambda: write_positions(self.store.index, effect.positions))
+
+        self.jobs.do(
+            work,
+            lambda _: PositionsStored(self.name, effect.epoch, effect.positions),
+            lambda _: PositionsStored(self.name, effect.epoch, None),
+        )
 
     def _prepare(self, effect: api.Prepare) -> None:
         def work() -> api.DiskEvent:

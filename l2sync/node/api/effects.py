@@ -328,6 +328,16 @@ class RememberKept:
 
 
 @dataclass(frozen=True, slots=True)
+class StorePositions:
+    """Replace the positions in the index, durably: sequence numbers by history. Answer: `PositionsStored`."""
+
+    duty: ClassVar = Duty.DISK
+    tree: str
+    epoch: int
+    positions: Mapping[int, int]
+
+
+@dataclass(frozen=True, slots=True)
 class QuorumMessage:
     """Pass this message of a peer to the quorum's member on this host."""
 
@@ -353,6 +363,7 @@ Effect: TypeAlias = (
     | KeepDeleted
     | RememberKept
     | RecordInSync
+    | StorePositions
     | AcceptRoot
     | Hear
     | Send

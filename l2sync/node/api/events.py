@@ -144,6 +144,16 @@ class TakenUp:
     lost: bool = False
     error: str | None = None
     kept: KeptBack | None = None
+    positions: Mapping[int, int] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True)
+class PositionsStored:
+    """Answer to `StorePositions`, with its ``epoch``. ``positions`` is None if they could not be stored."""
+
+    tree: str
+    epoch: int
+    positions: Mapping[int, int] | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -189,6 +199,7 @@ DiskEvent: TypeAlias = (
     | ScansDone
     | GaveBack
     | TakenUp
+    | PositionsStored
     | TreePaused
     | TreeResumed
 )

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import Literal, NamedTuple, TypeAlias
@@ -72,6 +72,8 @@ class TreeSetup:
     """The deletions that were held when the last run ended."""
     options: TreeOption = NO_OPTIONS
     """The options on which nodes must agree. The tree is synced only with nodes that have the same."""
+    positions: Mapping[int, int] = field(default_factory=dict)
+    """The positions that the index holds: sequence numbers by history."""
 
 
 @dataclass(frozen=True, slots=True)

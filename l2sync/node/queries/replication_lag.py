@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from l2sync.base.time_units import SECOND
 from l2sync.cluster import Event, PeerPinged
+from l2sync.frames.ping_extensions import epoch_in
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context, TreeReadiness, readiness
+from l2sync.node.convergence.positions import PositionTracker
 from l2sync.node.tree.replication_log import ReplicationLog
 from l2sync.node.tree.shared_tree import SharedTree
 
@@ -16,8 +18,9 @@ _IDLE = 60 * SECOND
 class ReplicationLag(Component):
     """Keeps a `ReplicationLog` for each tree whose lag is asked for. Other trees cost nothing."""
 
-    def __init__(self, context: Context) -> None:
+    def __init__(self, context: Context, position_tracker: PositionTracker) -> None:
         self.ctx = context
+        self._position_tracker = position_tracker
         self._asked_at: dict[str, int] = {}
         self._changes: dict[str, int] = {}
         """By tree: its number of changes when its digest was last noted."""
@@ -26,6 +29,7 @@ class ReplicationLag(Component):
         """The lag of each peer for which it is known, by name (ns). It is an upper bound, tighter if asked for often.
 
         ``scanned_until``: this node has got the scans of all that was written before this time; None: unknown.
+        Each call also issues a position, if the tree has changed.
         """
         if (shared := self.ctx.trees.get(tree)) is None:
             return {}
@@ -35,8 +39,10 @@ class ReplicationLag(Component):
         if scanned_until is not None and _has_versions_of_all(shared):
             log.checkpoint(scanned_until)
         self._follow(shared, log)
-        times = {peer.name: log.complete_until(peer.session) for peer, _ in self.ctx.sharing(shared)}
-        return {name: max(0, now - at) for name, at in times.items() if at is not None}
+        self._position_tracker.issue(shared, log, now)
+        peers = (peer for peer, _ in self.ctx.sharing(shared))
+        reached = {peer.name: log.reached(peer.session, epoch_in(peer.trees, shared.tag)) for peer in peers}
+        return {name: max(0, now - one.until) for name, one in reached.items() if one is not None}
 
     def cluster_reported(self, event: Event, now: int) -> None:
         """A peer has announced its digests."""
@@ -58,10 +64,10 @@ class ReplicationLag(Component):
 
     def _follow(self, shared: SharedTree, log: ReplicationLog) -> None:
         sharing = self.ctx.sharing(shared)
-        ready = {peer.session: state.digest for peer, state in sharing if readiness(state) == TreeReadiness.READY}
+        ready = {peer.session: (peer, state) for peer, state in sharing if readiness(state) == TreeReadiness.READY}
         log.retain(ready)
-        for session, digest in ready.items():
-            log.announced(session, digest)
+        for peer, state in ready.values():
+            log.announced(peer.session, state.digest, epoch_in(peer.trees, shared.tag))
 
 
 def _has_versions_of_all(shared: SharedTree) -> bool:

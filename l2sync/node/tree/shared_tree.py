@@ -88,6 +88,8 @@ class SharedTree:
     caught_up: CaughtUp = field(default_factory=CaughtUp)
     replication_log: ReplicationLog | None = None
     """Set while somebody asks for the lag of the peers."""
+    epoch: int = 0
+    """How often the tree has lost something in this session, and with it its positions (`PositionTracker`)."""
     orphans: dict[TreePath, int] = field(default_factory=dict)
     """Small conflict copies whose file was deleted after they were made, and when that was noticed (ns)."""
     short_lived: ShortLivedFiles = field(init=False)

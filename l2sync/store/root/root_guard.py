@@ -378,14 +378,23 @@ class RootGuard:
 
     def advance(self) -> None:
         """Begin a new generation if the index has changed and the last one is old enough. Raises Paused."""
-        now = time.monotonic()
-        if not self._stale or now - self._advanced < GENERATION_S or self._beneath is None:
-            return
-        self._stale, self._advanced = False, now
-        self._index.set_meta("advancing", "1")
-        self._index.set_meta("generation", str(self._generation + 1))
+        if self._stale and time.monotonic() - self._advanced >= GENERATION_S and self._beneath is not None:
+            self.begin_generation()
+
+    def begin_generation(self, write: Callable[[], None] = lambda: None) -> None:
+        """Begin a new generation now. The root must be open. Raises Paused.
+
+        What ``write`` writes to the index becomes durable only when every earlier copy of the tree counts as older.
+        """
+        assert self._beneath is not None
+        self._stale, self._advanced = False, time.monotonic()
+        with self._index.transaction():
+            self._index.set_meta("advancing", "1")
+            self._index.set_meta("generation", str(self._generation + 1))
         self._mark(self._beneath)
-        self._index.set_meta("advancing", "0")
+        with self._index.transaction():
+            self._index.set_meta("advancing", "0")
+            write()
 
     def _mark(self, beneath: Beneath) -> None:
         try:
