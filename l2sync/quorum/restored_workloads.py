@@ -1,6 +1,6 @@
 """Makes the workloads of a restored state wait until an administrator names a host with a good tree. Pure.
 
-A backup names replicas by host name. Since then, a host may have fallen behind, or been reinstalled with an empty tree.
+The replicas and the position in a backup are those of its time. Since then, the workload may have written much more.
 """
 
 from __future__ import annotations
@@ -41,7 +41,8 @@ def forget_replicas(state: ReplicatedState) -> None:
         name = LAST_RUN + declaration.name.removeprefix(DECLARED)
         run = _last_run(state, name)
         # Without its token, a gate that still runs the workload can't make itself a replica again.
-        _set(state, name, replace(run, host=run.host or _UNKNOWN_HOST, token=0, tree=tree, replicas=(), lag_s={}))
+        run = replace(run, host=run.host or _UNKNOWN_HOST, token=0, tree=tree)
+        _set(state, name, replace(run, replicas=(), lag_s={}, position=None, position_outdated=False))
 
 
 def _last_run(state: ReplicatedState, name: str) -> Run:

@@ -17,6 +17,7 @@ import msgspec
 from l2sync.base.decoders import json_decoder
 
 from .events import Incident
+from .positions import Position
 
 DECLARED = "l2sync/workload/"
 """Begins the names of the settings that declare workloads."""
@@ -128,7 +129,11 @@ class Run(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Processors that it used lately. None: unknown."""
     memory_used: int | None = None
     replicas: tuple[str, ...] = ()
-    """The hosts whose trees have what the workload has written, sorted. Only they may run it next."""
+    """The hosts whose trees had what the workload has written, sorted. A name counts only where no position can."""
+    position: Position | None = None
+    """What a host must hold to run it next. None: it was recorded or rewritten by 0.2.0 or earlier."""
+    position_outdated: bool = False
+    """Whether much was written after ``position``, so that a host must also be among ``replicas``."""
     lag_s: dict[str, int] = {}
     """While it runs: the most seconds of its writes that each other replica lacks."""
     problem: str = ""

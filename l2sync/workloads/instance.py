@@ -10,11 +10,22 @@ from l2sync.base.backoff import Backoff
 from l2sync.base.time_units import SECOND
 from l2sync.base.transitions import Transitions
 from l2sync.schema.events import Incident
+from l2sync.schema.positions import Position
 from l2sync.schema.workloads import Run, is_command_unit
 
 from .incidents import last_incident
-from .placement import IN_SYNC, PlacementInput, can_leave, eligible_hosts, move_target, rank, refusal, start_blocker
-from .replicas import Replicas
+from .placement import (
+    IN_SYNC,
+    PlacementInput,
+    can_leave,
+    eligible_hosts,
+    has_data,
+    move_target,
+    rank,
+    refusal,
+    start_blocker,
+)
+from .replicas import Replicas, covering, oldest
 
 _RANK_DELAY = 3 * SECOND // 2
 """How long a host waits for each host that ranks before it (ns)."""
@@ -24,6 +35,8 @@ _TARGET_HEAD_START = 10 * SECOND
 """How long the others wait for the target of a start or move, if it is online (ns)."""
 _MOVE_TIMEOUT = 20 * SECOND
 """A move is abandoned if its target is not ready within this time (ns)."""
+_POSITION_TIMEOUT = 5 * SECOND
+"""How long a start, or the end of a run, waits for hosts to store its position (ns). A paused tree stores none."""
 _RESTART_DELAY = Backoff(SECOND, 60 * SECOND)
 """Bounds of the exponential back-off before a command is restarted (ns)."""
 _STABLE_RUN_TIME = 60 * SECOND
@@ -76,7 +89,7 @@ class WorkloadInstance:
     """Decides when this host acquires, starts, stops and releases one workload.
 
     The workload runs here only after its run is recorded, and until the lock ends. The record shows the next lock
-    holder which hosts have the workload's last writes.
+    holder which position a host must hold to have the workload's last writes.
     """
 
     def __init__(self) -> None:
@@ -107,6 +120,13 @@ class WorkloadInstance:
         self._pending_move: tuple[int, int] | None = None
         """The generation of a move to another host, and when this host first saw it (ns)."""
         self._replicas = Replicas()
+        self._synced_since: int | None = None
+        """Since when this host could add a position to an idle record that has none (ns)."""
+
+    @property
+    def awaits_position(self) -> bool:
+        """Whether the next step waits for a position, which takes less time than snapshots are usually apart."""
+        return self.phase is Phase.RECORDING or (self.phase is Phase.SETTLING and self._flushed is not None)
 
     def next_step(self, inputs: PlacementInput, now: int, wall_time: float) -> Step:
         """The next step. ``now``: `boot_time`, in ns. ``wall_time``: seconds since 1970."""
@@ -160,13 +180,26 @@ class WorkloadInstance:
         return Step.RECORD
 
     def _extend_replicas(self, inputs: PlacementInput) -> Step:
-        """While the workload runs nowhere, a replica records the nodes that have caught up with it."""
+        """While the workload runs nowhere, a replica records the nodes that have caught up with it.
+
+        It also adds a position to a record of 0.2.0, if no other replica is named, or one of them has the same tree.
+        """
         run = inputs.run
-        replicas = tuple(sorted({*run.replicas, *inputs.equal}))
         idle = run.ended_at or run.host == inputs.host
-        if not (idle and inputs.host in run.replicas) or replicas == run.replicas:
+        if not (idle and inputs.host in run.replicas and has_data(inputs, inputs.host)):
             return Step.WAIT
-        self.record = replace(run, replicas=replicas)
+        position, others = run.position, set(run.replicas) - {inputs.host}
+        if position is None and inputs.tree_state == IN_SYNC and (not others or others & inputs.equal):
+            # An earlier position of this host may lack what the sync has brought.
+            self._synced_since = inputs.taken_at if self._synced_since is None else self._synced_since
+            own = covering(inputs, run.tree, self._synced_since).get(inputs.host)
+            position = None if own is None else own.position
+        else:
+            self._synced_since = None
+        record = replace(run, replicas=tuple(sorted({*run.replicas, *inputs.equal})), position=position)
+        if record == run:
+            return Step.WAIT
+        self.record = record
         return Step.RECORD
 
     def _when_recording(self, inputs: PlacementInput, wall_time: float) -> Step:
@@ -177,9 +210,14 @@ class WorkloadInstance:
             return Step.WAIT  # the last run may have ended, and its last changes may have come, after that snapshot
         if workload is None or workload.wanted == "stopped" or start_blocker(inputs):
             return self._release()
+        held = covering(inputs, workload.tree, self._since)
+        if inputs.host not in held and self._may_wait_for_position(inputs, workload.tree):
+            return Step.WAIT
         if workload.generation != self._generation:
             self._generation, self._failures = workload.generation, 0
-        self._replicas = Replicas(inputs.equal, inputs.taken_at)
+        start = oldest(held.values()) if inputs.host in held else None
+        self._replicas = Replicas(inputs.equal, inputs.taken_at, start)
+        position = _inherited_position(inputs, workload.tree) if start is None else start.position
         self.incident = last_incident(workload, inputs.run)
         self.record = Run(
             incident=self.incident,
@@ -190,9 +228,14 @@ class WorkloadInstance:
             since=wall_time,
             launching=is_command_unit(workload),
             replicas=tuple(sorted({inputs.host, *inputs.equal})) if workload.tree else (),
+            position=position,
+            position_outdated=start is None and position is not None,
             declined="" if (target := move_target(workload, inputs.run)) == inputs.host else target,
         )
         return Step.RECORD
+
+    def _may_wait_for_position(self, inputs: PlacementInput, tree: str) -> bool:
+        return tree in inputs.positions and inputs.taken_at < self._since + _POSITION_TIMEOUT
 
     def _when_running(self, inputs: PlacementInput, now: int) -> Step:
         workload, run = inputs.declared, inputs.run
@@ -239,6 +282,7 @@ class WorkloadInstance:
         """Keep the run record current, also during shutdown, when the command may still write."""
         run = inputs.run
         lag_s = self._replicas.update(inputs, now)
+        position, outdated = self._replicas.position(inputs, lag_s, now)
         handing_over = inputs.host in inputs.drained or move_target(inputs.declared, run)
         record = replace(
             run,
@@ -248,6 +292,8 @@ class WorkloadInstance:
             restarts=self._restarts,
             problem=self._problem if self.phase is Phase.PAUSING else "",
             replicas=tuple(sorted({inputs.host, *lag_s})) if run.tree else (),
+            position=position,
+            position_outdated=outdated,
             lag_s=lag_s,
             cpu_used=self.cpu_used,
             memory_used=self.memory_used,
@@ -265,11 +311,24 @@ class WorkloadInstance:
             return Step.WAIT
         if run.token != self._token or run.ended_at:
             return self._release()
-        others = inputs.equal if self._flushed else ()
-        replicas = tuple(sorted({inputs.host, *others})) if run.tree else ()
-        problem = self._problem if self._gives_up else ""
+        hosts = {inputs.host, *(inputs.equal if self._flushed else ())}
+        held = covering(inputs, run.tree, self._since)
+        # This host may be shut down next, so the others must have stored the position before the lock is released.
+        if (
+            self._may_wait_for_position(inputs, run.tree)
+            and (hosts & inputs.positions[run.tree].held.keys()) - held.keys()
+        ):
+            return Step.WAIT
+        position = oldest(held.values()).position if inputs.host in held else _inherited_position(inputs, run.tree)
         self.record = replace(
-            run, ended_at=wall_time, replicas=replicas, lag_s={}, problem=problem, incident=self.incident
+            run,
+            ended_at=wall_time,
+            replicas=tuple(sorted(hosts)) if run.tree else (),
+            position=position,
+            position_outdated=position is not None and inputs.host not in held,
+            lag_s={},
+            problem=self._problem if self._gives_up else "",
+            incident=self.incident,
         )
         return Step.RECORD
 
@@ -320,3 +379,11 @@ class WorkloadInstance:
 
     def _enter(self, phase: Phase, now: int) -> None:
         self.phase, self._since = PHASES.enter(self.phase, phase), now
+
+
+def _inherited_position(inputs: PlacementInput, tree: str) -> Position | None:
+    """The last run's position, for a record that gets no new one; None if this host's agent knows no positions.
+
+    After a forced start, this host may lack it too. Then no host takes over by itself until a new one is recorded.
+    """
+    return inputs.run.position if inputs.run.tree == tree and tree in inputs.positions else None

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from zlib import crc32
 
+from l2sync.schema.positions import TreePositions
 from l2sync.schema.workloads import Engine, Offer, Run, Workload, allow_user_command, is_command_unit, required_engines
 
 IN_SYNC = "in sync"
@@ -46,6 +47,10 @@ class PlacementInput:
     """The hosts that start no workloads, and hand over those that they run."""
     offers: Mapping[str, Offer] = field(default_factory=dict)
     """What each host runs. One is missing if its gate is stopped, runs no workloads, or is of an earlier release."""
+    positions: Mapping[str, TreePositions] = field(default_factory=dict)
+    """By tree: who holds which positions. Empty if none was asked for, or this host's agent knows none."""
+    agent_since: int = 0
+    """When this host's agent started, in seconds since 1970."""
 
 
 def refusal(inputs: PlacementInput, host: str) -> str:
@@ -86,7 +91,7 @@ def start_blocker(inputs: PlacementInput) -> str:
         return f"{host} has no tree {workload.tree}"
     if workload.forced and workload.host == host and workload.generation != inputs.run.generation:
         return ""
-    if stale := stale_reason(inputs.run, workload, host):
+    if inputs.tree_state in (IN_SYNC, _SYNCING) and (stale := stale_reason(inputs, host)):
         return stale
     if inputs.tree_state != IN_SYNC and not _may_be_syncing(inputs, workload):
         return f"the tree {workload.tree} of {host} is not in sync: {inputs.tree_state}"
@@ -96,11 +101,13 @@ def start_blocker(inputs: PlacementInput) -> str:
 def _may_be_syncing(inputs: PlacementInput, workload: Workload) -> bool:
     """Whether a replica need not wait for equal trees, which may never come: the writer has failed, or still writes.
 
-    The record alone then says that it is recent enough. After an orderly end, it has to have everything.
+    Its position alone then says that it is recent enough. After an orderly end, it has to have everything.
     """
     run = inputs.run
-    if inputs.tree_state != _SYNCING or run.tree != workload.tree or inputs.host not in run.replicas or run.ended_at:
+    if inputs.tree_state != _SYNCING or run.tree != workload.tree or not run.host or run.ended_at:
         return False
+    if run.position is None and (met := _met(inputs)) is not None and run.host not in met:
+        return False  # a new index, which the record does not mean
     return run.host not in inputs.online or inputs.holder == run.host != inputs.host
 
 
@@ -119,23 +126,65 @@ def can_leave(inputs: PlacementInput) -> bool:
     return inputs.run.host in inputs.drained and inputs.run.successor in inputs.online - inputs.drained
 
 
-def stale_reason(run: Run, workload: Workload, host: str) -> str:
+def has_data(inputs: PlacementInput, host: str) -> bool:
+    """Whether a host has what the last run wrote. This alone decides it, for starts, ranks and displays.
+
+    The host proves it by the run's position. Its name in the record counts only if the run has no position, or if the
+    host can't be asked: it is offline, or its agent is of 0.2.0.
+    """
+    run, positions = inputs.run, inputs.positions.get(inputs.run.tree)
+    is_named = host in run.replicas
+    if positions is None or host not in positions.held:
+        return is_named
+    if host == inputs.host != run.host and positions.altered:
+        return False
+    if run.position is None:
+        return is_named and not (host == inputs.host and _is_newer_than_run(inputs))
+    holds = positions.held[host].get(run.position.history, -1) >= run.position.sequence
+    return holds and (is_named or not run.position_outdated)
+
+
+def _met(inputs: PlacementInput) -> tuple[str, ...] | None:
+    positions = inputs.positions.get(inputs.run.tree)
+    return None if positions is None else positions.met
+
+
+def _is_newer_than_run(inputs: PlacementInput) -> bool:
+    """Whether this host's index is new, and can have got nothing from the run or from its replicas."""
+    run, met = inputs.run, _met(inputs)
+    ran_here = run.host == inputs.host and run.since >= inputs.agent_since
+    return met is not None and not ran_here and set(met).isdisjoint(run.replicas)
+
+
+def replicas(inputs: PlacementInput) -> tuple[str, ...]:
+    """The hosts that have what the last run wrote, sorted. While it runs, its host knows that best."""
+    run = inputs.run
+    if inputs.holder == run.host and not run.ended_at:
+        return run.replicas
+    return tuple(sorted(host for host in {*run.replicas, *inputs.online} if has_data(inputs, host)))
+
+
+def stale_reason(inputs: PlacementInput, host: str) -> str:
     """Why a host's tree may lack what the workload wrote last; empty: it has all of it."""
-    if not workload.tree or not run.host or run.tree != workload.tree or host in run.replicas:
+    workload, run = inputs.declared, inputs.run
+    if workload is None or not workload.tree or not run.host or run.tree != workload.tree or has_data(inputs, host):
         return ""
+    stale = f"the tree {workload.tree} of {host} may lack what it wrote last"
     if not run.replicas:
-        return f"the tree {workload.tree} of {host} may lack what it wrote last, as the quorum is from a backup"
-    named = ", ".join(run.replicas[:_MAX_LISTED_HOSTS]) + (
-        " and others" if len(run.replicas) > _MAX_LISTED_HOSTS else ""
-    )
-    return f"the tree {workload.tree} of {host} may lack what it wrote last, which is on {named}"
+        return f"{stale}, as the quorum is from a backup"
+    if others := [one for one in replicas(inputs) if one != host]:
+        return f"{stale}, which is on {_listed(others)}"
+    return f"{stale}, and no other host is known to have it"
+
+
+def _listed(hosts: Sequence[str]) -> str:
+    return ", ".join(hosts[:_MAX_LISTED_HOSTS]) + (" and others" if len(hosts) > _MAX_LISTED_HOSTS else "")
 
 
 def eligible_hosts(inputs: PlacementInput) -> set[str]:
     """The online hosts that may run the workload and have what it wrote last, with this one."""
-    workload, run = inputs.declared, inputs.run
     hosts = {host for host in inputs.online - inputs.drained if not refusal(inputs, host)}
-    return {host for host in hosts if workload is None or not stale_reason(run, workload, host)} | {inputs.host}
+    return {host for host in hosts if not stale_reason(inputs, host)} | {inputs.host}
 
 
 def rank(inputs: PlacementInput) -> int:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
@@ -13,11 +13,12 @@ from l2sync.client.errors import RequestFailed
 from l2sync.client.trio_client import TrioClient
 from l2sync.process.boot_clock import boot_time
 from l2sync.schema.quorum import LeaseInfo, QuorumInfo, QuorumStatusQuery, SettingInfo, SettingsInfo, SettingsQuery
-from l2sync.schema.requests import LagInfo, LagQuery, StatusQuery
+from l2sync.schema.requests import LagInfo, StatusQuery
 from l2sync.schema.status import Status, TreeInfo
 from l2sync.schema.workloads import DECLARED, DRAINED, LAST_RUN, LOCK, OFFER, Engine, Offer, Run, Workload, decode_offer
 
 from .placement import IN_SYNC, PlacementInput, move_target
+from .positions import query_positions
 from .store import declared, last_run
 
 _SETTINGS_PREFIX = "l2sync/"
@@ -44,7 +45,7 @@ class ClusterSnapshot:
     status: Status = field(default_factory=Status)
     drained: frozenset[str] = frozenset()
     lag: LagInfo = field(default_factory=LagInfo)
-    """Of the trees of the workloads that this host runs. It was measured after ``taken_at``."""
+    """Lags of the trees that this host writes to, and positions of all runs' trees. Measured after ``taken_at``."""
     offers: dict[str, Offer] = field(default_factory=dict)
 
     def placement_input(self, name: str, engines: frozenset[Engine]) -> PlacementInput:
@@ -67,6 +68,8 @@ class ClusterSnapshot:
             taken_at=self.taken_at,
             drained=self.drained,
             offers=self.offers,
+            positions=self.lag.positions,
+            agent_since=self.status.node.since,
         )
 
     def tree(self, name: str) -> TreeInfo | None:
@@ -114,16 +117,21 @@ async def poll_snapshot(agent: TrioClient, previous: ClusterSnapshot, wait_s: fl
             offers=offers,
         )
     status = await agent.ask(StatusQuery(), Status)
-    trees = {run.tree for name, (run, _) in runs.items() if run.tree and holders.get(name) == status.node.name}
-    lag = await _measure_lag(agent, trees) if host else LagInfo()
+    last_runs = {name: run for name, (run, _) in runs.items()}
+    measured = _measured_trees(host, workloads, last_runs, holders) if host else set()
+    lag = await query_positions(agent, last_runs.values(), measured)
     return ClusterSnapshot(taken_at, settings.revision, workloads, runs, holders, status, drained, lag, offers)
 
 
-async def _measure_lag(agent: TrioClient, trees: set[str]) -> LagInfo:
-    if trees:
-        with suppress(RequestFailed):  # during an upgrade, the agent may be older than the gate
-            return await agent.ask(LagQuery(tuple(sorted(trees))), LagInfo)
-    return LagInfo()
+def _measured_trees(
+    host: str, workloads: Mapping[str, Workload], runs: Mapping[str, Run], holders: Mapping[str, str]
+) -> set[str]:
+    """The trees in which this host issues positions: for its own runs, and for idle ones that have none yet."""
+    trees = {one.tree for name, one in workloads.items() if holders.get(name) == host}
+    for name, run in runs.items():
+        if holders.get(name) == host or (name not in holders and run.position is None and host in run.replicas):
+            trees.add(run.tree)
+    return trees - {""}
 
 
 def _with_prefix(settings: SettingsInfo, prefix: str) -> list[SettingInfo]:

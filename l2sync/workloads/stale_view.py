@@ -4,9 +4,13 @@ from __future__ import annotations
 
 from l2sync.client.trio_client import TrioClient
 from l2sync.schema.quorum import SettingsInfo, SettingsQuery
+from l2sync.schema.requests import StatusQuery
+from l2sync.schema.status import Status
 from l2sync.schema.workloads import DECLARED, LAST_RUN, Run, WorkloadInfo
 
 from .drain import drained_hosts
+from .placement import PlacementInput, has_data
+from .positions import query_positions
 from .store import declared, last_run
 
 
@@ -15,10 +19,13 @@ async def list_stale(agent: TrioClient) -> list[WorkloadInfo]:
     declarations = await agent.ask(SettingsQuery(DECLARED, stale=True), SettingsInfo)
     runs = {one.name: one for one in (await agent.ask(SettingsQuery(LAST_RUN, stale=True), SettingsInfo)).settings}
     drained = await drained_hosts(agent, stale=True)
+    positions = (await query_positions(agent, map(last_run, runs.values()))).positions
+    node = (await agent.ask(StatusQuery(), Status)).node
     found = []
     for workload in sorted(filter(None, map(declared, declarations.settings)), key=lambda one: one.number):
         setting = runs.get(LAST_RUN + workload.name)
         run = Run() if setting is None else last_run(setting, workload)
+        inputs = PlacementInput(node.name, workload, run, positions=positions, agent_since=node.since)
         found.append(
             WorkloadInfo(
                 workload=workload,
@@ -26,7 +33,7 @@ async def list_stale(agent: TrioClient) -> list[WorkloadInfo]:
                 host=run.host,
                 since=run.ended_at or run.since,
                 restarts=run.restarts,
-                replicas=run.replicas,
+                replicas=tuple(host for host in run.replicas if has_data(inputs, host)),
                 why=f"read from this host's copy, in which it is to be {workload.wanted}",
                 incident=run.incident,
                 drained=run.host in drained,

@@ -39,7 +39,8 @@ from l2sync.schema.workloads import (
     unit_of,
 )
 
-from .placement import stale_reason
+from .placement import PlacementInput, stale_reason
+from .positions import query_positions
 
 CANNOT_START = "cannot_start"
 """The key of a declaration's ``extra`` with the reason why it may be stored, but not started."""
@@ -141,10 +142,17 @@ class WorkloadStore:
         """Move a workload to this host. Refused if the host is offline, or may lack the workload's last writes."""
         workload, run = await self.get(name), await self.last_run(name)
         status = await self._agent.ask(StatusQuery(), Status)
-        if host not in {status.node.name, *(peer.name for peer in status.peers if peer.state == "online")}:
+        online = frozenset({status.node.name, *(peer.name for peer in status.peers if peer.state == "online")})
+        if host not in online:
             raise RequestFailed("failed", f"no node {host} is online: see l2sync status")
         await self._refuse_drained(host)
-        if reason := stale_reason(run, workload, host):
+        positions = (await query_positions(self._agent, [run])).positions
+        inputs = PlacementInput(
+            status.node.name, workload, run, online=online, positions=positions, agent_since=status.node.since
+        )
+        # A host that is about to store the position of a running workload says so itself when it is ready.
+        is_current = host in run.replicas and not run.ended_at and await self._is_locked(name)
+        if not is_current and (reason := stale_reason(inputs, host)):
             raise RequestFailed("failed", reason)
 
         def change(old: Workload) -> Workload:

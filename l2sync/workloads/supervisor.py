@@ -22,6 +22,8 @@ from .systemd_engine import SystemdEngine
 
 _POLL_INTERVAL_S = 1.0
 """The interval between snapshots while there are workloads. It bounds how late a free lock is noticed."""
+_POSITION_POLL_INTERVAL_S = 0.1
+"""The same while a start or the end of a run waits for a position."""
 _IDLE_POLL_INTERVAL_S = 30.0
 _RETRY_DELAY_S = 1.0
 _IDLE_RETRY_DELAY_S = 10.0
@@ -69,9 +71,7 @@ class Supervisor:
             while True:
                 busy = self.snapshot.declared or self.controllers
                 try:
-                    self.snapshot = await poll_snapshot(
-                        self._agent, self.snapshot, _POLL_INTERVAL_S if busy else _IDLE_POLL_INTERVAL_S
-                    )
+                    self.snapshot = await poll_snapshot(self._agent, self.snapshot, self._poll_interval_s())
                     self.problem = ""
                     self._offer_due.set()
                 except AgentError as error:
@@ -89,6 +89,11 @@ class Supervisor:
                         nursery.start_soon(self._run_controller, name)
                 for controller in self.controllers.values():
                     controller.wake()
+
+    def _poll_interval_s(self) -> float:
+        if any(one.instance.awaits_position for one in self.controllers.values()):
+            return _POSITION_POLL_INTERVAL_S
+        return _POLL_INTERVAL_S if self.snapshot.declared or self.controllers else _IDLE_POLL_INTERVAL_S
 
     async def _wait_for_master(self) -> None:
         """Wait until the quorum's master changes, as when the quorum is started, but only for the idle retry delay."""

@@ -15,7 +15,7 @@ from l2sync.schema.workloads import (
     required_engines,
 )
 
-from .placement import IN_SYNC, PlacementInput, can_leave, move_target, refusal, stale_reason, start_blocker
+from .placement import IN_SYNC, PlacementInput, can_leave, move_target, refusal, replicas, stale_reason, start_blocker
 from .snapshot import ClusterSnapshot, poll_snapshot
 
 ALL_ENGINES: frozenset[Engine] = frozenset(("process", "systemd", "libvirt"))
@@ -47,7 +47,7 @@ def describe(inputs: PlacementInput, wall_time: float) -> WorkloadInfo:
         host=inputs.holder or run.host,
         since=run.ended_at or run.since,
         restarts=run.restarts,
-        replicas=tuple(host for host in run.replicas if host == inputs.holder or not refusal(inputs, host)),
+        replicas=tuple(host for host in replicas(inputs) if host == inputs.holder or not refusal(inputs, host)),
         lag_s={host: lag for host, lag in run.lag_s.items() if runs and not refusal(inputs, host)},
         in_sync=None if inputs.tree_state is None else inputs.tree_state == IN_SYNC,
         why=why,
@@ -89,16 +89,27 @@ def _gate_requirement(workload: Workload) -> str:
     return f"l2sync service enable workloads {engines}{version}"
 
 
+def _missing_data(inputs: PlacementInput) -> str:
+    """Why no online host has what the workload wrote last."""
+    run, away = inputs.run, ", ".join(replicas(inputs))
+    if not run.replicas:
+        return "the quorum is from a backup, so no host is known to have what it wrote last"
+    where = f"what it wrote last is only on hosts that are away ({away})" if away else "no host has what it wrote last"
+    if inputs.tree_state in ("scanning", "held", "waiting"):
+        return f"{where}; the tree {run.tree} of {inputs.host} is {inputs.tree_state}: see l2sync status"
+    if named := [host for host in run.replicas if host in inputs.online]:
+        lost = f"{', '.join(named)} {'was' if len(named) == 1 else 'were'} reinstalled or rolled back, or lost files"
+        return f"{where}; {lost}; it starts when a host has synced from a complete copy"
+    return where
+
+
 def _waiting_reason(inputs: PlacementInput, wall_time: float) -> str:
     """Why no host runs it."""
     workload, run = inputs.declared, inputs.run
     assert workload is not None
-    eligible = [host for host in inputs.online if not stale_reason(run, workload, host)]
-    if not eligible and not workload.forced:
-        remedy = f"l2sync workload start {quote(workload.name)} --host NODE --force does without"
-        if not run.replicas:
-            return f"the quorum is from a backup, so no host is known to have what it wrote last; {remedy}"
-        return f"what it wrote last is only on hosts that are away ({', '.join(run.replicas)}); {remedy}"
+    eligible = [host for host in inputs.online if not stale_reason(inputs, host)]
+    if not eligible and not (workload.forced and workload.generation != run.generation):
+        return f"{_missing_data(inputs)}; l2sync workload start {quote(workload.name)} --host NODE --force does without"
     if eligible and inputs.drained.issuperset(eligible):
         return f"all hosts that could run it are drained ({', '.join(sorted(eligible))}): see l2sync workload undrain"
     # An offer that is missing may be about to be written.

@@ -8,6 +8,7 @@ from random import Random
 from msgspec.structs import replace
 
 from l2sync.base.time_units import SECOND
+from l2sync.schema.positions import IssuedPosition, Position, TreePositions
 from l2sync.schema.workloads import Run, Workload
 from l2sync.workloads.instance import Phase, Step, WorkloadInstance
 from l2sync.workloads.placement import IN_SYNC, PlacementInput
@@ -38,6 +39,14 @@ class Host:
     """Its command ends as soon as it is started, for instance because a program is missing."""
     late: bool = False
     """It gets no changes of the tree for now."""
+    history: str = ""
+    """That of its agent's session; empty before it has issued a position."""
+    held: dict[str, int] = field(default_factory=dict)
+    """The positions in its index."""
+    old: bool = False
+    """Its agent knows no positions."""
+    full: bool = False
+    """It can't store positions."""
 
 
 class World:
@@ -62,6 +71,10 @@ class World:
         self.starts: list[str] = []
         self.began: dict[int, int] = {}
         """When each run has begun, by its token."""
+        self.issued: dict[Position, dict[int, int]] = {}
+        """The tree for which each position stands."""
+        self.destroyed: dict[int, int] = {}
+        """By token: the last write that a host had before it was reset."""
 
     def sees(self, one: Host, other: Host) -> bool:
         return one.up and other.up and self.alone not in (one, other)
@@ -111,6 +124,15 @@ class World:
             self._end(host)
         host.up, host.stopped, host.token = False, False, 0
         host.instance, host.inputs = WorkloadInstance(), None
+        host.history = ""
+
+    def reset(self, host: Host, snapshot: Host | None = None) -> None:
+        """Reinstall a host, or roll it back, and boot it."""
+        self.fail(host)
+        for token, at in host.tree.items():
+            self.destroyed[token] = max(at, self.destroyed.get(token, 0))
+        host.tree, host.held = (dict(snapshot.tree), dict(snapshot.held)) if snapshot else ({}, {})
+        host.up = True
 
     def crash(self) -> None:
         """The command ends by itself."""
@@ -134,7 +156,25 @@ class World:
             equal=frozenset(equal & online),
             lag={other.name: self._lag(host, other) for other in self.able if other.name in online - {host.name}},
             taken_at=self.now,
+            positions={} if host.old else {"www": self._positions(host, online)},
         )
+
+    def _positions(self, host: Host, online: set[str]) -> TreePositions:
+        measures = self.lock[1] is host if self.lock else self.run.position is None
+        capable = [other for other in self.able if other.name in online and not other.old]
+        issued = {other.name: self._issued(host, other) for other in capable} if measures else {}
+        info = TreePositions({other.name: dict(other.held) for other in capable}, issued)
+        if measures and not host.full and ((own := issued[host.name]) is None or own.age_ns):
+            host.history = host.history or f"{host.name} {self.now}"
+            host.held[host.history] = self.now
+            self.issued[Position(host.history, self.now)] = dict(host.tree)
+        return info
+
+    def _issued(self, host: Host, other: Host) -> IssuedPosition | None:
+        if host.history not in other.held:
+            return None
+        position = Position(host.history, other.held[host.history])
+        return IssuedPosition(position, 0 if self.issued[position] == host.tree else self.now - position.sequence)
 
     def _lag(self, host: Host, other: Host) -> int:
         """For how long the other host has lacked something that this one has."""
@@ -189,6 +229,7 @@ class World:
     def _start(self, host: Host) -> None:
         for token, (ended_at, released) in self.ends.items():
             there, here = (max(one.tree.get(token, 0) for one in them) for them in (self.hosts, [host]))
+            there = max(there, self.destroyed.get(token, 0))
             assert here == there or not released, f"{host.name} lacks something, though its writer ended in order"
             lost_since = max(here, self.began[token])
             assert here == there or lost_since > ended_at - LOSSY, f"{host.name} starts it from a stale tree"
@@ -209,3 +250,5 @@ def _copy(host: Host, other: Host) -> None:
     """Bring everything that a host has to another one."""
     for token, at in host.tree.items():
         other.tree[token] = max(at, other.tree.get(token, 0))
+    for history, sequence in () if other.old or other.full or host.old else host.held.items():
+        other.held[history] = max(sequence, other.held.get(history, 0))
