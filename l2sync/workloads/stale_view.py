@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+
+from l2sync.client.errors import RequestFailed
 from l2sync.client.trio_client import TrioClient
+from l2sync.schema.positions import TreePositions
 from l2sync.schema.quorum import SettingsInfo, SettingsQuery
 from l2sync.schema.requests import StatusQuery
-from l2sync.schema.status import Status
+from l2sync.schema.status import NodeInfo, Status
 from l2sync.schema.workloads import DECLARED, LAST_RUN, Run, WorkloadInfo
 
 from .drain import drained_hosts
@@ -19,8 +23,10 @@ async def list_stale(agent: TrioClient) -> list[WorkloadInfo]:
     declarations = await agent.ask(SettingsQuery(DECLARED, stale=True), SettingsInfo)
     runs = {one.name: one for one in (await agent.ask(SettingsQuery(LAST_RUN, stale=True), SettingsInfo)).settings}
     drained = await drained_hosts(agent, stale=True)
-    positions = (await query_positions(agent, map(last_run, runs.values()))).positions
-    node = (await agent.ask(StatusQuery(), Status)).node
+    positions, node = dict[str, TreePositions](), NodeInfo()
+    with suppress(RequestFailed):  # this list is for times when little else works; it then shows the recorded names
+        node = (await agent.ask(StatusQuery(), Status)).node
+        positions = (await query_positions(agent, map(last_run, runs.values()))).positions
     found = []
     for workload in sorted(filter(None, map(declared, declarations.settings)), key=lambda one: one.number):
         setting = runs.get(LAST_RUN + workload.name)

@@ -97,10 +97,10 @@ class Shop(Site):
         self.start_gate(agent)
 
     def await_refusal(self) -> str:
-        """Wait until the shop is reported as waiting for an administrator. It must not have started."""
-        assert wait(lambda: len(self.starts()) > 1 or REMEDY in self.info()["why"]), self.info()
+        """Wait until the shop is reported as waiting for an administrator. It must not have started empty."""
+        assert wait(lambda: self.starts()[1:].count(0) > 0 or REMEDY in self.info()["why"]), self.info()
         time.sleep(5)  # longer than the turn of the last host
-        assert self.starts() == [0]
+        assert 0 not in self.starts()[1:]
         return str(self.info()["why"])
 
     def logs(self) -> str:
@@ -192,6 +192,28 @@ def test_a_replica_that_was_rolled_back_within_the_run_needs_force(place: Path, 
         here.await_refusal()
         assert here.command("start", "shop", "--host", "web2", "--force") == "shop runs on web2\n"
         assert here.await_starts(2) == [0, 0]
+
+
+@pytest.mark.parametrize("with_marker", [False, True])
+def test_a_tree_that_was_emptied_under_its_index_is_restored_first(place: Path, with_marker: bool) -> None:
+    with shop(place) as here:
+        here.open()
+        here.take_orders()
+        assert here.command("drain", "web1") and here.await_starts(2) == [0, ORDERS]
+        here.cut_power(here.writer)
+        here.cut_power(here.replica)
+        for path in here.replica.tree.glob("order*"):
+            path.unlink()
+        if with_marker:
+            wipe(here.replica, "tree")
+        here.boot(here.replica)
+        assert "see l2sync status" in here.await_refusal()
+        # Without another copy, this releases the tree, and brings nothing back
+        run(here.replica, "restore", "www")
+        assert wait(lambda: "or lost files" in here.info()["why"]), here.info()
+        here.await_refusal()
+        here.writer.start()
+        assert here.await_starts(3) == [0, ORDERS, ORDERS]
 
 
 def test_a_stopped_workload_starts_after_a_reboot_but_not_without_the_index(place: Path) -> None:
