@@ -152,6 +152,9 @@ class FrameDispatcher:
         peer = self.cluster_state.sessions.get(header.session)
         if peer is None:
             return
+        if header.serial == peer.replay.highest and peer.broadcast_in and ack.stream < peer.broadcast_in.expected:
+            self.registrar.stream_fell_back(peer, now)
+            return
         self.lock_manager.hear_stream(peer, ack.stream)
         # The answer to a register was sent before the two had met, so its view isn't valid for the pair.
         self.lock_manager.hear_view(peer, header.serial, ack.view if ack.registration is None else None, ack.stream)

@@ -12,7 +12,7 @@ from blake3 import blake3
 
 from .entry import MOVED, Entry, Kind, owner_xattrs
 from .paths import MAX_NAME, TreePath, child_path, name, parent
-from .version import Order, VersionVector
+from .version import MOST_COUNT, MOST_DOTS, Order, VersionVector
 
 _RANK = {Kind.DIR: 4, Kind.FILE: 3, Kind.LINK: 2, Kind.TOMBSTONE: 0}
 _SPECIAL = 1
@@ -67,11 +67,14 @@ def precedence(entry: Entry) -> tuple[object, ...]:
 def join(a: frozenset[Entry], b: frozenset[Entry]) -> frozenset[Entry]:
     """The versions in both sets that no other one replaces. This is a join: associative, commutative and idempotent."""
     both = a | b
-    return frozenset(one for one in both if not any(_replaced(one, other) for other in both))
+    return frozenset(one for one in both if not any(supersedes(other, one) for other in both))
 
 
-def _replaced(one: Entry, other: Entry) -> bool:
-    return one.version.compare(other.version) is Order.BEFORE
+def supersedes(newer: Entry, older: Entry) -> bool:
+    """Whether a version includes another, and more. A full vector must still have the other's dot to prove it."""
+    if newer.version.compare(older.version) is not Order.AFTER:
+        return False
+    return len(newer.version.dots) < MOST_DOTS or newer.version.counter(older.dot[0]) >= older.dot[1]
 
 
 def resolve(siblings: Iterable[Entry]) -> Resolution:
@@ -94,7 +97,20 @@ def resolve(siblings: Iterable[Entry]) -> Resolution:
         if loser is not winner and _worth_keeping(loser, winner) and not any(_seen(loser, v) for v in versions):
             copy = copy_of(loser)
             copies.setdefault(copy.path, copy)
-    return Resolution(msgspec.structs.replace(winner, version=vector), tuple(copies[path] for path in sorted(copies)))
+    return Resolution(_with_vector(winner, vector), tuple(copies[path] for path in sorted(copies)))
+
+
+def _with_vector(winner: Entry, vector: VersionVector) -> Entry:
+    """The winner with the merged vector. If that is full and has dropped its dot, it gets one that is kept.
+
+    Else no later write could show that it has seen the winner.
+    """
+    dot = winner.dot
+    if len(vector.dots) >= MOST_DOTS and vector.counter(dot[0]) < dot[1] and not winner.deleted and not winner.lingers:
+        count = min((max(count for _, count in vector.dots) + 1) | 1, MOST_COUNT)  # odd, so that it is no pointer
+        dot = int.from_bytes(blake3(b"outgrown %d %d " % dot + winner.path).digest(length=8), "big"), count
+        vector = vector.advance(*dot)
+    return msgspec.structs.replace(winner, version=vector, dot=dot)
 
 
 def _seen(one: Entry, other: Entry) -> bool:

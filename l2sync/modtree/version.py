@@ -8,7 +8,8 @@ from enum import Enum, auto
 MOST_DOTS = 255
 """The most replicas in a version. Above that, those with the lowest counters are dropped.
 
-At worst, their writes then count as concurrent, and leave a conflict copy."""
+At worst, their writes then count as concurrent, and leave a conflict copy. A host that restarts often reaches this
+with a file that it writes each time."""
 MOST_COUNT = (1 << 63) - 1
 """The highest counter of a replica. No replica can reach it by writing."""
 
@@ -48,11 +49,16 @@ class VersionVector:
         return 0
 
     def covers(self, other: VersionVector) -> bool:
-        """Whether this version includes all writes of the other."""
+        """Whether this version includes all writes of the other, but for those that a full vector has to drop.
+
+        So it does not prove that a write was seen: `merge.supersedes` does.
+        """
         if self.dots == other.dots:
             return True
         mine = dict(self.dots)
-        return all(mine.get(replica, 0) >= count for replica, count in other.dots)
+        if all(mine.get(replica, 0) >= count for replica, count in other.dots):
+            return True
+        return len(self.dots) >= MOST_DOTS and self.join(other) == self
 
     def compare(self, other: VersionVector) -> Order:
         """Compare two versions. AFTER: this one includes all writes of the other, and more."""

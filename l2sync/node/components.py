@@ -33,6 +33,7 @@ from .safety.duplicate_identity import DuplicateIdentities
 from .safety.excluded_peers import ExcludedPeers
 from .safety.kept_deletions import KeptDeletions
 from .safety.local_undo import LocalUndo
+from .safety.rollback import RollbackGuard
 from .safety.tombstone_gc import TombstoneGc
 from .safety.version_mismatch import VersionMismatches
 from .tree.shared_tree import SharedTree
@@ -44,6 +45,7 @@ class Components:
 
     def __init__(self, ctx: Context, send_data: SendData) -> None:
         self.cluster_reports = ClusterReports(ctx)
+        self.rollback_guard = RollbackGuard(ctx)
         self.incoming_batches = IncomingBatches(ctx)
         self.outgoing_batches = OutgoingBatches(ctx, send_data)
         self.tombstone_gc = TombstoneGc(ctx)
@@ -68,6 +70,8 @@ class Components:
         self.arrange(
             # First the log: what a component says of an event follows the event.
             self.cluster_reports,
+            # Before the batches: one whose last receiver is gone would be committed with its provisional writes.
+            self.rollback_guard,
             # Batches before all that compares or holds trees: a comparison of a tree that is about to change is wasted.
             self.incoming_batches,
             self.outgoing_batches,

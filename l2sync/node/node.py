@@ -80,7 +80,8 @@ class Node:
         )
         self.cluster.liveness.version = __version__.encode()
         self.keys_changed()
-        shared = {setup.name: SharedTree(setup, chosen, on_change=listeners.get(setup.name)) for setup in trees}
+        draw = partial(keyring.draw, b"replica")
+        shared = {setup.name: SharedTree(setup, chosen, draw, on_change=listeners.get(setup.name)) for setup in trees}
         self.ctx = Context(name, self.cluster, shared, chosen, rng)
         self.counters = self.ctx.counters
         self.frame_sender = FrameSender(self.ctx, keyring)
@@ -152,6 +153,7 @@ class Node:
         """
         if self.outworn is not None:
             return
+        self.components.rollback_guard.end_session()
         self.cluster.leave(text, now)
         self._after(now)
 

@@ -78,8 +78,8 @@ class TreeOutages(Component):
             outage.wait = min(2 * outage.wait, self.ctx.settings.retry_most)
             outage.retry_at = now + outage.wait
             return
-        # A counter that was used and never became durable is not used again: peers may have seen those writes.
-        counter = max(event.counter, shared.counter) if event.replica == shared.replica else event.counter
+        # Pointers are sent in the order of their counters, so the counter does not fall.
+        counter = max(event.counter, shared.counter) if shared.write_counter.is_own(event.replica) else event.counter
         setup = replace(shared.setup, known=event.known, replica=event.replica, counter=counter, outage=None)
         fresh = self._put(
             shared, replace(setup, last_in_sync_s=event.last_in_sync_s, lost=event.lost, kept=event.kept), now
@@ -115,7 +115,7 @@ class TreeOutages(Component):
 
     def _put(self, old: SharedTree, setup: TreeSetup, now: int) -> SharedTree:
         """Replace the state of a tree, and end the batches that rest on the old one."""
-        fresh = SharedTree(setup, self.ctx.settings)
+        fresh = SharedTree(setup, self.ctx.settings, old.draw)
         fresh.holds.duplicate_identity, fresh.holds.by_peers = old.holds.duplicate_identity, old.holds.by_peers
         fresh.on_change = old.on_change
         # before the components forget the old state: an error in one of them must not have the tree stopped again

@@ -141,7 +141,7 @@ class TreeStore:
     def _begin(self) -> None:
         beneath = self.guard.check()
         if self.guard.fallen_back():
-            self.new_replica()  # other nodes know later writes under the old number (decision 37)
+            self.new_replica()  # a new lineage, because the counter has fallen (decision 37)
             self.outdated = True
         with self._access.entered(beneath):
             self._access.recover(beneath)

@@ -104,6 +104,7 @@ and node concerned:
 | `retransmissions` | messages that were sent again for lack of an ack |
 | `left_behind` | receivers that were so slow that a batch was committed without them |
 | `batches_abandoned` | batches that were made anew because one file was gone, for receivers that can't leave it out |
+| `writes_reissued` | versions that got a new dot because no peer had confirmed them, as after a partition |
 | `kernel_drops` | frames that the kernel dropped because the agent read too slowly |
 | `data_rate` | bytes per second that the pacer allows now |
 | `data_rate_cuts` | how often the pacer lowered that rate after losses |

@@ -111,6 +111,11 @@ class EpochStream:
         return self._stream.accept(kind, seq & ((1 << _EPOCH_SHIFT) - 1), flags, fragment)
 
     @property
+    def epoch(self) -> int:
+        """The epoch of the last fragment that was accepted; -1 before the first."""
+        return self._epoch
+
+    @property
     def held(self) -> int:
         """As `InStream.held`."""
         return self._stream.held

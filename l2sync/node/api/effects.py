@@ -191,10 +191,7 @@ class ReloadIndex:
 
 @dataclass(frozen=True, slots=True)
 class ReplaceReplicaId:
-    """Use this replica number for all later writes.
-
-    The index was restored from an older state: peers know writes of this node that it does not have.
-    """
+    """Record in the index the replica id under which this node writes now, and the number of its last write."""
 
     duty: ClassVar = Duty.PERSIST
     tree: str

@@ -5,7 +5,7 @@ from __future__ import annotations
 from l2sync.modtree import Entry, Order, looks_new
 from l2sync.node.api import Persist
 from l2sync.node.base.context import Context
-from l2sync.node.safety.index_rollback import check_rollback
+from l2sync.node.safety.rollback import check_incoming
 from l2sync.node.tree.path_failures import version_digest
 from l2sync.node.tree.shared_tree import SharedTree
 
@@ -23,8 +23,8 @@ def choose_relevant(ctx: Context, batch: IncomingBatch, now: int) -> None:
     A tree that is paused, or not scanned yet, takes none. A comparison of trees brings them later.
     """
     shared = batch.shared
-    known = shared.holds.duplicate_identity is not None or check_rollback(ctx, shared, batch.entries, now)
-    batch.passed_over = not known or shared.paused is not None or not shared.scanned
+    check_incoming(ctx, shared, batch.entries)
+    batch.passed_over = shared.paused is not None or not shared.scanned
     if batch.passed_over:
         shared.caught_up.missed(now)
         return

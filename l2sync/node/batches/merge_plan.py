@@ -11,7 +11,6 @@ from l2sync.modtree import (
     Entry,
     Kind,
     ModTree,
-    Order,
     Target,
     TreePath,
     as_written,
@@ -23,6 +22,7 @@ from l2sync.modtree import (
     moved_aside,
     parent,
 )
+from l2sync.modtree.merge import supersedes
 
 _DIR = Kind.DIR
 
@@ -31,11 +31,8 @@ def is_news(mine: Entry | None, theirs: Entry) -> bool:
     """Whether their entry says anything that ours does not include already."""
     if mine is None:
         return True
-    order = mine.version.compare(theirs.version)
-    if order is Order.AFTER:
-        return False
     # Merges in another order can give one version two authors. The winner rule decides between them (decision 28).
-    return not (order is Order.EQUAL and mine == theirs)
+    return not supersedes(mine, theirs) and mine != theirs
 
 
 @dataclass(slots=True)

@@ -119,6 +119,10 @@ class OutgoingBatch:
     """Whether the tree's current group of pointers waits for its commit."""
     reminded_at: int = 0
     """When the receivers were last told that content is still to come (ns)."""
+    last_write: tuple[int, int] = (0, 0)
+    """The dot of this node's last write to the tree when the batch began."""
+    provisional: bool = False
+    """Whether that write is not known to be final. Then the batch must not be committed."""
     withdrawn: set[TreePath] = field(default_factory=set)
     """The paths of the entries whose content could not be read. Receivers may commit the batch without them."""
     _next_wants: dict[int, list[tuple[int, int]]] = field(default_factory=dict)
@@ -139,6 +143,12 @@ class OutgoingBatch:
     def released(self) -> bool:
         """Whether the lock has ended, so that the receivers commit."""
         return self.state is OfferState.RELEASED
+
+    @property
+    def was_reissued(self) -> bool:
+        """Whether the provisional versions that it may have were replaced, so that it has to be withdrawn."""
+        counter = self.shared.write_counter
+        return self.provisional and (counter.retired or counter.replica != self.last_write[0])
 
     @property
     def holds_up_pointers(self) -> bool:

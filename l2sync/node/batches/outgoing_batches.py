@@ -25,6 +25,7 @@ from l2sync.node.api import ChunksRead, DiskEvent, ReadChunks, Rescan
 from l2sync.node.base.component import Component, Sender
 from l2sync.node.base.context import Context
 from l2sync.node.base.frame_output import SendData
+from l2sync.node.safety.rollback import note_reply, reissue, require_witness
 from l2sync.node.tree.shared_tree import SharedTree
 from l2sync.transfer import BatchSender, chunk_table
 
@@ -109,20 +110,30 @@ class OutgoingBatches(Component):
 
     def pump(self, now: int) -> None:
         """Start batches for trees that have something to send, if a peer shares them."""
+        self._withdraw_reissued(now)
         if not self.ctx.acquainted() and any(self.ctx.online()):
             return
         for shared in self.ctx.trees.values():
             self._composer.free_unlocked(shared)
             if not shared.unsent or shared.paused is not None or not shared.scanned:
                 continue
-            audience = {peer.id: Progress.TOLD for peer, _ in self.ctx.sharing(shared)}
-            if not audience:
+            peers = [peer for peer, _ in self.ctx.sharing(shared)]
+            if not peers:
                 # A node that comes later learns of the changes when digests are compared.
                 if not self.ctx.awaits_trees():
                     shared.unsent.all_told(shared.counter)
                 continue
+            require_witness(self.ctx, shared, peers)
+            self._withdraw_reissued(now)
             while (new := self._composer.compose(shared, now)) is not None:
-                self._start(shared, new, dict(audience), now)
+                self._start(shared, new, {peer.id: Progress.TOLD for peer in peers}, now)
+
+    def _withdraw_reissued(self, now: int) -> None:
+        """End the batches whose provisional versions were reissued, and queue their paths again."""
+        for batch in [batch for batch in self.batches.values() if batch.was_reissued]:
+            batch.shared.peers_in_sync.difference_update(batch.lacking())
+            self._withdraw(batch, now)
+            batch.shared.offer([entry.path for entry in batch.entries], now)
 
     def _start(self, shared: SharedTree, new: NextBatch, audience: dict[int, Progress], now: int) -> None:
         """Request the lock of a new batch, and send its entries, and its content if that is small."""
@@ -136,6 +147,8 @@ class OutgoingBatches(Component):
         key = (self.ctx.cluster.session, number)
         batch = OutgoingBatch(key, shared, new.entries, table, batch_sender, audience, now, reminded_at=now)
         batch.lane, batch.precedes_pointers, self.last_number = new.lane, new.precedes_pointers, number
+        batch.last_write = shared.replica, shared.counter
+        batch.provisional = shared.write_counter.final < shared.counter
         batch.far.update(peer.id for peer in self.ctx.online() if peer.far and peer.id in audience)
         size = sum(chunk.length for chunk in table.chunks)
         if self.pacing.needs_two_passes(batch, sum(table.chunks[index].length for index in pushed) or size):
@@ -167,6 +180,7 @@ class OutgoingBatches(Component):
         """A receiver asks for chunks."""
         batch = self.batches.get(message.batch)
         if batch is not None:
+            self._note_reply(batch, peer)
             self.pacing.begin(batch, peer, now)
             batch.wants(peer, message.ranges, now)
             self._begin_next_pass(batch, now)
@@ -188,6 +202,7 @@ class OutgoingBatches(Component):
         batch = self.batches.get(message.batch)
         if batch is None:
             return
+        self._note_reply(batch, peer)
         batch.done(peer, message.stage, now)
         if not any(peer in b.batch_sender.peers for b in self.batches.values()):
             self.pacing.forget(peer)
@@ -209,6 +224,15 @@ class OutgoingBatches(Component):
                 reason=reason,
             )
         self._advance(batch, now)
+
+    def _note_reply(self, batch: OutgoingBatch, peer: int) -> None:
+        """A reply of a witness makes all writes final that are older than the batch."""
+        if (known := self.ctx.cluster.peers.get(peer)) is None or batch.was_reissued:
+            return
+        note_reply(self.ctx, batch.shared, known, batch.last_write[1])
+        for one in self.batches.values():
+            if one.provisional and not one.was_reissued:
+                one.provisional = one.shared.write_counter.final < one.last_write[1]
 
     def cluster_reported(self, event: Event, now: int) -> None:
         """A lock was granted, or a receiver is offline."""
@@ -303,7 +327,10 @@ class OutgoingBatches(Component):
             self._read(batch)
         if batch.state is OfferState.LOCKED:
             batch.note_far(batch.far, now)
-        if batch.ready() and not self._follows_another(batch):
+        if batch.ready() and batch.provisional:
+            if not batch.was_reissued:
+                reissue(self.ctx, batch.shared)  # all witnesses were left behind; `pump` withdraws the batch
+        elif batch.ready() and not self._follows_another(batch):
             self._unlocked(batch)
             batch.enter(OfferState.RELEASED)
             batch.released_at = self.released_at[batch.shared.name] = now

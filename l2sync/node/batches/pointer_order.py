@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 
 from l2sync.modtree import Entry, Kind, ModTree, TreePath, ancestors
+from l2sync.modtree.replicas import lineage
 from l2sync.node.tree.shared_tree import SharedTree
 
 MAX_RENAMED = 20_000
@@ -16,16 +17,16 @@ MAX_CHUNK_LISTS = 4 << 20
 def in_order(tree: ModTree, paths: Iterable[TreePath]) -> list[TreePath]:
     """Sort pointers as they were made. Paths without an entry are left out.
 
-    Counters of different replicas can't be compared, so replicas that have made links come last.
+    Counters of different lineages can't be compared, so lineages that have made links come last.
     """
-    by_replica, with_links = dict[int, list[tuple[int, TreePath]]](), set[int]()
+    by_lineage, with_links = dict[int, list[tuple[int, TreePath]]](), set[int]()
     for path in paths:
         if (entry := tree.get(path)) is not None:
-            by_replica.setdefault(entry.dot[0], []).append((entry.dot[1], path))
+            by_lineage.setdefault(lineage(entry.dot[0]), []).append((entry.dot[1], path))
             if entry.kind is Kind.LINK:
-                with_links.add(entry.dot[0])
-    replicas = sorted(by_replica, key=lambda replica: (replica in with_links, replica))
-    return [path for replica in replicas for _, path in sorted(by_replica[replica])]
+                with_links.add(lineage(entry.dot[0]))
+    lineages = sorted(by_lineage, key=lambda one: (one in with_links, one))
+    return [path for one in lineages for _, path in sorted(by_lineage[one])]
 
 
 def choose_pointers(

@@ -133,7 +133,6 @@ class AntiEntropy(Component):
         digests = tuple(sorted({state.digest for _, state in ready} | {own}))
         if len(digests) == 1:
             if ready:
-                shared.write_counter.confirm()
                 self.tombstone_gc.in_step(shared)
                 shared.path_failures.none_lacking()
                 shared.unsent.pointers.maybe_missed.clear()

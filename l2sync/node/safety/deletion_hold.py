@@ -37,7 +37,7 @@ from l2sync.node.tree.holds import Elsewhere, Hold
 from l2sync.node.tree.shared_tree import SharedTree
 
 from .deletion_restore import DeletionRestore
-from .deletion_times import TOGETHER_S, DeletionSpans
+from .deletion_times import TOGETHER_S, DeletionSpans, spans_of
 from .kept_deletions import KeptDeletions
 from .local_undo import keep_directories, let_go
 from .pending_deletions import PendingDeletions
@@ -360,11 +360,11 @@ class HoldManager(Component):
         found: DeletionSpans = {}
         kept = shared.holds.deletions
         if kept is not None and kept.since and kept.loss is not None and kept.loss.told > 0:
-            found[shared.replica] = kept.since, kept.since + TOGETHER_S
+            found |= spans_of(shared, shared.replica, kept.since, kept.since + TOGETHER_S)
         for peer, state in self.ctx.sharing(shared):
             other = shared.holds.deletions_elsewhere.get(peer.session)
             if other is not None and other.since and other.told:
-                found[state.replica] = other.since, other.since + TOGETHER_S
+                found |= spans_of(shared, state.replica, other.since, other.since + TOGETHER_S)
         return found
 
     def _open(self, shared: SharedTree, word: DecideRequest | Decision, by: str, now: int) -> None:

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from typing import TypeAlias
 
 from l2sync.modtree import Entry, TreePath
+from l2sync.modtree.replicas import lineage
 from l2sync.node.tree.shared_tree import SharedTree
 
 TOGETHER_S = 60
@@ -27,18 +28,28 @@ def deleted(shared: SharedTree, spans: DeletionSpans) -> set[TreePath]:
     }
 
 
+def spans_of(shared: SharedTree, replica: int, since: int, until: int) -> DeletionSpans:
+    """The deletions that one node made in this time, under whichever ids of this replica's lineage."""
+    writers = {entry.dot[0] for entry, at in _deletions(shared, since) if at <= until}
+    return {writer: (since, until) for writer in sorted(writers | {replica}) if lineage(writer) == lineage(replica)}
+
+
 def last_mass_deletion(shared: SharedTree, since: int) -> DeletionSpans:
     """The last mass deletion that was sent to all nodes; empty if there was none since then (seconds since 1970)."""
-    times: dict[int, list[int]] = {}
+    times, replicas = dict[int, list[int]](), dict[tuple[int, int], int]()
     for entry, at in _deletions(shared, since):
-        times.setdefault(entry.dot[0], []).append(at)
+        times.setdefault(lineage(entry.dot[0]), []).append(at)
+        replicas[lineage(entry.dot[0]), at] = entry.dot[0]
     found = [
-        (run[0], run[-1], replica)
-        for replica, some in times.items()
+        (run[0], run[-1], replicas[writer, run[0]])
+        for writer, some in times.items()
         for run in _runs(some)
         if len(run) >= shared.deletion_guard.least
     ]
-    return {replica: (since, until) for until, since, replica in sorted(found)[-1:]}
+    if not found:
+        return {}
+    last, first, replica = max(found)
+    return spans_of(shared, replica, first, last)
 
 
 def _deletions(shared: SharedTree, since: int) -> Iterator[tuple[Entry, int]]:

@@ -1,7 +1,7 @@
-"""Finds two nodes that write under one replica number, as a host and its copy do (decision 19).
+"""Finds two nodes whose replica ids have one lineage, as a host and its copy do (decision 19).
 
-Their writes could not be told apart. So the node with the greater id pauses the tree, and both report the problem,
-until one of them starts again with a state of its own.
+The two share more than that, which a person should know. So the node with the greater id pauses the tree, and both
+report the problem, until one of them starts again with a state of its own.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ class DuplicateIdentities(Component):
             shared = self.ctx.by_tag.get(state.tree)
             if shared is None:
                 continue
-            if state.replica == shared.replica:
+            if shared.write_counter.is_own(state.replica):
                 self._notice(shared, peer, state)
             else:
                 self._gone(shared, peer.session)
@@ -55,7 +55,7 @@ class DuplicateIdentities(Component):
             self.ctx.notify("twin", "error", tree=shared.name, peer=peer.name, reason=reason)
 
     def _gone(self, shared: SharedTree, session: int) -> None:
-        """A session has ended, or uses another replica number."""
+        """A session has ended, or uses another lineage."""
         self._known.discard((shared.name, session))
         if shared.holds.duplicate_identity is not None and shared.holds.duplicate_identity[0] == session:
             shared.holds.duplicate_identity = None

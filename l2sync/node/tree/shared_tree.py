@@ -39,7 +39,7 @@ from .replication_log import ReplicationLog
 from .short_lived import ShortLivedFiles
 from .stale_rejoin import StaleRejoin
 from .unsent_changes import UnsentChanges, UnsentWalk
-from .write_counter import WriteCounter
+from .write_counter import Draw, WriteCounter
 
 _TOMBSTONE = Kind.TOMBSTONE
 _FEW = 64
@@ -75,6 +75,7 @@ class SharedTree:
 
     setup: TreeSetup
     settings: NodeSettings
+    draw: Draw
     unsent: UnsentChanges = field(init=False)
     path_failures: PathFailures = field(init=False)
     deletion_guard: DeletionGuard = field(init=False)
@@ -111,6 +112,7 @@ class SharedTree:
     """Its tag without options. Locks use it, so that they also hold between nodes whose options differ."""
     note_tag: int = 0
     write_counter: WriteCounter = field(init=False)
+    rollback_logged: bool = False
 
     def __post_init__(self) -> None:
         self.holds = Holds(self.setup.name, self.setup.kept)
@@ -119,7 +121,7 @@ class SharedTree:
         self.short_lived = ShortLivedFiles(self.settings.copies_each // 6)
         self.tag = tree_tag(self.setup.name, self.setup.options)
         self.name_tag, self.note_tag = tree_tag(self.setup.name), note_tag(self.setup.name)
-        self.write_counter = WriteCounter(self.setup.replica, self.setup.counter)
+        self.write_counter = WriteCounter(self.setup.replica, self.setup.counter, self.draw)
         self.unsent = UnsentChanges(UnsentWalk(self.counter))
         self.tree = self.setup.known
         self.unknown = not self.tree.alive and not self.counter
@@ -130,7 +132,7 @@ class SharedTree:
 
     @property
     def replica(self) -> int:
-        """The number under which this node counts its writes to the tree."""
+        """The replica id of this node's last write to the tree. `WriteCounter.is_own` knows the earlier ones."""
         return self.write_counter.replica
 
     @property
@@ -212,15 +214,15 @@ class SharedTree:
         made = list[Entry]()
         born = list[TreePath]()
         before = list[Entry | None]()
-        moved = self._moved_content(observations)
+        moved, draws = self._moved_content(observations), self.write_counter.retired
         for seen in observations:
             old = self.tree.get(seen.path)
             if _says_nothing_new(seen, old):
                 continue
             if seen.kind is _TOMBSTONE and wall is not None:
                 seen = msgspec.structs.replace(seen, size=wall | seen.size & MOVED)
-            dot = self.write_counter.next_dot(self._must_follow(seen, moved))
-            entry = to_entry(seen, old, self.replica, dot, author)
+            replica, count = self.write_counter.next_dot(seen.path, old, self._must_follow(seen, moved))
+            entry = to_entry(seen, old, replica, count, author)
             if (overtaken := self.local_only.overtaken.pop(seen.path, None)) is not None:
                 entry = msgspec.structs.replace(entry, version=entry.version.join(overtaken.version))
             if old is not None:
@@ -231,6 +233,8 @@ class SharedTree:
             if entry.kind is not _TOMBSTONE and (old is None or old.deleted):
                 born.append(entry.path)
         if made:
+            if draws:
+                self.write_counter.end_first_scan_of_replica(len(made))
             if self.replication_log is not None:
                 self.replication_log.append(made)
             self._orphan(made, now)
@@ -275,13 +279,12 @@ class SharedTree:
         """
         mine = self.tree.get(old.path)
         seen = Observation(path=old.path, kind=Kind.TOMBSTONE, size=wall or 0)
-        gone = to_entry(seen, old, self.replica, self.write_counter.next_dot(), author)
+        gone = to_entry(seen, old, *self.write_counter.next_dot(old.path, mine or old), author)
         both = merge(mine and as_written(mine), gone).winner
         if mine is not None and both.deleted and (mine.lingers or self._is_used(mine)):
             both = lingering(both)
         stands = mine is not None and not mine.deleted and old.path not in self.local_only.known
         if stands and mine is not None and not mine.same_state(both):
-            self.write_counter.note(old.path)
             return [], Target(both, mine)
         self._written(both)
         return [gone, both], None
@@ -302,30 +305,26 @@ class SharedTree:
         assert old is not None
         before = as_written(old)
         seen = Observation(path=path, kind=Kind.TOMBSTONE, size=before.size)
-        gone = to_entry(seen, before, self.replica, self.write_counter.next_dot(), author)
+        gone = to_entry(seen, before, *self.write_counter.next_dot(path, before), author)
         entry = lingering(gone) if old.lingers else gone
         self._written(entry)
         return entry
 
     def _written(self, entry: Entry) -> None:
         """Take over an entry with a new write of this node, and queue it for sending."""
-        self.write_counter.note(entry.path)
         self.tree.put(entry)
         if self.stale_rejoin is None:  # else only a comparison can tell what may be sent
             self.unsent.add_own(entry.path, entry.is_pointer)
 
-    def renew_replica(self, replica: int, author: str, now: int) -> list[Entry]:
-        """Go on under a new replica number, and give new versions to what was written since the start.
-
-        The old counter had fallen back. So the numbers used since then may name other writes on other nodes.
-        """
-        remade = self.write_counter.renew(replica, self.tree, author)
-        self.unsent.walk.since = 0
-        for entry in remade:
+    def reissue(self, now: int) -> list[Entry]:
+        """Replace the provisional versions by final ones, and return those. Their paths are still to be sent."""
+        reissued = self.write_counter.reissue(self.tree)
+        for entry in reissued:
             self.tree.put(entry)
-            self.unsent.add_own(entry.path, entry.is_pointer)
-        self.changed_at = now
-        return remade
+            self.changed_at = now
+        if self.replication_log is not None:
+            self.replication_log.append(reissued)
+        return reissued
 
     def offer(self, paths: Iterable[TreePath], now: int) -> None:
         """Queue these paths' entries for sending. They are collected for a moment, to go in one batch."""

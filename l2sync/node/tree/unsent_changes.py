@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from l2sync.modtree import ROOT, ModTree, TreePath, paths_after, steps
+from l2sync.modtree.replicas import lineage
 
 from .pointer_queue import PointerQueue
 
@@ -40,7 +41,7 @@ class UnsentWalk:
             self._again = True
 
     def more(self, tree: ModTree, replica: int, most: int) -> list[TreePath]:
-        """Walk ``most`` paths further. Returns those with unsent ordinary writes of this replica, parents first."""
+        """Walk ``most`` paths further. Returns those with unsent ordinary writes of this lineage, parents first."""
         if self._at is None:
             return []
         paths = paths_after(tree, self._at, most)
@@ -48,11 +49,12 @@ class UnsentWalk:
         if self._at == ROOT:
             paths.insert(0, ROOT)
         self._at, self._again = ((ROOT if self._again else None), False) if ended else (paths[-1], self._again)
+        own = lineage(replica)
         return [
             path
             for path in paths
-            if (entry := tree.get(path)) is not None and entry.version.counter(replica) > self.since
-            if not entry.is_pointer
+            if (entry := tree.get(path)) is not None and not entry.is_pointer
+            if any(count > self.since and lineage(writer) == own for writer, count in entry.version.dots)
         ]
 
     def end(self, counter: int) -> None:

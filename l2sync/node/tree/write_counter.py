@@ -1,93 +1,131 @@
-"""Numbers the writes of this node to a tree, and notices if the numbers may have been used before."""
+"""Issues the dots of this node's writes to a tree, so that no dot names two writes (decision 37)."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 
 import msgspec
 
-from l2sync.modtree import POINTER_STRIDE, Entry, ModTree, TreePath
+from l2sync.modtree import POINTER_STRIDE, Entry, ModTree, TreePath, VersionVector
+from l2sync.modtree.replicas import STEP_BYTES, lineage, successor
+from l2sync.modtree.version import MOST_COUNT, MOST_DOTS
 
-MOST_NAMED = 10_000
-"""With more writes since the start than this, their paths are not remembered: the tree has to be searched."""
+MAX_PROVISIONAL = 10_000
+"""With more provisional writes than this, their paths are not remembered: the tree has to be searched."""
+_BULK = 500
+"""Without a witness, a scan of so many writes gets a replica id of its own, so that none has to be reissued."""
+
+Draw = Callable[[int], bytes]
+"""Returns so many random bytes that no copy of this process has drawn, not even one from a snapshot of its memory."""
 
 
 @dataclass(slots=True)
 class WriteCounter:
-    """The replica number of this node in a tree, and the number of its last write.
+    """The replica id under which this node writes to a tree, and the number of its last write.
 
-    Invariant: no other write has the same two numbers. A counter that was restored from an older state would break
-    this. Peers show it, because they know later writes. Until the first agreement with a peer, the paths of all writes
-    since the start are therefore remembered: `renew` gives them new versions.
+    A rollback of the host resets both, and the node can't tell. So a write is *final* only if its replica id was drawn
+    after the write was scanned, or if a witness has since replied to a batch. A *witness* is a peer whose connection is
+    older than the replica id: it would have broken at a rollback past anything that was sent. All other writes are
+    *provisional*, and no peer may commit them.
+
+    Invariants: the counter never falls, whatever the replica id. All provisional writes have the current id.
     """
 
     replica: int
     counter: int
-    persisted: int = field(init=False)
-    """The counter in the index at the start."""
-    _confirmed: bool = False
-    """Whether a peer has agreed, so that the counter can't have fallen back."""
-    _written: set[TreePath] | None = field(default_factory=set)
-    """Paths written since the start, until the counter is confirmed; None: too many to name."""
-    _skipped: dict[int, int] = field(default_factory=dict)
-    """Until the counter is confirmed: for the numbers of pointers, the number of the write before."""
+    draw: Draw
+    final: int = field(init=False)
+    """The writes up to this number are final."""
+    retired: bool = True
+    """Whether the next write takes a new replica id. The one from the index may have been used since."""
+    witnesses: dict[int, int] = field(default_factory=dict)
+    """By session: the epoch of the witness's stream to this node."""
+    stored_replica: int = field(init=False)
+    """The replica id that the index has."""
+    _first_count: int = field(init=False)
+    _drawn: set[int] = field(default_factory=set)
+    _provisional: dict[TreePath, int] | None = field(default_factory=dict)
+    """By path: the number of its last provisional write. None: too many to name."""
 
     def __post_init__(self) -> None:
-        self.persisted = self.counter
+        self.final = self._first_count = self.counter
+        self.stored_replica = self.replica
 
-    def next_dot(self, pointer: bool = False) -> int:
-        """Take the number for the next write. It tells whether the write is a pointer (`Entry.is_pointer`)."""
-        before = self.counter
+    @property
+    def overflows(self) -> bool:
+        """Whether `reissue` is due, because nobody confirms the provisional writes and they have become many."""
+        return not self.witnesses and (self._provisional is None or len(self._provisional) >= MAX_PROVISIONAL // 2)
+
+    def is_own(self, replica: int) -> bool:
+        """Whether this node's index writes, or has written, under a replica id."""
+        return lineage(replica) == lineage(self.replica)
+
+    def next_dot(self, path: TreePath, old: Entry | None, pointer: bool = False) -> tuple[int, int]:
+        """The dot for a write that replaces ``old``. Its counter tells whether it is a pointer (`Entry.is_pointer`)."""
+        if self.retired:
+            self.replica, self.retired = successor(self.replica, self.draw(STEP_BYTES)), False
+            self._drawn.add(self.replica)
+        if old is not None:
+            self.pass_version(old.version)
         if pointer:
-            self.counter += POINTER_STRIDE - before % POINTER_STRIDE
-            if not self._confirmed and len(self._skipped) < MOST_NAMED:
-                self._skipped[self.counter] = before
+            self.counter += POINTER_STRIDE - self.counter % POINTER_STRIDE
         else:
-            self.counter += 1 if (before + 1) % POINTER_STRIDE else 2
-        return self.counter
+            self.counter += 1 if (self.counter + 1) % POINTER_STRIDE else 2
+        if self._provisional is not None:
+            self._provisional[path] = self.counter
+            if len(self._provisional) > MAX_PROVISIONAL:
+                self._provisional = None
+        return self.replica, self.counter
 
-    def is_foreign(self, count: int) -> bool:
-        """Whether this node can't have made a write with this number: its counter must have fallen back."""
-        if count > self.counter:
-            return True
-        pointer = count + -count % POINTER_STRIDE
-        return self._skipped.get(pointer, pointer) < count < pointer
+    def pass_version(self, version: VersionVector) -> None:
+        """Count on above a long vector, as a Lamport clock does: a full vector drops its lowest counters."""
+        if len(version.dots) >= MOST_DOTS // 2:
+            all_final = self.final == self.counter
+            self.counter = max(self.counter, min(max(count for _, count in version.dots), MOST_COUNT // 2))
+            if all_final:
+                self.final = self.counter
 
-    def note(self, path: TreePath) -> None:
-        """Remember that this path was written."""
-        if self._confirmed or self._written is None:
+    def end_first_scan_of_replica(self, writes: int) -> None:
+        """The replica id was drawn for a scan that has made so many writes. They are final."""
+        self.confirm(self.counter)
+        self.retired = self.retired or (writes >= _BULK and not self.witnesses)
+
+    def confirm(self, counter: int) -> None:
+        """Make the writes up to this number final."""
+        if counter <= self.final:
             return
-        self._written.add(path)
-        if len(self._written) > MOST_NAMED:
-            self._written = None
+        self.final = counter
+        if counter == self.counter:
+            self._provisional = {}
+        elif self._provisional:
+            self._provisional = {path: count for path, count in self._provisional.items() if count > counter}
 
-    def confirm(self) -> None:
-        """This node has agreed with another one, which proves that its counter has not fallen back."""
-        self._confirmed = True
-        self._skipped.clear()
-        self._written = set()
+    def was_rolled_back(self, replica: int, count: int) -> bool:
+        """Whether a dot that a peer has shows a rollback: it is of this index, but no final write of this node."""
+        if replica == self.replica and not self.retired:
+            return count > self.final
+        return self.is_own(replica) and count > (self.counter if replica in self._drawn else self._first_count)
 
-    def renew(self, replica: int, tree: ModTree, author: str) -> list[Entry]:
-        """Go on under a new replica number. Returns new versions of what was written since the start.
+    def reissue(self, tree: ModTree) -> list[Entry]:
+        """Retire the replica id and all witnesses. Returns final versions in place of the provisional ones.
 
-        The old counter had fallen back. So the numbers used since then may name other writes on other nodes.
+        With witnesses, peers may have got other writes with the same dots, so the new vectors don't include those.
+        Without, any such write was reissued as well. Then the vectors stay whole, and still replace what a backup of
+        the index has.
         """
-        former, trusted = self.replica, self.persisted
-        self.replica, self.counter = replica, 0
-        self._skipped.clear()
-        remade = []
-        for path in self._to_remake(tree):
-            entry = tree.get(path)
-            if entry is None or entry.version.counter(former) <= trusted:
-                continue
-            dot = (replica, self.next_dot(entry.is_pointer))
-            version = entry.version.cut(former, trusted).advance(*dot)
-            remade.append(msgspec.structs.replace(entry, version=version, dot=dot, author=author))
-        self._written, self.persisted = set(), self.counter
-        return remade
-
-    def _to_remake(self, tree: ModTree) -> Iterable[TreePath]:
-        if self._confirmed:
-            return ()
-        return tree.paths() if self._written is None else sorted(self._written)
+        former, final, exposed = self.replica, self.final, bool(self.witnesses)
+        paths: Iterable[TreePath] = tree.paths() if self._provisional is None else list(self._provisional)
+        entries = [one for path in paths if (one := tree.get(path)) is not None and one.version.counter(former) > final]
+        self.retired, self.witnesses = True, {}
+        reissued = []
+        for entry in sorted(entries, key=lambda one: one.dot[1]):
+            version, dot = entry.version.cut(former, final) if exposed else entry.version, entry.dot
+            if dot[0] == former and dot[1] > final:  # else it has lost to a peer's version
+                dot = self.next_dot(entry.path, entry, entry.is_pointer)
+                version = version.advance(*dot)
+            if version != entry.version:
+                reissued.append(msgspec.structs.replace(entry, version=version, dot=dot))
+        self.confirm(self.counter)
+        self.retired = True
+        return reissued

@@ -13,6 +13,7 @@ from pathlib import Path
 from l2sync.base.formats import LaterFormat
 from l2sync.base.pause_text import pause_text
 from l2sync.modtree import PRIVATE
+from l2sync.modtree.replicas import lineage
 from l2sync.store.fs.openat import Swapped
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.index.index import Index
@@ -28,6 +29,7 @@ _FORMAT = 1
 """The version of the private directory's layout: markers, kept versions, conflict copies and staged files."""
 _LATER_MARK = re.compile(rb"[0-9a-f]{32} \d+ ([2-9]|[1-9]\d{1,2})(?: .*)?", re.DOTALL)
 """From version 2 on, the marker's third field is the version."""
+_REPLICA = re.compile(rb"[0-9a-f]{16}")
 _WRITTEN = b"written"
 _PROBE = b"probe"
 GENERATION_S = 60.0
@@ -363,8 +365,9 @@ class RootGuard:
         noted = self._read_written().split()
         if len(noted) != 2 or not noted[1].isdigit():
             return False
-        replica = b"%016x" % self._index.replica
-        self.outdated = noted[0] != replica or int(noted[1]) > self._index.counter
+        # A crash may come between a new replica id in the index and its note.
+        is_own = _REPLICA.fullmatch(noted[0]) and lineage(int(noted[0], 16)) == lineage(self._index.replica)
+        self.outdated = not is_own or int(noted[1]) > self._index.counter
         return self.outdated
 
     @property

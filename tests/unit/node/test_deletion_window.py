@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from random import Random
 from types import SimpleNamespace
 from typing import Any, cast
 
@@ -33,7 +34,9 @@ class Given:
     def __init__(self, files: int, percent: int = 50) -> None:
         self.old = named(b"old", files)
         known = ModTree([self.entry(path) for path in self.old])
-        self.shared = SharedTree(TreeSetup("t", "/t", 1, 1, known, percent, brake_grace=GRACE), NodeSettings())
+        self.shared = SharedTree(
+            TreeSetup("t", "/t", 1, 1, known, percent, brake_grace=GRACE), NodeSettings(), Random(0).randbytes
+        )
         self.shared.initial_scan = InitialScan.DONE
         self.now = 0
         self.asked = False
@@ -442,7 +445,7 @@ def test_a_start_lets_nothing_go_that_was_held_with_what_had_gone_before() -> No
     assert tree.told(tree.old) == 80 and tree.reason
     again = Given(0)
     setup = TreeSetup("t", "/t", 1, 1, tree.shared.tree, 50, brake_grace=GRACE, kept=tree.shared.holds.kept)
-    again.shared = again.ctx.trees["t"] = SharedTree(setup, NodeSettings())
+    again.shared = again.ctx.trees["t"] = SharedTree(setup, NodeSettings(), Random(0).randbytes)
     again.delete(tree.old[80:100])
     again.wait(5 * S)
     again.delete(tree.old[100:139])

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from random import Random
+
 import msgspec
 import pytest
 from hypothesis import given
@@ -111,7 +113,9 @@ def test_a_link_put_in_a_directorys_place_stands_there_when_all_was_told(
 @pytest.mark.parametrize("most", range(4, 11))
 def test_no_directory_is_told_to_be_deleted_before_all_that_was_in_it(most: int) -> None:
     old, _ = written()
-    shared = SharedTree(TreeSetup("tree", "/tree", AUTHOR, 0, ModTree(old.values())), NodeSettings())
+    shared = SharedTree(
+        TreeSetup("tree", "/tree", AUTHOR, 0, ModTree(old.values())), NodeSettings(), Random(0).randbytes
+    )
     shared.observe([seen(path, Kind.TOMBSTONE) for path in PATHS], "web1", 0)
     told = list[TreePath]()
     while shared.unsent.named:  # (as many directories in each other as a batch takes would be told as they come)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from random import Random
 from types import SimpleNamespace
 from typing import Any, cast
 
@@ -26,7 +27,7 @@ class Given:
 
     def __init__(self) -> None:
         known = ModTree([deleted(b"late", DAY - 5, 1), deleted(b"old", DAY - 3600, 2)])
-        self.shared = SharedTree(TreeSetup("t", "/t", 1, 1, known), NodeSettings())
+        self.shared = SharedTree(TreeSetup("t", "/t", 1, 1, known), NodeSettings(), Random(0).randbytes)
         self.effects: list[object] = []
         self.accused: list[int] = []
         self.answers: list[int] = []

@@ -33,7 +33,7 @@ class Node:
     """A node with one tree, whose disk does at once what it is told."""
 
     def __init__(self, number: int) -> None:
-        self.shared = SharedTree(TreeSetup("t", "/t", number, 0, ModTree([])), NodeSettings())
+        self.shared = SharedTree(TreeSetup("t", "/t", number, 0, ModTree([])), NodeSettings(), Random(0).randbytes)
         self.shared.initial_scan = InitialScan.DONE
         self._disk = list[Commit]()
         self._batches: dict[tuple[int, int], IncomingBatch] = {}

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from random import Random
+
 import msgspec
 
 from l2sync.modtree import Chunk, Kind, ModTree, Observation, TreePath, pack_chunks, to_entry
@@ -12,7 +14,7 @@ from l2sync.node.tree.shared_tree import SharedTree
 
 def test_a_batch_of_moved_large_files_is_one_that_receivers_can_hold() -> None:
     """Given large files whose content receivers have, when they are offered, then some of them at a time."""
-    shared = SharedTree(TreeSetup("www", "/www", 1, 0, ModTree()), NodeSettings())
+    shared = SharedTree(TreeSetup("www", "/www", 1, 0, ModTree()), NodeSettings(), Random(0).randbytes)
     for number in range(40):
         chunks = pack_chunks([Chunk(number.to_bytes(32, "big"), 1 << 17)] * 8192)
         seen = Observation(TreePath(b"%02d" % number), Kind.FILE, size=1 << 30, chunks=chunks)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from random import Random
+
 from l2sync.frames import Done, Stage
 from l2sync.modtree import Entry, Kind, ModTree, TreePath
 from l2sync.node.api import NodeSettings, TreeSetup
@@ -10,7 +12,7 @@ from l2sync.node.batches.refused_paths import RefusedPaths
 from l2sync.node.tree.shared_tree import SharedTree
 from l2sync.transfer import BatchSender, chunk_table
 
-TREE = SharedTree(TreeSetup("www", "/www", 1, 0, ModTree()), NodeSettings())
+TREE = SharedTree(TreeSetup("www", "/www", 1, 0, ModTree()), NodeSettings(), Random(0).randbytes)
 
 
 def batch(*paths: bytes) -> OutgoingBatch:

@@ -1,0 +1,103 @@
+"""Keeps a rollback of this host from losing an update: no peer commits a provisional write (decision 37).
+
+`WriteCounter` says which writes are provisional. This module finds their witnesses, and reissues them under a new
+replica id when none is left.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from l2sync.cluster import Event, Outworn, Peer, PeerOffline
+from l2sync.modtree import Entry
+from l2sync.node.api import Persist, ReplaceReplicaId
+from l2sync.node.base.component import Component
+from l2sync.node.base.context import Context
+from l2sync.node.tree.shared_tree import SharedTree
+
+
+def reissue(ctx: Context, shared: SharedTree) -> None:
+    """Replace a tree's provisional versions by final ones. Batches that have the former must be withdrawn."""
+    if entries := shared.reissue(ctx.now):
+        ctx.counters["writes_reissued"] += len(entries)
+        ctx.emit(Persist(shared.name, tuple(entries), shared.counter, silent=True))
+
+
+def require_witness(ctx: Context, shared: SharedTree, peers: Iterable[Peer]) -> None:
+    """Reissue the provisional writes, unless one of the peers that are about to get them can confirm them."""
+    counter = shared.write_counter
+    if counter.final < counter.counter and not any(peer.session in counter.witnesses for peer in peers):
+        reissue(ctx, shared)
+
+
+def note_reply(ctx: Context, shared: SharedTree, peer: Peer, last_write: int) -> None:
+    """A peer has replied, in its stream, to a batch that was begun after the write with this number."""
+    counter, epoch = shared.write_counter, peer.unicast_in.epoch
+    if counter.witnesses.get(peer.session) == epoch:
+        counter.confirm(last_write)
+        return
+    _lose_witness(ctx, shared, peer.session)  # if it was one, it has dropped this node meanwhile
+    if not counter.witnesses:
+        reissue(ctx, shared)
+    if last_write <= counter.final:
+        counter.witnesses[peer.session] = epoch
+
+
+def check_incoming(ctx: Context, shared: SharedTree, entries: Iterable[Entry]) -> None:
+    """Make sure that a peer's entries are compared with no version whose dot may name another write."""
+    counter, rolled_back = shared.write_counter, False
+    for entry in entries:
+        counter.pass_version(entry.version)
+        for replica, count in entry.version.dots:
+            rolled_back = rolled_back or counter.was_rolled_back(replica, count)
+            if replica == counter.replica and count > counter.final and not counter.retired:
+                reissue(ctx, shared)
+    if not counter.witnesses and counter.final < counter.counter:
+        reissue(ctx, shared)
+    # A running copy of this host writes in the same lineage. `DuplicateIdentities` reports that.
+    if rolled_back and not shared.rollback_logged and ctx.acquainted() and not _has_twin(ctx, shared):
+        shared.rollback_logged = True
+        reason = "other nodes know writes of this node that its index lacks: was a snapshot or a backup restored?"
+        ctx.notify("index_rolled_back", "warning", tree=shared.name, reason=reason)
+
+
+def _has_twin(ctx: Context, shared: SharedTree) -> bool:
+    return any(shared.write_counter.is_own(state.replica) for _, state in ctx.sharing(shared))
+
+
+def _lose_witness(ctx: Context, shared: SharedTree, session: int) -> None:
+    witnesses = shared.write_counter.witnesses
+    if session in witnesses and len(witnesses) == 1:
+        reissue(ctx, shared)
+    else:
+        witnesses.pop(session, None)
+
+
+class RollbackGuard(Component):
+    """Reissues provisional writes that no witness will confirm, and has the index record each new replica id."""
+
+    def __init__(self, context: Context) -> None:
+        self.ctx = context
+
+    def cluster_reported(self, event: Event, now: int) -> None:
+        """A witness may be gone, or the session ends."""
+        if isinstance(event, PeerOffline):
+            for shared in self.ctx.trees.values():
+                _lose_witness(self.ctx, shared, event.session)
+        elif isinstance(event, Outworn):
+            self.end_session()
+
+    def end_session(self) -> None:
+        """Reissue all provisional writes: the next session takes what the index has for final."""
+        for shared in self.ctx.trees.values():
+            reissue(self.ctx, shared)
+
+    def settle(self, now: int) -> None:
+        """Bound the provisional writes, and record the replica id, so that the next session's ids are greater."""
+        for shared in self.ctx.trees.values():
+            counter = shared.write_counter
+            if counter.overflows:
+                reissue(self.ctx, shared)
+            if counter.stored_replica != counter.replica:
+                counter.stored_replica = counter.replica
+                self.ctx.emit(ReplaceReplicaId(shared.name, counter.replica, counter.counter))

@@ -1,0 +1,227 @@
+"""A host is rolled back to a snapshot, and saves before it hears its peers: no write replaces one that it never saw."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.rig.world import MS, SECOND, World
+
+from .test_world import contents, settled
+
+
+def cluster(hosts=2, seed=0):
+    """Hosts in sync. The first has written since they met, so that its peers have replied to it."""
+    world = World(hosts, seed)
+    world.hosts[0].disk.write(b"index.html", b"original", 1)
+    world.start()
+    settled(world)
+    for number in range(3):
+        save(world, world.hosts[0], b"index.html", b"edit %d" % number)
+    settled(world)
+    return world
+
+
+def save(world, host, path, data):
+    world.write(host, path, data)
+    world.run(100 * MS)
+
+
+def roll_back(world, host, snapshot, memory):
+    """With ``memory``, the agent goes on from the snapshot, and its clocks have not moved. Else the host boots."""
+    world.kill(host)
+    copy = snapshot.snapshot()
+    host.disk, host.registry = copy.disk, copy.registry
+    if memory:
+        host.node, host.ear = copy.node, copy.ear
+    else:
+        host.disk.staged.clear()
+        world.start(host)
+
+
+def converged(world):
+    assert world.run(120 * SECOND, lambda: world.in_sync() and world.same())
+    world.run(5 * SECOND)
+    assert world.in_sync() and world.same()
+    return sorted(contents(world.hosts[-1]).values())
+
+
+@pytest.mark.parametrize("memory", [False, True], ids=["disk", "memory"])
+@pytest.mark.parametrize("saves", [1, 3, 30])
+@pytest.mark.parametrize("offline_s", [0, 1, 20])
+def test_saves_after_a_rollback_replace_no_save_that_was_rolled_back(memory, saves, offline_s):
+    world = cluster()
+    host = world.hosts[0]
+    snapshot = host.snapshot()
+    save(world, host, b"index.html", b"reached all")
+    settled(world)
+    world.segment.partition([host.port])
+    roll_back(world, host, snapshot, memory)
+    for number in range(saves):
+        save(world, host, b"index.html", b"after %d" % number)
+    world.run(offline_s * SECOND)
+    world.segment.heal()
+    assert converged(world) == [b"after %d" % (saves - 1), b"reached all"]
+
+
+@pytest.mark.parametrize("memory", [False, True], ids=["disk", "memory"])
+def test_a_save_after_a_rollback_is_not_replaced_by_many_that_were_rolled_back(memory):
+    world = cluster()
+    host = world.hosts[0]
+    snapshot = host.snapshot()
+    for number in range(10):
+        save(world, host, b"index.html", b"before %d" % number)
+    settled(world)
+    roll_back(world, host, snapshot, memory)
+    save(world, host, b"index.html", b"after")
+    assert converged(world) == [b"after", b"before 9"]
+
+
+@pytest.mark.parametrize("size", [10, 100_000], ids=["few frames", "its serials overtake those rolled back"])
+@pytest.mark.parametrize("seed", range(3))
+def test_a_memory_rollback_that_no_peer_notices_loses_nothing(size, seed):
+    world = cluster(3, seed)
+    host = world.hosts[0]
+    snapshot = host.snapshot()
+    save(world, host, b"index.html", b"reached all")
+    roll_back(world, host, snapshot, memory=True)
+    for number in range(10):
+        save(world, host, b"index.html", b"%d" % number * size)
+    assert converged(world) == [b"9" * size, b"reached all"]
+
+
+@pytest.mark.parametrize("memory", [False, True], ids=["disk", "memory"])
+def test_the_only_peer_that_has_the_lost_save_may_return_much_later(memory):
+    world = cluster(3)
+    host, witness, other = world.hosts
+    world.kill(other)
+    world.run(5 * SECOND)
+    snapshot = host.snapshot()
+    save(world, host, b"index.html", b"reached one")
+    settled(world)
+    world.kill(witness)
+    roll_back(world, host, snapshot, memory)
+    world.start(other)
+    for number in range(20):
+        save(world, host, b"index.html", b"after %d" % number)
+    assert converged(world) == [b"after 19"]
+    world.start(witness)
+    assert converged(world) == [b"after 19", b"reached one"]
+
+
+@pytest.mark.parametrize("memory", [False, True], ids=["disk", "memory"])
+@pytest.mark.parametrize(("before", "after"), [(1, 3), (3, 1), (2, 2)])
+def test_a_snapshot_of_a_host_that_is_cut_off(memory, before, after):
+    world = cluster()
+    host = world.hosts[0]
+    world.segment.partition([host.port])
+    world.run(10 * SECOND)
+    save(world, host, b"index.html", b"in the snapshot")
+    snapshot = host.snapshot()
+    for number in range(before):
+        save(world, host, b"index.html", b"before %d" % number)
+    world.segment.heal()
+    converged(world)
+    world.segment.partition([host.port])
+    roll_back(world, host, snapshot, memory)
+    for number in range(after):
+        save(world, host, b"index.html", b"after %d" % number)
+    world.run(10 * SECOND)
+    world.segment.heal()
+    assert converged(world) == [b"after %d" % (after - 1), b"before %d" % (before - 1)]
+
+
+@pytest.mark.parametrize("end", ["clock jump", "shutdown"])
+def test_saves_after_a_memory_rollback_outlast_the_end_of_the_session(end):
+    world = cluster()
+    host = world.hosts[0]
+    snapshot = host.snapshot()
+    save(world, host, b"index.html", b"reached all")
+    settled(world)
+    world.segment.partition([host.port])
+    roll_back(world, host, snapshot, memory=True)
+    for number in range(3):
+        save(world, host, b"index.html", b"after %d" % number)
+    if end == "clock jump":
+        host.node.resumed("the time was set", world.now)
+    else:
+        host.node.leave(world.now)
+    world.carry_out(host)
+    world.kill(host)
+    world.start(host)
+    world.segment.heal()
+    assert converged(world) == [b"after 2", b"reached all"]
+
+
+@pytest.mark.parametrize("memory", [False, True], ids=["disk", "memory"])
+def test_a_deletion_after_a_rollback_does_not_beat_the_save_that_was_rolled_back(memory):
+    world = cluster()
+    host = world.hosts[0]
+    snapshot = host.snapshot()
+    save(world, host, b"index.html", b"reached all")
+    settled(world)
+    world.segment.partition([host.port])
+    roll_back(world, host, snapshot, memory)
+    save(world, host, b"index.html", b"after")
+    world.delete(host, b"index.html")
+    world.run(10 * SECOND)
+    world.segment.heal()
+    assert converged(world) == [b"reached all"]
+
+
+@pytest.mark.parametrize("memory", [False, True], ids=["disk", "memory"])
+def test_a_rollback_without_saves_undoes_nothing_and_is_logged(memory):
+    world = cluster()
+    host = world.hosts[0]
+    save(world, host, b"obsolete", b"deleted later")
+    snapshot = host.snapshot()
+    save(world, host, b"index.html", b"reached all")
+    world.delete(host, b"obsolete")
+    world.run(30 * SECOND)
+    roll_back(world, host, snapshot, memory)
+    assert converged(world) == [b"reached all"]
+    assert any(note.event == "index_rolled_back" for note in host.notes)
+
+
+@pytest.mark.parametrize("seed", range(8))
+def test_a_busy_file_gets_no_conflict_copy_from_partitions_and_restarts(seed):
+    world = cluster(2 + seed % 2, seed)
+    host, line = world.hosts[0], 0
+    for _ in range(4):
+        for step in ("cut", "heal", world.rng.choice(("restart", "restart peer"))):
+            for _ in range(world.rng.choice((1, 3, 8))):
+                line += 1
+                world.write(host, b"index.html", b"line %d" % line)
+                world.run(world.rng.choice((5 * MS + 600_000, 6 * MS, 700 * MS)))
+            if step == "cut":
+                world.segment.partition([host.port])
+            elif step == "heal":
+                world.segment.heal()
+            else:
+                restarted = world.hosts[step == "restart peer"]
+                world.kill(restarted)
+                world.start(restarted)
+    assert converged(world) == [b"line %d" % line]
+    assert not any(note.event == "index_rolled_back" for one in world.hosts for note in one.notes)
+
+
+def test_a_peer_that_replies_late_does_not_starve_a_busy_file():
+    world = cluster()
+    host, slow = world.hosts
+    slow.slow = 7 * SECOND
+    for number in range(40):
+        world.write(host, b"index.html", b"%d" % number * 100_000)
+        world.run(SECOND)
+    assert contents(slow)[b"index.html"] != b"edit 2"
+
+
+def test_vectors_do_not_grow_while_the_hosts_stay_online():
+    world = cluster(3)
+    host = world.hosts[0]
+    before = len(host.disk.index[b"index.html"].version.dots)
+    for number in range(50):
+        save(world, host, b"index.html", b"%d" % number)
+        if number % 10 == 0:
+            world.kill(world.hosts[2])
+            world.run(5 * SECOND)
+            world.start(world.hosts[2])
+    assert len(host.disk.index[b"index.html"].version.dots) == before
