@@ -79,7 +79,7 @@ class Host:
             return
         self.life += 1
         self.ear = Ear()
-        self.store.open(self._fresh_number())
+        self.store.open()
         index = self.store.index
         setup = api.TreeSetup(
             TREE,
@@ -117,9 +117,6 @@ class Host:
         self.node.start(self.now)
         self.pump()
         self.post(lambda: self.store.scan(None), None)
-
-    def _fresh_number(self) -> int:
-        return Random(self.life * 1000 + self.number).getrandbits(63) + 1
 
     def _tell_wall(self, life: int) -> None:
         if self.life == life and self.node is not None:
@@ -214,8 +211,7 @@ class Host:
                 self._waiting = True
                 self.post(lambda: self.store.persist(entries, counter), None, ends_wait=True)
             case api.ReplaceReplicaId(_, replica, counter):
-                self.world.ledger.forget(self)
-                self.store.renew(replica, counter)
+                self.store.index.renew(replica, counter)
             case api.RecordInSync(_, wall):
                 self.store.index.remember(wall)
             case api.RememberKept(_, kept):

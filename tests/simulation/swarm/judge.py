@@ -6,6 +6,7 @@ from blake3 import blake3
 
 from l2sync.modtree import ROOT, Entry, Kind, TreePath, as_written, name, parent
 from l2sync.modtree.merge import is_conflict_copy
+from l2sync.modtree.replicas import lineage
 
 from .busy import no_batch_given_up
 from .host import Host
@@ -182,7 +183,7 @@ def _as_the_rules_say(world: World) -> None:
             known = written.get(entry.dot)
             if known is None or known.version.covers(entry.version):
                 written[entry.dot] = entry
-        heard = {replica for entry in entries for replica, _ in entry.version.dots}
+        heard = {lineage(replica) for entry in entries for replica, _ in entry.version.dots}
         if not written or heard & tainted:
             continue  # of a state that fell back, not everything is known
         latest = [e for e in written.values() if not any(_saw(other, e) for other in written.values())]

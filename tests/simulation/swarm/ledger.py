@@ -9,6 +9,7 @@ from blake3 import blake3
 
 from l2sync.modtree import Entry, Kind, Observation, TreePath, as_written, cleared
 from l2sync.modtree.merge import is_conflict_copy
+from l2sync.modtree.replicas import lineage
 from l2sync.node import api
 
 from .farewells import Farewells
@@ -65,7 +66,10 @@ class Ledger:
         self.versions = self.version_log.written
         self.dots: dict[tuple[int, int], tuple[TreePath, Thing]] = {}
         self.tainted: set[int] = set()
-        """Replicas whose index was put back: their counters may have counted something else before."""
+        """The lineages whose index was put back or lost: what they find there, they take for new writes."""
+        self.reissued: set[Entry] = set()
+        """The versions that only give a provisional one a new dot."""
+        self._last_indexed: dict[tuple[int, TreePath], Entry] = {}
         self.farewells = Farewells(world)
         self.excused: set[int] = set()
         """Hosts whose index was put back or lost: what they find they take for their users' work."""
@@ -161,7 +165,7 @@ class Ledger:
     def _indexed(self, host: Host, entry: Entry) -> None:
         if entry.dot[1] and any(entry.author == one.name for one in self.world.hosts if one.receives):
             raise Violation(f"told: {entry.path!r} bears the name of {entry.author}, which only receives")
-        own = entry.dot[0] == host.store.index.replica and host.number not in self.excused
+        own = lineage(entry.dot[0]) == lineage(host.store.index.replica) and host.number not in self.excused
         if own and entry.path not in self.farewells.touched[host.number]:
             raise Violation(f"not written: {entry.path!r} is told as by {host.name}, whose users never touched it")
         inode = host.store.volume.live.get(entry.path)
@@ -170,6 +174,7 @@ class Ledger:
             self.swept.update((entry.path, one) for one in small if cleared(one).dot == entry.dot)
         if entry.dot[1]:  # else it is nobody's write: what a restore undid, or what waited and gave way to a change
             self.version_log.record(host.number, as_written(entry))
+            self._note_reissue(host, as_written(entry))
         elif inode is None and entry.deleted:
             self.gave_up(host, entry.path)
         secured = self.secured.setdefault(host.number, {})
@@ -179,15 +184,31 @@ class Ledger:
         elif inode is not None and not entry.deleted and host.store.observe(entry.path).look() == entry.look():
             secured[entry.path] = thing_of(inode)
             self.apart.discard((host.number, entry.path, thing_of(inode)))  # others have the same: it goes with theirs
-        if not entry.dot[1] or entry.dot[0] in self.tainted or is_conflict_copy(entry.path):
+        if not entry.dot[1] or is_conflict_copy(entry.path):
             return  # (a conflict copy bears the dot of the version that it is a copy of)
         said = self.dots.setdefault(entry.dot, (entry.path, thing_of_entry(as_written(entry))))
         if said != (entry.path, thing_of_entry(as_written(entry))):
             raise Violation(f"one dot, two versions: {entry.dot} names {said[0]!r} and {entry.path!r}, or two contents")
 
+    def _note_reissue(self, host: Host, entry: Entry) -> None:
+        """A host may take back its provisional versions, but only if no other host has them. Raises Violation."""
+        before, self._last_indexed[host.number, entry.path] = self._last_indexed.get((host.number, entry.path)), entry
+        own = lineage(host.store.index.replica)
+        if before is None or before.look() != entry.look():
+            return
+        if entry.dot != before.dot and lineage(entry.dot[0]) == lineage(before.dot[0]) == own:
+            self.reissued.add(entry)
+        for replica, count in before.version.dots:
+            if lineage(replica) == own and entry.version.counter(replica) < count:
+                others = [one for index in self._other_indexes(host) if (one := index.get(entry.path)) is not None]
+                if any(one.version.counter(replica) > entry.version.counter(replica) for one in others):
+                    raise Violation(f"taken back: {host.name} has reissued {entry.path!r}, which a peer had committed")
+                self.version_log.drop(entry.path, [one.store.index for one in self.world.hosts], host.number)
+
     def forget(self, host: Host) -> None:
         """A host's index was put back: it has dropped those of its versions that nobody else has."""
-        self.tainted.add(host.store.index.replica)
+        self.tainted.add(lineage(host.store.index.replica))
+        self._last_indexed = {key: one for key, one in self._last_indexed.items() if key[0] != host.number}
         self.excused.add(host.number)
         self.farewells.forget()
         for path in self.versions:

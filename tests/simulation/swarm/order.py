@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from l2sync.frames import NOID
 from l2sync.modtree import Entry, Kind, TreePath, ancestors
+from l2sync.modtree.replicas import lineage
 from l2sync.node import api
 from l2sync.node.batches.outgoing_batch import Lane
 
@@ -31,7 +32,7 @@ class OrderJudge:
     def made(self, host: Host, entries: tuple[Entry, ...]) -> None:
         """A node has made versions."""
         (shared,) = host.node.trees.values()
-        own = [entry for entry in entries if entry.dot[0] == shared.replica]
+        own = [entry for entry in entries if shared.write_counter.is_own(entry.dot[0])]
         for pointer in own:
             if pointer.is_pointer and not pointer.deleted and pointer.dot not in self._older:
                 files = (entry for entry in shared.tree.entries() if entry.kind is Kind.FILE)
@@ -64,7 +65,8 @@ class OrderJudge:
 
     def _undisturbed(self, origin: Host, file: Entry) -> bool:
         versions = self.world.ledger.versions
-        if len(versions.get(file.path, ())) != 1 or origin.store.observe(file.path).look() != file.look():
+        written = versions.get(file.path, {}).keys() - self.world.ledger.reissued
+        if len(written) != 1 or origin.store.observe(file.path).look() != file.look():
             return False
         return all(one.kind is Kind.DIR for above in ancestors(file.path) for one in versions.get(above, ()))
 
@@ -88,4 +90,4 @@ def _closes_for_a_copy(host: Host, event: api.Committed, pointer: Entry) -> bool
 
 def _is_older(file: Entry, pointer: Entry) -> bool:
     """Pointers of different origins have no order among themselves."""
-    return file.dot[1] < pointer.dot[1] if file.dot[0] == pointer.dot[0] else not file.is_pointer
+    return file.dot[1] < pointer.dot[1] if lineage(file.dot[0]) == lineage(pointer.dot[0]) else not file.is_pointer

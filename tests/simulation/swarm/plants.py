@@ -19,7 +19,7 @@ from l2sync.frames import Kind as FrameKind
 from l2sync.modtree import Entry, Order, Resolution, conflict_path
 from l2sync.node.base import context
 from l2sync.node.batches import batch_composer, commit_stages, merge_plan
-from l2sync.node.tree import caught_up, shared_tree
+from l2sync.node.tree import caught_up, shared_tree, write_counter
 
 from . import applying, store
 
@@ -106,6 +106,10 @@ def _cannot_withdraw(self: context.Context, peer: Any, feature: Feature) -> bool
     return feature is not Feature.WITHDRAW_ENTRIES and _supports(self, peer, feature)
 
 
+def _same_id(replica: int, random: bytes) -> int:
+    return replica
+
+
 def _no(*_: object) -> bool:
     return False
 
@@ -131,7 +135,7 @@ PLANTS: dict[str, Plant] = {
     ),
     "mine-wins": Plant("of concurrent versions each node keeps its own", merge_plan, "merge", _mine_wins),
     "no-graves": Plant("a beaten deletion leaves no grave", _merging, "_buried_more", _no),
-    "trust-old-state": Plant("a state that fell back is not noticed", store.Store, "fallen_back", _no),
+    "trust-old-state": Plant("each run writes under the same replica id", write_counter, "successor", _same_id),
     "overwrite": Plant("what a user saved meanwhile is replaced", applying.Applying, "undisturbed", _yes),
     "show-unfinished": Plant("a file is shown before all of it has come", store.Staged, "complete", _yes),
     "names-not-synced": Plant("names are not durable before the index", applying.Applying, "sync_names", _nothing),

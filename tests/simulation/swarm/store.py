@@ -84,8 +84,6 @@ class Store:
         self.name = name
         self.volume = Volume()
         self.index = Index(replica)
-        self.wrote = (replica, 0)
-        """What is noted beside the tree: the replica, and up to where it has counted."""
         self.staged: dict[api.BatchKey, Staged] = {}
         self.leftovers: dict[str, Staged] = {}
         self.cut_short: set[str] = set()
@@ -194,8 +192,6 @@ class Store:
     def put(self, entries: Iterable[Entry], counter: int | None = None, batch: str | None = None) -> None:
         entries = list(entries)
         self.index.put(entries, counter, batch)
-        if counter is not None:
-            self.wrote = (self.index.replica, self.index.counter)
         self.noted += entries
 
     def prepare(self, key: api.BatchKey, entries: tuple[Entry, ...], chunks: list[Chunk]) -> Steps:
@@ -329,10 +325,11 @@ class Store:
             for inode in batch.files.values():
                 inode.tear(rng)
 
-    def open(self, fresh: int) -> None:
-        """The agent starts: notice an index that fell back, and see to what a crash cut short."""
-        if self.fallen_back():
-            self.renew(fresh, 0)
+    def open(self) -> None:
+        """The agent starts: see to what a crash cut short.
+
+        An index that was put back is not noticed, as if the tree had been rolled back with it.
+        """
         self.cut_short.clear()
         self.adopted.clear()
         self.busy.clear()
@@ -370,16 +367,6 @@ class Store:
             return
         if inode.kind is entry.kind is Kind.DIR and inode.state.mode == entry.mode:
             inode.change(mtime_ns=entry.mtime_ns)
-
-    def fallen_back(self) -> bool:
-        """Whether the index is from an earlier time than the tree."""
-        replica, counter = self.wrote
-        return replica != self.index.replica or counter > self.index.counter
-
-    def renew(self, replica: int, counter: int) -> None:
-        """Count under another number from now on."""
-        self.index.renew(replica, counter)
-        self.wrote = (replica, counter)
 
     def copy_index(self) -> Index:
         """A backup of the state directory."""

@@ -9,6 +9,7 @@ from blake3 import blake3
 
 from l2sync.frames import Verdict
 from l2sync.modtree import ROOT, InvalidPath, Kind, TreePath, ancestors, covers, name, parent, tree_path
+from l2sync.modtree.replicas import lineage
 from l2sync.node import api
 from l2sync.node.tree.shared_tree import SharedTree
 
@@ -276,13 +277,12 @@ class Users:
             return "nothing"
         index = Index(Random(op.seed).getrandbits(63) + 1, lost=True)
         self._put_index(host, index)
-        host.store.wrote = (index.replica, 0)  # the mark is another's, which tells a lost index from an old one
         host.registry = {}
         self.world.ledger.state_lost()
         return None
 
     def _put_index(self, host: Host, index: Index) -> None:
-        self.world.ledger.tainted.add(host.store.index.replica)
+        self.world.ledger.tainted.add(lineage(host.store.index.replica))
         host.store.index = index
         host.store.staged.clear()
         host.store.leftovers.clear()
