@@ -22,7 +22,7 @@ class RealDisk:
         self._whole = False
         """Whether the look that comes in portions is one at all of the tree."""
         self.store = TreeStore.open(_NAME, self.root, base / f"{name}-state", TreeOptions(), name)
-        self.store.new_replica(replica)  # of two changes with one time, the greater wins
+        self.store.new_replica(replica << 40)  # of two changes with one time, the greater wins
 
     def close(self) -> None:
         """Let go of the index."""
@@ -56,6 +56,8 @@ class RealDisk:
         match request:
             case api.Persist(_, entries, counter):
                 store.persist(entries, counter)
+            case api.ReplaceReplicaId(_, replica, counter):
+                store.new_replica(replica, counter)
             case api.RecordInSync(_, wall):
                 store.note_together(wall)
             case api.Forget(_, digests):

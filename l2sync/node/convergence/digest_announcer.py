@@ -22,8 +22,8 @@ class DigestAnnouncer(Component):
         self._sending = sending
         self._changed = True
         self._at: int | None = None
-        self._stands: list[tuple[str, int, int]] = []
-        """By tree: name, state and replica as they were last announced."""
+        self._stands: list[tuple[str, int]] = []
+        """By tree: name and state as they were last announced."""
         self._changes = 0
         """Of all trees together, what had changed when it was last checked."""
 
@@ -53,7 +53,7 @@ class DigestAnnouncer(Component):
         if not changed and changes == self._changes:
             return
         self._changed, self._changes = False, changes
-        stands = [(shared.name, _readiness(shared), shared.replica) for shared in self.ctx.trees.values()]
+        stands = [(shared.name, _readiness(shared)) for shared in self.ctx.trees.values()]
         if stands != self._stands or not any(map(self._sending, self.ctx.trees.values())):
             self._stands = stands
             self._announce(now)

@@ -9,7 +9,7 @@ from l2sync.node.tree.deletion_guard import unversioned
 from l2sync.node.tree.stale_rejoin import StaleRejoin
 
 PATH = TreePath(b"f")
-HERE, THERE = 1, 2
+HERE, THERE = 1 << 40, 2 << 40
 NOTHING = Observation(path=PATH, kind=Kind.TOMBSTONE)
 
 
