@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 import os
 import random
 import secrets
@@ -57,6 +58,7 @@ from .control.reload_state import ReloadState
 from .control.service import ControlService
 from .host.attendance import Attendance
 from .host.coalesced_timers import CoalescedTimers
+from .host.join_marks import load_join_mark, save_join_mark
 from .host.key_steps import KeySteps, save_steps
 from .host.node_ids import bans_at_start, load_registry, save_bans, save_registry
 from .joined_segment import bridge_info, segment_bridge
@@ -126,7 +128,7 @@ class NodeRuntime:
         config, timers, state_dir = inputs.config, inputs.coalesced_timers, Path(inputs.config.node.state_dir)
         self.node, self._looker = node, looker
         attendance = Attendance(state_dir, config.cluster.expect, config.cluster.min_nodes)
-        savers = partial(save_registry, state_dir), partial(save_bans, state_dir)
+        savers = partial(save_registry, state_dir), partial(save_bans, state_dir), partial(save_join_mark, state_dir)
         handlers = EffectHandlers(*savers, attendance.forget, self._quorum_message, self._quorum_peer_lost)
         self.driver = driver = Driver(node, inputs.link, handlers, timers)
         self.watches = {tree.section.name: _connect(tree, node, driver, looker) for tree in trees}
@@ -312,11 +314,25 @@ async def _open_index(config: Config, tree: TreeSection, state_dir: Path, worker
         options = await worker.run(partial(options_on_host, config, tree))
         opening = partial(open_tree, tree, state_dir, config.node.name, at_work.suspicion, options)
         store, setup = await worker.run(partial(at_work.do, Work.READ_INDEX, opening))
+        setup = await worker.run(partial(_with_join_mark, config, store, setup))
+    except ConfigError:
+        await worker.close()
+        raise
     except (OSError, sqlite3.Error) as error:
         await worker.close()
         fault = Fault(config.file, "node.state_dir", f"the index of {tree.name}: {error}", _REMEDY)
         raise ConfigError([fault]) from error
     return _OpenTree(tree, store, worker, at_work, setup)
+
+
+def _with_join_mark(config: Config, store: TreeStore, setup: TreeSetup) -> TreeSetup:
+    """Add whether the tree has yet to join. Closes the store if that fails. Raises OSError, ConfigError."""
+    try:
+        mark = load_join_mark(Path(config.file), Path(config.node.state_dir), setup.name, setup.last_in_sync_s)
+    except BaseException:
+        store.close()
+        raise
+    return dataclasses.replace(setup, join=mark)
 
 
 def _connect(tree: _OpenTree, node: Node, driver: Driver, looker: Worker) -> TreeWatch:

@@ -23,6 +23,7 @@ from l2sync.store import glance, index_place
 from .config.file import Config, TreeSection
 from .config.host_identity import options_on_host
 from .config.tree_settings import shared_options
+from .host.join_marks import is_joining
 from .survey import visit
 
 
@@ -77,10 +78,15 @@ class Preview(msgspec.Struct, frozen=True):
     """Whether the cluster's tree changed during the comparison, or its nodes' trees differ."""
     state_lost: bool
     """Whether the tree was in sync before, but its index is lost."""
+    set_aside: tuple[bytes, ...] = ()
+    """Paths here that were deleted or replaced in the cluster, and would move to `.l2sync/aside`."""
 
 
-def preview(config: Config, tree: TreeSection) -> Preview:
-    """Compare a tree here with the cluster's. Raises CannotPreview, and ConfigError for a key that can't be used."""
+def preview(config: Config, tree: TreeSection, invited: bool = False) -> Preview:
+    """Compare a tree here with the cluster's. ``invited``: whether the tree is about to be marked as joining.
+
+    Raises CannotPreview, and ConfigError for a key that can't be used.
+    """
     try:
         Client(Path(config.node.control_socket)).close()
     except NoAgent:
@@ -96,14 +102,18 @@ def preview(config: Config, tree: TreeSection) -> Preview:
         if not index.exists():
             index = index_place(Path(config.node.state_dir), tree.name, tree.owners == "name")
         here = glance(Path(tree.path), index, options_on_host(config, tree), config.node.name)
+        invited = invited or is_joining(Path(config.file), Path(config.node.state_dir), tree.name)
     except CannotSurvey as error:
         raise CannotPreview(str(error)) from None
     except (OSError, sqlite3.Error) as error:
         raise CannotPreview(f"{tree.path}: {getattr(error, 'strerror', None) or error}") from None
     # If others already have content, what is here counts as found, not as written. Written files win (decision 72).
-    company = tree.direction != "send" and any(host.entries > 1 for host in there.hosts)
+    company = tree.direction != "send" and (invited or here.lost or any(host.entries > 1 for host in there.hosts))
     mine = found_here(here.known, here.seen, config.node.name, here.replica, company)
-    found = meet(mine, there.entries, tree.direction)
+    found = meet(mine, there.entries, tree.direction, invited or (company and not here.known and not here.lost))
+    if here.lost:  # a user decides on them (decision 18)
+        deleted = [path for path in found.aside if path not in there.entries or there.entries[path].deleted]
+        found.aside, found.only_here = sorted({*found.aside} - {*deleted}), sorted([*found.only_here, *deleted])
     names = _account_names() if tree.owners == "name" else None
     return Preview(
         tree,
@@ -122,6 +132,7 @@ def preview(config: Config, tree: TreeSection) -> Preview:
         there.untold,
         there.changed or len({host.digest for host in there.hosts if host.entries}) > 1,
         here.lost,
+        tuple(found.aside),
     )
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 from l2sync.base.formats import LaterFormat
 from l2sync.quorum import log_store
@@ -14,10 +15,11 @@ from .config.errors import Fault
 from .config.file import Config
 from .control import change_log, event_journal
 from .host.attendance import HEARD
+from .host.join_marks import join_file
 from .host.key_steps import KEY_STEPS
 from .host.machine_identity import MACHINE
 from .host.node_ids import BANS, NODES
-from .host.state_file import later_format_fault
+from .host.state_file import StateFile, later_format_fault
 
 
 def format_faults(config: Config) -> Iterator[Fault]:
@@ -31,7 +33,8 @@ def format_faults(config: Config) -> Iterator[Fault]:
 
 def _stored(config: Config) -> Iterator[tuple[Path, Callable[[], None]]]:
     state_dir = Path(config.node.state_dir)
-    for file in (MACHINE, NODES, BANS, HEARD, KEY_STEPS):
+    files: list[StateFile[Any]] = [MACHINE, NODES, BANS, HEARD, KEY_STEPS]
+    for file in files + [join_file(tree.name) for tree in config.trees]:
         yield state_dir / file.name, partial(file.check_version, state_dir)
     indexes = [index_place(state_dir, tree.name, by_name) for tree in config.trees for by_name in (False, True)]
     for path, check_version in (

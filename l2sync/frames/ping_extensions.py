@@ -1,4 +1,4 @@
-"""Extensions of a ping: the sender's protocol features, and the options, pause and epoch of each of its trees.
+"""Extensions of a ping: the sender's protocol features, and the options, pause, epoch and joining of each of its trees.
 
 A ping has no spare field, and its parser refuses trailing bytes. So each extension is a `TreeState` under a tag that
 is no tree's. Agents that don't know the extension skip it, as they skip any tree that they don't have.
@@ -6,6 +6,7 @@ is no tree's. Agents that don't know the extension skip it, as they skip any tre
 
 from collections.abc import Iterable
 from enum import IntFlag
+from functools import cache
 from typing import NamedTuple
 
 from blake3 import blake3
@@ -89,6 +90,22 @@ def features_in(states: tuple[TreeState, ...]) -> Feature:
     """The features that a ping's tree states announce, without those that this agent doesn't know."""
     bits = next((state.entries for state in reversed(states) if state.tree == _FEATURES_TAG), 0)
     return Feature(bits & int(ALL_FEATURES))
+
+
+def joining_state(name: str) -> TreeState:
+    """The extension which announces that a tree has not joined the cluster's, so that it says nothing about that."""
+    return TreeState(_joining_tag(name), _NO_DIGEST, 0, 0)
+
+
+def is_joining(states: Iterable[TreeState], name: str) -> bool:
+    """Whether a ping's tree states have the `joining_state` of a tree."""
+    tag = _joining_tag(name)
+    return any(state.tree == tag for state in states)
+
+
+@cache
+def _joining_tag(name: str) -> int:
+    return _tag(name.encode() + b"\0joining")
 
 
 def note_state(tag: int, note: TreeNote) -> TreeState:

@@ -100,7 +100,7 @@ class BatchMessages(Component):
         elif isinstance(payload, Positions):
             self._position_tracker.handle_positions(sender.session, shared, payload, now)
         elif isinstance(payload, Ask):
-            self._anti_entropy.ask(shared, payload, now)
+            self._anti_entropy.ask(sender.id, shared, payload, now)
         elif isinstance(payload, Compare):
             self._catch_up_responder.compare(sender.id, shared, payload, now)
         elif isinstance(payload, Compared):

@@ -19,6 +19,7 @@ from .convergence.digest_announcer import DigestAnnouncer
 from .convergence.files_in_use import FilesInUse
 from .convergence.local_changes import LocalChanges
 from .convergence.positions import PositionTracker
+from .convergence.tree_join import TreeJoin
 from .queries.path_query import PathQueries
 from .queries.path_state import PathState
 from .queries.quorum_carrier import QuorumCarrier
@@ -58,11 +59,14 @@ class Components:
         self.quorum_carrier = QuorumCarrier(ctx)
         self.kept_deletions = KeptDeletions(ctx)
         deletion_restore = DeletionRestore(ctx, self._calm, self.kept_deletions)
-        hold = HoldManager(ctx, self.tombstone_gc, deletion_restore, self.kept_deletions)
         self.digest_announcer = DigestAnnouncer(ctx, self.outgoing_batches.busy)
         self.position_tracker = PositionTracker(ctx, self.digest_announcer)
         self.replication_lag = ReplicationLag(ctx, self.position_tracker)
-        anti_entropy = AntiEntropy(ctx, self.tombstone_gc, self.incoming_batches, self.outgoing_batches, self._busy)
+        tree_join = TreeJoin(ctx, self.digest_announcer, self._busy)
+        hold = HoldManager(ctx, self.tombstone_gc, deletion_restore, self.kept_deletions, tree_join.give_up)
+        anti_entropy = AntiEntropy(
+            ctx, self.tombstone_gc, tree_join, self.incoming_batches, self.outgoing_batches, self._busy
+        )
         files_in_use = FilesInUse(ctx)
         catch_up = CatchUp(ctx, self.incoming_batches, self._busy)
         catch_up_responder = CatchUpResponder(ctx, self.tombstone_gc, self.incoming_batches, self.outgoing_batches)
@@ -90,8 +94,9 @@ class Components:
             hold,
             LocalUndo(ctx),
             self.tree_outages,
+            tree_join,
             # Local changes get their versions before trees are compared, so that a comparison finds them.
-            LocalChanges(ctx, hold, self.digest_announcer),
+            LocalChanges(ctx, hold, self.digest_announcer, tree_join),
             anti_entropy,
             catch_up,
             catch_up_responder,

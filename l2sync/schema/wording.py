@@ -78,3 +78,11 @@ def amount(size: float) -> str:
             return f"{size:.0f} {unit}" if unit == "B" else f"{size:.1f} {unit}"
         size /= 1024
     return f"{size:.1f} TiB"
+
+
+def not_joined_text(tree: str) -> str:
+    """Why a tree in the state "joining" waits, and the way out."""
+    return (
+        "has not joined the cluster yet, and sends nothing until a host that has the tree is ready; "
+        f"if none will come, `l2sync approve {tree}` goes on with the files here"
+    )

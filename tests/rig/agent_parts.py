@@ -39,7 +39,7 @@ def ignore(*arguments: object) -> None:
     """A callback that the test does not care about."""
 
 
-NO_HANDLERS = EffectHandlers(ignore, ignore, ignore, ignore, ignore)
+NO_HANDLERS = EffectHandlers(ignore, ignore, ignore, ignore, ignore, ignore)
 NO_CARRIER = cast(Carrier, SimpleNamespace(send_quorum=ignore))
 
 

@@ -41,6 +41,7 @@ from l2sync.node.api import (
     Forget,
     GaveBack,
     GiveBack,
+    JoinMark,
     KeptBack,
     Observed,
     Persist,
@@ -49,6 +50,7 @@ from l2sync.node.api import (
     ReadChunks,
     RecordInSync,
     ReloadIndex,
+    RememberJoin,
     RememberKept,
     ReplaceReplicaId,
     Rescan,
@@ -102,6 +104,7 @@ class SimDisk:
     kept_back: KeptBack | None = None
     positions: dict[int, int] = field(default_factory=dict)
     lost: bool = False
+    join: JoinMark | None = None
     tombstone_days: int = 90
     aside: dict[TreePath, Node] = field(default_factory=dict)
     privileged: bool = True
@@ -196,6 +199,7 @@ class SimDisk:
             direction=self.direction,
             kept=self.kept_back,
             positions=self.positions,
+            join=self.join,
         )
 
     def lose_state(self, replica: int) -> None:
@@ -264,6 +268,8 @@ class SimDisk:
             case StorePositions(_, epoch, positions):
                 self.positions = dict(positions)
                 return PositionsStored(self.name, epoch, positions)
+            case RememberJoin(_, mark):
+                self.join = mark
             case RememberKept(_, kept):
                 self.kept_back = kept
             case RecordInSync(_, wall):

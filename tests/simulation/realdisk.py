@@ -62,6 +62,8 @@ class RealDisk:
                 store.note_together(wall)
             case api.Forget(_, digests):
                 store.forget(digests)
+            case api.SetAside(_, digests, _, buried):
+                store.set_aside(digests, buried)
             case api.Rescan(_, paths, number):
                 return replace(self.scan(paths), number=number)
             case api.AwaitScans(_, asked_at):

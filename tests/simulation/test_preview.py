@@ -40,8 +40,9 @@ def visits(world: World, guest: SurveyClient, seconds: float = 30) -> SurveyClie
 
 def preview(disk: SimDisk, guest: SurveyClient) -> MergePreview:
     """What the host with this disk is told."""
-    mine = found_here(disk.index, disk.scan(None).observations, guest.name, disk.replica, len(guest.entries) > 1)
-    return meet(mine, guest.entries)
+    company = len(guest.entries) > 1
+    mine = found_here(disk.index, disk.scan(None).observations, guest.name, disk.replica, company)
+    return meet(mine, guest.entries, joining=company)
 
 
 def names(paths: Iterable[bytes]) -> list[bytes]:
@@ -67,7 +68,7 @@ def newcomer(world: World) -> SimDisk:
     disk.write(b"both/same", b"of the cluster: both/same", 5 * SECOND)
     disk.write(b"both/other", b"newer, and only found", 99 * SECOND)
     disk.write(b"here", b"new", 5 * SECOND)
-    disk.write(b"gone", b"an old copy", 5 * SECOND)
+    disk.write(b"gone", b"newer than its deletion", 99 * SECOND)
     return disk
 
 
@@ -96,6 +97,30 @@ def test_it_tells_what_then_happens_and_changes_nothing() -> None:
     after = contents(world.hosts[0])
     assert after.keys() >= {b"here", b"there", b"gone"} and after[b"both/other"] == b"of the cluster: both/other"
     assert b"newer, and only found" in after.values()
+
+
+def test_it_names_what_will_be_set_aside() -> None:
+    world = World(2)
+    for path in (b"gone", b"dir/a", b"mixed/a", b"file", b"stays"):
+        world.hosts[0].disk.write(path, b"old", 5 * SECOND)
+    disk = SimDisk("www", 77, dict(world.hosts[0].disk.files))
+    disk.write(b"mixed/new", b"never in the cluster", 5 * SECOND)
+    disk.write(b"file/below", b"a directory here", 99 * SECOND)
+    world.start()
+    settled(world)
+    for path in (b"gone", b"dir", b"mixed"):
+        world.delete(world.hosts[1], path)
+    settled(world)
+    told = preview(disk, visits(world, visitor(world)))
+    assert names(told.aside) == [b"dir/a", b"file", b"file/below", b"gone", b"mixed/a"]
+    assert (names(told.only_here), names(told.back)) == ([b"mixed", b"mixed/new"], [b"mixed"])
+    assert (names(told.going), names(told.only_there)) == ([b"dir"], [b"file"])
+    host = world.add()
+    host.disk = disk
+    world.start(host)
+    settled(world)
+    assert sorted(disk.aside) == told.aside
+    assert sorted(world.hosts[0].disk.files) == [b"", b"file", b"mixed", b"mixed/new", b"stays"]
 
 
 @pytest.mark.parametrize("loss", [0, 0.2])

@@ -76,7 +76,7 @@ and node concerned:
 | `failing` | paths cannot be updated here |
 | `local` | local changes are not sent (`direction = "receive"`) |
 | `leases` | the agent cannot see all processes that have files of a tree open for writing |
-| `joining` | this node has not joined the cluster yet |
+| `joining` | this node, or one of its trees, has not joined the cluster yet |
 | `refused` | the cluster refuses this node |
 | `link` | the interface is down, or all of them |
 | `interface` | one of several interfaces does not work, or an interface is a port of a bridge or bond |

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from msgspec.structs import replace
 
 from l2sync.schema.status import AttendanceInfo, AwayInfo, ProblemInfo, Status, TreeInfo
-from l2sync.schema.wording import count, missing_text, moment, some_names, span
+from l2sync.schema.wording import count, missing_text, moment, not_joined_text, some_names, span
 
 _MOST_NAMED = 3
 
@@ -102,8 +102,9 @@ def _alone_cause(status: Status, problems: Iterable[ProblemInfo]) -> str:
 
 def _verdict(status: Status, now: float) -> str:
     who = status.attendance
+    unsynced = "NOT JOINED" if any(tree.state == "joining" for tree in status.trees) else "NOT IN SYNC"
     if not who.here:
-        head = "ALONE" if status.in_sync else "NOT IN SYNC, alone"
+        head = "ALONE" if status.in_sync else f"{unsynced}, alone"
         if who.alone_cause:
             return f"{head}: {who.alone_cause}"
         if who.alone_since:
@@ -118,7 +119,7 @@ def _verdict(status: Status, now: float) -> str:
     missed = f" ({absent})" if absent else ""
     if status.in_sync:
         return f"IN SYNC on {of_all(hosts_having(status.trees, who), who)}{missed}"
-    return f"NOT IN SYNC, {of_all(who.here + 1, who)} online{missed}"
+    return f"{unsynced}, {of_all(who.here + 1, who)} online{missed}"
 
 
 def _of_others(status: Status, now: float) -> Iterable[ProblemInfo]:
@@ -141,7 +142,9 @@ def _of_tree(tree: TreeInfo) -> Iterable[ProblemInfo]:
     code = {"in sync": "", "partial": "", "syncing": "behind"}.get(tree.state, tree.state)
     if tree.paused_until is not None:
         code = "maintenance"
-    if code:
+    if code == "joining":
+        yield ProblemInfo(code, f"{tree.name}: {not_joined_text(tree.name)}", tree.name)
+    elif code:
         entries = count(tree.pending, "entry", "entries")
         what = tree.paused_reason or ("being scanned" if code == "scanning" else f"{entries} pending")
         yield ProblemInfo(code, f"{tree.name}: {what}", tree.name)

@@ -25,7 +25,7 @@ MAX_SEND_TRIES = 500
 """How often in a row a frame is offered to a full queue. A veth reports a frame that its peer drops in the same way."""
 _NO_RETRY_S = 1.0
 """For how long after that refused frames are dropped at once, so that pings and acks get their turn."""
-SLOW = frozenset({api.Persist, api.RememberIds, api.RememberBans, api.ReplaceReplicaId})
+SLOW = frozenset({api.Persist, api.RememberIds, api.RememberBans, api.RememberJoin, api.ReplaceReplicaId})
 """Effects that must be durable before the next effect is carried out (decision 32)."""
 
 
@@ -35,10 +35,11 @@ def any_slow(effects: Sequence[api.Effect]) -> bool:
 
 
 class EffectHandlers(NamedTuple):
-    """The handlers of effects that concern neither the link nor a tree. The two that save run in a thread."""
+    """The handlers of effects that concern neither the link nor a tree. Those that save run in a thread."""
 
     save_registry: Callable[[Mapping[str, int]], None]
     save_bans: Callable[[tuple[BanRecord, ...]], None]
+    save_join_mark: Callable[[api.RememberJoin], None]
     departed: Callable[[str, str], None]
     """Called with the name of a node that will not return, and the node where that was ordered."""
     quorum_message: Callable[[Envelope, int], None]
@@ -108,6 +109,8 @@ class EffectRunner:
                 await self._until_durable(None, lambda: trio.to_thread.run_sync(save, dict(registry)))
             case api.RememberBans(records):
                 await self._until_durable(None, lambda: trio.to_thread.run_sync(self._handlers.save_bans, records))
+            case api.RememberJoin():
+                await self._until_durable(None, lambda: trio.to_thread.run_sync(self._handlers.save_join_mark, effect))
             case api.ReplaceReplicaId(tree, replica, counter):
                 tree_executor = self._tree_executors[tree]
                 await self._until_durable(
@@ -135,7 +138,7 @@ class EffectRunner:
                     self._handlers.quorum_peer_lost(name)
             case api.Answer():
                 self._answered(effect)
-            case api.Persist() | api.RememberIds() | api.RememberBans() | api.ReplaceReplicaId():
+            case api.Persist() | api.RememberIds() | api.RememberBans() | api.RememberJoin() | api.ReplaceReplicaId():
                 raise RuntimeError("this has to be waited for")
             case _:
                 self._tree_executors[effect.tree].carry_out(effect)

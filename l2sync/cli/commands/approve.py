@@ -34,6 +34,8 @@ def approve(tree: str, span: int | None, yes: bool, socket: Path | None) -> None
     A node that was away for long, or has lost its state, may have files that were deleted meanwhile. On that node,
     approve sends these files to all nodes.
 
+    If TREE has not joined its cluster, and no host that has it will come, approve goes on with the files here.
+
     TREE:PATH, or the path itself, approves a change of a mount inside a tree. Files that are no longer there count as
     deleted.
 

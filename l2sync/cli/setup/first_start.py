@@ -75,7 +75,7 @@ def _preview(config: Config, tree: TreeSection, invited: bool, timeout_s: float)
     say(f"{tree.path} has files: comparing them with the cluster's")
     while True:
         try:
-            return preview(config, tree)
+            return preview(config, tree, invited)
         except ConfigError as error:
             raise Failure(error.lines, Code.CONFIG) from None
         except CannotPreview as error:
@@ -83,7 +83,6 @@ def _preview(config: Config, tree: TreeSection, invited: bool, timeout_s: float)
                 say(f"no preview: {error}")
                 return None
             if time.monotonic() >= deadline:
-                # Files of a host that starts alone count as written, and could win against the cluster's (decision 72).
                 lines = [f"{tree.name} can't be compared: {error}", f"Nothing was changed. {_checklist(config)}"]
                 raise Failure(lines, Code.TIMEOUT) from None
         time.sleep(4 * POLL_S)

@@ -17,6 +17,7 @@ from l2sync.agent.config.errors import ConfigError
 from l2sync.agent.config.file import Config, load_config, parse_config
 from l2sync.agent.config.home_paths import expand_home
 from l2sync.agent.config.host_identity import identity_faults
+from l2sync.agent.host.join_marks import clear_invited, mark_invited
 from l2sync.agent.host.key_file import read_keys, write_key
 from l2sync.agent.preview import has_index
 from l2sync.cli.base.exit_codes import Code, Failure
@@ -103,8 +104,9 @@ def init(
 
     Where a tenth of a tree's file system is less than the default of `keep_versions_size`, it sets that.
 
-    With --invite, a missing or empty root gets the owner and mode that it has on the inviting host. If a new tree has
-    files, --start first prints what `l2sync join --preview` does, and asks if there is a controlling terminal.
+    With --invite, each new tree sends nothing until it has been compared with the cluster's, however long that takes.
+    A missing or empty root gets the owner and mode that it has on the inviting host. If a new tree has files, --start
+    first prints what `l2sync join --preview` does, and asks if there is a controlling terminal.
 
     Exit status with --start: 0 if the trees are in sync or being transferred, or a host without an invitation is alone;
     1 if a step fails, or a path can't be synced; 3 if no other host answers, or nothing is transferred, in time.
@@ -152,6 +154,7 @@ def _set_up(
             require_previewable(config, invitation.keys.values())
         if start and not new_cluster:
             confirm_merge(config, invited, wrote_key, ask, timeout_s)
+        _mark_joining(config, invited, wrote_key)
         _write_config(config, text)
     except BaseException:
         if wrote_key:
@@ -169,7 +172,7 @@ def _set_up(
             prepare_root(tree, roots.get(tree.name), joining=not new_cluster)
     if not start:
         _warn(config)
-        say(what_next(config, first=new_cluster))
+        say(what_next(config, first=new_cluster, invited=invited))
         return
     checked_config(Path(config.file))
     start_service(restart=text is not None or wrote_key or harden)
@@ -178,6 +181,24 @@ def _set_up(
         say(on_other_hosts(config))
         if status.segment.other_key:
             say(to_join_instead(config))
+
+
+def _mark_joining(config: Config, invited: bool, wrote_key: bool) -> None:
+    """Have an invited host's new trees wait for their first merge. Call it before the file is written. Raises Failure.
+
+    With a new key or configuration all trees are new: an index may be that of another cluster.
+    """
+    file = Path(config.file)
+    is_new = not os.path.lexists(file)
+    try:
+        with _writing(file):
+            if is_new:
+                clear_invited(file)
+            if invited:
+                anew = is_new or wrote_key
+                mark_invited(file, [tree.name for tree in config.trees if anew or not has_index(config, tree)])
+    except ConfigError as error:
+        raise Failure(error.lines, Code.CONFIG) from None
 
 
 def _read_invitation(source: str) -> Invitation:

@@ -48,8 +48,8 @@ def join(preview: bool, tree: str, config: Path, everything: bool, as_json: bool
     """Show what would happen to TREE if the agent were started on this host.
 
     TREE is a tree of this host's configuration that is not synced yet. The command compares it with the tree of the
-    cluster. It lists which files only one side has, which ones differ, and which version would win. It changes
-    nothing on any host.
+    cluster. It lists which files only one side has, which ones differ, and which version would win. Files that
+    the cluster has deleted since they were copied are listed too. It changes nothing on any host.
 
     Exit status 1: the trees could not be compared.
     \f
@@ -84,7 +84,11 @@ def preview_lines(found: Preview, most: int | None = _FEW) -> Iterator[str]:
     yield ""
     yield from _kind("only here", found.only_here, goes, most)
     if found.deleted_there:
-        yield from _kind("  of these, deleted there", found.deleted_there, "will be restored there", most)
+        yield from _kind(
+            "  of these, deleted there", found.deleted_there, "are newer, and will be restored there", most
+        )
+    if found.set_aside:
+        yield from _kind("deleted or replaced there", found.set_aside, "will move to .l2sync/aside on this host", most)
     yield from _kind("only there", found.only_there, comes, most)
     if found.going:
         yield from _kind("deleted on one side", found.going, "will be deleted on the other", most)
@@ -179,7 +183,7 @@ def _notes(found: Preview) -> Iterator[str]:
 
 def _as_data(found: Preview) -> dict[str, object]:
     data = {name: getattr(found, name) for name in found.__struct_fields__ if name != "tree"}
-    for name in ("only_here", "only_there", "deleted_there", "going"):
+    for name in ("only_here", "only_there", "deleted_there", "going", "set_aside"):
         data[name] = [display_path(path) for path in data[name]]
     data["differing"] = [msgspec.structs.asdict(one) | {"path": display_path(one.path)} for one in found.differing]
     data["not_looked_at"] = {display_path(path): why for path, why in found.not_looked_at.items()}

@@ -39,10 +39,10 @@ def to_join_instead(config: Config) -> list[str]:
     ]
 
 
-def what_next(config: Config, first: bool) -> list[str]:
+def what_next(config: Config, first: bool, invited: bool = False) -> list[str]:
     """The steps after an `init` without --start. ``first``: whether the key is new."""
     return [
-        *_tree_notes(config, first),
+        *_tree_notes(config, first, invited),
         "",
         "On this host:",
         *(f"    {line}" for line in _start_lines(config, first)),
@@ -64,7 +64,7 @@ def _start_lines(config: Config, first: bool) -> Iterator[str]:
     yield shlex.join(["l2sync", "run", *option])
 
 
-def _tree_notes(config: Config, first: bool) -> Iterator[str]:
+def _tree_notes(config: Config, first: bool, invited: bool) -> Iterator[str]:
     for tree in config.trees:
         if not os.path.exists(tree.path):
             yield f"{tree.path} does not exist yet: if it is on another file system, mount that before the agent starts"
@@ -73,6 +73,9 @@ def _tree_notes(config: Config, first: bool) -> Iterator[str]:
         elif has_files(tree.path):
             yield f"{tree.path}: its files will be merged with those of the other hosts."
             yield "If a file differs, theirs is kept, and yours becomes a conflict copy: see l2sync conflicts."
+            yield "If they have deleted a file, and yours is no newer, it moves to .l2sync/aside."
+            if not invited:
+                yield "Without an invitation, that holds only if the agent hears one of them when it first starts."
 
 
 def _config_option(config: Path) -> list[str]:

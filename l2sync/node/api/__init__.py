@@ -33,6 +33,7 @@ from .effects import (
     ReloadIndex,
     RememberBans,
     RememberIds,
+    RememberJoin,
     RememberKept,
     ReplaceReplicaId,
     Rescan,
@@ -72,7 +73,7 @@ from .requests import (
     WhyRequest,
 )
 from .scan_parts import ScanParts
-from .settings import BatchKey, Direction, Duty, KeptBack, NodeSettings, TreeSetup
+from .settings import BatchKey, Direction, Duty, JoinMark, KeptBack, NodeSettings, TreeSetup
 
 __all__ = [
     "MS",
@@ -106,6 +107,7 @@ __all__ = [
     "GaveBack",
     "GiveBack",
     "Hear",
+    "JoinMark",
     "KeepDeleted",
     "KeptBack",
     "LockRequest",
@@ -123,6 +125,7 @@ __all__ = [
     "ReloadIndex",
     "RememberBans",
     "RememberIds",
+    "RememberJoin",
     "RememberKept",
     "ReplaceReplicaId",
     "Request",

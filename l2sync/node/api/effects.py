@@ -11,7 +11,7 @@ from l2sync.cluster import BanRecord
 from l2sync.consensus import Envelope
 from l2sync.modtree import Chunk, Entry, Target, TreePath
 
-from .settings import BatchKey, Duty, KeptBack
+from .settings import BatchKey, Duty, JoinMark, KeptBack
 
 
 @dataclass(frozen=True, slots=True)
@@ -335,6 +335,16 @@ class StorePositions:
 
 
 @dataclass(frozen=True, slots=True)
+class RememberJoin:
+    """Record across restarts why a tree is joining; None: it has joined. ``last_in_sync_s``: as in `TreeSetup`."""
+
+    duty: ClassVar = Duty.PERSIST
+    tree: str
+    mark: JoinMark | None
+    last_in_sync_s: int | None = None
+
+
+@dataclass(frozen=True, slots=True)
 class QuorumMessage:
     """Pass this message of a peer to the quorum's member on this host."""
 
@@ -359,6 +369,7 @@ Effect: TypeAlias = (
     | GiveBack
     | KeepDeleted
     | RememberKept
+    | RememberJoin
     | RecordInSync
     | StorePositions
     | AcceptRoot

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from enum import IntEnum
+from enum import Enum, IntEnum
 from typing import Literal, NamedTuple, TypeAlias
 
 from l2sync.base.time_units import MS, SECOND
@@ -27,6 +27,15 @@ class Duty(IntEnum):
     SEND = 1
     DISK = 2
     NOTIFY = 3
+
+
+class JoinMark(Enum):
+    """Why a tree waits for its first merge with the cluster's (decision 72)."""
+
+    EXPECTED = "expected"
+    """The cluster has the tree: this host was invited, or has seen it there."""
+    POSSIBLE = "possible"
+    """The tree is new here, and no node has been online to say whether the cluster has it."""
 
 
 class KeptBack(NamedTuple):
@@ -74,6 +83,8 @@ class TreeSetup:
     """The options on which nodes must agree. The tree is synced only with nodes that have the same."""
     positions: Mapping[int, int] = field(default_factory=dict)
     """The positions that the index holds: sequence numbers by history."""
+    join: JoinMark | None = None
+    """Set if the tree has yet to join the cluster's."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -19,6 +19,7 @@ from .commit_stages import CommitStages
 from .incoming_batch import IncomingBatch
 from .incoming_state import ONCE_COMPLETE, CommitState, ContentState
 from .merge_plan import is_news, make_plan
+from .obsolete_entries import merge_rule, set_obsolete_aside
 from .orphans import release_orphans, without_orphans
 from .pointer_filter import without_dangling_links, without_early_pointers
 from .receive_budget import ReceiveBudget
@@ -83,7 +84,8 @@ class BatchCommits:
             entries = without_orphans(batch, without_early_pointers(self.ctx, batch, entries), now)
             entries = without_dangling_links(batch, entries)
             entries += make_way(self.ctx, shared, entries, now)
-            plan = make_plan(shared.tree, entries, yields=shared.receives_only)
+            set_obsolete_aside(self.ctx, shared, entries, now)
+            plan = make_plan(shared.tree, entries, shared.receives_only, merge_rule(self.ctx, shared))
             if shared.stale_rejoin is not None:
                 shared.stale_rejoin.made.update(*plan.conflict_copies.values())
             batch.advance(CommitState.COMMITTING)

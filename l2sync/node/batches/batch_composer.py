@@ -88,6 +88,8 @@ class BatchComposer:
                 if over is not None and over.key in self._awaited_locks(shared):
                     self._put_behind(shared, over, chosen, fresh)
                     continue
+            if shared.first_merge is not None:
+                chosen = [entry for entry in chosen if not shared.withholds(entry.path)]
             # Patches go out for new changes only: a peer that lacks an entry may lack its earlier version too.
             some, left_out = tellable(chosen, partial(self._pack, shared) if fresh else pack_entry)
             for path, reason in left_out.items():

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from heapq import heapify, heappop, heappush
 
@@ -11,6 +11,7 @@ from l2sync.modtree import (
     Entry,
     Kind,
     ModTree,
+    Resolution,
     Target,
     TreePath,
     as_written,
@@ -48,6 +49,8 @@ class MergePlan:
 
     That is so in a receive-only tree. It doesn't send such entries, so nobody else could take them over.
     """
+    rule: Callable[[Entry | None, Entry], Resolution] = merge
+    """Merges our entry with theirs."""
     targets: dict[TreePath, Entry] = field(default_factory=dict)
     below: dict[TreePath, set[TreePath]] = field(default_factory=dict)
     conflict_copies: dict[TreePath, set[TreePath]] = field(default_factory=dict)
@@ -83,7 +86,7 @@ class MergePlan:
             if not is_news(mine, theirs):
                 continue
             ours = as_written(mine) if mine is not None and self._counts(mine) else None
-            result = merge(ours, as_written(theirs))
+            result = self.rule(ours, as_written(theirs))
             self._set_target(result.winner)
             copies = result.copies
             if mine is not None and is_moved_aside(mine, theirs):
@@ -185,9 +188,14 @@ class MergePlan:
         ]
 
 
-def make_plan(tree: ModTree, entries: Iterable[Entry], yields: bool = False) -> MergePlan:
-    """Plan the merge of a batch's entries into this node's tree. ``yields``: see `MergePlan`."""
-    plan = MergePlan(tree, yields)
+def make_plan(
+    tree: ModTree,
+    entries: Iterable[Entry],
+    yields: bool = False,
+    rule: Callable[[Entry | None, Entry], Resolution] = merge,
+) -> MergePlan:
+    """Plan the merge of a batch's entries into this node's tree. ``yields`` and ``rule``: see `MergePlan`."""
+    plan = MergePlan(tree, yields, rule)
     for entry in entries:
         plan.take(entry)
     plan.settle()

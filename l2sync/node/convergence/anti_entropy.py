@@ -25,6 +25,8 @@ from l2sync.node.batches.outgoing_batches import OutgoingBatches
 from l2sync.node.safety.tombstone_gc import TombstoneGc
 from l2sync.node.tree.shared_tree import SharedTree
 
+from .tree_join import TreeJoin
+
 _PIECES_PER_MESSAGE = 64
 _ASKS_PER_MESSAGE = 1000
 _ASK_BYTES = 256 << 10
@@ -73,6 +75,7 @@ class AntiEntropy(Component):
         self,
         context: Context,
         tombstone_gc: TombstoneGc,
+        tree_join: TreeJoin,
         incoming_batches: IncomingBatches,
         outgoing_batches: OutgoingBatches,
         under_way: Callable[[SharedTree], bool],
@@ -80,6 +83,7 @@ class AntiEntropy(Component):
         """``under_way`` tells whether any component is busy with a tree."""
         self.ctx = context
         self.tombstone_gc = tombstone_gc
+        self._tree_join = tree_join
         self._incoming_batches = incoming_batches
         self._outgoing_batches = outgoing_batches
         self._under_way = under_way
@@ -143,7 +147,9 @@ class AntiEntropy(Component):
         settings = self.ctx.settings
         if now < self._settled_at(shared, current, current.differ_since):
             return
-        current.is_theirs = min(_rank(peer, state) for peer, state in ready) < self._own_rank(shared)
+        # A joining tree needs an answer from each group, not only from the node that would begin.
+        leads = shared.joining and not shared.awaits_members
+        current.is_theirs = not leads and min(_rank(peer, state) for peer, state in ready) < self._own_rank(shared)
         if digests != current.fingerprint:  # a path that has waited for long must not delay a new difference
             current.wait = min(current.wait, settings.reconcile_every)
         if current.is_theirs or now < current.last + current.wait:
@@ -228,8 +234,9 @@ class AntiEntropy(Component):
             found = shared.tree.differences(to_tree_piece(piece))
             deeper += found.deeper
             asks += found.ask if not shared.sends_only else [one for one in found.ask if _due(shared, one[0], now)]
+            lacking = set(found.offer).difference(path for path, _ in found.ask)
+            self._tree_join.lacked(peer, shared, lacking)
             offer = self._takes(shared, peer, found.offer)
-            lacking = set(offer).difference(path for path, _ in found.ask)
             shared.offer(self.tombstone_gc.offerable(shared, offer, lacking), now)
         if deeper:
             # A random choice, so that parts which lead to nothing can't be in the way of others each time.
@@ -239,7 +246,7 @@ class AntiEntropy(Component):
             ask = Ask(tuple((bytes(path), whole) for path, whole in run))
             self.ctx.cluster.send(Kind.UPDTREE, pack_updtree(shared.tag, 0, ask), now, peer)
 
-    def ask(self, shared: SharedTree, message: Ask, now: int) -> None:
+    def ask(self, peer: int, shared: SharedTree, message: Ask, now: int) -> None:
         """A peer asks for entries: send them to all. Raises InvalidPath."""
         for raw, whole in message.items:
             path = tree_path(raw)
@@ -247,6 +254,7 @@ class AntiEntropy(Component):
                 if _many(shared):
                     continue
                 paths = shared.tree.paths(path, MOST_ASKED)
+                self._tree_join.lacked(peer, shared, paths)
                 shared.offer(self.tombstone_gc.offerable(shared, paths, set(paths)), now)
             elif path in shared.tree:
                 shared.offer(self.tombstone_gc.offerable(shared, [path], set()), now)

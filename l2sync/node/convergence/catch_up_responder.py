@@ -61,7 +61,8 @@ class CatchUpResponder(Component):
             raise RemoteError("malformed", "too much to compare")
         comparisons = self._comparisons[shared]
         ready = shared.paused is None and shared.scanned and any(one.id == peer for one, _ in self.ctx.sharing(shared))
-        if not ready or not (request.first or peer in comparisons):
+        # A joining tree withholds entries, so it can't promise that the peer has all that its pointers follow.
+        if not ready or shared.joining or not (request.first or peer in comparisons):
             self._reply(peer, shared, Compared(request.number, Outcome.REFUSED, 0, ()), now)
             return
         self._mark_incoming(shared)

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from l2sync.base.wakeups import Wake
 from l2sync.cluster import Event, Joined
 from l2sync.frames import NO_NOTE, TreeNote, TreeState, features_state, note_state
-from l2sync.frames.ping_extensions import epoch_state
+from l2sync.frames.ping_extensions import epoch_state, joining_state
 from l2sync.node.api import DiskEvent
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context, TreeFlag, TreeReadiness
@@ -83,9 +83,11 @@ class DigestAnnouncer(Component):
 
 
 def _extensions(shared: SharedTree) -> Iterator[TreeState]:
-    """What pings say of a tree that has options, that a user has paused, or that has lost something."""
+    """What pings say of a tree that has options, that a user has paused, that has lost something, or that is new."""
     if shared.epoch:
         yield epoch_state(shared.tag, shared.epoch)
+    if shared.joining or (shared.first and shared.outage is None):
+        yield joining_state(shared.name)
     if (note := TreeNote(shared.setup.options, shared.holds.paused_until)) != NO_NOTE:
         yield note_state(shared.note_tag, note)
     if note.options:

@@ -8,16 +8,17 @@ from dataclasses import dataclass, replace
 from l2sync.base.deadlines import earliest
 from l2sync.base.time_units import SECOND
 from l2sync.modtree import ROOT, Observation, finder, looks_new
-from l2sync.node.api import ContinueScan, DiskEvent, Observed, Persist, Rescan, ScanParts
+from l2sync.node.api import ContinueScan, DiskEvent, JoinMark, Observed, Persist, Rescan, ScanParts
 from l2sync.node.api.scan_parts import SCAN_PARTS
 from l2sync.node.base.component import Component
-from l2sync.node.base.context import Context, TreeReadiness, readiness
+from l2sync.node.base.context import Context
 from l2sync.node.base.per_tree import PerTree
 from l2sync.node.safety.deletion_hold import HoldManager
 from l2sync.node.tree.deletion_guard import unversioned
 from l2sync.node.tree.shared_tree import INITIAL_SCAN, InitialScan, SharedTree
 
 from .digest_announcer import DigestAnnouncer
+from .tree_join import TreeJoin
 
 _VERSIONS_AT_ONCE = 1000
 _PATIENCE = 5 * SECOND
@@ -45,10 +46,13 @@ class _Author:
 class LocalChanges(Component):
     """Takes the results of scans. Versions are made in portions, so that the node can do other work in between."""
 
-    def __init__(self, context: Context, hold_manager: HoldManager, digest_announcer: DigestAnnouncer) -> None:
+    def __init__(
+        self, context: Context, hold_manager: HoldManager, digest_announcer: DigestAnnouncer, tree_join: TreeJoin
+    ) -> None:
         self.ctx = context
         self._hold_manager = hold_manager
         self._digest_announcer = digest_announcer
+        self._tree_join = tree_join
         self._authors = PerTree(lambda _: _Author())
 
     def disk_reported(self, shared: SharedTree, event: DiskEvent, now: int) -> None:
@@ -89,7 +93,9 @@ class LocalChanges(Component):
         if not held and (shared.receives_only or shared.local_only.known):
             self._looked(shared, event)
         shared.renamed |= event.renamed
-        shared.found.extend(_in_order(shared, self._hold_manager.admit(shared, event, now)))
+        unguarded = self._is_private(shared, event)
+        admitted = event.observations if unguarded else self._hold_manager.admit(shared, event, now)
+        shared.found.extend(_in_order(shared, admitted))
         if event.whole and shared.initial_scan is InitialScan.SCANNING:
             shared.initial_scan = INITIAL_SCAN.enter(shared.initial_scan, InitialScan.REPORTED)
         if event.more:
@@ -102,6 +108,15 @@ class LocalChanges(Component):
         if event.whole:
             shared.path_failures.retry_now(now)
             self._hold_manager.deletion_restore.try_again(shared, now)
+
+    def _is_private(self, shared: SharedTree, event: Observed) -> bool:
+        """Whether a scan's results concern only files that no other node knows. Their deletion needs no guard."""
+        holds = shared.holds
+        if not shared.joining or shared.setup.last_in_sync_s is not None or holds.whole_tree or holds.deletions:
+            return False
+        known = (shared.tree.get(one.path) for one in event.observations)
+        author = finder(self.ctx.name)
+        return all(old is None or (old.author == author and shared.withholds(old.path)) for old in known)
 
     def _looked(self, shared: SharedTree, event: Observed) -> None:
         """A path that a scan covers and doesn't report equals the tree again: it is no local change any more."""
@@ -129,27 +144,28 @@ class LocalChanges(Component):
         return replace(event, observations=tuple(one for one in event.observations if one.path not in gone))
 
     def _author(self, shared: SharedTree, now: int) -> str | None:
-        """The author of the versions that a first scan makes; None while this node can't tell.
+        """The author of the versions that scans make now; None while this node can't tell.
 
         Files that a scan finds were not just written. If others have the tree already, a newcomer's files don't beat
         theirs, and neither does an empty directory that was made to be filled (decision 72).
         """
-        author = self._authors[shared]
+        author, found = self._authors[shared], self.ctx.name if shared.sends_only else finder(self.ctx.name)
+        if shared.setup.join is JoinMark.EXPECTED:
+            author.name = found
+        if not shared.first or not shared.found:
+            return found if shared.joining else self.ctx.name
         if author.name is None:
             if author.decide_by is None:
                 author.decide_by = now + _PATIENCE
             if not self.ctx.knows_company() and now < author.decide_by:
                 return None
-            states = [state for _, state in self.ctx.sharing(shared) if readiness(state) != TreeReadiness.SCANNING]
-            states += self.ctx.excluded_states(shared)
             empty = shared.initial_scan is InitialScan.REPORTED and [one.path for one in shared.found] == [ROOT]
-            comes_later = empty or any(state.entries > 1 for state in states)
-            author.name = finder(self.ctx.name) if comes_later and not shared.sends_only else self.ctx.name
+            author.name = found if self._tree_join.classify(shared) or empty else self.ctx.name
         return author.name
 
     def go_on(self, shared: SharedTree, now: int) -> None:
         """Make versions of the next portion of what scans found. The rest follows after other work that is due."""
-        author = self._author(shared, now) if shared.first and shared.found else self.ctx.name
+        author = self._author(shared, now)
         if author is None:
             return
         some = [shared.found.popleft() for _ in range(min(len(shared.found), _VERSIONS_AT_ONCE))]

@@ -8,8 +8,21 @@ from typing import Literal, TypeAlias
 
 import msgspec
 
-from l2sync.modtree import ROOT, Entry, Kind, Observation, TreePath, finder, merge, to_entry
+from l2sync.modtree import (
+    ROOT,
+    Entry,
+    Kind,
+    Observation,
+    Resolution,
+    TreePath,
+    ancestors,
+    finder,
+    merge,
+    parent,
+    to_entry,
+)
 from l2sync.node.api import Direction
+from l2sync.node.tree.first_merge import is_obsolete, merge_deferring
 
 from .survey import from_outline, outline
 
@@ -40,6 +53,8 @@ class MergePreview:
     """Those paths of ``only_here`` that were deleted there, and would come back."""
     going: list[TreePath] = field(default_factory=list)
     """Paths that exist on one side and were deleted on the other, and would be deleted."""
+    aside: list[TreePath] = field(default_factory=list)
+    """Paths here that were deleted or replaced there, and would move to `.l2sync/aside`."""
 
 
 def sketch(entry: Entry) -> Entry:
@@ -64,26 +79,48 @@ def found_here(
 
 
 def meet(
-    here: Mapping[TreePath, Entry], there: Mapping[TreePath, Entry], direction: Direction = "both"
+    here: Mapping[TreePath, Entry],
+    there: Mapping[TreePath, Entry],
+    direction: Direction = "both",
+    joining: bool = False,
 ) -> MergePreview:
-    """Compare two trees of entries from `sketch`. ``direction`` is that of the tree here."""
-    found = MergePreview()
+    """Compare two trees of entries from `sketch`. ``direction`` is that of the tree here.
+
+    ``joining``: whether this would be the tree's first merge (see `FirstMerge`).
+    """
+    found, aside = MergePreview(), set[TreePath]()
+    defers = joining and direction == "both"
+    parents = {parent(path) for path in here if path != ROOT} if defers else set()
     for path in sorted(here.keys() | there.keys()):
         mine, theirs = here.get(path), there.get(path)
         lives_here, lives_there = mine is not None and not mine.deleted, theirs is not None and not theirs.deleted
-        if mine is not None and theirs is not None and (lives_here or lives_there):
-            _compare(found, mine, theirs, direction)
+        obsolete = defers and mine is not None and theirs is not None and is_obsolete(mine, theirs)
+        if lives_here and (obsolete or (aside and not aside.isdisjoint(ancestors(path)))):
+            aside.add(path)
+            found.aside.append(path)
+            found.only_there += [path] if lives_there else []
+        elif mine is not None and theirs is not None and (lives_here or lives_there):
+            result = merge_deferring(mine, theirs, path in parents) if defers else merge(mine, theirs)
+            _compare(found, mine, theirs, result, direction)
         elif path != ROOT and lives_here:
             found.only_here.append(path)
         elif path != ROOT and lives_there:
             found.only_there.append(path)
+    if defers:
+        _keep_parents(found)
     return found
 
 
-def _compare(found: MergePreview, mine: Entry, theirs: Entry, direction: Direction) -> None:
+def _keep_parents(found: MergePreview) -> None:
+    """A deleted directory stays for what survives in it."""
+    needed = {above for path in found.only_here for above in ancestors(path)}.intersection(found.going)
+    found.going = [path for path in found.going if path not in needed]
+    found.only_here, found.back = sorted({*found.only_here, *needed}), sorted({*found.back, *needed})
+
+
+def _compare(found: MergePreview, mine: Entry, theirs: Entry, result: Resolution, direction: Direction) -> None:
     """Compare two versions of one path. One of them may be a deletion."""
     path = mine.path
-    result = merge(mine, theirs)
     winner: Side = "here" if result.winner.dot == mine.dot else "there"
     if direction != "both":
         winner = "there" if direction == "receive" else "here"

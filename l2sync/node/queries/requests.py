@@ -32,6 +32,7 @@ from l2sync.node.batches.outgoing_batches import OutgoingBatches
 from l2sync.node.safety.excluded_peers import excluded
 from l2sync.node.tree.path_failures import entries_told
 from l2sync.node.tree.shared_tree import SharedTree
+from l2sync.schema.wording import not_joined_text
 
 MAX_LOCKS = 64
 """The most locks that users of this node can hold at a time. Peers limit the locks of each node, too."""
@@ -199,7 +200,7 @@ class Requests(Component):
     def _flushed(self, shared: SharedTree, agreed: set[int]) -> bool:
         if shared.paused is not None or not shared.scanned or shared.holds.deletions is not None:
             return False
-        if shared.local_only.count(shared.tree) or shared.path_failures.unreadable:
+        if shared.joining or shared.local_only.count(shared.tree) or shared.path_failures.unreadable:
             return False
         mine = shared.digest
         online = {peer.id: state for peer, state in self.ctx.sharing(shared)}
@@ -227,6 +228,8 @@ class Requests(Component):
                 lines.append(f"{shared.name}: {text}")
             elif not shared.scanned:
                 lines.append(f"{shared.name}: being scanned")
+            elif shared.joining:
+                lines.append(_not_joined(shared))
             elif shared.holds.deletions is not None:
                 lines.append(f"{shared.name}: many files are being deleted here; waiting until that has ended")
             if shared.receives_only and (line := self._unsent_changes(shared)):
@@ -322,6 +325,12 @@ class Requests(Component):
         if shared.sends_only:
             return "has changes that are not taken here (direction = send)"
         return f"has another version of the tree ({entries_told(entries)} there, {shared.tree.alive:,} here)"
+
+
+def _not_joined(shared: SharedTree) -> str:
+    if shared.awaits_members:
+        return f"{shared.name}: {not_joined_text(shared.name)}"
+    return f"{shared.name}: being compared with the cluster's tree for the first time"
 
 
 def _unread(shared: SharedTree) -> str | None:

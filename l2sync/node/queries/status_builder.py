@@ -39,6 +39,7 @@ from .similar_names import similar_names
 from .transfer_progress import TransferProgress
 
 _FAILING_TOLD = 100
+_AT_REST = ("in sync", "partial", "joining")
 _NOT_OPENED = ("bad_forged", "bad_unknown_key")
 _ANOTHER_KEY = "frames arrive that this node's key cannot open: do all hosts have the same key file?"
 
@@ -155,8 +156,11 @@ class StatusBuilder:
             state = "held"
         elif shared.holds.waits is not None:
             state = "waiting"
+        elif shared.awaits_members:
+            state = "joining"
         elif shared.scanned:
-            state = "syncing" if pending or not self.ctx.in_step(shared) else "partial" if left_out else "in sync"
+            behind = pending or shared.joining or not self.ctx.in_step(shared)
+            state = "syncing" if behind else "partial" if left_out else "in sync"
         failing = tuple(
             FailureInfo(display_path(path), failure.reason, doing, failure.retry_s(now))
             for path, doing, failure in islice(shared.path_failures.all(), _FAILING_TOLD)
@@ -178,7 +182,7 @@ class StatusBuilder:
             direction=shared.setup.direction,
             local_changes=shared.local_only.count(shared.tree) if shared.receives_only else 0,
             held=tuple(self._held(shared)),
-            progress=None if in_sync or state in ("in sync", "partial") else self.transfer_progress.of(shared, now),
+            progress=None if in_sync or state in _AT_REST else self.transfer_progress.of(shared, now),
             open_s=max(0, -(-(shared.deletion_guard.open_until - now) // SECOND)),
             refused=tuple(self._refused(shared)),
             paused_until=shared.holds.paused_until,

@@ -8,7 +8,7 @@ next scan finds out again.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 
 from l2sync.base.deadlines import earliest
@@ -61,7 +61,10 @@ class HoldManager(Component):
         tombstone_gc: TombstoneGc,
         deletion_restore: DeletionRestore,
         kept_deletions: KeptDeletions,
+        give_up_joining: Callable[[SharedTree], bool],
     ) -> None:
+        """``give_up_joining`` ends a tree's wait for the cluster, and returns whether it was waiting."""
+        self._give_up_joining = give_up_joining
         self.ctx = context
         self.tombstone_gc = tombstone_gc
         self.deletion_restore = deletion_restore
@@ -319,6 +322,8 @@ class HoldManager(Component):
     def _submit(self, shared: SharedTree, request: DecideRequest, now: int) -> None:
         holders, spans = self._holders(shared), self._sent_deletions(shared)
         asked = self.tombstone_gc.decide(shared, request.verdict, now)
+        if request.verdict is Verdict.APPROVE and not (asked or holders or request.seconds):
+            asked = self._give_up_joining(shared)
         follows = request.verdict is Verdict.RESTORE and not (asked and not holders)
         follows = follows and self.deletion_restore.request_restore(request.request, shared, holders, spans, now)
         if not holders and not asked and not follows and not request.seconds:

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 
 from l2sync.base.time_units import DAY_S
 from l2sync.frames import Verdict
+from l2sync.frames.ping_extensions import is_joining
 from l2sync.modtree import ModTree, TreePath, ancestors
 from l2sync.node.api import DiskEvent, Forget, RecordInSync, SetAside, TreeResumed
 from l2sync.node.base.component import Component
@@ -96,13 +97,15 @@ class TombstoneGc(Component):
 
     def _exchanges(self, shared: SharedTree) -> bool:
         """Whether another node that has this tree is online, and this one takes what it deletes."""
-        if shared.paused is not None or not shared.scanned or shared.stale_rejoin is not None:
+        if shared.paused is not None or not shared.scanned or shared.stale_rejoin is not None or shared.joining:
             return False
         ready = any(readiness(state) == TreeReadiness.READY for _, state in self.ctx.sharing(shared))
         return ready and not any(failure.deletion for failure in shared.path_failures.failing.values())
 
     def in_step(self, shared: SharedTree) -> None:
         """The tree is the same on every other node that is ready: a stale rejoin ends, and the time is recorded."""
+        if shared.joining:
+            return  # the others may be joining as well
         memory = self._memories[shared]
         if shared.stale_rejoin is not None:
             shared.stale_rejoin = None
@@ -131,8 +134,14 @@ class TombstoneGc(Component):
         if shared.stale_rejoin is not None:
             if shared.stale_rejoin.lost and self._all_lost(shared, shared.stale_rejoin):
                 return shared.stale_rejoin.free(free)
-            return shared.stale_rejoin.sift(shared.tree, free, lacking, shared.replica)
+            return shared.stale_rejoin.sift(shared.tree, free, lacking, shared.replica, self._goes_first(shared))
         return free
+
+    def _goes_first(self, shared: SharedTree) -> bool:
+        """Whether no peer will send its version of a path first: each is joining, or has lost its state too."""
+        joining = {peer.session for peer, _ in self.ctx.sharing(shared) if is_joining(peer.trees, shared.name)}
+        lost = {peer.session for peer, state in self.ctx.sharing(shared) if state.state & TreeFlag.LOST}
+        return bool(joining) and all(peer.session in joining | lost for peer, _ in self.ctx.sharing(shared))
 
     def _all_lost(self, shared: SharedTree, rejoin: StaleRejoin) -> bool:
         """Whether all nodes here have lost their state. Then nobody knows what was deleted, and they begin anew."""

@@ -25,13 +25,14 @@ from l2sync.modtree import (
     merge,
     to_entry,
 )
-from l2sync.node.api import NodeSettings, ScanParts, TreeSetup
+from l2sync.node.api import JoinMark, NodeSettings, ScanParts, TreeSetup
 
 from .caught_up import CaughtUp
 from .change_history import Listener
 from .conflict_copies import orphans
 from .deletion_guard import DeletionGuard
 from .delta_bases import DeltaBases
+from .first_merge import FirstMerge
 from .holds import Holds
 from .local_only import LocalOnly
 from .path_failures import PathFailures
@@ -82,6 +83,8 @@ class SharedTree:
     holds: Holds = field(init=False)
     stale_rejoin: StaleRejoin | None = None
     """Set while the tree may hold files that others have deleted and forgotten."""
+    first_merge: FirstMerge | None = None
+    """Set while the tree has entries that were never compared with the cluster's."""
     local_only: LocalOnly = field(default_factory=LocalOnly)
     """Changes that are not sent: those of a receive-only tree, and held deletions."""
     peers_in_sync: set[int] = field(default_factory=set)
@@ -125,6 +128,8 @@ class SharedTree:
         self.unsent = UnsentChanges(UnsentWalk(self.counter))
         self.tree = self.setup.known
         self.unknown = not self.tree.alive and not self.counter
+        if self.setup.join is not None or (self.unknown and self.setup.direction == "both"):
+            self.first_merge = FirstMerge(self.setup.join or JoinMark.POSSIBLE)
 
     @property
     def name(self) -> str:
@@ -154,6 +159,20 @@ class SharedTree:
     def first(self) -> bool:
         """Whether the index was empty at the start and the first scan has not ended."""
         return self.unknown and not self.scanned
+
+    @property
+    def joining(self) -> bool:
+        """Whether the tree's first merge with the cluster's is still to come, or under way."""
+        return self.first_merge is not None and self.first_merge.mark is not None
+
+    @property
+    def awaits_members(self) -> bool:
+        """Whether the tree is joining, and no node is ready to merge with it."""
+        return self.first_merge is not None and self.joining and self.scanned and self.first_merge.waiting
+
+    def withholds(self, path: TreePath) -> bool:
+        """Whether the path's entry must be compared with the cluster's before it is sent."""
+        return self.first_merge is not None and self.first_merge.withholds(path)
 
     @property
     def receives_only(self) -> bool:
@@ -239,7 +258,7 @@ class SharedTree:
                 self.replication_log.append(made)
             self._orphan(made, now)
             self.changed_at = now
-            if len(made) <= _FEW and self.stale_rejoin is None and self.scanned:
+            if len(made) <= _FEW and self.stale_rejoin is None and self.first_merge is None and self.scanned:
                 self.unsent.hurry([new.path for new, old in zip(made, before, strict=True) if self._is_small(new, old)])
             if self.on_change is not None and not self.first:
                 # The first scan of an unknown tree finds old files. Nobody has changed them, so they are not logged.
@@ -313,7 +332,9 @@ class SharedTree:
     def _written(self, entry: Entry) -> None:
         """Take over an entry with a new write of this node, and queue it for sending."""
         self.tree.put(entry)
-        if self.stale_rejoin is None:  # else only a comparison can tell what may be sent
+        if self.first_merge is not None:
+            self.first_merge.changed((entry.path,))
+        if self.stale_rejoin is None and not self.withholds(entry.path):  # else a comparison tells what may be sent
             self.unsent.add_own(entry.path, entry.is_pointer)
 
     def reissue(self, now: int) -> list[Entry]:
@@ -350,8 +371,10 @@ class SharedTree:
     def _not_at_hand(self, path: TreePath) -> bool:
         """Whether the disk has something else than the path's entry, so that other nodes can't get it from here.
 
-        A receive-only tree doesn't send entries without a version either.
+        A receive-only tree doesn't send entries without a version either, and no tree sends what it `withholds`.
         """
+        if self.withholds(path):
+            return True
         if not self.receives_only and path not in self.local_only.known:
             return False
         entry = self.tree.get(path)

@@ -49,8 +49,13 @@ class StaleRejoin:
         what = "1 entry here" if count == 1 else f"{count:,} entries here"
         return f"{self.why}; {what} may have been deleted on other nodes meanwhile: {told}{more}"
 
-    def sift(self, tree: ModTree, paths: Iterable[TreePath], lacking: set[TreePath], replica: int) -> list[TreePath]:
-        """The paths that may be sent. The others become ``extras``. ``lacking``: paths that a peer doesn't know."""
+    def sift(
+        self, tree: ModTree, paths: Iterable[TreePath], lacking: set[TreePath], replica: int, first: bool = False
+    ) -> list[TreePath]:
+        """The paths that may be sent. The others become ``extras``. ``lacking``: paths that a peer doesn't know.
+
+        ``first``: don't wait for the version of a peer that has a path too.
+        """
         free = []
         for path in paths:
             entry = tree.get(path)
@@ -58,7 +63,7 @@ class StaleRejoin:
                 free.append(path)
             elif path in lacking or (path in self.own_only and _own_alone(entry, replica)):
                 self.extras.add(path)
-            elif not (self.lost and _own_alone(entry, replica)):
+            elif (first and path not in self.extras) or not (self.lost and _own_alone(entry, replica)):
                 free.append(path)
         return free
 

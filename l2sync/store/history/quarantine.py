@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from datetime import UTC, datetime
 from typing import NamedTuple
 
@@ -74,7 +75,10 @@ def _set_aside(beneath: System, paths: Iterable[TreePath]) -> tuple[bytes, dict[
             with _Opened(beneath, parent(path)) as above, _Opened(beneath, target) as new:
                 child = last_name(path)
                 holder = holder_of_copy(beneath, above.fd, child) if has_copy_name(path) else above.fd
+                before = os.fstat(above.fd)
                 _move_unused(child, holder, new.fd)
+                with suppress(OSError):  # a scan would take a new time for a user's change of the directory
+                    set_time(above.fd, before.st_mtime_ns)
         except OSError as error:
             if error.errno in NOT_THERE:
                 continue

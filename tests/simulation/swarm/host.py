@@ -93,6 +93,7 @@ class Host:
             last_in_sync_s=index.together,
             lost=index.lost,
             kept=index.kept,
+            join=index.join,
             direction="receive" if self.receives else "both",
         )
         self.node = Node(
@@ -214,6 +215,8 @@ class Host:
                 self.store.index.renew(replica, counter)
             case api.RecordInSync(_, wall):
                 self.store.index.remember(wall)
+            case api.RememberJoin(_, mark):
+                self.store.index.join = mark
             case api.RememberKept(_, kept):
                 self.store.index.kept = kept
             case api.Forget(_, digests):

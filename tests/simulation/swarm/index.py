@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from random import Random
 
 from l2sync.modtree import Entry, TreePath
-from l2sync.node.api import KeptBack
+from l2sync.node.api import JoinMark, KeptBack
 
 Journal = list[tuple[str, Entry]]
 
@@ -24,6 +24,7 @@ class Index:
     entries: dict[TreePath, Entry] = field(default_factory=dict)
     journal: Journal = field(default_factory=list)
     leftover: Journal = field(default_factory=list)
+    join: JoinMark | None = None
     _lazy: list[tuple[Journal, Journal]] = field(default_factory=list)
     """The states that a power loss may fall back to, the durable one first."""
 
@@ -89,4 +90,5 @@ class Index:
             dict(self.entries),
             list(self.journal),
             list(self.leftover),
+            self.join,
         )

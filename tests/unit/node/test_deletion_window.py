@@ -427,7 +427,7 @@ def test_who_has_mass_deletions_let_through_is_named_and_it_ends() -> None:
         name_of=lambda peer: "web2",
         notify=lambda event, level, **fields: told.append((event, fields)),
     )
-    hold_manager = HoldManager(cast(Any, context), cast(Any, None), cast(Any, None), cast(Any, None))
+    hold_manager = HoldManager(cast(Any, context), cast(Any, None), cast(Any, None), cast(Any, None), bool)
     hold_manager.heard(2, 2, Decision(tree.shared.tag, Verdict.APPROVE, seconds=2**32 - 1), 0)
     assert told == [("brake_opened", {"tree": "t", "by": "web2", "seconds": 7 * 86_400})]
     assert tree.shared.deletion_guard.off(7 * 86_400 * S - 1) and not tree.shared.deletion_guard.off(7 * 86_400 * S)

@@ -6,7 +6,7 @@ import { amount, count, moment, names, since, span } from "./words.js";
 /** Tones, from calm to alarming. Each has an image, which is also the icon of the browser's tab. */
 export const TONES = ["good", "busy", "warn", "bad"];
 export const NO_MAJORITY = "stopped: no majority";
-const PASSING = new Set(["in sync", "partial", "syncing", "scanning", "waiting"]);
+const PASSING = new Set(["in sync", "partial", "syncing", "scanning", "waiting", "joining"]);
 const MAX_NAMED_TREES = 3;
 
 /** The tone, the headline and the sentence below it. `lost`: why nothing new is heard; null: all is well. */
@@ -18,6 +18,8 @@ export function situation(status, lost) {
   const { attendance } = status;
   const halt = status.problems.find((one) => severityOf(one.code) === Severity.OUTAGE);
   const critical = status.trees.find(isCritical);
+  const joining = status.trees.find((tree) => tree.state === "joining");
+  if (joining && !halt && !critical) return notJoined(status, joining);
   if (isAlone(status) && (halt || !critical || isLongAway(attendance.alone_since))) return alone(status);
   if (halt) return { tone: "bad", headline: "Not in sync: this host cannot sync", lead: halt.text };
   const stuck = critical ?? status.trees.find(isStuck);
@@ -85,7 +87,7 @@ export function isUsable(tree) {
 /** The tone of a tree's state on this host. */
 export function localTone(status, tree) {
   if (isCritical(tree)) return "bad";
-  if (isStuck(tree) || pausedOn(status, tree).length || tree.unshared) return "warn";
+  if (isStuck(tree) || pausedOn(status, tree).length || tree.unshared || tree.state === "joining") return "warn";
   if (tree.state !== "in sync") return "busy";
   return status.attendance.here ? "good" : "wait"; // alone, a tree is in sync with nothing
 }
@@ -135,6 +137,11 @@ function alone(status) {
   const at = status.attendance.alone_since;
   const lead = at ? `Last heard of another one at ${moment(at)}, ${since(at)} ago.` : "No other host is online.";
   return { tone: lookOf(aloneSeverity(status)).tone, headline: `Alone: ${status.attendance.alone_cause || "no other host is online"}`, lead };
+}
+
+function notJoined(status, tree) {
+  const lead = [status.attendance.alone_cause, problemText(status, "joining")].filter(Boolean).join(". ");
+  return { tone: "warn", headline: `${tree.name} has not joined the cluster yet`, lead };
 }
 
 function busy(status) {

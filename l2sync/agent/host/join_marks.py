@@ -1,0 +1,99 @@
+"""The files that say whether a tree has yet to join the cluster's (decision 72). Earlier releases ignore them.
+
+`l2sync init --invite` writes a random token for each tree beside the configuration, whose ``state_dir`` may still be
+edited. The agent can't write there. It keeps the last token that it has seen beside the index, with the `JoinMark`.
+"""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Iterable
+from pathlib import Path
+
+import msgspec
+from msgspec.structs import replace
+
+from l2sync.agent.config.errors import ConfigError, Fault
+from l2sync.base.formats import JsonFormat, LaterFormat
+from l2sync.node.api import JoinMark, RememberJoin
+
+from .state_file import StateFile, later_format_fault, warn_unreadable
+
+
+class _State(msgspec.Struct, frozen=True):
+    """``last_in_sync_s``: what the tree's index said when the mark was set."""
+
+    token: str = ""
+    mark: JoinMark | None = None
+    last_in_sync_s: int | None = None
+
+
+_STATE = JsonFormat("the mark of a joining tree", _State)
+_TOKENS = JsonFormat("the list of invited trees", dict[str, str])
+
+
+def join_file(tree: str) -> StateFile[_State]:
+    """The file of a tree's mark, relative to the state directory."""
+    return StateFile(f"trees/{tree}.join", _STATE)
+
+
+def _tokens_file(config: Path) -> StateFile[dict[str, str]]:
+    return StateFile(f"{config.name}.invited", _TOKENS)
+
+
+def _tokens(config: Path) -> dict[str, str]:
+    file = _tokens_file(config)
+    try:
+        return file.load(config.parent) or {}
+    except (LaterFormat, ValueError) as error:
+        remedy = "remove it, and repeat l2sync init --invite if this host has not joined yet"
+        raise ConfigError([Fault(str(config.parent / file.name), "", str(error), remedy)]) from None
+
+
+def mark_invited(config: Path, trees: Iterable[str]) -> None:
+    """Have these trees of a configuration join at the agent's next start. Raises OSError, ConfigError."""
+    if new := {tree: secrets.token_hex(8) for tree in trees}:
+        _tokens_file(config).save(config.parent, _tokens(config) | new)
+
+
+def clear_invited(config: Path) -> None:
+    """Remove the tokens that an earlier configuration of this name has left. Raises OSError."""
+    (config.parent / _tokens_file(config).name).unlink(missing_ok=True)
+
+
+def is_joining(config: Path, state_dir: Path, tree: str) -> bool:
+    """Whether a tree will begin with a first merge, even if it has an index. Raises OSError, ConfigError."""
+    state = _load(state_dir, tree)
+    return state.mark is not None or _tokens(config).get(tree, state.token) != state.token
+
+
+def load_join_mark(config: Path, state_dir: Path, tree: str, last_in_sync_s: int | None) -> JoinMark | None:
+    """A tree's mark; None if it has joined. A new token sets it. Raises OSError, ConfigError.
+
+    ``last_in_sync_s``: as the tree's index says.
+    """
+    state = stored = _load(state_dir, tree)
+    if (token := _tokens(config).get(tree, state.token)) != state.token:
+        state = _State(token, JoinMark.EXPECTED, last_in_sync_s)
+    elif state.mark is not None and last_in_sync_s not in (None, state.last_in_sync_s):
+        state = _State(token)  # an earlier release has synced the tree meanwhile
+    if state != stored:
+        join_file(tree).save(state_dir, state)
+    return state.mark
+
+
+def save_join_mark(state_dir: Path, effect: RememberJoin) -> None:
+    """Write a tree's mark durably. Raises OSError."""
+    state = replace(_load(state_dir, effect.tree), mark=effect.mark, last_in_sync_s=effect.last_in_sync_s)
+    join_file(effect.tree).save(state_dir, state)
+
+
+def _load(state_dir: Path, tree: str) -> _State:
+    file = join_file(tree)
+    try:
+        return file.load(state_dir) or _State()
+    except LaterFormat as error:
+        raise ConfigError([later_format_fault(state_dir / file.name, error)]) from None
+    except ValueError as error:
+        warn_unreadable(state_dir / file.name, str(error), "the tree is compared with the cluster's before it is sent")
+        return _State(mark=JoinMark.POSSIBLE)

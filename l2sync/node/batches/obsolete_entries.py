@@ -1,0 +1,50 @@
+"""Moves aside what a joining tree has found, and the cluster has deleted (decision 72)."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+
+from l2sync.modtree import Entry, Resolution, TreePath, finder, merge
+from l2sync.node.api import SetAside
+from l2sync.node.base.context import Context
+from l2sync.node.tree.first_merge import is_obsolete, merge_deferring
+from l2sync.node.tree.shared_tree import SharedTree
+
+
+def set_obsolete_aside(ctx: Context, shared: SharedTree, entries: Iterable[Entry], now: int) -> None:
+    """Move to `.l2sync/aside` what these entries, which are about to be committed, make obsolete.
+
+    The paths leave the index without a deletion, so the cluster's entries are taken as they are.
+    """
+    if shared.first_merge is None or shared.receives_only:
+        return
+    gone = list[TreePath]()
+    for theirs in entries:
+        mine = shared.tree.get(theirs.path)
+        if mine is not None and _defers(ctx, shared, mine) and is_obsolete(mine, theirs):
+            gone += shared.tree.paths(mine.path)
+    if not gone:
+        return
+    digests = {path: shared.tree.entry_digest(path) for path in gone}
+    ctx.emit(SetAside(shared.name, digests, look=False))
+    ctx.notify("found_obsolete", "warning", tree=shared.name, count=len(digests))
+    for path in digests:
+        shared.tree.remove(path)
+        shared.unsent.discard(path)
+    shared.changed_at = now
+
+
+def merge_rule(ctx: Context, shared: SharedTree) -> Callable[[Entry | None, Entry], Resolution]:
+    """How an entry of this tree, if there is one, is merged with another node's."""
+
+    def first_merge(mine: Entry | None, theirs: Entry) -> Resolution:
+        if mine is None or not _defers(ctx, shared, mine):
+            return merge(mine, theirs)
+        return merge_deferring(mine, theirs, shared.tree.has_children(mine.path))
+
+    return merge if shared.first_merge is None or shared.receives_only else first_merge
+
+
+def _defers(ctx: Context, shared: SharedTree, mine: Entry) -> bool:
+    """Whether an entry counts as found. If the host has changed clusters, it may have any author."""
+    return shared.withholds(mine.path) or (shared.joining and mine.author == finder(ctx.name))

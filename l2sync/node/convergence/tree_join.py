@@ -1,0 +1,222 @@
+"""Decides whether a new tree joins a cluster's or is the first, and when its first merge is over (decision 72)."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, replace
+
+from l2sync.base.deadlines import earliest
+from l2sync.base.time_units import SECOND
+from l2sync.cluster import Peer
+from l2sync.frames import Ask, Kind, TreeState, pack_updtree
+from l2sync.frames.ping_extensions import is_joining
+from l2sync.modtree import TreePath, ancestors
+from l2sync.node.api import Committed, DiskEvent, JoinMark, Observed, RememberJoin
+from l2sync.node.base.component import Component
+from l2sync.node.base.context import Context, TreeReadiness, exclusion, readiness
+from l2sync.node.base.per_tree import PerTree
+from l2sync.node.base.size_limited import portions
+from l2sync.node.tree.first_merge import FirstMerge
+from l2sync.node.tree.shared_tree import SharedTree
+
+from .digest_announcer import DigestAnnouncer
+
+_CHECK_INTERVAL = SECOND
+"""How often (ns) a first merge is checked for progress."""
+_MAX_ASKED = 3000
+"""The most uncompared paths whose entries are requested after an interval without progress."""
+_ASKS_PER_MESSAGE = 1000
+_ASK_BYTES = 256 << 10
+
+
+@dataclass(slots=True)
+class _Progress:
+    """``left``: the number of uncompared paths at the last check. ``check_at``: the time of the next one (ns)."""
+
+    left: int = 0
+    check_at: int = 0
+    saved: bool = False
+    """Whether the mark was saved in this session."""
+
+
+class TreeJoin(Component):
+    """Runs the first merge of each joining tree. ``under_way`` tells whether any component is busy with a tree.
+
+    Anti-entropy does the comparing, by messages that all releases answer.
+    Invariant: the `JoinMark` is durable before the first found version is, and until all of them are compared.
+    """
+
+    def __init__(
+        self, context: Context, digest_announcer: DigestAnnouncer, under_way: Callable[[SharedTree], bool]
+    ) -> None:
+        self.ctx = context
+        self._digest_announcer = digest_announcer
+        self._under_way = under_way
+        self._progress = PerTree(lambda _: _Progress())
+
+    def classify(self, shared: SharedTree) -> bool:
+        """Decide what a tree with an empty index is, by the nodes that are online. Returns whether its files are found.
+
+        They are written only if nothing suggests that the cluster has the tree already.
+        """
+        if shared.stale_rejoin is not None and shared.stale_rejoin.lost:
+            self._end(shared)  # a user decides on what only this node has (decision 18)
+            return True
+        states = [state for _, state in self._members(shared)] + self._excluded(shared)
+        if any(state.entries > 1 for state in states):
+            self._mark(shared, JoinMark.EXPECTED)
+            return True
+        if self._is_cut_off():
+            self._mark(shared, JoinMark.POSSIBLE)
+            return True
+        self._end(shared)
+        return bool(self._absent())
+
+    def disk_reported(self, shared: SharedTree, event: DiskEvent, now: int) -> None:
+        """A commit has merged paths. Before the first scan's results are used, the mark is saved."""
+        if shared.first_merge is None:
+            return
+        if isinstance(event, Committed):
+            alive = (entry for entry in event.applied if not entry.deleted)
+            merged = [entry.path for entry in alive if shared.withholds(entry.path) or entry.host == self.ctx.name]
+            shared.first_merge.compared(entry.path for entry in event.applied)
+            shared.offer(merged, now)  # the members lack these versions and conflict copies
+        elif isinstance(event, Observed) and shared.setup.join is not None:
+            self._mark(shared, shared.setup.join)
+
+    def lacked(self, peer: int, shared: SharedTree, paths: Iterable[TreePath]) -> None:
+        """A peer has no entry at these paths. It answers for all members that announce the same digest."""
+        if shared.first_merge is None or self.ctx.awaits_trees():
+            return
+        members = self._members(shared)
+        digest = next((state.digest for one, state in members if one.id == peer and _is_ready(state)), None)
+        if digest is not None:
+            alike = frozenset(one.session for one, state in members if state.digest == digest)
+            # A paused member may stay so for days. One that scans will answer soon.
+            awaited = (TreeReadiness.READY, TreeReadiness.SCANNING)
+            shared.first_merge.lacked(paths, alike, {one.session for one, s in members if readiness(s) in awaited})
+
+    def give_up(self, shared: SharedTree) -> bool:
+        """A user says that no member will come. Returns whether the tree was waiting for one."""
+        if not shared.awaits_members:
+            return False
+        self._end(shared)
+        self.ctx.notify("join_given_up", "warning", tree=shared.name)
+        return True
+
+    def settle(self, now: int) -> None:
+        """Begin and end first merges."""
+        for shared in self.ctx.trees.values():
+            if shared.first_merge is not None and shared.scanned:
+                self._advance(shared, shared.first_merge, now)
+
+    def _advance(self, shared: SharedTree, first_merge: FirstMerge, now: int) -> None:
+        members = self._members(shared)
+        ready = [state for _, state in members if _is_ready(state)]
+        first_merge.waiting = not ready
+        if not ready:
+            unshared = not members and not self._excluded(shared) and self.ctx.knows_company()
+            if first_merge.mark is JoinMark.POSSIBLE and unshared and not self._is_cut_off():
+                self._end(shared)
+            return
+        if shared.paused is not None:
+            return
+        if first_merge.uncompared is None:
+            self._mark(shared, JoinMark.EXPECTED)
+            self._progress[shared].check_at = now + _CHECK_INTERVAL
+            if shared.sends_only:
+                first_merge.uncompared = set()  # it takes nothing, so a comparison would change nothing
+            else:
+                first_merge.begin(shared.tree)
+        if not first_merge.uncompared:
+            self._joined(shared)
+            self._end(shared)
+
+    def handle_timer(self, now: int) -> None:
+        """Help on the first merges that have made no progress."""
+        for shared in self.ctx.trees.values():
+            first_merge, progress = shared.first_merge, self._progress[shared]
+            if first_merge is None or not _is_comparing(shared) or now < progress.check_at:
+                continue
+            left = len(first_merge.uncompared or ())
+            if any(_is_ready(state) and state.digest == shared.digest for _, state in self._members(shared)):
+                first_merge.uncompared = set()
+            elif left == progress.left and not self._under_way(shared):
+                self._unblock(shared, first_merge, now)
+            progress.left, progress.check_at = left, now + _CHECK_INTERVAL
+
+    def _unblock(self, shared: SharedTree, first_merge: FirstMerge, now: int) -> None:
+        """Deal with the paths that anti-entropy doesn't settle: those that are gone, fail, or are equal already."""
+        failing, left = shared.path_failures.failing, sorted(first_merge.uncompared or ())
+        first_merge.compared(path for path in left if path not in shared.tree)
+        if failing:
+            left = [
+                path for path in left if path not in failing and not any(a in failing for a in ancestors(path) if a)
+            ]
+        if not left:
+            self._joined(shared)
+            return
+        peer = self.ctx.rng.choice([peer for peer, state in self._members(shared) if _is_ready(state)])
+        asked = left if len(left) <= _MAX_ASKED else self.ctx.rng.sample(left, _MAX_ASKED)
+        for run in portions(asked, len, _ASKS_PER_MESSAGE, _ASK_BYTES):
+            ask = Ask(tuple((bytes(path), False) for path in run))
+            self.ctx.cluster.send(Kind.UPDTREE, pack_updtree(shared.tag, 0, ask), now, peer.id)
+
+    def next_deadline(self) -> int | None:
+        """When a first merge is checked next (ns); None if none is under way."""
+        trees = [shared for shared in self.ctx.trees.values() if shared.first_merge is not None]
+        return earliest(self._progress[one].check_at for one in trees if _is_comparing(one)) if trees else None
+
+    def _members(self, shared: SharedTree) -> list[tuple[Peer, TreeState]]:
+        """The online peers that sync the tree, and are not joining it."""
+        return [(peer, state) for peer, state in self.ctx.sharing(shared) if not is_joining(peer.trees, shared.name)]
+
+    def _excluded(self, shared: SharedTree) -> list[TreeState]:
+        """The states of the tree on members that have paused it, or have other options."""
+        peers = (peer for peer in self.ctx.online() if exclusion(peer, shared) is not None)
+        members = (peer for peer in peers if not is_joining(peer.trees, shared.name))
+        return [state for peer in members for state in peer.trees if state.tree == shared.name_tag]
+
+    def _absent(self) -> set[str]:
+        """The nodes that this one has met, and that are not online."""
+        here = {self.ctx.name, *(peer.name for peer in self.ctx.online())}
+        return self.ctx.cluster.cluster_state.registry.keys() - here
+
+    def _is_cut_off(self) -> bool:
+        """Whether this node has met others, and hears none now."""
+        return not any(self.ctx.online()) and bool(self._absent())
+
+    def _mark(self, shared: SharedTree, mark: JoinMark) -> None:
+        """Save why a tree is joining, if it is."""
+        first_merge, progress = shared.first_merge, self._progress[shared]
+        if first_merge is not None and shared.joining and not (progress.saved and shared.setup.join is mark):
+            first_merge.mark, progress.saved, shared.setup = mark, True, replace(shared.setup, join=mark)
+            self.ctx.emit(RememberJoin(shared.name, mark, shared.setup.last_in_sync_s))
+
+    def _joined(self, shared: SharedTree) -> None:
+        """All paths are compared, except for those that can't be updated here. They stay withheld."""
+        if shared.joining:
+            self._unmark(shared)
+            self.ctx.notify("tree_joined", tree=shared.name)
+
+    def _end(self, shared: SharedTree) -> None:
+        """From now on the tree is synced as any other."""
+        self._unmark(shared)
+        shared.first_merge = None
+
+    def _unmark(self, shared: SharedTree) -> None:
+        if shared.first_merge is not None:
+            shared.first_merge.mark = None
+        if shared.setup.join is not None:
+            shared.setup = replace(shared.setup, join=None)
+            self.ctx.emit(RememberJoin(shared.name, None))
+        self._digest_announcer.changed()
+
+
+def _is_ready(state: TreeState) -> bool:
+    return readiness(state) == TreeReadiness.READY
+
+
+def _is_comparing(shared: SharedTree) -> bool:
+    first_merge = shared.first_merge
+    return first_merge is not None and shared.joining and not first_merge.waiting and shared.paused is None

@@ -1,0 +1,109 @@
+"""The first merge of a tree that joins a cluster: which of its entries have yet to be compared (decision 72)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Set
+from dataclasses import dataclass, field
+
+import msgspec
+
+from l2sync.base.time_units import SECOND
+from l2sync.modtree import ROOT, Entry, Kind, ModTree, Resolution, TreePath, as_written, copy_of, merge, parent
+from l2sync.node.api import JoinMark
+
+
+@dataclass(slots=True)
+class FirstMerge:
+    """The state of a tree's first merge. A *member* is a node that has the tree, and is not joining it.
+
+    Invariant: an entry is not sent before it has been merged with a member's, or all online members lack its path. So
+    no other node, of whatever release, merges it by the ordinary winner rule.
+    """
+
+    mark: JoinMark | None
+    """Why the tree is joining. None: it has joined, and only paths that can't be updated are left to compare."""
+    uncompared: set[TreePath] | None = None
+    """The paths that have yet to be compared. None: all, since no member has been ready in this session."""
+    waiting: bool = True
+    """Whether no member is ready to compare."""
+    _lacked_by: dict[TreePath, frozenset[int]] = field(default_factory=dict)
+    """For uncompared paths, the sessions of the members that lack them."""
+
+    def withholds(self, path: TreePath) -> bool:
+        """Whether the path's entry must not be sent yet."""
+        return self.uncompared is None or path in self.uncompared
+
+    def begin(self, tree: ModTree) -> None:
+        """A member is ready: all that exists in the tree now is to be compared."""
+        self.uncompared = set(tree.paths()).difference(path for path, _ in tree.tombstones())
+
+    def changed(self, paths: Iterable[TreePath]) -> None:
+        """These paths were changed here. While members are ready that adds no work, so that a busy tree can join."""
+        if self.uncompared is not None and self.waiting and self.mark is not None:
+            self.uncompared.update(paths)
+
+    def compared(self, paths: Iterable[TreePath]) -> None:
+        """These paths need no more comparison."""
+        for path in paths if self.uncompared else ():
+            assert self.uncompared is not None
+            self.uncompared.discard(path)
+            self._lacked_by.pop(path, None)
+
+    def lacked(self, paths: Iterable[TreePath], sessions: frozenset[int], members: Set[int]) -> None:
+        """The nodes with these ``sessions`` have no entry at these paths. A path that all ``members`` lack is compared.
+
+        But not before its directory, which may have to be set aside with all its content.
+        """
+        for path in sorted(self.uncompared.intersection(paths)) if self.uncompared else ():
+            known = self._lacked_by.get(path)
+            lacking = self._lacked_by[path] = sessions if known is None else known | sessions
+            if lacking >= members and (path == ROOT or parent(path) == ROOT or not self.withholds(parent(path))):
+                self.compared((path,))
+
+
+def is_obsolete(mine: Entry, theirs: Entry) -> bool:
+    """Whether a joining tree moves its entry aside for the cluster's, because a conflict copy would be wrong.
+
+    That is so for a file that is no newer than the cluster's deletion of it, and for a directory at a file's path.
+    """
+    mine, theirs = as_written(mine), as_written(theirs)
+    if mine.deleted or not _independent(mine, theirs):
+        return False
+    if mine.kind is Kind.DIR:
+        return not theirs.deleted and theirs.kind is not Kind.DIR and mine.path != ROOT
+    return theirs.deleted and _predates(mine, theirs)
+
+
+def merge_deferring(mine: Entry, theirs: Entry, has_children: bool) -> Resolution:
+    """Merge as a joining tree does: the cluster's version wins, even if it was only found, or is of a lower kind.
+
+    Against a deletion, what is newer survives. But the time of a directory that ``has_children`` says nothing: it is
+    deleted, and lingers while anything in it survives.
+    """
+    ordinary = merge(mine, theirs)
+    if mine.deleted or ordinary.winner.dot != mine.dot or not _independent(mine, theirs):
+        return ordinary
+    if mine.kind is not Kind.DIR:
+        if theirs.deleted:
+            return ordinary
+    elif theirs.deleted:
+        if not _predates(mine, theirs) and not has_children:
+            return ordinary
+    elif theirs.kind is not Kind.DIR:
+        return ordinary  # see `is_obsolete`
+    copies = () if mine.kind is Kind.DIR or mine.same_content(theirs) else (copy_of(mine),)
+    return Resolution(msgspec.structs.replace(theirs, version=theirs.version.join(mine.version)), copies)
+
+
+def _independent(mine: Entry, theirs: Entry) -> bool:
+    """Whether both have a version, and neither includes the other's write."""
+    pairs = (mine.dot, theirs.version), (theirs.dot, mine.version)
+    return all(version.dots and version.counter(replica) < counter for (replica, counter), version in pairs)
+
+
+def _predates(mine: Entry, tombstone: Entry) -> bool:
+    """Whether an entry is no newer than a deletion.
+
+    The time of a deletion is rounded down to seconds, or unknown. So that of the deleted version counts as well.
+    """
+    return mine.mtime_ns <= max((tombstone.deleted_at or 0) * SECOND, tombstone.mtime_ns)
