@@ -173,6 +173,14 @@ def _outlived(stands: Entry, wanted: Entry, latest: list[Entry]) -> bool:
     return both and any(_saw(one, stands) and _rank(one) < _rank(wanted) for one in latest)
 
 
+def _deferred(found: Entry, stands: Entry, final: dict[TreePath, Entry]) -> bool:
+    """Whether a version that a joining host found may have given way to what stands, whatever their ranks."""
+    if found.dot == stands.dot or not stands.deleted:
+        return found.dot != stands.dot
+    emptied = found.kind is Kind.DIR and any(path != ROOT and parent(path) == found.path for path in final)
+    return emptied or found.mtime_ns <= max(stands.mtime_ns, (stands.deleted_at or 0) * 10**9)
+
+
 def _as_the_rules_say(world: World) -> None:
     """Of the versions as they were written, the one stands that no later one has seen; of several, the greatest."""
     final, tainted = world.hosts[0].store.index.entries, world.ledger.tainted
@@ -194,6 +202,11 @@ def _as_the_rules_say(world: World) -> None:
             if not any(parent(other) == path and not one.deleted for other, one in final.items() if other != ROOT):
                 raise Violation(f"outlasts: {path!r} was deleted, and stands though nothing lives in it")
             stands = as_written(stands)
+        if stands is not None and wanted.dot in world.ledger.unjoined:
+            latest = [
+                e for e in latest if not (e.dot in world.ledger.unjoined and _deferred(e, stands, final))
+            ] or latest
+            wanted = max(latest, key=_rank)
         if stands is not None and stands.deleted and wanted.deleted:
             continue  # nobody sees which of several deletions it was
         if stands is None and all(world.hosts[first].receives for first in entries.values()):

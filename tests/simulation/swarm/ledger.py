@@ -56,6 +56,8 @@ class Ledger:
         """Where a user has taken away whatever stood there: small conflict copies beside it may go."""
         self.swept: set[tuple[TreePath, Entry]] = set()
         """Small conflict copies that nodes have removed by themselves, whatever came to their paths afterwards."""
+        self.unjoined: set[tuple[int, int]] = set()
+        """The dots of the versions that hosts found before their first merge was over."""
         self.apart: set[tuple[int, TreePath, Thing]] = set()
         """What users left standing where nothing is told; what the agent moves is set aside."""
         self.secured: dict[int, dict[TreePath, Thing]] = {}
@@ -168,6 +170,8 @@ class Ledger:
         own = lineage(entry.dot[0]) == lineage(host.store.index.replica) and host.number not in self.excused
         if own and entry.path not in self.farewells.touched[host.number]:
             raise Violation(f"not written: {entry.path!r} is told as by {host.name}, whose users never touched it")
+        if own and entry.found and host.store.index.join is not None:
+            self.unjoined.add(entry.dot)
         inode = host.store.volume.live.get(entry.path)
         if entry.deleted and is_conflict_copy(entry.path):
             small = (one for one in self.versions.get(entry.path, ()) if not one.deleted and one.size <= SMALL)
