@@ -10,7 +10,8 @@ from l2sync.cluster.paths.relay_routes import hearers, spread
 
 from .swarm.maker import make
 from .swarm.plan import Scenario
-from .swarm.plants import planted
+from .swarm.plants import PLANTS, planted
+from .swarm.provocations import PROVOCATIONS
 from .swarm.run import run
 from .swarm.wide import make_wide, sizes_of, widen
 
@@ -27,22 +28,6 @@ def told(scenario: Scenario) -> str | None:
 @pytest.mark.parametrize("case", CASES, ids=lambda case: case.stem)
 def test_what_once_broke_a_promise_breaks_none_any_more(case: Path) -> None:
     assert told(Scenario.load(case)) is None
-
-
-@pytest.mark.parametrize(
-    ("bug", "case"),
-    [
-        ("copies-too-late", "killed-between-a-winner-and-its-copy"),
-        ("never-behind", "link-switched-while-a-host-is-away"),
-        ("no-overtaking", "small-change-behind-a-backlog"),
-        ("pointers-first", "link-switched-while-its-release-is-sent"),
-        ("no-graves", "deleted-by-who-knew-it-and-by-who-did-not"),
-        ("trust-old-state", "state-restored-from-a-moment-ago"),
-    ],
-)
-def test_a_planted_bug_that_seeds_seldom_find_is_found_by_its_case(bug: str, case: str) -> None:
-    with planted(bug):
-        assert told(Scenario.load(CASES[0].with_name(f"{case}.json"))) is not None
 
 
 @pytest.mark.parametrize("seed", [49, 930, 949])
@@ -80,7 +65,11 @@ def test_a_thousand_seeds_have_2_to_10_segments_of_1_to_30_hosts() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("bug", ["grant-unheard", "no-copies", "tell-first", "bytes-not-synced"])
-def test_a_planted_bug_is_found_by_the_first_seed(bug: str) -> None:
+@pytest.mark.parametrize("bug", sorted(PLANTS))
+def test_a_planted_bug_is_found_by_the_judge_that_is_meant_for_it(bug: str) -> None:
+    promise, scenario = PROVOCATIONS[bug]
     with planted(bug):
-        assert told(make(0)) is not None
+        found = next((outcome for seed in range(20) if (outcome := run(scenario(seed))).fault is not None), None)
+    assert found is not None, "no judge has found it"
+    assert found.promise == promise, found.fault
+    assert told(found.scenario) is None, "the scenario fails without the bug too"

@@ -131,10 +131,7 @@ PLANTS: dict[str, Plant] = {
     "snapshot-merged": Plant("a snapshot is merged into what is there", ReplicatedState, "install", _merge),
     "made-twice": Plant("a change that is sent twice is made twice", ClientSessions, "make_once", _again),
 }
-"""The seeds that find them: value-in-memory 0, state-withheld 0 (with --witness), small-majority 1, lease-too-short 4,
-made-twice 5, snapshot-merged 13, staged-dropped 19, vote-in-memory 26, vote-twice 29, count-from-answer 57 and
-forget-early 65. Written tests find the others.
-"""
+"""`test_plants.py` has a story for each, and names the judge that finds it."""
 
 
 @contextmanager

@@ -11,7 +11,6 @@ from l2sync.replicated import ReplicatedState, SetSetting, pack
 from l2sync.replicated.message_queues import MessageQueues
 from l2sync.replicated.queue_commands import SendMessage
 
-from .plants import planted
 from .quorums import ask, quorum_of
 from .world import MS, SECOND, Host, World
 
@@ -85,17 +84,6 @@ def test_a_candidate_gets_a_witness_state_in_parts() -> None:
     hosts[1].begin()
     assert world.run(world.now + 60 * SECOND, lambda: hosts[1].quorum.leads)
     assert hosts[1].machine.snapshot() == expected and len(set(sent)) >= 3
-
-
-@pytest.mark.deep
-def test_parts_in_the_wrong_place_are_found() -> None:
-    with planted("parts-misplaced"):
-        world, hosts = quorum_of(3, settings=PARTS)
-        hosts[2].crash()
-        fill(world, hosts[0], 3 << 20)
-        hosts[2].begin()
-        world.twice = 0.9
-        assert not levels(world, hosts)
 
 
 # --- versions --------------------------------------------------------------------------------------

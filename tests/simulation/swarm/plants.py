@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from importlib import import_module
@@ -13,8 +13,8 @@ import msgspec
 
 from l2sync.cluster.base import state
 from l2sync.cluster.delivery import messenger
-from l2sync.cluster.lock import lock_manager
-from l2sync.frames import Feature, Header
+from l2sync.cluster.lock import lock_manager, stand_ins
+from l2sync.frames import Feature, Header, Purpose
 from l2sync.frames import Kind as FrameKind
 from l2sync.modtree import Entry, Order, Resolution, conflict_path
 from l2sync.node.base import context
@@ -46,6 +46,25 @@ def _unanswered(self: lock_manager.LockManager, peer: object) -> None:
     for claim in self.own():
         claim.ack_barrier.update((session, 0) for session in claim.waiting)
     self.dirty = True
+
+
+def _no_grace_behind_a_batch(self: lock_manager.LockManager, peer: Any, now: int) -> None:
+    if any(entry.session == peer.session and entry.purpose == Purpose.BATCH for entry in self.table):
+        self.table.release(peer.session, 0)
+    _left(self, peer, now)
+
+
+def _view_at_once(self: lock_manager.LockManager, peer: Any, serial: int, view: int | None, stream: int) -> None:
+    _hear_view(self, peer, serial, view, 0)
+
+
+def _only_deletions_disturb(self: applying.Applying, entry: Entry, there: tuple[object, ...]) -> bool:
+    stands = self.store.volume.live.get(entry.path)
+    return (stands is not None and stands.kind is entry.kind) or _undisturbed(self, entry, there)
+
+
+def _skip_last_chunk(self: store.Staged, number: int, data: bytes) -> None:
+    _write_chunk(self, number, data if len(self.wanted) > 1 else b"")
 
 
 def _owe_no_claim(self: messenger.Messenger, peer: Any, serial: int, kind: int, now: int) -> None:
@@ -81,6 +100,10 @@ def _as_its_original(loser: Entry) -> Entry:
 
 
 _check_grants = lock_manager.LockManager.check
+_left = lock_manager.LockManager.left
+_hear_view = lock_manager.LockManager.hear_view
+_undisturbed = applying.Applying.undisturbed
+_write_chunk = store.Staged.write
 _observe = shared_tree.SharedTree.observe
 _supports = context.Context.supports
 _owe_ack = messenger.Messenger.owe_ack
@@ -98,7 +121,9 @@ def _nothing(*_: object, **__: object) -> None:
     return None
 
 
-def _none_of_them(*_: object) -> list[Entry]:
+def _close_journals(self: store.Store, batches: Iterable[str] | None = None) -> list[Entry]:
+    for label in (None,) if batches is None else batches:
+        self.index.close_journal(label)
     return []
 
 
@@ -123,6 +148,16 @@ PLANTS: dict[str, Plant] = {
     "count-any-ack": Plant(
         "an ack of anything answers every lock request", lock_manager.LockManager, "answered", _unanswered
     ),
+    "skip-grace": Plant(
+        "a lock has no grace if its node vanishes during a batch",
+        lock_manager.LockManager,
+        "left",
+        _no_grace_behind_a_batch,
+    ),
+    "no-stand-ins": Plant("new nodes are not told of a lock in its grace", stand_ins.StandIns, "add", _nothing),
+    "views-overtake": Plant(
+        "a peer's view counts before its stand-ins have come", lock_manager.LockManager, "hear_view", _view_at_once
+    ),
     "drop-acks": Plant("lock requests are never acknowledged", messenger.Messenger, "owe_ack", _owe_no_claim),
     "less-for-less-or-equal": Plant("a write is seen by < instead of <=", _merging, "_seen", _seen_strictly),
     "forget-deletions": Plant(
@@ -136,8 +171,10 @@ PLANTS: dict[str, Plant] = {
     "mine-wins": Plant("of concurrent versions each node keeps its own", merge_plan, "merge", _mine_wins),
     "no-graves": Plant("a beaten deletion leaves no grave", _merging, "_buried_more", _no),
     "trust-old-state": Plant("each run writes under the same replica id", write_counter, "successor", _same_id),
-    "overwrite": Plant("what a user saved meanwhile is replaced", applying.Applying, "undisturbed", _yes),
-    "show-unfinished": Plant("a file is shown before all of it has come", store.Staged, "complete", _yes),
+    "overwrite": Plant(
+        "what a user saved meanwhile is replaced", applying.Applying, "undisturbed", _only_deletions_disturb
+    ),
+    "show-unfinished": Plant("a file is shown without its last chunk", store.Staged, "write", _skip_last_chunk),
     "names-not-synced": Plant("names are not durable before the index", applying.Applying, "sync_names", _nothing),
     "bytes-not-synced": Plant("bytes are not durable before their names", applying.Applying, "sync_content", _nothing),
     "tell-first": Plant("changes are told of before they are durable", store.Store, "make_durable", _nothing),
@@ -149,18 +186,11 @@ PLANTS: dict[str, Plant] = {
     ),
     "never-behind": Plant("a node takes pointers whatever it has missed", caught_up.CaughtUp, "with_peer", _yes),
     "no-overtaking": Plant("small changes wait their turn", batch_composer.BatchComposer, "_would_wait", _no),
-    "adopt-nothing": Plant("what a crash cut short is not adopted", store.Store, "_adopt", _none_of_them),
+    "adopt-nothing": Plant("what a crash cut short is not adopted", store.Store, "_adopt", _close_journals),
     "keep-no-bytes": Plant("the hashed bytes of a busy file are not kept", store.Store, "keep_bytes", _nothing),
     "give-up-batches": Plant("a file that changes ends its whole batch", context.Context, "supports", _cannot_withdraw),
 }
-"""Seed 0 finds each, except: overwrite 1, names-not-synced 4, count-any-ack 10, less-for-less-or-equal 12 and
-copies-share-dots 26. A change of the protocol may need other seeds.
-
-`busy.make_busy(0)` finds keep-no-bytes and give-up-batches.
-
-Recorded cases find some that seeds seldom do (tests/simulation/test_swarm.py). None of 208 seeds
-finds show-unfinished: it needs a second fault, because nodes commit nothing that is incomplete.
-"""
+"""`PROVOCATIONS` has a scenario for each, and names the judge that finds it."""
 
 
 @contextmanager
