@@ -62,7 +62,7 @@ class ProcessFiles:
             except _GONE:
                 continue
             except PermissionError:
-                complete = False
+                complete &= not os.path.exists(f"/proc/{pid}")  # the links of one that has just ended give EACCES
         self.unseen: str | None = None
         """Which processes the snapshot lacks; None if it has all."""
         if os.stat("/proc/self/ns/pid").st_ino != _INITIAL_PID_NAMESPACE:

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import errno
 import fcntl
+import io
 import mmap
+import os
 import re
 import subprocess
 import sys
@@ -136,3 +138,21 @@ is_open_for_writing(fd)
 def test_a_lease_break_does_not_end_the_process(file: Path) -> None:
     ran = subprocess.run([sys.executable, "-c", BREAK_THE_LEASE, file], capture_output=True, text=True, check=True)
     assert ran.stdout.split() == ["broken", "broken"]
+
+
+@pytest.mark.parametrize("ended", [True, False])
+def test_a_process_that_ends_during_a_scan_is_not_hidden(monkeypatch: pytest.MonkeyPatch, ended: bool) -> None:
+    with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as process:
+
+        def listing(path: str) -> list[str]:
+            if path == "/proc":
+                return ["1", str(process.pid)]
+            if path == f"/proc/{process.pid}/fd":
+                if ended:
+                    process.communicate()
+                raise PermissionError(errno.EACCES, "as for the links of a process that is gone")
+            return []
+
+        monkeypatch.setattr(os, "listdir", listing)
+        monkeypatch.setattr(process_files, "open", lambda *_: io.BytesIO(b"\n"), raising=False)
+        assert (process_files.unseen_processes() == "not all processes may be inspected") != ended
