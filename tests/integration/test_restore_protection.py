@@ -98,6 +98,27 @@ def test_a_mass_deletion_is_undone_by_a_peer_except_where_that_would_disclose(pa
         assert (mode(agent.tree / "shut"), mode(agent.tree / "shut/key")) == (0o700, 0o644)
 
 
+def test_a_directory_is_made_again_while_its_deletion_is_held(pair: Cluster) -> None:
+    a, b = pair.agents
+    for number in range(60):
+        write(a.tree / "closed" / str(number), 0o700)
+    pair.start()
+    pair.flush()
+    shutil.rmtree(a.tree / "closed")
+    assert wait(lambda: (a.status() or {})["trees"][0]["held"])
+    make_open(a.tree / "closed")
+    os.chown(a.tree / "closed", USER, USER)
+    assert a.ask("rescan").returncode == 0
+    (a.tree / "later").write_text("")
+    assert wait((b.tree / "later").exists) and mode(b.tree / "closed") == 0o700
+    done = a.ask("restore", "www")
+    assert done.returncode == 0, done
+    pair.flush()
+    for agent in pair.agents:
+        assert len(os.listdir(agent.tree / "closed")) == 61 and not can_read(agent, "closed/key")
+    pair.judge()
+
+
 @pytest.mark.parametrize("what", ["www:closed", "www"])
 def test_a_host_that_is_away_has_made_the_directory_again(pair: Cluster, what: str) -> None:
     a, b = pair.agents

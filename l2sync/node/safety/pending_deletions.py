@@ -14,12 +14,13 @@ from collections.abc import Callable, Collection, Sequence
 
 from l2sync.base.deadlines import earliest
 from l2sync.base.time_units import SECOND
-from l2sync.modtree import MOVED, Entry, Kind, Observation, Target, TreePath, covers, only_time
+from l2sync.modtree import MOVED, Entry, Kind, Observation, Target, TreePath, ancestors, covers, only_time
 from l2sync.node.api import AwaitScans, Commit, Committed, KeptBack, Persist, RememberKept, ScanParts
 from l2sync.node.base.context import Context
 from l2sync.node.base.per_tree import PerTree
 from l2sync.node.tree.deletion_guard import QUIET, Loss, Losses
 from l2sync.node.tree.holds import Withheld
+from l2sync.node.tree.opened_directory import opens
 from l2sync.node.tree.shared_tree import SharedTree
 
 _PATIENCE = 2_000_000_000
@@ -92,18 +93,22 @@ class PendingDeletions:
         return [_moved(path) for path in paths if known.pop(path, None) is not None]
 
     def _without_ruins(self, shared: SharedTree, told: list[Observation]) -> list[Observation]:
-        """Hold deletions and new times of directories in which other deletions are held. Returns the other ones."""
+        """Hold the directories in which deletions are held, if they are deleted, opened or only have a new time.
+
+        Other nodes still have the deleted files, and would show them in an opened one. Returns the other observations.
+        """
         above = shared.local_only.above
         waits = [one for one in told if one.path in above and self._goes_with_it(shared, one)]
-        if not waits:
-            return told
         shared.local_only.keep(waits)
+        for one in told if shared.local_only.known else ():  # parents come first
+            if not one.deleted and _needs_held_directory(shared, one.path):
+                shared.local_only.keep([one])
         return [one for one in told if not shared.local_only.waits(one)]
 
     def _goes_with_it(self, shared: SharedTree, one: Observation) -> bool:
         if one.kind is Kind.DIR:
             old = shared.tree.get(one.path)
-            return old is not None and old.kind is Kind.DIR and only_time(one, old)
+            return old is not None and old.kind is Kind.DIR and (only_time(one, old) or opens(old, one))
         return any(path != one.path and covers(one.path, path) for path in shared.local_only.known)
 
     def _under_way(self, shared: SharedTree, now: int) -> bool:
@@ -139,6 +144,8 @@ class PendingDeletions:
                 continue
             if len(shared.local_only.known) != held.count:
                 held.count, held.last, held.judge_at = len(shared.local_only.known), now, now + _BACK
+                if held.loss is None:  # new files in a held directory must not put it off for ever
+                    held.judge_at = min(now + _BACK, held.begun + _MOST)
             if (due := _judgement_due(held)) is not None and due <= now:
                 if shared.paused is None and (shared.scanned or shared.holds.kept is None):
                     self._judge(shared, held, now)
@@ -214,7 +221,9 @@ class PendingDeletions:
         if held is None:
             return
         # Deepest paths first, so that no directory is deleted before its content, however the batches are cut.
-        shared.found.extend(known[path].seen or _at(path) for path in sorted(known, reverse=True))
+        # Then what stands, parents first: a directory is opened when it is emptied, and closed before it is filled.
+        shared.found.extend(map(_at, sorted(shared.local_only.gone(), reverse=True)))
+        shared.found.extend(seen for path in sorted(known) if (seen := known[path].seen) is not None)
         shared.deletion_guard.went(shared.tree, shared.local_only.gone(), now)
         self._bury(shared, now, approved or held.loss is None)
         self.over(shared, how, now)
@@ -293,6 +302,17 @@ def _is_confirmed(shared: SharedTree, held: Withheld) -> bool:
     if held.judge_at is None or held.scanned_until is None:
         return False
     return held.judge_at <= held.scanned_until or (held.loss is None and _is_slow(shared, held, held.scanned_until))
+
+
+def _needs_held_directory(shared: SharedTree, path: TreePath) -> bool:
+    """Whether a directory above a path is held, and other nodes lack it, or have it open to users whom it keeps out."""
+    for above in ancestors(path):
+        standing = shared.local_only.known.get(above)
+        if standing is not None and standing.kind is Kind.DIR:
+            old = shared.tree.get(above)
+            if old is None or old.kind is not Kind.DIR or opens(standing.seen, old):
+                return True
+    return False
 
 
 def _awaits_change(mine: Entry | None) -> bool:

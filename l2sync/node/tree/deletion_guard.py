@@ -13,6 +13,7 @@ from l2sync.modtree import ROOT, Entry, Kind, ModTree, Observation, TreePath, Ve
 
 from .deletion_window import WINDOW, LossWindow
 from .moves import Moves
+from .opened_directory import opens
 from .repacks import Repacks
 
 LEAST = 20
@@ -202,13 +203,17 @@ def fell_back(seen: Observation, old: Entry) -> bool:
 
 
 def undone(seen: Observation, old: Entry | None) -> bool:
-    """Whether a restore undoes this observation. What a user has edited or made since stays."""
+    """Whether a restore undoes this observation. What a user has edited or made since stays.
+
+    An opened directory is closed again, since the files that come back were not meant for it.
+    """
     if old is None or old.path == ROOT:
         return False
     if seen.deleted:
         return not old.deleted
     if seen.kind is old.kind is Kind.DIR:
-        return (seen.mode, seen.uid, seen.gid, seen.xattrs) == (old.mode, old.uid, old.gid, old.xattrs)
+        same = (seen.mode, seen.uid, seen.gid, seen.xattrs) == (old.mode, old.uid, old.gid, old.xattrs)
+        return same or opens(old, seen)
     return fell_back(seen, old)
 
 
