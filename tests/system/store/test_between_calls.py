@@ -22,6 +22,8 @@ from l2sync.store.fs.openat import RENAME_EXCHANGE, rename_beneath
 from l2sync.store.scan import file_reader, listing
 from tests.rig.replica import Replica
 
+from .usercalls.plants import PLANTS, SEEDS
+
 Pair = tuple[Replica, Replica]
 USER, OTHER = 12345, 23456
 pytestmark = pytest.mark.root
@@ -41,17 +43,17 @@ def test_nothing_that_a_user_does_between_two_calls_gains_him_anything(seed: int
 @pytest.mark.deep
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    "plant",
-    [
-        "attributes-by-name",
-        pytest.param("links-not-counted", marks=pytest.mark.quick),
-        "listed-unseen",
-        "replaced-unseen",
-    ],
+    "plant", [pytest.param(one, marks=[pytest.mark.quick] if one == "links-not-counted" else []) for one in PLANTS]
 )
 def test_the_schedules_find_what_is_broken_on_purpose(plant: str) -> None:
-    found = schedules("--seeds", "200", "--most", "1", "--plant", plant)
+    found = schedules("--from", str(SEEDS[plant]), "--seeds", "3000", "--most", "1", "--plant", plant)
     assert found.returncode == 1 and "WRONG" in found.stdout, found.stdout + found.stderr
+    assert "it ended with" not in found.stdout and not found.stderr, "a judge has to find it"
+
+
+def test_no_restore_opens_a_file_in_the_schedule_that_first_showed_it() -> None:
+    found = schedules("--replay", "857483347")
+    assert found.returncode == 0 and "restore" in found.stdout, found.stdout + found.stderr
 
 
 def test_the_plants_find_what_they_break() -> None:

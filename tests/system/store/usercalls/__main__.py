@@ -53,6 +53,8 @@ def share(chosen: argparse.Namespace, seeds: range) -> int:
             stories[run.story] += 1
             acts += sum(not act.error for act in run.acts)
             calls += run.calls
+            if chosen.plant and run.raised:
+                continue
             if run.wrong or chosen.replay is not None:
                 faults += bool(run.wrong)
                 tell(run, chosen)

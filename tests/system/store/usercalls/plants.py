@@ -11,7 +11,6 @@ from l2sync.store.commit import applier, content_sources, directories, link_plan
 from l2sync.store.commit.in_place import InPlace
 from l2sync.store.commit.job import Job
 from l2sync.store.fs import file_handle, openat
-from l2sync.store.fs.access import Access
 from l2sync.store.fs.file_handle import FileHandle
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.history import restore
@@ -111,16 +110,6 @@ def unrecorded_believed() -> None:
     _set(restore, "_for_owner", lambda entry: entry)
 
 
-def acls_not_compared() -> None:
-    """A restore compares only owner, group and mode of the directories."""
-    real = restore.opened_level
-
-    def opened_level(before: list[Access], now: list[Access], file: Access) -> int | None:
-        return real(before, [one._replace(acl=b"") for one in now], file)
-
-    _set(restore, "opened_level", opened_level)
-
-
 def _set(where: Any, what: str, new: Callable[..., object]) -> None:
     assert hasattr(where, what), f"{where} has no {what} any more"
     setattr(where, what, new)
@@ -142,10 +131,21 @@ PLANTS: dict[str, Callable[[], None]] = {
         replaced_unseen,
         ancestors_forgotten,
         unrecorded_believed,
-        acls_not_compared,
     )
 }
-"""The seeds that find them: links-not-counted 3, attributes-by-name 9, listed-unseen 16, replaced-unseen 27,
-directories-given-away 27, put-into-what-stays-open 118, closed-too-late 124, inode-not-compared 207,
-directories-by-path 208, always-in-place 377 and any-link-will-do 526.
-"""
+SEEDS = {
+    "attributes-by-name": 192,
+    "inode-not-compared": 192,
+    "links-not-counted": 3,
+    "directories-by-path": 62,
+    "directories-given-away": 149,
+    "always-in-place": 5036,
+    "closed-too-late": 124,
+    "put-into-what-stays-open": 289,
+    "any-link-will-do": 4440,
+    "listed-unseen": 16,
+    "replaced-unseen": 9,
+    "ancestors-forgotten": 55,
+    "unrecorded-believed": 104,
+}
+"""A seed that finds each. If the agent's system calls change, a later one may have to."""

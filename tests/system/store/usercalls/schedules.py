@@ -132,6 +132,8 @@ class Run:
     calls: int = 0
     acts: list[Act] = field(default_factory=list)
     wrong: list[str] = field(default_factory=list)
+    raised: bool = False
+    """Whether an exception ended the story. That is a fault, but no proof that a judge sees a planted one."""
 
 
 class Schedules:
@@ -218,6 +220,7 @@ class _Schedule:
                 self.result.wrong.append(f"the tree paused: {paused.reason}")
         except (OSError, ValueError, LookupError, TypeError, AssertionError, RuntimeError, sqlite3.Error) as error:
             self.result.wrong.append(f"it ended with {type(error).__name__}: {error}")
+            self.result.raised = True
         self._judge()
         if self.result.wrong or self.draw.random() < _HEALED:
             self._heal()
