@@ -384,7 +384,7 @@ class RootGuard:
         if self._stale and time.monotonic() - self._advanced >= GENERATION_S and self._beneath is not None:
             self.begin_generation()
 
-    def begin_generation(self, write: Callable[[], None] = lambda: None) -> None:
+    def begin_generation(self, write: Callable[[], None] | None = None) -> None:
         """Begin a new generation now. The root must be open. Raises Paused.
 
         What ``write`` writes to the index becomes durable only when every earlier copy of the tree counts as older.
@@ -397,7 +397,8 @@ class RootGuard:
         self._mark(self._beneath)
         with self._index.transaction():
             self._index.set_meta("advancing", "0")
-            write()
+            if write is not None:
+                write()
 
     def _mark(self, beneath: Beneath) -> None:
         try:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import shutil
 import stat
 from pathlib import Path
@@ -20,6 +21,7 @@ from l2sync.consensus import Envelope
 from l2sync.quorum.saved_states import MAX_SAVED_STATES
 from l2sync.replicated import GetSetting, ReplicatedState, SetSetting, Setting
 from l2sync.replicated.queue_commands import NameQueue
+from l2sync.schema.positions import Position, TreePositions
 from l2sync.schema.workloads import DECLARED, LAST_RUN, Run, Workload, decode_run, decode_workload, encode_workload
 from l2sync.workloads.placement import IN_SYNC, PlacementInput, start_blocker
 from l2sync.workloads.view import ALL_ENGINES, describe
@@ -221,7 +223,9 @@ async def test_the_last_states_that_were_restored_over_are_kept(autojump_clock: 
 
 
 @pytest.mark.parametrize("forced", [False, True])
-@pytest.mark.parametrize("run", [None, Run(host="web1", token=7, tree="www", replicas=("web1", "web2"))])
+@pytest.mark.parametrize(
+    "run", [None, Run(host="web1", token=7, tree="www", replicas=("web1", "web2"), position=Position("a", 1))]
+)
 async def test_after_a_restore_a_workload_with_a_tree_waits_for_force(
     autojump_clock: object, tmp_path: Path, run: Run | None, forced: bool
 ) -> None:
@@ -237,7 +241,8 @@ async def test_after_a_restore_a_workload_with_a_tree_waits_for_force(
         assert await setting(host, LAST_RUN + "bare") == b""
 
     def seen(name: str, workload: Workload) -> PlacementInput:
-        return PlacementInput(name, workload, run, engines=ALL_ENGINES, online=frozenset({name}), tree_state=IN_SYNC)
+        inputs = PlacementInput(name, workload, run, engines=ALL_ENGINES, online=frozenset({name}), tree_state=IN_SYNC)
+        return dataclasses.replace(inputs, positions={"www": TreePositions({name: {"a": 1}})})
 
     for name in ("web1", "web2"):
         assert "from a backup" in start_blocker(seen(name, shop))
