@@ -258,8 +258,9 @@ class SharedTree:
                 self.replication_log.append(made)
             self._orphan(made, now)
             self.changed_at = now
-            if len(made) <= _FEW and self.stale_rejoin is None and self.first_merge is None and self.scanned:
-                self.unsent.hurry([new.path for new, old in zip(made, before, strict=True) if self._is_small(new, old)])
+            if len(made) <= _FEW and self.stale_rejoin is None and self.scanned:
+                small = (new.path for new, old in zip(made, before, strict=True) if self._is_small(new, old))
+                self.unsent.hurry([path for path in small if not self.withholds(path)])
             if self.on_change is not None and not self.first:
                 # The first scan of an unknown tree finds old files. Nobody has changed them, so they are not logged.
                 self.on_change(list(zip(made, before, strict=True)), True)
