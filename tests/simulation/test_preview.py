@@ -8,6 +8,7 @@ import pytest
 
 from l2sync.frames import Keyring, Outlook
 from l2sync.modtree import Entry
+from l2sync.node.api import JoinMark
 from l2sync.node.queries.merge_preview import MergePreview, found_here, meet
 from l2sync.node.queries.survey_client import CannotSurvey, SurveyClient
 from tests.rig.simulated_disk import SimDisk
@@ -152,6 +153,16 @@ def test_it_says_why_nothing_can_be_told(asks: dict[str, str], why: str) -> None
     world = a_cluster()
     with pytest.raises(CannotSurvey, match=why):
         visits(world, visitor(world, **asks))
+
+
+def test_a_host_that_has_not_joined_does_not_pass_for_the_cluster() -> None:
+    world = World(1)
+    world.hosts[0].disk = newcomer(world)
+    world.hosts[0].disk.join = JoinMark.EXPECTED
+    world.start()
+    world.run(SECOND)
+    with pytest.raises(CannotSurvey, match="has not joined the cluster yet"):
+        visits(world, visitor(world))
 
 
 def test_who_is_banned_hears_that() -> None:

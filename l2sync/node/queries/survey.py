@@ -155,6 +155,8 @@ class SurveyResponder(Component):
             outlook = Outlook.UNKNOWN
         elif shared.paused is not None or not shared.scanned:
             outlook, text = Outlook.BUSY, shared.paused or "its first scan has not ended"
+        elif shared.joining:
+            outlook, text = Outlook.BUSY, "it has not joined the cluster yet"
         else:
             digest, entries = shared.digest, shared.tree.alive
         nonce = self.ctx.cluster.cluster_state.nonces.tell(now)
