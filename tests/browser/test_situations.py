@@ -53,6 +53,9 @@ SITUATIONS = {
     "Alone: another host uses a different cluster key": screens.status(
         (screens.GONE,), (screens.WWW,), segment=SegmentInfo(other_key=True)
     ),
+    "www has not joined the cluster yet": screens.status(
+        (screens.GONE,), (replace(screens.WWW, state="joining"),), "www: has not joined the cluster yet"
+    ),
     "Alone: no other host is online": screens.SCREENS["No other node is online"][1],
 }
 

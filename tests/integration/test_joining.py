@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from l2sync.agent.host.key_file import write_key
 from tests.rig.agents import Agent, Cluster, wait
 
 from .test_earlier_version import unpack
@@ -111,6 +112,34 @@ def test_approve_goes_on_without_the_cluster_and_an_earlier_release_starts(clust
     new.end()
     new.start()
     assert wait(lambda: states(new) == ["in sync"]) and names(new.tree) == ["index.html"]
+
+
+def test_a_host_that_changes_clusters_defers_and_a_repeated_invitation_changes_nothing(cluster: Make) -> None:
+    made = cluster(2)
+    first, new = made.agents
+    for agent, text in ((first, "live site"), (new, "former cluster")):
+        (agent.tree / "index.html").write_text(text)
+    key = new.place / "key"
+    write_key(key)
+    new.config.write_text(new.config.read_text().replace(str(made.key), str(key)))
+    new.start()
+    assert wait(lambda: states(new) == ["in sync"])
+    new.end()
+    key.unlink()
+    invitation = run(first, "invite")
+    run(new, "init", "--invite", "-", stdin=invitation)
+    first.start()
+    assert wait(lambda: states(first) == ["in sync"])
+    assert "theirs wins" in preview(new, "www").stdout
+    new.start()
+    made.flush()
+    assert (new.tree / "index.html").read_text() == "live site"
+    assert [path.read_text() for path in first.tree.glob("index.conflict-web1-*")] == ["former cluster"]
+    first.end()
+    new.end()
+    run(new, "init", "--invite", "-", stdin=invitation)
+    new.start()
+    assert wait(lambda: states(new) == ["in sync"])
 
 
 @pytest.mark.parametrize("release", [None, "dc18690b", "e8db0998"])

@@ -70,7 +70,7 @@ def join_with_files(host: Machine, first: Machine) -> None:
 
 
 def join_after_starting_alone(host: Machine, first: Machine) -> None:
-    """The line for the first host was typed here, too. Files that were written since then win, so the user is asked."""
+    """The line for the first host was typed here, too. Files that were written since then count as found."""
     host.do("systemctl stop l2sync && rm -r /etc/l2sync /var/lib/l2sync /srv/www")
     host.do(f"{FIRST} --privileged && echo mistake >/srv/www/index.html")
     host.until("l2sync log", "index.html")
@@ -79,7 +79,7 @@ def join_after_starting_alone(host: Machine, first: Machine) -> None:
     host.do("rm /etc/l2sync/cluster.key")
     fails(host, JOIN, 1, "run systemctl stop l2sync")
     host.do("systemctl stop l2sync")
-    fails(host, on_terminal(f"{JOIN} --timeout 120", "n"), 1, "yours wins")
+    fails(host, on_terminal(f"{JOIN} --timeout 120", "n"), 1, "theirs wins")
     assert first.do("cat /srv/www/index.html") == "first\n"
 
 
