@@ -127,7 +127,7 @@ def test_a_host_that_changes_clusters_defers_and_a_repeated_invitation_changes_n
     new.end()
     key.unlink()
     invitation = run(first, "invite")
-    run(new, "init", "--invite", "-", stdin=invitation)
+    run(new, "init", "--invite", "-", f"--tree=www={new.tree}", stdin=invitation)
     first.start()
     assert wait(lambda: states(first) == ["in sync"])
     assert "theirs wins" in preview(new, "www").stdout
@@ -137,7 +137,7 @@ def test_a_host_that_changes_clusters_defers_and_a_repeated_invitation_changes_n
     assert [path.read_text() for path in first.tree.glob("index.conflict-web1-*")] == ["former cluster"]
     first.end()
     new.end()
-    run(new, "init", "--invite", "-", stdin=invitation)
+    run(new, "init", "--invite", "-", f"--tree=www={new.tree}", stdin=invitation)
     new.start()
     assert wait(lambda: states(new) == ["in sync"])
 
