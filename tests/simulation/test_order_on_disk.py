@@ -5,11 +5,12 @@ from __future__ import annotations
 import stat
 from collections.abc import Iterator
 from pathlib import Path
+from random import Random
 
 import pytest
 
 from l2sync.modtree import ROOT, TreePath
-from l2sync.node.api import Committed, Observed
+from l2sync.node.api import Commit, Committed, Observed
 from tests.rig.world import MS, SECOND, Host
 
 from .linked import LinkedWorld
@@ -42,6 +43,29 @@ def test_a_link_follows_a_file_that_arrived_before_its_directory(world: LinkedWo
     assert world.run(3 * SECOND, (copy / "version").is_symlink)
     assert (copy / "releases/2/index.html").exists()
     assert not [note for host in world.hosts for note in host.notes if note.event in ("entries_failed", "peer_failed")]
+
+
+def test_a_link_follows_a_renamed_file_whose_old_name_was_edited_on_the_receiver(world: LinkedWorld) -> None:
+    (origin, other, _), source, copy = world.hosts, world.disks[0].root, world.disks[1].root
+    (source / "old").write_bytes(Random(1).randbytes(2_000_000))
+    world.touch(origin, ROOT)
+    assert world.run(10 * SECOND, lambda: (copy / "old").exists() and world.at_peace())
+    world.run(3 * SECOND)
+    edits = [b"edited"]
+
+    def edit_before_the_commit(host: Host, effect: object) -> None:
+        targets = effect.targets if host is other and isinstance(effect, Commit) else ()
+        if edits and any(target.entry.path == b"new" for target in targets):
+            (copy / "old").write_bytes(edits.pop())
+
+    world.observer = edit_before_the_commit
+    (source / "old").rename(source / "new")
+    world.report(origin, Observed("www", world.disks[0].scan(None).observations, renamed=frozenset({TreePath(b"new")})))
+    assert world.run(SECOND, lambda: not edits)
+    (source / "current").symlink_to("new")
+    world.touch(origin, ROOT)
+    assert world.run(10 * SECOND, (copy / "current").is_symlink)
+    assert (copy / "new").exists()
 
 
 def rename_over_a_conflict(world: LinkedWorld, mode: int) -> None:

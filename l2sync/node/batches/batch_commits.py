@@ -133,6 +133,11 @@ class BatchCommits:
 
     def _stage_done(self, batch: IncomingBatch, rounds: CommitStages, event: Committed, now: int) -> None:
         """Begin the next stage of a commit, or end the batch after the last one."""
+        if event.changed:
+            left_out = set(event.changed).difference(event.failed)
+            new = (one for one in rounds.doing if one.expected is None or one.expected.deleted)
+            paths = (one.entry.path for one in new if one.entry.path in left_out and not one.entry.deleted)
+            batch.shared.caught_up.skip(paths, now)
         rounds.done(event)
         if rounds.waiting:
             self._commit_round(batch)

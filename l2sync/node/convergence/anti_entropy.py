@@ -140,6 +140,7 @@ class AntiEntropy(Component):
                 self.tombstone_gc.in_step(shared)
                 shared.path_failures.none_lacking()
                 shared.unsent.pointers.maybe_missed.clear()
+                shared.caught_up.skipped.clear()
             current.differ_since, current.wait, current.is_theirs = None, 0, False
             return
         if current.differ_since is None:

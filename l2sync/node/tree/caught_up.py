@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass, field
+from itertools import islice
 
 from l2sync.cluster import Peer
 from l2sync.modtree import TreePath
+
+_MAX_SKIPPED = 10_000
 
 
 @dataclass(slots=True)
@@ -20,6 +24,8 @@ class CaughtUp:
     """How often a batch was missed."""
     missed_at: int = -(1 << 62)
     """When the last one was, or was still under way (ns)."""
+    skipped: set[TreePath] = field(default_factory=set)
+    """The paths that `skip` has counted since all digests were last equal."""
     _since: dict[int, tuple[int, int]] = field(default_factory=dict)
     """The peers that are caught up with: the last batch that came too early, and `stream_gaps` then."""
 
@@ -42,6 +48,16 @@ class CaughtUp:
         """A batch will not be committed here. Any peer may have committed it."""
         self._since.clear()
         self.misses, self.missed_at = self.misses + 1, now
+
+    def skip(self, paths: Iterable[TreePath], now: int) -> None:
+        """A commit has left out these new paths, because a user changed what it needed. They count as missed.
+
+        Each counts once: a path that is left out every time must not hold up pointers for ever.
+        """
+        before = len(self.skipped)
+        self.skipped.update(islice((path for path in paths if path not in self.skipped), _MAX_SKIPPED - before))
+        if len(self.skipped) > before:
+            self.missed(now)
 
     def forget(self, session: int) -> None:
         """A peer is offline, or can't help this node to catch up."""
