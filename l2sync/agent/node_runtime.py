@@ -165,6 +165,7 @@ class NodeRuntime:
             reloads=inputs.reloads,
             gate_problems=self.gate_watch.problems,
             hooks=len(config.hooks),
+            positions=node.components.position_tracker.report,
             sessions_failed=inputs.sessions_failed,
         )
         self._feeds = QueueFeeds(config.feeds, config.node.name, self.control_service.events, queues)

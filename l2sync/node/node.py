@@ -8,7 +8,7 @@ anything that announces them is sent.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from functools import partial
 from operator import attrgetter
 from random import Random
@@ -20,7 +20,6 @@ from l2sync.cluster import BanRecord, Cluster, ClusterSettings, Delivered, Event
 from l2sync.consensus import Send as SendToQuorum
 from l2sync.frames import NOID, OVERHEAD, Keyring, KnownKey, TreeState, group_address, tree_tag
 from l2sync.modtree import ROOT, Entry, TreePath
-from l2sync.schema.positions import TreePositions
 from l2sync.schema.status import Status
 
 from .api import DiskEvent, Effect, Hear, NodeSettings, Request, Stored, TakenUp, TreeSetup
@@ -403,10 +402,6 @@ class Node:
         lag = self.components.replication_lag.measure(tree, scanned_until, now)
         self._after(now)
         return lag
-
-    def positions(self, tree: str, histories: Collection[str], now: int) -> TreePositions:
-        """Which hosts hold which positions of a tree. See `PositionTracker.report`."""
-        return self.components.position_tracker.report(tree, histories, now)
 
     def disagreeing(self) -> list[str]:
         """Sentences that name the nodes that keep locks from being granted."""

@@ -32,6 +32,7 @@ from l2sync.agent.runtime.pending_scans import PendingScans
 from l2sync.agent.runtime.tree_scans import NodeView
 from l2sync.agent.runtime.tree_watch import TreeWatch
 from l2sync.schema.overlay import BridgeInfo
+from l2sync.schema.positions import TreePositions
 from l2sync.store import Debouncer, Watcher
 
 
@@ -80,6 +81,7 @@ def control_service_of(
         reloads=ReloadState(),
         gate_problems=tuple,
         hooks=0,
+        positions=lambda *_: TreePositions(),
         sessions_failed=0,
     )
     return service

@@ -22,13 +22,17 @@ STEP = SECOND // 10
 ORDERS = {b"order%d" % number: b"%d" % number for number in range(40)}
 
 
+def report(world, host, histories):
+    return host.node.components.position_tracker.report("www", histories, world.now)
+
+
 def measure(world: World, host: Host, scanned: bool = True) -> dict[str, IssuedPosition | None]:
     """Ask as a gate does, when all writes are scanned unless ``scanned`` is False."""
     world.run(STEP // 10)
     assert host.node is not None
     host.node.lag("www", world.now if scanned else None, world.now)
     world.carry_out(host)
-    return host.node.positions("www", (), world.now).issued
+    return report(world, host, ()).issued
 
 
 def issue(world: World, host: Host, scanned: bool = True) -> Position:
@@ -36,14 +40,14 @@ def issue(world: World, host: Host, scanned: bool = True) -> Position:
     measure(world, host, scanned)
     world.run(SECOND)
     assert host.node is not None
-    issued = host.node.positions("www", (), world.now).issued[host.name]
+    issued = report(world, host, ()).issued[host.name]
     assert issued is not None
     return issued.position
 
 
 def holders(world: World, asked: Host, position: Position) -> set[str]:
     assert asked.node is not None
-    held = asked.node.positions("www", {position.history}, world.now).held
+    held = report(world, asked, {position.history}).held
     return {name for name, has in held.items() if has.get(position.history, -1) >= position.sequence}
 
 
@@ -171,7 +175,7 @@ def test_a_receive_only_tree_says_that_its_files_were_changed() -> None:
     for path, altered in ((b"stray", False), (b"order1", True)):
         world.write(mirror, path, b"local")
         world.run(3 * SECOND)
-        assert mirror.node is not None and mirror.node.positions("www", (), world.now).altered == altered
+        assert mirror.node is not None and report(world, mirror, ()).altered == altered
 
 
 def test_a_reinstalled_host_inherits_it_while_another_host_never_rests() -> None:
@@ -224,8 +228,8 @@ def test_an_agent_without_positions_gets_no_message_about_them() -> None:
     assert world.run(10 * SECOND, world.in_sync)
     position = issue(world, writer)
     world.run(3 * SECOND)
-    assert writer.node.positions("www", {position.history}, world.now).held.keys() == {"web0"}
-    assert old.disk.positions == {} and old.node.positions("www", {position.history}, world.now).held["web0"] == {}
+    assert report(world, writer, {position.history}).held.keys() == {"web0"}
+    assert old.disk.positions == {} and report(world, old, {position.history}).held["web0"] == {}
 
 
 @pytest.mark.slow

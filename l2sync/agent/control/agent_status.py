@@ -13,6 +13,7 @@ from l2sync.agent.runtime.tree_watch import TreeWatch
 from l2sync.link import MultiLink, PacketLink
 from l2sync.link.ethernet.interfaces import port_fault
 from l2sync.native import DATA_PATH
+from l2sync.schema.positions import TreePositions
 from l2sync.schema.requests import LagInfo
 from l2sync.schema.status import ProblemInfo, Status, TreeInfo
 
@@ -22,6 +23,9 @@ from .quorum_requests import QuorumRequests
 _STARTED = int(time.time())
 """When this process started, roughly (s since 1970)."""
 _PORT_CHECK_INTERVAL_NS = 2_000_000_000
+
+ReportPositions = Callable[[str, Collection[str], int], TreePositions]
+"""Says who holds which positions of a tree: see `PositionTracker.report`."""
 
 
 class AgentStatus:
@@ -33,6 +37,7 @@ class AgentStatus:
         watches: Mapping[str, TreeWatch],
         attendance: Attendance,
         quorum: QuorumRequests,
+        positions: ReportPositions,
         sessions_failed: int,
         clock: Callable[[], int],
     ) -> None:
@@ -43,6 +48,7 @@ class AgentStatus:
         self._driver = driver
         self._watches = watches
         self._quorum = quorum
+        self._positions = positions
         self._clock = clock
         self._port_faults: list[str] = []
         self._ports_checked_at: int | None = None
@@ -132,7 +138,7 @@ class AgentStatus:
         self._driver.catch_up()
         node, now = self._driver.node, self._clock()
         lag = {name: node.lag(name, until, now) for name, until in scanned.items()}
-        positions = {name: node.positions(name, set(histories.get(name, ())), now) for name in (*trees, *histories)}
+        positions = {name: self._positions(name, set(histories.get(name, ())), now) for name in (*trees, *histories)}
         self._driver.catch_up()  # a measurement has effects
         return LagInfo(lag, positions)
 

@@ -61,7 +61,7 @@ from l2sync.schema.requests import (
 from l2sync.schema.status import ProblemInfo, Status
 from l2sync.store import CannotRestore, NotCrossed, Paused
 
-from .agent_status import AgentStatus
+from .agent_status import AgentStatus, ReportPositions
 from .change_log import ChangeLog
 from .client_locks import ClientLocks, Held
 from .conflicts import copies_of, copy_named, names_copy_area, settle, wanted
@@ -105,12 +105,13 @@ class ControlService:
         overlay: OverlayRequests,
         reloads: ReloadState,
         hooks: int,
+        positions: ReportPositions,
         sessions_failed: int,
         gate_problems: Callable[[], Iterable[ProblemInfo]],
         clock: Callable[[], int] = time.monotonic_ns,
     ) -> None:
         self.driver = driver
-        self.agent_status = AgentStatus(driver, watches, attendance, quorum, sessions_failed, clock)
+        self.agent_status = AgentStatus(driver, watches, attendance, quorum, positions, sessions_failed, clock)
         self.change_log = change_log
         self.watches = watches
         self.roots = roots

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from typing import Protocol
 
 from l2sync.base.wakeups import Urgency
@@ -12,7 +12,6 @@ from l2sync.modtree import TreePath
 from l2sync.node import api
 from l2sync.node.tree.conflict_copies import Conflict
 from l2sync.node.tree.local_only import LocalChange
-from l2sync.schema.positions import TreePositions
 from l2sync.schema.status import Status
 
 
@@ -47,7 +46,6 @@ class NodePort(Protocol):
     def undoes(self, tree: str, path: TreePath) -> bool: ...
     def lacking(self, tree: str | None = None) -> list[str]: ...
     def lag(self, tree: str, scanned_until: int | None, now: int) -> dict[str, int]: ...
-    def positions(self, tree: str, histories: Collection[str], now: int) -> TreePositions: ...
     def peers_with(self, tree: str) -> list[str]: ...
     def waiting_paths(self, tree: str | None) -> list[str]: ...
     def restored(self, tree: str, paths: Iterable[TreePath]) -> None: ...

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Container, Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
 from dataclasses import dataclass, field
 from enum import Enum, auto
 
@@ -208,9 +208,9 @@ class LockTable:
             del self._sizes[session]
         return found
 
-    def earlier(self, entry: LockEntry, counts: Callable[[LockEntry], bool] | None = None) -> LockEntry | None:
-        """The earliest entry that overlaps this one and comes before it, among those that ``counts`` accepts."""
-        first = min(filter(counts, self._rivals.get(entry.key, ())), key=lambda c: c.stamp, default=None)
+    def earlier(self, entry: LockEntry) -> LockEntry | None:
+        """The earliest entry that overlaps this one and comes before it; None if there is none."""
+        first = min(self._rivals.get(entry.key, ()), key=lambda c: c.stamp, default=None)
         return first if first is not None and first.stamp < entry.stamp else None
 
 
@@ -222,7 +222,9 @@ def is_waiting(table: LockTable, entry: LockEntry) -> bool:
     """
     if entry.purpose == Purpose.USER and (entry.lamport == HELD or is_stand_in(entry)):
         return False
-    return table.earlier(entry, lambda other: not _nested(entry, other) and not _nested(other, entry)) is not None
+    rivals = table._rivals.get(entry.key, ())  # noqa: SLF001 - a method would be exported with the class
+    earlier = (other for other in rivals if other.stamp < entry.stamp)
+    return any(not _nested(entry, other) and not _nested(other, entry) for other in earlier)
 
 
 def _nested(batch: LockEntry, user: LockEntry) -> bool:

@@ -7,7 +7,7 @@ import functools
 import shutil
 import socket
 import tempfile
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, cast
@@ -28,7 +28,6 @@ from l2sync.frames import KEY_SIZE, LocalError, format_key, load_keys
 from l2sync.modtree import TreePath, to_entry
 from l2sync.node import api
 from l2sync.node.tree.conflict_copies import Conflict
-from l2sync.schema.positions import TreePositions
 from l2sync.schema.requests import decode_reply
 from l2sync.schema.status import NodeInfo, Status
 from l2sync.store import Paused, TreeStore, is_damage
@@ -104,9 +103,6 @@ class _Answers:
 
     def lacking(self, tree: str | None) -> list[str]:
         return []
-
-    def positions(self, tree: str, histories: Collection[str], now: int) -> TreePositions:
-        return TreePositions()
 
     def lag(self, tree: str, scanned_until: int | None, now: int) -> dict[str, int]:
         return {}

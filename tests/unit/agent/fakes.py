@@ -14,7 +14,6 @@ from l2sync.modtree import TreePath
 from l2sync.node import api
 from l2sync.node.tree.conflict_copies import Conflict
 from l2sync.node.tree.local_only import LocalChange
-from l2sync.schema.positions import TreePositions
 from l2sync.schema.status import NodeInfo, PeerInfo, Status, TreeInfo
 
 
@@ -215,9 +214,6 @@ class FakeNode:
 
     def in_conflict(self, tree: str) -> list[Conflict]:
         return []
-
-    def positions(self, tree: str, histories: Collection[str], now: int) -> TreePositions:
-        return TreePositions()
 
     def lag(self, tree: str, scanned_until: int | None, now: int) -> dict[str, int]:
         return {}
