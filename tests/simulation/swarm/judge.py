@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from blake3 import blake3
 
-from l2sync.modtree import ROOT, Entry, Kind, TreePath, as_written, name, parent
+from l2sync.modtree import ROOT, Entry, Kind, TreePath, ancestors, as_written, name, parent
 from l2sync.modtree.merge import is_conflict_copy
 from l2sync.modtree.replicas import lineage
 
@@ -181,6 +181,13 @@ def _deferred(found: Entry, stands: Entry, final: dict[TreePath, Entry]) -> bool
     return emptied or found.mtime_ns <= max(stands.mtime_ns, (stands.deleted_at or 0) * 10**9)
 
 
+def _went_aside_with_its_directory(world: World, path: TreePath, latest: list[Entry]) -> bool:
+    """Whether only joining hosts had found the path, below a place where somebody had a file or a link."""
+    above = (one for place in ancestors(path) for one in world.ledger.versions.get(place, ()))
+    found = all(entry.dot in world.ledger.unjoined for entry in latest)
+    return found and any(one.kind in (Kind.FILE, Kind.LINK) for one in above)
+
+
 def _as_the_rules_say(world: World) -> None:
     """Of the versions as they were written, the one stands that no later one has seen; of several, the greatest."""
     final, tainted = world.hosts[0].store.index.entries, world.ledger.tainted
@@ -202,6 +209,8 @@ def _as_the_rules_say(world: World) -> None:
             if not any(parent(other) == path and not one.deleted for other, one in final.items() if other != ROOT):
                 raise Violation(f"outlasts: {path!r} was deleted, and stands though nothing lives in it")
             stands = as_written(stands)
+        if stands is None and _went_aside_with_its_directory(world, path, latest):
+            continue
         if stands is not None and wanted.dot in world.ledger.unjoined:
             latest = [
                 e for e in latest if not (e.dot in world.ledger.unjoined and _deferred(e, stands, final))
