@@ -38,6 +38,8 @@ def merge_rule(ctx: Context, shared: SharedTree) -> Callable[[Entry | None, Entr
     """How an entry of this tree, if there is one, is merged with another node's."""
 
     def first_merge(mine: Entry | None, theirs: Entry) -> Resolution:
+        if shared.first_merge is not None and shared.withholds(theirs.path):
+            shared.first_merge.received.add(theirs.dot)
         if mine is None or not _defers(ctx, shared, mine):
             return merge(mine, theirs)
         return merge_deferring(mine, theirs, shared.tree.has_children(mine.path))
@@ -47,4 +49,6 @@ def merge_rule(ctx: Context, shared: SharedTree) -> Callable[[Entry | None, Entr
 
 def _defers(ctx: Context, shared: SharedTree, mine: Entry) -> bool:
     """Whether an entry counts as found. If the host has changed clusters, it may have any author."""
+    if shared.first_merge is not None and mine.dot in shared.first_merge.received:
+        return False
     return shared.withholds(mine.path) or (shared.joining and mine.author == finder(ctx.name))

@@ -28,6 +28,8 @@ class FirstMerge:
     """Whether no member is ready to compare."""
     _lacked_by: dict[TreePath, frozenset[int]] = field(default_factory=dict)
     """For uncompared paths, the sessions of the members that lack them."""
+    received: set[tuple[int, int]] = field(default_factory=set)
+    """The dots of the versions that peers have sent for withheld paths. Those are the cluster's, and defer to none."""
 
     def withholds(self, path: TreePath) -> bool:
         """Whether the path's entry must not be sent yet."""
