@@ -120,12 +120,11 @@ class WriteCounter:
         self.retired, self.witnesses = True, {}
         reissued = []
         for entry in sorted(entries, key=lambda one: one.dot[1]):
-            version, dot = entry.version.cut(former, final) if exposed else entry.version, entry.dot
-            if dot[0] == former and dot[1] > final:  # else it has lost to a peer's version
-                dot = self.next_dot(entry.path, entry, entry.is_pointer)
-                version = version.advance(*dot)
-            if version != entry.version:
-                reissued.append(msgspec.structs.replace(entry, version=version, dot=dot))
+            # Also if the write has lost to a peer's: a commit that is under way must not supersede the result.
+            dot = self.next_dot(entry.path, entry, entry.is_pointer)
+            version = (entry.version.cut(former, final) if exposed else entry.version).advance(*dot)
+            has_won = entry.dot[0] == former and entry.dot[1] > final
+            reissued.append(msgspec.structs.replace(entry, version=version, dot=dot if has_won else entry.dot))
         self.confirm(self.counter)
         self.retired = True
         return reissued
