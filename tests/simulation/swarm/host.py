@@ -8,7 +8,7 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from l2sync.frames import Keyring
-from l2sync.modtree import ModTree, TreePath, parent
+from l2sync.modtree import ModTree, TreePath, as_written, parent
 from l2sync.node import Node, api
 from tests.rig.frame_filter import Ear
 
@@ -207,7 +207,9 @@ class Host:
                     self._wait(MS // 2)
             case api.SendRun():
                 self._effects.extendleft(reversed(list(effect.singly())))
-            case api.Persist(_, entries, counter):
+            case api.Persist(_, entries, counter, silent):
+                if silent:
+                    self.world.ledger.silent.update(map(as_written, entries))
                 self.world.order.made(self, entries)
                 self._waiting = True
                 self.post(lambda: self.store.persist(entries, counter), None, ends_wait=True)

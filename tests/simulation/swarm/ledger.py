@@ -71,6 +71,8 @@ class Ledger:
         """The lineages whose index was put back or lost: what they find there, they take for new writes."""
         self.reissued: set[Entry] = set()
         """The versions that only give a provisional one a new dot."""
+        self.silent: set[Entry] = set()
+        """The entries that a node is about to persist without a change on its disk. Only these can be reissued."""
         self._last_indexed: dict[tuple[int, TreePath], Entry] = {}
         self.farewells = Farewells(world)
         self.excused: set[int] = set()
@@ -198,7 +200,9 @@ class Ledger:
         """A host may take back its provisional versions, but only if no other host has them. Raises Violation."""
         before, self._last_indexed[host.number, entry.path] = self._last_indexed.get((host.number, entry.path)), entry
         own = lineage(host.store.index.replica)
-        if before is None or before.look() != entry.look():
+        is_silent = entry in self.silent
+        self.silent.discard(entry)
+        if before is None or not is_silent or before.look() != entry.look():
             return
         if entry.dot != before.dot and lineage(entry.dot[0]) == lineage(before.dot[0]) == own:
             self.reissued.add(entry)
