@@ -18,7 +18,7 @@ from l2sync.frames import Feature, Header, Purpose
 from l2sync.frames import Kind as FrameKind
 from l2sync.modtree import Entry, Order, Resolution, conflict_path
 from l2sync.node.base import context
-from l2sync.node.batches import batch_composer, commit_stages, merge_plan
+from l2sync.node.batches import batch_composer, commit_stages, merge_plan, obsolete_entries
 from l2sync.node.tree import caught_up, shared_tree, write_counter
 
 from . import applying, store
@@ -168,7 +168,7 @@ PLANTS: dict[str, Plant] = {
     "copies-too-late": Plant(
         "a winner is put in place along with its copies", commit_stages.CommitStages, "of", _in_one_round
     ),
-    "mine-wins": Plant("of concurrent versions each node keeps its own", merge_plan, "merge", _mine_wins),
+    "mine-wins": Plant("of concurrent versions each node keeps its own", obsolete_entries, "merge", _mine_wins),
     "no-graves": Plant("a beaten deletion leaves no grave", _merging, "_buried_more", _no),
     "trust-old-state": Plant("each run writes under the same replica id", write_counter, "successor", _same_id),
     "overwrite": Plant(
