@@ -117,6 +117,8 @@ class OutgoingBatch:
     """Whether it has so little content that it may be sent while the window is closed."""
     precedes_pointers: bool = False
     """Whether the tree's current group of pointers waits for its commit."""
+    maybe_missed: bool = False
+    """A peer came online, or was catching up, before the batch was released. It may not get the batch."""
     reminded_at: int = 0
     """When the receivers were last told that content is still to come (ns)."""
     last_write: tuple[int, int] = (0, 0)

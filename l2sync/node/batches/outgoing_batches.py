@@ -332,6 +332,10 @@ class OutgoingBatches(Component):
                 reissue(self.ctx, batch.shared)  # all witnesses were left behind; `pump` withdraws the batch
         elif batch.ready() and not self._follows_another(batch):
             self._unlocked(batch)
+            if batch.maybe_missed and batch.lane is not Lane.POINTERS:
+                pointers = batch.shared.unsent.pointers
+                pointers.maybe_missed.update(entry.path for entry in batch.entries if not entry.deleted)
+                pointers.regroup()
             batch.enter(OfferState.RELEASED)
             batch.released_at = self.released_at[batch.shared.name] = now
             self.ctx.cluster.unlock(batch.number, True, now)

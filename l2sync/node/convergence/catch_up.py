@@ -10,7 +10,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from l2sync.base.time_units import SECOND
-from l2sync.cluster import Event, Peer, PeerOffline, PeerPinged
+from l2sync.cluster import Event, Peer, PeerOffline, PeerOnline, PeerPinged
 from l2sync.frames import Compare, Compared, Feature, Kind, Outcome, Piece, Purpose, pack_updtree
 from l2sync.modtree import ROOT, TreePath, tree_path
 from l2sync.node.base.component import Component
@@ -59,11 +59,14 @@ class CatchUp(Component):
         self._requests = 0
 
     def cluster_reported(self, event: Event, now: int) -> None:
-        """A peer is offline, or has announced its digests. Equal ones make a comparison needless."""
+        """A peer is online or offline, or has announced its digests. Equal ones make a comparison needless."""
         if isinstance(event, PeerOffline):
             for shared in self.ctx.trees.values():
                 shared.caught_up.forget(event.session)
                 self._comparisons[shared].pop(event.session, None)
+        elif isinstance(event, PeerOnline):
+            for shared in self.ctx.trees.values():
+                shared.caught_up.met_peer(now)
         elif isinstance(event, PeerPinged) and (peer := self.ctx.cluster.peers.get(event.id)) is not None:
             for state in peer.trees:
                 known = self.ctx.by_tag.get(state.tree)

@@ -65,7 +65,7 @@ class CatchUpResponder(Component):
         if not ready or shared.joining or not (request.first or peer in comparisons):
             self._reply(peer, shared, Compared(request.number, Outcome.REFUSED, 0, ()), now)
             return
-        self._mark_incoming(shared)
+        self._mark_batches(shared)
         found = [shared.tree.differences(to_tree_piece(piece), listed=False) for piece in request.pieces]
         deeper = [place for one in found for place in one.deeper]
         comparison = comparisons[peer] = _Comparison(now, request, deeper, _below(shared.tree, found))
@@ -122,13 +122,16 @@ class CatchUpResponder(Component):
                 self._end(event.id, shared)
         elif isinstance(event, PeerOnline):
             for shared in self.ctx.trees.values():
-                self._mark_incoming(shared)
+                self._mark_batches(shared)
 
-    def _mark_incoming(self, shared: SharedTree) -> None:
+    def _mark_batches(self, shared: SharedTree) -> None:
         """Note that a peer may miss the batches now under way. Comparing with this node would not show it that."""
         for batch in self._incoming_batches.batches.values():
             if batch.shared is shared:
                 batch.maybe_missed = True
+        for own in self._outgoing_batches.batches.values():
+            if own.shared is shared:
+                own.maybe_missed = True
 
     def handle_timer(self, now: int) -> None:
         """Go on with long lists of what peers lack, and forget comparisons that were given up."""

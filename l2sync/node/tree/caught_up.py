@@ -49,6 +49,11 @@ class CaughtUp:
         self._since.clear()
         self.misses, self.missed_at = self.misses + 1, now
 
+    def met_peer(self, now: int) -> None:
+        """A peer has come online. Others may have met it earlier, and got batches of it that this node has not."""
+        if self._since:
+            self.missed(now)
+
     def skip(self, paths: Iterable[TreePath], now: int) -> None:
         """A commit has left out these new paths, because a user changed what it needed. They count as missed.
 
