@@ -49,6 +49,7 @@ from .control.change_log import ChangeLog
 from .control.event_journal import EventJournal
 from .control.gate_requests import GateRequests
 from .control.gate_watch import GateWatch
+from .control.lost_locks import LostLocks
 from .control.overlay_requests import OverlayRequests
 from .control.path_names import PathNames
 from .control.queue_feeds import QueueFeeds
@@ -162,6 +163,7 @@ class NodeRuntime:
             overlay=OverlayRequests(
                 bridge_info(config), keys.keys.values(), self._status, self._hears_far, monotonic_ns
             ),
+            lost_locks=LostLocks(state_dir / "trees", roots),
             reloads=inputs.reloads,
             gate_problems=self.gate_watch.problems,
             hooks=len(config.hooks),

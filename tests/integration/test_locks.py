@@ -85,3 +85,25 @@ def test_a_restarted_agent_does_not_grant_the_lock_of_its_last_session_at_once(
             finally:
                 holder.terminate()
         assert wait(lambda: not (second.status() or {})["locks"])
+
+
+@pytest.mark.parametrize("end", [signal.SIGKILL, signal.SIGTERM])
+def test_an_agent_without_peers_keeps_the_grace_over_its_restart(tmp_path, end):
+    with Cluster(1, tmp_path) as cluster:
+        (agent,) = cluster.agents
+        cluster.start()
+        cluster.settle()
+        held = cluster.place / "held"
+        command = agent.command("lock", "--on-loss", "end", str(agent.tree), "--", "sh", "-c", f">{held}; sleep 120")
+        with subprocess.Popen(command) as holder:
+            try:
+                assert wait(held.exists)
+                lost = time.monotonic()
+                agent.end(end)
+                agent.start()
+                assert wait(agent.answers)
+                assert agent.ask("lock", "--wait", "60", str(agent.tree), "--", "true", timeout=90).returncode == 0
+                assert time.monotonic() - lost >= 10
+            finally:
+                holder.terminate()
+        assert not list(agent.place.rglob("*.locked")), "after a release, the next start has no grace"

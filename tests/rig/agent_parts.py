@@ -12,6 +12,7 @@ from typing import Any, cast
 from l2sync.agent.control.change_log import ChangeLog
 from l2sync.agent.control.event_journal import EventJournal
 from l2sync.agent.control.gate_requests import GateRequests
+from l2sync.agent.control.lost_locks import LostLocks
 from l2sync.agent.control.overlay_requests import OverlayRequests
 from l2sync.agent.control.path_names import PathNames
 from l2sync.agent.control.queue_requests import QueueRequests
@@ -78,6 +79,7 @@ def control_service_of(
         quorum=quorum_requests_of(client),
         queues=QueueRequests(QueueClient(client)),
         overlay=OverlayRequests(BridgeInfo("", "web", "web1"), (), lambda: service.status(), bool, time.monotonic_ns),
+        lost_locks=LostLocks(state_dir, roots),
         reloads=ReloadState(),
         gate_problems=tuple,
         hooks=0,

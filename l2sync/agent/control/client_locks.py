@@ -15,6 +15,7 @@ from l2sync.node import api
 from l2sync.schema.requests import Named
 
 from .agent_status import AgentStatus
+from .lost_locks import LostLocks
 from .path_names import PathNames, Refusal
 
 Held = list[tuple[str, int]]
@@ -25,12 +26,18 @@ class ClientLocks:
     """Gets and releases locks. Each client has a list of those that it holds."""
 
     def __init__(
-        self, driver: Driver, watches: Mapping[str, TreeWatch], naming: PathNames, agent_status: AgentStatus
+        self,
+        driver: Driver,
+        watches: Mapping[str, TreeWatch],
+        naming: PathNames,
+        agent_status: AgentStatus,
+        lost: LostLocks,
     ) -> None:
         self._driver = driver
         self._watches = watches
         self._naming = naming
         self._agent_status = agent_status
+        self._lost = lost
         self._log = structlog.get_logger()
 
     async def lock(self, paths: Iterable[Named], wait: float | None, held: Held) -> None:
@@ -39,6 +46,7 @@ class ClientLocks:
         taken: Held = []
         try:
             with trio.move_on_after(float("inf") if wait is None else wait):
+                await self._lost.wait_for_grace(wanted)
                 # All nodes lock trees in the order of their names, so that two clients can't block each other.
                 for name in sorted(wanted):
                     request = self._lock_request(name, tuple(wanted[name]))
@@ -46,12 +54,13 @@ class ClientLocks:
                     if not answer.ok:
                         raise Refusal("failed", answer.detail)
                     taken.append((name, number))
+                    self._lost.granted(name)
                 held += taken
                 taken = []
                 return
             raise Refusal("timeout", self._holders(wanted))
         finally:
-            self.release(taken)
+            self.release(taken, unused=True)
 
     def _lock_request(self, name: str, paths: tuple[TreePath, ...]) -> Callable[[int], api.Request]:
         return lambda number: api.LockRequest(number, name, paths)
@@ -66,12 +75,14 @@ class ClientLocks:
             except Exception as error:
                 self._log.warning("unlocked_unseen", tree=name, reason=str(error))
         while held:
-            _, lock = held.pop()
+            name, lock = held.pop()
+            self._lost.ended(name, released=True)
             await self._driver.ask(partial(api.UnlockRequest, lock=lock))
 
-    def release(self, held: Held) -> None:
-        """Release the locks of a client that has disconnected."""
-        for _, number in held:
+    def release(self, held: Held, unused: bool = False) -> None:
+        """Release the locks of a client that has disconnected. ``unused``: no command has run under them."""
+        for name, number in held:
+            self._lost.ended(name, released=unused)
             self._driver.cancel(number)
         held.clear()
 
@@ -79,5 +90,7 @@ class ClientLocks:
         names = set(wanted)
         held = [lock for lock in self._agent_status.take().locks if lock.tree in names and lock.granted]
         lines = [f"{lock.holder} has locked {', '.join(lock.paths[:3])} in {lock.tree}" for lock in held]
+        lost = sorted(filter(self._lost.in_grace, names))
+        lines += [f"the agent has just restarted, and a command may still run under a lock in {name}" for name in lost]
         lines += self._driver.node.disagreeing()
         return list(dict.fromkeys(lines)) or ["not every online node has agreed yet"]

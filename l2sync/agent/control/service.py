@@ -70,6 +70,7 @@ from .event_source import EventSource
 from .flush import flush
 from .hook_reports import HookReports
 from .kept_versions import absent_hosts, bring_back, kept_versions
+from .lost_locks import LostLocks
 from .overlay_requests import OverlayRequests
 from .path_names import PathNames, Refusal
 from .pause import pause, resume
@@ -103,6 +104,7 @@ class ControlService:
         quorum: QuorumRequests,
         queues: QueueRequests,
         overlay: OverlayRequests,
+        lost_locks: LostLocks,
         reloads: ReloadState,
         hooks: int,
         positions: ReportPositions,
@@ -116,7 +118,7 @@ class ControlService:
         self.watches = watches
         self.roots = roots
         self.naming = PathNames(roots)
-        self.locks = ClientLocks(driver, watches, self.naming, self.agent_status)
+        self.locks = ClientLocks(driver, watches, self.naming, self.agent_status, lost_locks)
         self.quorum, self.queues, self.overlay, self.reloads = quorum, queues, overlay, reloads
         self.events = EventSource(journal, driver.tree_executors, self.look, self._glance, driver.coalesced_timers)
         self.hook_reports = HookReports(hooks, clock)
