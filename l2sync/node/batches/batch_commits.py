@@ -85,7 +85,7 @@ class BatchCommits:
             entries = without_dangling_links(batch, entries)
             entries += make_way(self.ctx, shared, entries, now)
             set_obsolete_aside(self.ctx, shared, entries, now)
-            plan = make_plan(shared.tree, entries, shared.receives_only, merge_rule(self.ctx, shared))
+            plan = make_plan(shared.tree, entries, shared.receives_only, merge_rule(shared))
             if shared.stale_rejoin is not None:
                 shared.stale_rejoin.made.update(*plan.conflict_copies.values())
             batch.advance(CommitState.COMMITTING)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 
-from l2sync.modtree import Entry, Resolution, TreePath, finder, merge
+from l2sync.modtree import Entry, Resolution, TreePath, merge
 from l2sync.node.api import SetAside
 from l2sync.node.base.context import Context
 from l2sync.node.tree.first_merge import is_obsolete, merge_deferring
@@ -21,7 +21,7 @@ def set_obsolete_aside(ctx: Context, shared: SharedTree, entries: Iterable[Entry
     gone = list[TreePath]()
     for theirs in entries:
         mine = shared.tree.get(theirs.path)
-        if mine is not None and _defers(ctx, shared, mine) and is_obsolete(mine, theirs):
+        if mine is not None and _defers(shared, mine) and is_obsolete(mine, theirs):
             gone += shared.tree.paths(mine.path)
     if not gone:
         return
@@ -34,21 +34,24 @@ def set_obsolete_aside(ctx: Context, shared: SharedTree, entries: Iterable[Entry
     shared.changed_at = now
 
 
-def merge_rule(ctx: Context, shared: SharedTree) -> Callable[[Entry | None, Entry], Resolution]:
+def merge_rule(shared: SharedTree) -> Callable[[Entry | None, Entry], Resolution]:
     """How an entry of this tree, if there is one, is merged with another node's."""
 
     def first_merge(mine: Entry | None, theirs: Entry) -> Resolution:
         if shared.first_merge is not None and shared.withholds(theirs.path):
             shared.first_merge.received.add(theirs.dot)
-        if mine is None or not _defers(ctx, shared, mine):
+        if mine is None or not _defers(shared, mine):
             return merge(mine, theirs)
         return merge_deferring(mine, theirs, shared.tree.has_children(mine.path))
 
     return merge if shared.first_merge is None or shared.receives_only else first_merge
 
 
-def _defers(ctx: Context, shared: SharedTree, mine: Entry) -> bool:
-    """Whether an entry counts as found. If the host has changed clusters, it may have any author."""
-    if shared.first_merge is not None and mine.dot in shared.first_merge.received:
-        return False
-    return shared.withholds(mine.path) or (shared.joining and mine.author == finder(ctx.name))
+def _defers(shared: SharedTree, mine: Entry) -> bool:
+    """Whether an entry counts as found. If the host has changed clusters, it may have any author.
+
+    One that may have been sent doesn't: the other nodes merge it by the ordinary rule, and so must this one.
+    """
+    return (
+        shared.first_merge is not None and shared.withholds(mine.path) and mine.dot not in shared.first_merge.received
+    )
