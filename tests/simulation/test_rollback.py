@@ -225,3 +225,24 @@ def test_vectors_do_not_grow_while_the_hosts_stay_online():
             world.run(5 * SECOND)
             world.start(world.hosts[2])
     assert len(host.disk.index[b"index.html"].version.dots) == before
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_a_peer_that_is_met_just_after_a_memory_rollback_is_no_witness(seed):
+    world = cluster(3, seed)
+    host, witness, other = world.hosts
+    world.kill(other)
+    world.run(5 * SECOND)
+    save(world, host, b"missed", b"the other host asks for this")
+    snapshot = host.snapshot()
+    save(world, host, b"index.html", b"reached one")
+    settled(world)
+    world.kill(witness)
+    # The other host replies while the witness still counts as online
+    world.start(other)
+    roll_back(world, host, snapshot, memory=True)
+    assert converged(world) == [b"edit 2", b"the other host asks for this"]
+    for number in range(3):
+        save(world, host, b"index.html", b"after %d" % number)
+    world.start(witness)
+    assert converged(world) == [b"after 2", b"reached one", b"the other host asks for this"]

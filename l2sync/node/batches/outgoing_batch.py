@@ -125,6 +125,8 @@ class OutgoingBatch:
     """The dot of this node's last write to the tree when the batch began."""
     provisional: bool = False
     """Whether that write is not known to be final. Then the batch must not be committed."""
+    witnessed: bool = False
+    """Whether a witness has replied to it (`WriteCounter`)."""
     withdrawn: set[TreePath] = field(default_factory=set)
     """The paths of the entries whose content could not be read. Receivers may commit the batch without them."""
     _next_wants: dict[int, list[tuple[int, int]]] = field(default_factory=dict)

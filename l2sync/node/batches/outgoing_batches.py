@@ -229,7 +229,7 @@ class OutgoingBatches(Component):
         """A reply of a witness makes all writes final that are older than the batch."""
         if (known := self.ctx.cluster.peers.get(peer)) is None or batch.was_reissued:
             return
-        note_reply(self.ctx, batch.shared, known, batch.last_write[1])
+        batch.witnessed |= note_reply(self.ctx, batch.shared, known, batch.last_write[1], batch.witnessed)
         for one in self.batches.values():
             if one.provisional and not one.was_reissued:
                 one.provisional = one.shared.write_counter.final < one.last_write[1]

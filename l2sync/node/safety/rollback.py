@@ -30,17 +30,21 @@ def require_witness(ctx: Context, shared: SharedTree, peers: Iterable[Peer]) -> 
         reissue(ctx, shared)
 
 
-def note_reply(ctx: Context, shared: SharedTree, peer: Peer, last_write: int) -> None:
-    """A peer has replied, in its stream, to a batch that was begun after the write with this number."""
+def note_reply(ctx: Context, shared: SharedTree, peer: Peer, last_write: int, witnessed: bool) -> bool:
+    """A peer has replied to a batch that began after the write with this number. Returns whether it is a witness now.
+
+    ``witnessed``: a witness has replied to the same batch. That rules out a rollback before this peer connected.
+    """
     counter, epoch = shared.write_counter, peer.unicast_in.epoch
     if counter.witnesses.get(peer.session) == epoch:
         counter.confirm(last_write)
-        return
+        return True
     _lose_witness(ctx, shared, peer.session)  # if it was one, it has dropped this node meanwhile
     if not counter.witnesses:
         reissue(ctx, shared)
-    if last_write <= counter.final:
+    if counter.retired or witnessed:
         counter.witnesses[peer.session] = epoch
+    return peer.session in counter.witnesses
 
 
 def check_incoming(ctx: Context, shared: SharedTree, entries: Iterable[Entry]) -> None:

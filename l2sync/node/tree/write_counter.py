@@ -26,8 +26,8 @@ class WriteCounter:
 
     A rollback of the host resets both, and the node can't tell. So a write is *final* only if its replica id was drawn
     after the write was scanned, or if a witness has since replied to a batch. A *witness* is a peer whose connection is
-    older than the replica id: it would have broken at a rollback past anything that was sent. All other writes are
-    *provisional*, and no peer may commit them.
+    older than the replica id, or than a batch to which a witness has replied: it would have broken at a rollback past
+    anything that was sent. All other writes are *provisional*, and no peer may commit them.
 
     Invariants: the counter never falls, whatever the replica id. All provisional writes have the current id.
     """
