@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from l2sync.modtree.version import MOST_DOTS
+from l2sync.node.tree import write_counter
 from tests.rig.world import MS, SECOND, World
 
 from .test_world import contents, settled
@@ -246,3 +248,28 @@ def test_a_peer_that_is_met_just_after_a_memory_rollback_is_no_witness(seed):
         save(world, host, b"index.html", b"after %d" % number)
     world.start(witness)
     assert converged(world) == [b"after 2", b"reached one", b"the other host asks for this"]
+
+
+@pytest.mark.parametrize("limit", ["_BULK", "MAX_PROVISIONAL"])
+def test_a_job_that_rewrites_many_files_while_a_peer_is_away_leaves_no_conflict_copy(limit, monkeypatch):
+    monkeypatch.setattr(write_counter, limit, 4)
+    world = cluster()
+    host, away = world.hosts
+    paths = [b"index.html", b"a", b"b", b"c", b"obsolete"]
+
+    def rewrite(number):
+        for path in paths:
+            host.disk.write(path, b"run %d" % number, world.now)
+        world.touch(host, *paths)
+        world.run(20 * MS)
+
+    rewrite(0)
+    settled(world)
+    world.kill(away)
+    world.run(5 * SECOND)
+    for number in range(1, MOST_DOTS + 10):
+        rewrite(number)
+    world.delete(host, b"obsolete")
+    world.run(SECOND)
+    world.start(away)
+    assert converged(world) == [b"run %d" % number] * 4

@@ -253,7 +253,7 @@ class SharedTree:
                 born.append(entry.path)
         if made:
             if draws:
-                self.write_counter.end_first_scan_of_replica(len(made))
+                self.write_counter.end_first_scan_of_replica()
             if self.replication_log is not None:
                 self.replication_log.append(made)
             self._orphan(made, now)

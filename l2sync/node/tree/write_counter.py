@@ -15,6 +15,8 @@ MAX_PROVISIONAL = 10_000
 """With more provisional writes than this, their paths are not remembered: the tree has to be searched."""
 _BULK = 500
 """Without a witness, a scan of so many writes gets a replica id of its own, so that none has to be reissued."""
+_LONG_VECTOR = 16
+"""Writes to paths with so many dots count for neither limit. Else a job that rewrites them would fill their vectors."""
 
 Draw = Callable[[int], bytes]
 """Returns so many random bytes that no copy of this process has drawn, not even one from a snapshot of its memory."""
@@ -47,6 +49,8 @@ class WriteCounter:
     _drawn: set[int] = field(default_factory=set)
     _provisional: dict[TreePath, int] | None = field(default_factory=dict)
     """By path: the number of its last provisional write. None: too many to name."""
+    _short_vectors: int = 0
+    """How many paths with fewer than `_LONG_VECTOR` dots were written since all writes were last final."""
 
     def __post_init__(self) -> None:
         self.final = self._first_count = self.counter
@@ -55,7 +59,7 @@ class WriteCounter:
     @property
     def overflows(self) -> bool:
         """Whether `reissue` is due, because nobody confirms the provisional writes and they have become many."""
-        return not self.witnesses and (self._provisional is None or len(self._provisional) >= MAX_PROVISIONAL // 2)
+        return not self.witnesses and self._short_vectors >= MAX_PROVISIONAL // 2
 
     def is_own(self, replica: int) -> bool:
         """Whether this node's index writes, or has written, under a replica id."""
@@ -66,8 +70,12 @@ class WriteCounter:
         if self.retired:
             self.replica, self.retired = successor(self.replica, self.draw(STEP_BYTES)), False
             self._drawn.add(self.replica)
-        if old is not None:
+        if old is None:
+            self._short_vectors += 1
+        else:
             self.pass_version(old.version)
+            if len(old.version.dots) < _LONG_VECTOR and old.version.counter(self.replica) <= self.final:
+                self._short_vectors += 1
         if pointer:
             self.counter += POINTER_STRIDE - self.counter % POINTER_STRIDE
         else:
@@ -86,10 +94,10 @@ class WriteCounter:
             if all_final:
                 self.final = self.counter
 
-    def end_first_scan_of_replica(self, writes: int) -> None:
-        """The replica id was drawn for a scan that has made so many writes. They are final."""
+    def end_first_scan_of_replica(self) -> None:
+        """The replica id was drawn for the scan that has just ended. Its writes are final."""
+        self.retired = self.retired or (self._short_vectors >= _BULK and not self.witnesses)
         self.confirm(self.counter)
-        self.retired = self.retired or (writes >= _BULK and not self.witnesses)
 
     def confirm(self, counter: int) -> None:
         """Make the writes up to this number final."""
@@ -97,7 +105,7 @@ class WriteCounter:
             return
         self.final = counter
         if counter == self.counter:
-            self._provisional = {}
+            self._provisional, self._short_vectors = {}, 0
         elif self._provisional:
             self._provisional = {path: count for path, count in self._provisional.items() if count > counter}
 
