@@ -18,6 +18,7 @@ from l2sync.frames import (
     LocalError,
     Message,
     Owner,
+    Ping,
     Register,
     Registration,
     Rej,
@@ -107,6 +108,9 @@ class FrameDispatcher:
             self._streamed(peer, header, body, now)
         elif message in self._receivers:
             told = message.parse(body)
+            if isinstance(told, Ping) and _has_fallen_back(peer, header, told.stream):
+                self.registrar.stream_fell_back(peer, now)
+                return
             for component in self._receivers[message]:
                 component.receive(peer, told, header, now)
 
@@ -152,7 +156,7 @@ class FrameDispatcher:
         peer = self.cluster_state.sessions.get(header.session)
         if peer is None:
             return
-        if header.serial == peer.replay.highest and peer.broadcast_in and ack.stream < peer.broadcast_in.expected:
+        if _has_fallen_back(peer, header, ack.stream):
             self.registrar.stream_fell_back(peer, now)
             return
         self.lock_manager.hear_stream(peer, ack.stream)
@@ -212,3 +216,9 @@ class FrameDispatcher:
             for event in (Released(peer.id, peer.session, 0, False), *following):
                 self.cluster_state.report(event)
             self.deliver(peer, mark, now)
+
+
+def _has_fallen_back(peer: Peer, header: Header, stream: int) -> bool:
+    """Whether a peer's newest frame says that its broadcast stream is shorter than what was delivered of it."""
+    received = peer.broadcast_in
+    return header.serial == peer.replay.highest and received is not None and stream < received.expected

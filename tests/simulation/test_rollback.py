@@ -66,8 +66,9 @@ def test_saves_after_a_rollback_replace_no_save_that_was_rolled_back(memory, sav
 
 
 @pytest.mark.parametrize("memory", [False, True], ids=["disk", "memory"])
-def test_a_save_after_a_rollback_is_not_replaced_by_many_that_were_rolled_back(memory):
-    world = cluster()
+@pytest.mark.parametrize("seed", range(3))
+def test_a_save_after_a_rollback_is_not_replaced_by_many_that_were_rolled_back(memory, seed):
+    world = cluster(2, seed)
     host = world.hosts[0]
     snapshot = host.snapshot()
     for number in range(10):
