@@ -124,5 +124,8 @@ def _waiting_reason(inputs: PlacementInput, wall_time: float) -> str:
         return reason
     needs = _gate_requirement(workload)
     if workload.tree and inputs.tree_state is None:
+        if run.position is not None and (named := set(eligible) - {inputs.host}):
+            unknown = f"{inputs.host} has no tree {workload.tree}, so it can't tell which host has what it wrote last"
+            return f"no host has started it; {unknown}: run l2sync workload list on {min(named)}"
         return f"no host has started it: that takes the tree {workload.tree}, which {inputs.host} has not, and {needs}"
     return f"no host has started it: that takes {needs}"

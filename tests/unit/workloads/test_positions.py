@@ -59,6 +59,11 @@ def test_ranks_and_displays_count_no_host_that_lacks_the_position() -> None:
     assert "away (web1); web2 was reinstalled or rolled back" in why and "--force" in why
 
 
+def test_a_host_without_the_tree_refers_to_one_that_knows_the_positions() -> None:
+    inputs = replace(seen(web3={}), host="web3", tree_state=None)
+    assert describe(inputs, 1000).why.endswith("has what it wrote last: run l2sync workload list on web2")
+
+
 def test_a_new_index_does_not_pass_for_the_one_that_a_record_without_position_names() -> None:
     def blocker(state: str, met: tuple[str, ...] | None) -> str:
         run = change(RUN, replicas=("web1", "web2", "web3"), position=None)
