@@ -131,6 +131,8 @@ class TombstoneGc(Component):
             old = entry is not None and self._is_old(entry.deleted_at, days, _SLACK)
             (over if path in lacking and (empty or old) else free).append(path)
         self._forget(shared, over)
+        if shared.receives_only:
+            shared.offer_last_directories(lacking.intersection(free))
         if shared.stale_rejoin is not None:
             if shared.stale_rejoin.lost and self._all_lost(shared, shared.stale_rejoin):
                 return shared.stale_rejoin.free(free)

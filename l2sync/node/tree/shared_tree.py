@@ -361,6 +361,16 @@ class SharedTree:
                 self.unsent.named[path] = False
             self.unsent.ripe_at = now + self.settings.gather
 
+    def offer_last_directories(self, lacking: Iterable[TreePath]) -> None:
+        """Queue those of the paths that are directories without a version, although this tree only receives.
+
+        A peer has no entry there at all. If no node has, the content that this one offers could never be put in place.
+        """
+        for path in sorted(lacking):
+            entry = self.tree.get(path)
+            if entry is not None and not entry.version.dots and self._is_used(entry) and not self.withholds(path):
+                self.unsent.named.setdefault(path, False)
+
     def offer_in_order(self, paths: Iterable[TreePath], now: int) -> None:
         """Queue entries as pointers, even if they are on their way. All pointers follow all that is unsent now."""
         self.unsent.pointers.regroup()
