@@ -165,7 +165,9 @@ class TreeJoin(Component):
     def next_deadline(self) -> int | None:
         """When a first merge is checked next (ns); None if none is under way."""
         trees = [shared for shared in self.ctx.trees.values() if shared.first_merge is not None]
-        return earliest(self._progress[one].check_at for one in trees if _is_comparing(one)) if trees else None
+        if not trees or self.ctx.awaits_trees():  # that may take long, and the node's own pings wake it meanwhile
+            return None
+        return earliest(self._progress[one].check_at for one in trees if _is_comparing(one))
 
     def _members(self, shared: SharedTree) -> list[tuple[Peer, TreeState]]:
         """The online peers that sync the tree, and are not joining it."""
