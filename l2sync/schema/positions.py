@@ -1,16 +1,10 @@
-"""Positions in the history of a tree, as agents report them and run records store them (decision 134)."""
+"""Positions in the history of a tree, as agents report them (decision 134)."""
 
 from __future__ import annotations
 
 import msgspec
 
-
-class Position(msgspec.Struct, frozen=True):
-    """All that one host's tree had at one time. A host that holds it also holds the earlier ones of its history."""
-
-    history: str
-    """Random, and drawn by the agent that issues the positions."""
-    sequence: int
+from .workloads import Position
 
 
 class IssuedPosition(msgspec.Struct, frozen=True):
@@ -31,3 +25,11 @@ class TreePositions(msgspec.Struct, frozen=True):
     """Whether files were changed or deleted in this host's receive-only tree, so that they differ from its index."""
     met: tuple[str, ...] | None = None
     """If this host's index was empty when its agent started: the hosts with the tree that were online since."""
+
+
+class LagInfo(msgspec.Struct, frozen=True):
+    """By tree and peer: the peer has committed all that was written here until so many ns ago. Missing: unknown."""
+
+    lag_ns: dict[str, dict[str, int]] = {}
+    positions: dict[str, TreePositions] = {}
+    """Of each tree that the request names. Agents of 0.2.0 report none."""

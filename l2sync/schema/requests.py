@@ -20,7 +20,6 @@ from .gate import GateQuery
 from .named import Int64
 from .named import Named as Named
 from .overlay import OverlayQuery
-from .positions import TreePositions
 from .queues import QueueQuery
 from .quorum import MAX_BACKUP_SIZE, QuorumQuery
 from .status import HookInfo
@@ -52,14 +51,6 @@ class LagQuery(msgspec.Struct, frozen=True, tag="lag", tag_field="request"):
     trees: tuple[str, ...] = ()
     histories: dict[str, tuple[str, ...]] = {}
     """By tree: the histories whose positions are wanted. This alone begins no measurement."""
-
-
-class LagInfo(msgspec.Struct, frozen=True):
-    """By tree and peer: the peer has committed all that was written here until so many ns ago. Missing: unknown."""
-
-    lag_ns: dict[str, dict[str, int]] = {}
-    positions: dict[str, TreePositions] = {}
-    """Of each tree that the request names. Agents of 0.2.0 report none."""
 
 
 class FlushQuery(msgspec.Struct, frozen=True, tag="flush", tag_field="request"):

@@ -17,7 +17,6 @@ import msgspec
 from l2sync.base.decoders import json_decoder
 
 from .events import Incident
-from .positions import Position
 
 DECLARED = "l2sync/workload/"
 """Begins the names of the settings that declare workloads."""
@@ -108,6 +107,14 @@ class Workload(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     updated_at: float = 0
     extra: dict[str, int | float | str] = {}
     """What other programs want to remember of it."""
+
+
+class Position(msgspec.Struct, frozen=True):
+    """All that one host's tree had at one time. A host that holds it also holds the earlier ones of its history."""
+
+    history: str
+    """Random, and drawn by the agent that issues the positions."""
+    sequence: int
 
 
 class Run(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -10,8 +10,7 @@ from l2sync.base.backoff import Backoff
 from l2sync.base.time_units import SECOND
 from l2sync.base.transitions import Transitions
 from l2sync.schema.events import Incident
-from l2sync.schema.positions import Position
-from l2sync.schema.workloads import Run, is_command_unit
+from l2sync.schema.workloads import Position, Run, is_command_unit
 
 from .incidents import last_incident
 from .placement import (

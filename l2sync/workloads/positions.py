@@ -6,7 +6,8 @@ from collections.abc import Collection, Iterable
 
 from l2sync.client.errors import RequestFailed
 from l2sync.client.trio_client import TrioClient
-from l2sync.schema.requests import LagInfo, LagQuery
+from l2sync.schema.positions import LagInfo
+from l2sync.schema.requests import LagQuery
 from l2sync.schema.workloads import Run
 
 

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from l2sync.base.time_units import SECOND
-from l2sync.schema.positions import Position
+from l2sync.schema.workloads import Position
 
 from .placement import PlacementInput
 

@@ -12,8 +12,9 @@ import msgspec
 from l2sync.client.errors import RequestFailed
 from l2sync.client.trio_client import TrioClient
 from l2sync.process.boot_clock import boot_time
+from l2sync.schema.positions import LagInfo
 from l2sync.schema.quorum import LeaseInfo, QuorumInfo, QuorumStatusQuery, SettingInfo, SettingsInfo, SettingsQuery
-from l2sync.schema.requests import LagInfo, StatusQuery
+from l2sync.schema.requests import StatusQuery
 from l2sync.schema.status import Status, TreeInfo
 from l2sync.schema.workloads import DECLARED, DRAINED, LAST_RUN, LOCK, OFFER, Engine, Offer, Run, Workload, decode_offer
 

@@ -11,7 +11,8 @@ from l2sync.frames import ALL_FEATURES, Feature, Verdict
 from l2sync.node.api import DecideRequest
 from l2sync.node.api.effects import StorePositions
 from l2sync.node.convergence.positions import MAX_HISTORIES, STORE_INTERVAL
-from l2sync.schema.positions import IssuedPosition, Position
+from l2sync.schema.positions import IssuedPosition
+from l2sync.schema.workloads import Position
 from tests.rig.simulated_disk import SimDisk
 from tests.rig.simulated_segment import Rules
 from tests.rig.world import SECOND, Host, World

@@ -13,8 +13,7 @@ from l2sync.agent.runtime.tree_watch import TreeWatch
 from l2sync.link import MultiLink, PacketLink
 from l2sync.link.ethernet.interfaces import port_fault
 from l2sync.native import DATA_PATH
-from l2sync.schema.positions import TreePositions
-from l2sync.schema.requests import LagInfo
+from l2sync.schema.positions import LagInfo, TreePositions
 from l2sync.schema.status import ProblemInfo, Status, TreeInfo
 
 from .health import judge

@@ -19,7 +19,8 @@ from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context, TreeFlag, TreeReadiness, readiness
 from l2sync.node.tree.replication_log import ReplicationLog
 from l2sync.node.tree.shared_tree import SharedTree
-from l2sync.schema.positions import IssuedPosition, Position, TreePositions
+from l2sync.schema.positions import IssuedPosition, TreePositions
+from l2sync.schema.workloads import Position
 
 from .digest_announcer import DigestAnnouncer
 

@@ -21,6 +21,7 @@ from l2sync.replicated import (
     pack,
     result_of,
 )
+from l2sync.schema.positions import LagInfo
 from l2sync.schema.quorum import (
     GetSettingQuery,
     LeaseInfo,
@@ -34,7 +35,7 @@ from l2sync.schema.quorum import (
     SettingsInfo,
     SettingsQuery,
 )
-from l2sync.schema.requests import LagInfo, LagQuery
+from l2sync.schema.requests import LagQuery
 from l2sync.schema.status import NodeInfo, PeerInfo, Status, TreeInfo
 from l2sync.schema.workloads import LAST_RUN, LOCK, Run
 

@@ -14,8 +14,8 @@ import msgspec
 import pytest
 from msgspec.structs import replace as change
 
-from l2sync.schema.positions import Position, TreePositions
-from l2sync.schema.workloads import Run, Workload, decode_run
+from l2sync.schema.positions import TreePositions
+from l2sync.schema.workloads import Position, Run, Workload, decode_run
 from l2sync.workloads.placement import PlacementInput, eligible_hosts, rank, start_blocker
 from l2sync.workloads.replicas import POSITION_INTERVAL
 from l2sync.workloads.view import describe

@@ -8,8 +8,8 @@ from random import Random
 from msgspec.structs import replace
 
 from l2sync.base.time_units import SECOND
-from l2sync.schema.positions import IssuedPosition, Position, TreePositions
-from l2sync.schema.workloads import Run, Workload
+from l2sync.schema.positions import IssuedPosition, TreePositions
+from l2sync.schema.workloads import Position, Run, Workload
 from l2sync.workloads.instance import Phase, Step, WorkloadInstance
 from l2sync.workloads.placement import IN_SYNC, PlacementInput
 

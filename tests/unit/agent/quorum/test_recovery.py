@@ -21,8 +21,17 @@ from l2sync.consensus import Envelope
 from l2sync.quorum.saved_states import MAX_SAVED_STATES
 from l2sync.replicated import GetSetting, ReplicatedState, SetSetting, Setting
 from l2sync.replicated.queue_commands import NameQueue
-from l2sync.schema.positions import Position, TreePositions
-from l2sync.schema.workloads import DECLARED, LAST_RUN, Run, Workload, decode_run, decode_workload, encode_workload
+from l2sync.schema.positions import TreePositions
+from l2sync.schema.workloads import (
+    DECLARED,
+    LAST_RUN,
+    Position,
+    Run,
+    Workload,
+    decode_run,
+    decode_workload,
+    encode_workload,
+)
 from l2sync.workloads.placement import IN_SYNC, PlacementInput, start_blocker
 from l2sync.workloads.view import ALL_ENGINES, describe
 
