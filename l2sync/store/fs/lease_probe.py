@@ -90,11 +90,11 @@ def failed_probe(error: OSError) -> Probe:
 def refusal_fault(code: int) -> LeaseFault:
     """Explain the errno with which a lease was refused."""
     if code == errno.EACCES:
-        contained = _read("/proc/self/uid_map").split() not in ([], ["0", "0", "4294967295"])
+        contained = read_or_empty("/proc/self/uid_map").split() not in ([], ["0", "0", "4294967295"])
         if contained:
             return LeaseFault("leases on other users' files are refused in this user namespace", SETUID_REMEDY)
         return LeaseFault("leases on other users' files are refused", LEASE_REMEDY)
-    if code == errno.EINVAL and _read("/proc/sys/fs/leases-enable").strip() == "0":
+    if code == errno.EINVAL and read_or_empty("/proc/sys/fs/leases-enable").strip() == "0":
         return LeaseFault("leases are turned off", "on the host, run: sysctl fs.leases-enable=1")
     if code in (errno.ENOMEM, errno.ENOLCK):
         return LeaseFault(f"a lease was refused ({os.strerror(code)})", "free memory, or raise the service's MemoryMax")
@@ -130,7 +130,8 @@ def _give_away(fd: int) -> None:
                 return
 
 
-def _read(path: str) -> str:
+def read_or_empty(path: str) -> str:
+    """The text of a file in /proc; empty if it can't be read."""
     try:
         return Path(path).read_text()
     except OSError:

@@ -22,7 +22,7 @@ from .statx import statx
 _INITIAL_PID_NAMESPACE = 0xEFFFFFFC
 """Its inode number: PROC_PID_INIT_INO."""
 _FLAGS = re.compile(rb"^flags:\s*([0-7]+)$", re.MULTILINE)
-_INODE = re.compile(rb"^ino:\s*([0-9]+)$", re.MULTILINE)
+FDINFO_INODE = re.compile(rb"^ino:\s*([0-9]+)$", re.MULTILINE)
 _SHARED_MAPPING = re.compile(rb"^([0-9a-f]+)-\S+ .(.).s \S+ (\S+) ([0-9]+) +(.*)$", re.MULTILINE)
 """A line of `maps`: start, write permission, device, inode number, path."""
 _MAY_WRITE = re.compile(rb"^[0-9a-f]+-\S+ ...s \S+ (\S+) ([0-9]+) .*\n(?:[A-Z].*\n)*?VmFlags:.* mw ", re.MULTILINE)
@@ -181,7 +181,7 @@ def _fdinfo(link: str) -> bytes:
 
 
 def _inode(link: str) -> int:
-    if found := _INODE.search(_fdinfo(link)):
+    if found := FDINFO_INODE.search(_fdinfo(link)):
         return int(found[1])
     with opened(os.open(link, os.O_PATH | os.O_CLOEXEC)) as fd:  # before Linux 5.14
         return int(_STATX_INODE_AND_DEVICE.unpack_from(statx(fd, _STATX_INO))[0])

@@ -31,6 +31,7 @@ from l2sync.node.tree.conflict_copies import Conflict
 from l2sync.schema.requests import decode_reply
 from l2sync.schema.status import NodeInfo, Status
 from l2sync.store import Paused, TreeStore, is_damage
+from l2sync.store.history.restore import RestoreResult
 from l2sync.store.ignore.patterns import LONGEST_LINE, MOST_BYTES, MOST_LINES, read_patterns
 from l2sync.store.ignore.rule_set import Rules
 from tests.rig.agent_parts import control_service_of
@@ -86,9 +87,10 @@ class _Answers:
         self.stuck = self.link_down = None
         self.coalesced_timers = CoalescedTimers()
         self.faults = self.kernel_drops = self.refused = self.reopened = 0
-        history = SimpleNamespace(versions=lambda path: [], restore=lambda path, version: ([path], {}))
+        history = SimpleNamespace(versions=lambda path: [], restore_versions=lambda path, *_: RestoreResult([path]))
         store = SimpleNamespace(warnings=(), history=history, allow_mount=lambda place: "it is right")
         store.mounts, store.options = None, SimpleNamespace(copies_aside=False)
+        store.open_files = SimpleNamespace(writers=SimpleNamespace(warning=None))
         self.tree_executors = {"t": SimpleNamespace(store=store, worker=self, name="t")}
 
     def status(self, now: int) -> Status:

@@ -110,7 +110,7 @@ def test_an_unknown_kind_is_refused(kind):
         frames.Want(1, ((0, 2**32),)),
         frames.Repair(1, 2, 3, ((0, 256),)),
         frames.Done(1, 4),
-        frames.Updtree(1, 2, 9, 0, b""),
+        frames.Updtree(1, 2, 99, 0, b""),
         frames.Piece(b"", b"0F", 0, (), ()),
         frames.Piece(b"", b"0" * 65, 0, (), ()),
         frames.Piece(b"", b"", 0, ((16, bytes(16)),), ()),

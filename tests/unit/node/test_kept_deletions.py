@@ -32,7 +32,7 @@ class Given:
         self.accused: list[int] = []
         self.answers: list[int] = []
         cluster = SimpleNamespace(
-            peers={2: None, 3: None},
+            peers={peer: SimpleNamespace(name=f"web{peer}", last_seen=0) for peer in (2, 3)},
             report_violation=lambda session, _: self.accused.append(session),
             send=lambda kind, body, now, peer: self.answers.append(peer),
         )
@@ -43,6 +43,8 @@ class Given:
             emit=self.effects.append,
             day=lambda now: DAY + now // SECOND,
             timed_at=0,
+            online=tuple,
+            now=0,
         )
         self.kept_deletions = KeptDeletions(cast(Any, context))
 

@@ -78,7 +78,7 @@ def test_an_idle_tree_notices_that_leases_are_turned_off_and_on(edited: Pair, mo
     monkeypatch.setattr(writers, "REPROBE_NS", 0)
     with monkeypatch.context() as patch:
         refuse_leases(patch, errno.EINVAL)
-        patch.setattr(lease_probe, "_read", {"/proc/sys/fs/leases-enable": "0\n"}.get)
+        patch.setattr(lease_probe, "read_or_empty", {"/proc/sys/fs/leases-enable": "0\n"}.get)
         show_processes(patch, [os.getpid()])
         assert b.store.health() is None
         found = warning(b)

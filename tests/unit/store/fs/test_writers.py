@@ -110,7 +110,7 @@ def test_a_writer_is_found_where_fdinfo_has_no_inode_number(
     file: Path, fd: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     refuse_leases(monkeypatch, errno.EINVAL)
-    monkeypatch.setattr(process_files, "_INODE", re.compile(b"never"))
+    monkeypatch.setattr(process_files, "FDINFO_INODE", re.compile(b"never"))
     with writing(file):
         assert is_open_for_writing(fd)
     assert not is_open_for_writing(fd)

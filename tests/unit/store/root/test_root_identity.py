@@ -80,7 +80,8 @@ def test_what_is_set_aside_is_out_of_the_tree_and_kept_whole(replica: Make) -> N
     assert (place / "d/e/h").read_text() == "content of d/e/h" and (place / "d/untold").exists()
     assert (place / "d").stat().st_mode & 0o7777 == 0o711
     made.reopen()
-    assert [bytes(path) for path in made.entries] == [b""] and [s.path for s in made.store.scan(None)] == [b""]
+    assert [bytes(path) for path in made.entries] == [b""]
+    assert not made.store.scan(None), "the root keeps its time, so that no change of it is sent"
 
 
 def test_of_a_directory_that_stays_only_what_is_named_is_set_aside(replica: Make) -> None:
