@@ -48,6 +48,9 @@ def test_a_withdrawn_batch_of_pointers_is_made_anew() -> None:
 def test_newer_files_that_vanish_do_not_hold_up_a_link() -> None:
     world = started(2)
     origin, other = world.hosts
+    # Before that, the link would follow a catch-up, and so all files.
+    (peer,), caught_up = other.node.ctx.online(), other.node.ctx.trees["www"].caught_up
+    assert world.run(5 * SECOND, lambda: caught_up.with_peer(peer))
     origin.node.outgoing_batches.pacing.limit(500_000)
     origin.node.ctx.settings = replace(origin.node.ctx.settings, push_bytes=10_000)
     remove_when_read(world, b"spool")

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from .machine import Machine
+from .machine import Machine, check_warnings
 
 pytestmark = [pytest.mark.root, pytest.mark.slow, pytest.mark.booted]
 CONFIG = "/etc/l2sync/l2sync.toml"
@@ -29,7 +29,7 @@ def test_three_lines_reload_a_service_when_a_tree_has_changed(pair: tuple[Machin
     assert "Result=success" in web.do(STATE), "there is nothing to do"
     web.do(f'printf "{SITE}" >/etc/systemd/system/site.service && systemctl start site')
     web.do(f'printf \'[[hook]]\\ntree = "www"\\nrun = ["systemctl", "reload", "site"]\\n\' >>{CONFIG}')
-    assert web.run("l2sync check").stderr == ""
+    assert check_warnings(web) == []
     web.do("systemctl reload l2sync")
     web.until("l2sync hooks --list", "www: systemctl reload site  ready")
     other.do("echo new >/srv/www/page && l2sync flush")

@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from .machine import INTERFACE, Machine
+from .machine import INTERFACE, Machine, check_warnings
 
 pytestmark = [pytest.mark.root, pytest.mark.slow, pytest.mark.booted]
 Pair = tuple[Machine, Machine]
@@ -120,7 +120,7 @@ def test_a_tree_among_the_systems_files_needs_the_drop_in_that_check_names(pair:
         told = host.run("l2sync check")
         assert told.returncode == 0 and "cannot write below /usr" in told.stderr and "l2sync harden" in told.stderr
         host.do("l2sync harden && systemctl daemon-reload && systemctl restart l2sync")
-        assert host.run("l2sync check").stderr == ""
+        assert check_warnings(host) == []
     web.do("echo page >/usr/local/share/site/index && l2sync flush")
     assert other.do("cat /usr/local/share/site/index") == "page\n"
     in_step(pair)

@@ -101,7 +101,12 @@ def all_found(made: Replica) -> list[str]:
 
 
 def calls(whole: bool) -> list[Call]:
-    """The calls that a look makes."""
+    """The calls that a look makes each time. A slow one also repeats the probes of the file system."""
+    again = set(_traced(whole))
+    return [call for call in _traced(whole) if call in again]
+
+
+def _traced(whole: bool) -> list[Call]:
     with changed() as made:
         trace = made.state / "trace"
         assert trial(lambda: bool(scan(made, whole)), trace).code == 0

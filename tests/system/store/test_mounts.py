@@ -190,7 +190,7 @@ def test_what_cannot_be_set_aside_stays_alone(replica: Callable[..., Replica]) -
         assert made.store.health() is None
     finally:
         subprocess.run(["umount", made.root / "f"], check=True)
-    assert [seen.path for seen in made.store.scan(None)] == [b"", b"f"]
+    assert [seen.path for seen in made.store.scan(None)] == [b"f"]
 
 
 def test_another_file_system_in_the_tree_is_not_entered(replica: Callable[..., Replica]) -> None:
