@@ -36,8 +36,8 @@ def restore(what: str, version: str | None, socket: Path | None) -> None:
     `restore TREE` waits until the files are back, and names those that no online node has. Without a held deletion, it
     restores the last one of 20 entries or more. If the whole tree is held, it takes the content of the other nodes.
 
-    If that can't be known, the file comes back for its owner only, and the command says why: the version was kept by
-    0.2.0 or earlier, or a closed directory above it was deleted while a host is away.
+    If it can't be known who could get to a file, it comes back for its owner only, and the command says why: the
+    version was kept by 0.2.0 or earlier, or a closed directory above it was deleted while a host is away.
 
     In a receive-only tree, PATH limits the undo to that path and what is below it. What was written here moves to
     `.l2sync/aside/`. Another node with the tree must be online.
