@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import suppress
 from typing import TypeAlias
 
@@ -11,11 +11,13 @@ from l2sync.modtree import Chunk, Entry, Target, TreePath
 
 from .commit.applier import Applier
 from .commit.outcomes import CommitResult
+from .commit.outdated_files import OutdatedFiles
 from .commit.unclosed_directories import UnclosedDirectories
 from .commit.waiting_paths import WaitingPaths
 from .fs.open_directories import Directories
 from .fs.timestamp_granularity import flag_if_racy
 from .fs.tree_root import Beneath, System
+from .history.opened_directories import note_openings
 from .history.versions import Versions
 from .ignore.matcher import IgnoreMatcher
 from .index.index import Index
@@ -61,6 +63,7 @@ class Batches:
         self._staged: dict[BatchKey, StagedBatch] = {}
         self._reusable_staging = ReusableStaging(index)
         self._unclosed = UnclosedDirectories(index)
+        self._outdated = OutdatedFiles(index)
         self.waiting = WaitingPaths(index, scans.placed)
         """The paths that wait for a file to be closed."""
         self.spares = SpareFiles(index)
@@ -81,7 +84,7 @@ class Batches:
         self._end(key, keep=False)
         batch = self._staged[key] = StagedBatch(beneath, _label(key))
         refused = self._trust.refused(entries, beneath)
-        self._unclosed.note(entry for entry in entries if entry.path in refused)
+        self._note_unapplied(entries, refused)
         entries = [entry for entry in entries if entry.path not in refused]
         batch.journaled = self._index.journal.write(batch.label, entries)
         directories = Directories(beneath)
@@ -96,6 +99,7 @@ class Batches:
                     next(steps)
             except StopIteration as end:
                 self._check_room(batch)
+                self._note_unapplied(entries, end.value.failed)
                 return StagingResult(end.value.missing, end.value.failed | refused)
             return None
 
@@ -126,7 +130,7 @@ class Batches:
         # Before the journal is written, because recovery would adopt what the journal names (decision 61).
         entries = [target.entry for target in targets]
         refused = self._trust.refused(entries, beneath)
-        self._unclosed.note(entry for entry in entries if entry.path in refused)
+        self._note_unapplied(entries, refused)
         refused |= self._unclosed.refused([entry for entry in entries if entry.path not in refused])
         targets = [target for target in targets if target.entry.path not in refused]
         self._guard.before_commit(beneath)
@@ -135,13 +139,16 @@ class Batches:
             batch = self._staged[key] = StagedBatch(beneath, _label(key))
         # Before the disk is changed: after a crash, recovery finishes the commit by the journal (decision 27).
         batch.journaled |= self._index.journal.write(batch.label, _not_noted(targets, batch.journaled))
+        note_openings(self._index, targets)
         interrupted = self.interrupted.journals
         self.waiting.release(beneath, (target.entry.path for target in targets))
         started = time.time_ns()
         try:
-            with self._versions.keeping(beneath) as keeping:
+            with self._versions.keeping(beneath, targets) as keeping:
                 rules, note = self._ignore, self._guard.note
-                applier = Applier(beneath, self._index, rules, special, batch, note, keeping, self.freeing)
+                applier = Applier(
+                    beneath, self._index, rules, special, batch, note, self._outdated, keeping, self.freeing
+                )
                 result, records = applier.run(targets)
             refreshed = applier.refreshed
             if tick := beneath.long_tick:
@@ -161,8 +168,8 @@ class Batches:
         except BaseException:
             interrupted.add(batch.label)
             raise
-        if unapplied := {*result.failed, *result.changed}:
-            self._unclosed.note(entry for entry in entries if entry.path in unapplied)
+        self._outdated.forget(result.applied)
+        self._note_unapplied(entries, {*result.failed, *result.changed})
         result.failed.update(refused)
         self._scans.placed.note(records, applier.known)
         with suppress(Paused):  # the next operation raises it
@@ -179,6 +186,12 @@ class Batches:
         self._reusable_staging.forget(beneath, (entry.path for entry, _ in records))
         self._versions.thin(beneath, time.time_ns())
         return result
+
+    def _note_unapplied(self, entries: list[Entry], paths: Collection[TreePath]) -> None:
+        """Other hosts rely on the entries at these paths, which are not in place here."""
+        unapplied = [entry for entry in entries if entry.path in paths] if paths else []
+        self._unclosed.note(unapplied)
+        self._outdated.note(unapplied)
 
     def _close_committed(self, batch: StagedBatch) -> None:
         """What was received of withdrawn entries is kept: their next versions need most of it."""

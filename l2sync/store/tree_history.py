@@ -52,7 +52,7 @@ class TreeHistory:
 
         Raises CannotRestore, Paused.
         """
-        with self._access.trusted() as beneath, self._versions.keeping_anyway(beneath) as keeping:
+        with self._access.trusted() as beneath, self._versions.keeping_anyway(beneath, ()) as keeping:
             return restore(beneath, self._index, keeping, wanted(beneath, path, version), self._trust, absent)
 
     def restore(self, path: TreePath, version: bytes | None) -> tuple[list[TreePath], dict[TreePath, str]]:
@@ -68,7 +68,7 @@ class TreeHistory:
         gone = set(paths)
         if not gone:
             return RestoreResult(), []
-        with self._access.trusted() as beneath, self._versions.keeping_anyway(beneath) as keeping:
+        with self._access.trusted() as beneath, self._versions.keeping_anyway(beneath, ()) as keeping:
             return restore_missing(beneath, self._index, keeping, gone, self._trust, absent)
 
     def give_back(self, paths: Iterable[TreePath]) -> tuple[list[TreePath], list[TreePath]]:
@@ -98,7 +98,7 @@ class TreeHistory:
 
     @contextmanager
     def _resolver(self) -> Iterator[Resolver]:
-        with self._access.trusted() as beneath, self._versions.keeping(beneath) as keeping:
+        with self._access.trusted() as beneath, self._versions.keeping(beneath, ()) as keeping:
             # Other nodes' deletions are kept for some minutes even if no versions are. A user who resolves a conflict
             # has seen what goes. So `brief` keeps a losing version only if the versions belong to several users.
             yield Resolver(beneath, self._index, keeping, self._node_name, brief=self._versions.brief)

@@ -16,6 +16,7 @@ from .batches import Batches, BatchKey
 from .commit.outcomes import CommitResult
 from .commit.read_chunks import read_chunks
 from .fs.tree_root import Beneath
+from .history.opened_directories import forget_openings
 from .history.quarantine import set_aside
 from .history.versions import Versions
 from .ignore.matcher import IgnoreMatcher
@@ -266,6 +267,7 @@ class TreeStore:
         with self._access.index_errors():
             if wall is not None:
                 self.index.set_meta("together", str(wall))
+                forget_openings(self.index, wall)
             self.index.set_meta("lost", "")
             self.guard.lost = False
 

@@ -10,6 +10,7 @@ import os
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 
+from l2sync.base.display_path import display_path
 from l2sync.modtree import (
     ROOT,
     Entry,
@@ -22,11 +23,13 @@ from l2sync.modtree import (
     name,
     parent,
 )
+from l2sync.store.fs.access import Access
 from l2sync.store.fs.file_handle import FileHandle
 from l2sync.store.fs.in_use import InUse, has_writer
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.stat import SPECIAL, kind_of, signature
 from l2sync.store.fs.tree_root import Beneath
+from l2sync.store.history.exposure import lets_more_through
 from l2sync.store.history.versions import Keeping
 from l2sync.store.ignore.matcher import IgnoreMatcher
 from l2sync.store.index.index import Index, Row
@@ -42,6 +45,7 @@ from .job import Job
 from .link_plan import LinkPlan
 from .new_files import NewFiles, signatures_of
 from .outcomes import Blocked, CommitResult, Outcomes
+from .outdated_files import OutdatedFiles
 from .pointer_order import PointerOrder
 from .precondition import Precondition, PreconditionCheck
 from .touched_directories import TouchedDirectories
@@ -66,10 +70,12 @@ class Applier:
         special: bool,
         batch: StagedBatch,
         note: Callable[[OSError], object],
+        outdated: OutdatedFiles,
         keeping: Keeping | None = None,
         freeing: DeferredFree | None = None,
     ) -> None:
         self._beneath = beneath
+        self._outdated = outdated
         self._keeping = keeping
         self._freeing = freeing
         self._index = index
@@ -129,12 +135,16 @@ class Applier:
     def run(self, targets: Iterable[Target]) -> tuple[CommitResult, list[tuple[Entry, bytes]]]:
         """Put the targets in place. Returns the result, and the entries with their signatures for the index."""
         with self._directories:
-            self._make_jobs(targets)
+            entries = [target.entry for target in targets]
+            self._make_jobs(entries)
             self._plan()
             # Before anything is put into them, because that changes their times and signatures.
             self._check_directories()
             self._change_names()
             SharedInodes(self._outcomes, self._sources, self._links, self._batch, self._directories).separate()
+            self._outdated.forget(job.entry for job in self._ended)
+            if unapplied := {*self._result.failed, *self._result.changed}:
+                self._outdated.note(entry for entry in entries if entry.path in unapplied)
             # Directories get their attributes last and from the deepest up, because every change in them sets their
             # times.
             self._outcomes.each(
@@ -220,8 +230,7 @@ class Applier:
 
     # --- beginning --------------------------------------------------------------------------------
 
-    def _make_jobs(self, targets: Iterable[Target]) -> None:
-        entries = [target.entry for target in targets]
+    def _make_jobs(self, entries: list[Entry]) -> None:
         paths = {entry.path for entry in entries}
         rows = self._index.rows(paths)
         self._parents.update(rows)
@@ -447,12 +456,23 @@ class Applier:
 
     def _finish_directory(self, job: Job) -> None:
         try:
-            self._commit_directories.finish(job)
+            self._commit_directories.finish(job, partial(self._check_emptied, job))
         except Unsynced as error:
             self._outcomes.fail(job, str(error))
             return
         self._written.note(job.path)
         self._ended.append(job)
+
+    def _check_emptied(self, job: Job) -> None:
+        """Raise InUse or Unsynced if a directory's new permissions would show a file that should be gone."""
+        if job.before is None or job.before.kind is not Kind.DIR:
+            return
+        before, after = Access.of(job.before), Access.of(job.entry)
+        for path in self._outdated.exposed(job.path, before, after) if lets_more_through(before, after) else ():
+            below = path[len(job.path) :].lstrip(b"/")
+            if has_writer(name(path), self._directories.holder(path)):
+                raise InUse(below)
+            raise Unsynced(f"it is not opened to more users until {display_path(below)} in it is updated")
 
     def _keep(self, job: Job) -> Keep | None:
         if self._keeping is None or (job.before is not None and job.entry.same_content(job.before)):

@@ -37,7 +37,7 @@ _HOLDS_MORE = (
 
 
 class Unsynced(Exception):
-    """A directory holds files that its new owner may not get. The text says what to do."""
+    """A directory holds files that its new owner or its new users may not get. The text says what to do."""
 
 
 class CommitDirectories:
@@ -99,8 +99,11 @@ class CommitDirectories:
         restrict(directory, kept, (entry.uid, entry.gid) if early else None)
         job.narrowed = os.fstat(directory)
 
-    def finish(self, job: Job) -> None:
-        """Set the attributes of a directory, after everything is put into it. Raises Unsynced, too."""
+    def finish(self, job: Job, check: Callable[[], None]) -> None:
+        """Set the attributes of a directory, after everything is put into it. Raises Unsynced, too.
+
+        ``check`` is called before the permissions of an existing directory change, and raises if they must not.
+        """
         xattrs = self._beneath.system(job.path).xattrs
         entry = xattrs.shown(job.entry)
         if not self._directories.leads(job.path):
@@ -122,6 +125,7 @@ class CommitDirectories:
         mode, uid, gid = owner_of(job.status)
         before = msgspec.structs.replace(entry, mode=mode, uid=uid, gid=gid, xattrs=xattrs.seen(there, entry.xattrs))
         try:
+            check()
             if not self._inplace.directory(entry, before) and self._holds_more(job, directory):
                 raise Unsynced(_HOLDS_MORE)
             give_open(entry, directory, xattrs)

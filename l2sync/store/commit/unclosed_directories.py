@@ -11,11 +11,9 @@ from collections.abc import Iterable, Sequence
 from l2sync.base.display_path import display_path
 from l2sync.modtree import ROOT, Entry, Kind, TreePath, ancestors
 from l2sync.store.fs.access import Access
-from l2sync.store.history.exposure import opened_level
+from l2sync.store.history.exposure import OPEN, opened_level
 from l2sync.store.index.index import Index
 from l2sync.store.staging.checked_directories import indexed_access
-
-_OPEN = Access(0o777, 0, 0)
 
 
 class UnclosedDirectories:
@@ -31,14 +29,14 @@ class UnclosedDirectories:
         The root doesn't count: its permissions are each host's own decision (decision 71).
         """
         for entry in unapplied:
-            if entry.kind is Kind.DIR and entry.path != ROOT and self._exposes(entry, _OPEN):
+            if entry.kind is Kind.DIR and entry.path != ROOT and self._exposes(entry, OPEN):
                 self._wanted[entry.path] = entry
 
     def refused(self, entries: Sequence[Entry]) -> dict[TreePath, str]:
         """Those of a commit's entries that would be open to more users here than on their host, with the reason."""
         if not self._wanted:
             return {}
-        self._wanted = {path: entry for path, entry in self._wanted.items() if self._exposes(entry, _OPEN)}
+        self._wanted = {path: entry for path, entry in self._wanted.items() if self._exposes(entry, OPEN)}
         # The commit itself checks the directories of which it has a version.
         unclosed = self._wanted.keys() - {entry.path for entry in entries}
         found = dict[TreePath, str]()

@@ -13,7 +13,7 @@ from __future__ import annotations
 import contextlib
 import os
 import struct
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 
 from blake3 import blake3
 
@@ -29,16 +29,13 @@ from l2sync.store.index.index import Index
 from l2sync.store.private_area import RECORD_AREA
 from l2sync.store.staging.checked_directories import indexed_access
 
+from .exposure import agent_only, stricter
+
 _FORMAT = b"\x01"
 _LEVEL = struct.Struct(">5I")
 _CREATE = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
 _MAX_SHARED = 64
 """Number of different records that are remembered, so that later ones can be links."""
-
-
-def agent_only() -> Access:
-    """The permissions of a directory that only the agent's user may enter."""
-    return Access(0o700, os.geteuid(), os.getegid())
 
 
 def record_name(place: TreePath) -> bytes:
@@ -50,10 +47,11 @@ class RecordBuilder:
     """Builds the records of one operation from the index.
 
     The index has the directories as they were before the operation, also after a crash in its middle, and it has the
-    access control lists that this host can't store.
+    access control lists that this host can't store. ``former``: earlier permissions that count as well.
     """
 
-    def __init__(self, beneath: Beneath, index: Index) -> None:
+    def __init__(self, beneath: Beneath, index: Index, former: Mapping[TreePath, Access]) -> None:
+        self._former = former
         self._beneath = beneath
         self._index = index
         self._built: dict[TreePath, bytes] = {}
@@ -84,7 +82,8 @@ class RecordBuilder:
     def _access(self, path: TreePath) -> Access:
         row = self._index.row(path)
         if row is not None and row.kind is Kind.DIR:
-            return indexed_access(row)
+            access = indexed_access(row)
+            return stricter(access, self._former[path]) if path in self._former else access
         return Access.read(self._beneath.fd, self._beneath.home.xattrs) if path == ROOT else agent_only()
 
 

@@ -7,6 +7,14 @@ from collections.abc import Sequence
 
 from l2sync.store.fs.access import ANY, Access, lets_in_more
 
+OPEN = Access(0o777, 0, 0)
+"""Permissions that keep nobody out."""
+
+
+def agent_only() -> Access:
+    """The permissions of a directory that only the agent's user may enter."""
+    return Access(0o700, os.geteuid(), os.getegid())
+
 
 def opened_level(before: Sequence[Access], now: Sequence[Access], file: Access) -> int | None:
     """The first level that kept out a user who could use ``file`` now; None if there is none.
@@ -21,6 +29,18 @@ def opened_level(before: Sequence[Access], now: Sequence[Access], file: Access) 
         ):
             return level
     return None
+
+
+def lets_more_through(before: Access, now: Access) -> bool:
+    """Whether a directory lets a user search or list it whom it kept out."""
+    return before != now and opened_level([before], [now], OPEN) is not None
+
+
+def stricter(one: Access, other: Access) -> Access:
+    """Permissions of a directory that keep out all users whom either of these keeps out."""
+    if not lets_more_through(other, one):
+        return one
+    return agent_only() if lets_more_through(one, other) else other
 
 
 def grants_more(before: Access, now: Access) -> bool:

@@ -33,8 +33,8 @@ from l2sync.store.staging.checked_directories import directory_name
 from l2sync.store.staging.staging import StagedBatch
 from l2sync.store.staging.swap import Raced, put
 
-from .ancestor_records import agent_only, read_record
-from .exposure import grants_more, opened_level
+from .ancestor_records import read_record
+from .exposure import OPEN, agent_only, grants_more, opened_level
 from .restore_directories import CannotRestore, Level, RestoreDirectories
 from .versions import Keeping, Kept, kept_versions
 
@@ -43,7 +43,6 @@ Absent: TypeAlias = Mapping[str, float]
 _HEARD_MARGIN_S = 900
 """By how much that time may be too early: it is saved only now and then."""
 _LABEL = "restore"
-_OPEN = Access(0o777, 0, 0)
 _NO_RECORD = "the permissions of the directories above it were not recorded"
 
 
@@ -162,7 +161,7 @@ class _Restorer:
         levels = self._above.plan(kept)
         if kept.kind is Kind.DIR:
             if levels[-1].missing is not None and (record := read_record(self._beneath, kept.place)):
-                self._check_recorded(kept, record, levels, _OPEN)
+                self._check_recorded(kept, record, levels, OPEN)
             self._make_missing(levels, result)
             return
         standing = None if levels[-1].missing is not None else self._directories.stat(kept.path)
@@ -203,7 +202,7 @@ class _Restorer:
         before = record[: len(levels)]
         if hosts := [host for host, heard in self._absent.items() if heard + _HEARD_MARGIN_S >= kept.kept_ns / SECOND]:
             # They may have seen the deletion. Of two directories made concurrently, theirs may win, and get the file.
-            merged = [_OPEN if self._above.was_deleted(one, kept) else one.access for one in levels]
+            merged = [OPEN if self._above.was_deleted(one, kept) else one.access for one in levels]
             if (level := opened_level(before, merged, file)) is not None:
                 doubt = f"{min(hosts)} is away or paused, and may have made {directory_name(levels[level].path)} again"
                 if kept.kind is Kind.LINK or opened_level(before, merged, file._replace(mode=0o700)) is not None:

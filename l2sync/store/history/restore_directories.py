@@ -24,7 +24,8 @@ from l2sync.store.staging.checked_directories import CheckedDirectories, directo
 from l2sync.store.staging.staging import StagedBatch
 from l2sync.store.staging.swap import Raced, put
 
-from .ancestor_records import agent_only, read_record
+from .ancestor_records import read_record
+from .exposure import agent_only
 from .versions import Kept, deletions_of, is_by
 
 

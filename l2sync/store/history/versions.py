@@ -17,11 +17,11 @@ import re
 import stat
 import time
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 
-from l2sync.modtree import PRIVATE, InvalidPath, Kind, TreePath, name, parent, tree_path
+from l2sync.modtree import PRIVATE, InvalidPath, Kind, Target, TreePath, name, parent, tree_path
 from l2sync.store.fs.chunker import READ
 from l2sync.store.fs.copy import Copy
 from l2sync.store.fs.descriptor import opened
@@ -36,6 +36,7 @@ from l2sync.store.private_area import RECORD_AREA
 from l2sync.store.private_area import STAGING_AREA as STAGING
 
 from .ancestor_records import RecordBuilder, RecordWriter, record_name, record_sizes, remove_records
+from .opened_directories import former_access
 
 AREA = PRIVATE + b"/versions"
 _RECORD_AREA = TreePath(RECORD_AREA)
@@ -91,19 +92,23 @@ class Versions:
         return self.keep_ns <= 0
 
     @contextlib.contextmanager
-    def keeping(self, beneath: Beneath) -> Iterator[Keeping | None]:
-        """Yield what keeps the files that one commit replaces; None if nothing is to be kept."""
+    def keeping(self, beneath: Beneath, targets: Iterable[Target] | None = None) -> Iterator[Keeping | None]:
+        """Yield what keeps the files that one commit replaces; None if nothing is to be kept.
+
+        ``targets``: those of the commit; None if they are unknown, as after a crash.
+        """
         if self.keep_ns <= 0 and self.deleted_ns <= 0:
             yield None
             return
-        with self.keeping_anyway(beneath) as keeping:
+        with self.keeping_anyway(beneath, targets) as keeping:
             yield keeping
 
     @contextlib.contextmanager
-    def keeping_anyway(self, beneath: Beneath) -> Iterator[Keeping]:
+    def keeping_anyway(self, beneath: Beneath, targets: Iterable[Target] | None = None) -> Iterator[Keeping]:
         """As `keeping`, but also if no versions are kept: a restore must not lose the user's own file."""
         with Directories(beneath) as directories:
-            yield Keeping(self, beneath, directories, RecordBuilder(beneath, self._index))
+            builder = RecordBuilder(beneath, self._index, former_access(self._index, targets))
+            yield Keeping(self, beneath, directories, builder)
 
     def note(self, kept: Kept) -> None:
         """Add a version that was kept."""

@@ -8,12 +8,14 @@ import stat
 import subprocess
 import time
 from collections.abc import Callable
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from l2sync.base.time_units import DAY
-from l2sync.modtree import TreePath
+from l2sync.modtree import Entry, TreePath
 from l2sync.store import CannotResolve
 from l2sync.store.fs.openat import RENAME_EXCHANGE, rename_beneath
 from l2sync.store.fs.xattrs import Xattrs
@@ -69,9 +71,11 @@ def two(replica: Make) -> Pair:
     return hosts(replica)
 
 
-def delete(a: Replica, b: Replica, path: str = "top/closed") -> None:
-    """Bring B up to date, then delete a path on A."""
+def delete(a: Replica, b: Replica, path: str = "top/closed", in_sync: bool = True) -> None:
+    """Bring B up to date, then delete a path on A. ``in_sync``: whether B knows that it was up to date."""
     b.mirror(a)
+    if in_sync:
+        b.store.note_together(int(time.time()) + 1)
     shutil.rmtree(a.root / path) if (a.root / path).is_dir() else (a.root / path).unlink()
     assert not b.mirror(a).failed
 
@@ -149,6 +153,78 @@ def test_a_directory_that_is_opened_by_the_commit_that_deletes_it(two: Pair) -> 
     make_directory(a.root / "top/closed", 0o755)
     b.mirror(a)
     assert "top/closed was 0700" in refusal(b)
+
+
+def made_again(a: Replica, how: str) -> tuple[list[Entry], list[Entry]]:
+    """A makes `closed` again for all users, without the key. Returns the other entries, and the key's."""
+    shutil.rmtree(a.root / "top/closed")
+    for path in ("top/closed", "top/closed/sub"):
+        make_directory(a.root / path, 0o755)
+    if how == "replaced":
+        (a.root / KEY.decode()).write_text("public")
+    entries = a.scan()
+    return [one for one in entries if one.path != KEY], [one for one in entries if one.path == KEY]
+
+
+@pytest.mark.parametrize("how", ["deleted", "replaced"])
+def test_a_directory_that_is_opened_before_the_deletion_arrives(two: Pair, how: str) -> None:
+    a, b = two
+    directories, key = made_again(a, how)
+    assert not b.receive(a, directories).failed and not b.receive(a, key).failed
+    changed, failed = b.store.history.restore(KEY, None)
+    assert not changed and "top/closed was 0700" in failed[KEY]
+
+
+@pytest.mark.parametrize("since", ["a later deletion", "in sync"])
+def test_a_directory_that_was_opened_with_the_file_in_it_is_recorded_as_open(two: Pair, since: str) -> None:
+    a, b = two
+    (a.root / "top/closed").chmod(0o755)
+    b.mirror(a)
+    (a.root / KEY.decode()).unlink()
+    entries, later = a.scan(), int(time.time()) + 60
+    if since == "in sync":
+        b.store.note_together(later)
+    else:
+        entries = [replace(one, size=later) if one.deleted else one for one in entries]
+    b.receive(a, entries)
+    restore(b)
+    assert can_read(b)
+
+
+def test_a_new_owners_file_is_not_recorded_as_the_former_owners(two: Pair) -> None:
+    a, b = two
+    shutil.rmtree(a.root / "top/closed")
+    make_directory(a.root / "top/closed", 0o700, USER)
+    b.mirror(a)
+    make_directory(a.root / "top/closed", 0o700, THIRD)
+    make_directory(a.root / "top/closed/sub", 0o755, THIRD)
+    (a.root / KEY.decode()).write_text("secret")
+    delete(a, b, in_sync=False)
+    restore(b)
+    assert not can_read(b)
+
+
+@pytest.mark.parametrize("how", ["deleted", "replaced"])
+@pytest.mark.parametrize("together", [True, False], ids=["one batch", "two batches"])
+@pytest.mark.parametrize("obstacle", ["writer", "immutable"])
+def test_a_directory_stays_closed_while_the_file_cannot_go(two: Pair, how: str, together: bool, obstacle: str) -> None:
+    a, b = two
+    directories, key = made_again(a, how)
+    with ExitStack() as stack:
+        if obstacle == "writer":
+            stack.enter_context((b.root / KEY.decode()).open("a"))
+        elif subprocess.run(["chattr", "+i", b.root / KEY.decode()], check=False).returncode:
+            pytest.skip("this file system has no immutable files")
+        else:
+            stack.callback(subprocess.run, ["chattr", "-i", b.root / KEY.decode()], check=True)
+        for batch in [directories + key] if together else [key, directories]:
+            b.scan()
+            result = b.receive(a, batch)
+        assert TreePath(b"top/closed") in result.failed and not can_read(b)
+    b.scan()
+    assert not b.receive(a, key).failed and not b.receive(a, directories).failed
+    assert attributes(b.root / "top/closed") == (0o755, 0, 0)
+    assert "top/closed was 0700" in b.store.history.restore(KEY, None)[1][KEY]
 
 
 def test_the_root_counts(two: Pair) -> None:
