@@ -69,6 +69,8 @@ def _sync(path: TreePath, directories: Directories) -> bool:
     except OSError as error:
         return error.errno in NOT_THERE
     try:
+        if stat.S_IFMT(os.fstat(fd).st_mode) != stat.S_IFMT(status.st_mode):
+            return False  # a user has replaced it since, and a FIFO can't be synced
         os.fsync(fd)
     finally:
         os.close(fd)

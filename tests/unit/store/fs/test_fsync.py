@@ -6,13 +6,14 @@ import errno
 import os
 import shutil
 from collections.abc import Callable
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
 from l2sync.modtree import Entry, TreePath
 from l2sync.store.commit import applier
-from l2sync.store.fs.fsync import FEW, sync_directories
+from l2sync.store.fs.fsync import FEW, make_durable, sync_directories
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.tree_root import Beneath
 from tests.rig.replica import Replica
@@ -186,3 +187,21 @@ def test_directories_that_are_gone_need_no_sync_and_one_that_cannot_be_opened_is
         directories.get = refuse
         assert not sync_directories([TreePath(b"d")], directories)
     beneath.close()
+
+
+def test_a_file_that_becomes_a_fifo_before_it_is_synced_pauses_no_tree(replica, monkeypatch):
+    made = replica("a")
+    made.scan()
+    (made.root / "f").write_text("new")
+    seen, real_open = made.store.scan(None), os.open
+
+    def swapping(path, *arguments, **options):
+        if path == b"f" and (made.root / "f").is_file():
+            (made.root / "f").unlink()
+            os.mkfifo(made.root / "f")
+        return real_open(path, *arguments, **options)
+
+    with closing(Beneath(made.root)) as beneath, monkeypatch.context() as patch:
+        patch.setattr(os, "open", swapping)
+        make_durable(seen, beneath)
+    assert (made.root / "f").is_fifo()
