@@ -167,6 +167,7 @@ def test_a_stopped_run_without_position_gets_one() -> None:
 def test_it_never_starts_from_a_tree_that_was_reset(seed: int) -> None:
     world = World(seed)
     snapshots = [copy.deepcopy(host) for host in world.hosts]
+    pass_time(world, 5)  # else a seed may stop it before its first start
     for _ in range(40):
         number = world.rng.randrange(len(world.hosts))
         host = world.hosts[number]
