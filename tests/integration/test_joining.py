@@ -70,6 +70,8 @@ def test_an_invited_host_that_starts_alone_overwrites_nothing(cluster: Make) -> 
     new.start()
     assert wait(lambda: states(new) == ["joining"] * 2), states(new)
 
+    # A starting node also reports, without a tree, that it is joining the cluster.
+    assert wait(lambda: all(one["tree"] for one in new.status()["problems"] if one["code"] == "joining"))
     assert new.ask("status").stdout.startswith("NOT JOINED, alone")
     status = json.loads(new.ask("status", "--json").stdout)
     assert not status["in_sync"] and {one["tree"] for one in status["problems"] if one["code"] == "joining"} == {
