@@ -27,6 +27,8 @@ class OrderJudge:
         self.world = world
         self._older: dict[tuple[int, int], tuple[Host, list[Entry]]] = {}
         """By the dot of a pointer: its origin, and the files that were there before."""
+        self._refused: set[tuple[int, TreePath]] = set()
+        """The paths that unprivileged hosts have got, and have not put in place, each with the host's number."""
         self._faults = any(op.do in ("full", "refuse", "blind") for op in world.scenario.operations)
 
     def made(self, host: Host, entries: tuple[Entry, ...]) -> None:
@@ -55,12 +57,14 @@ class OrderJudge:
 
     def committed(self, host: Host, event: api.Committed) -> None:
         """A host has put entries in place. Raises Violation."""
+        if not host.store.privileged:
+            self._refused.update((host.number, path) for path in event.failed)
         for pointer in () if self._faults or self.world.ledger.excused else event.applied:
             origin, files = self._older.get(pointer.dot, (host, ()))
             if origin is host or ".conflict-" in repr(pointer.path) or _closes_for_a_copy(host, event, pointer):
                 continue
             for file in files:
-                if self._undisturbed(origin, file) and self._is_missing(host, file.path):
+                if self._undisturbed(origin, file) and self._is_missing(host, file.path) and self._takes(host, file):
                     raise Violation(f"too early: {host.name} shows {pointer.path!r} without the older {file.path!r}")
 
     def _undisturbed(self, origin: Host, file: Entry) -> bool:
@@ -69,6 +73,10 @@ class OrderJudge:
         if len(written) != 1 or origin.store.observe(file.path).look() != file.look():
             return False
         return all(one.kind is Kind.DIR for above in ancestors(file.path) for one in versions.get(above, ()))
+
+    def _takes(self, host: Host, file: Entry) -> bool:
+        """Whether a host would take a file. One with a set-id bit must have come to it, but may have been refused."""
+        return not (file.mode & 0o6000 and (host.number, file.path) in self._refused)
 
     def _is_missing(self, host: Host, path: TreePath) -> bool:
         """Whether a file is not there, and the host's own users are not in its way."""
