@@ -8,6 +8,7 @@ from random import Random
 import pytest
 
 from l2sync.cluster import PeerState
+from l2sync.cluster.lock.lock_table import LockEntry
 from l2sync.frames import Purpose
 from tests.rig.world import MS, SECOND, Host, World
 
@@ -73,6 +74,52 @@ def test_a_restarted_agent_waits_for_the_lock_of_its_last_session() -> None:
     world.start(holder)
     wanted = lock(world, holder, b"site")
     assert_granted_after_grace(world, holder, wanted, run_until_missed(world, other, session))
+
+
+@pytest.mark.parametrize("restarts", range(1, 7))
+def test_a_stand_in_precedes_the_first_request_of_an_older_agent(
+    restarts: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Before it has heard a peer, an agent requests with logical time 1. The random sessions would break a tie."""
+    # Agents up to 0.2.0 order stand-ins like all other locks.
+    monkeypatch.setattr(LockEntry, "stamp", property(lambda entry: (entry.lamport, entry.session, entry.number)))
+    world, _ = holding(2)
+    holder, other = world.hosts
+    session = holder.node.cluster.session
+    holder.node.leave(world.now)
+    missed_at = run_until_missed(world, other, session)
+    for _ in range(restarts):
+        world.kill(holder)
+        world.start(holder)
+    assert_granted_after_grace(world, holder, lock(world, holder, b"site"), missed_at)
+
+
+@pytest.mark.parametrize("silent_ms", [500, 2500])
+def test_a_restarted_agent_waits_for_a_holder_that_is_silent_for_a_moment(silent_ms: int) -> None:
+    world, held = holding(2)
+    holder, other = world.hosts
+    world.kill(other)
+    world.segment.partition([holder.port])
+    world.start(other)
+    wanted = lock(world, other, b"site")
+    assert not world.run(silent_ms * MS, lambda: wanted in other.answers)
+    world.segment.heal()
+    assert not world.run(20 * SECOND, lambda: wanted in other.answers)
+    unlock(world, holder, held)
+    assert world.run(SECOND, lambda: wanted in other.answers)
+
+
+@pytest.mark.parametrize(("peer_runs", "within_s"), [(True, 1), (False, 5)])
+def test_a_restarted_agent_grants_locks_once_its_peers_are_online_or_overdue(peer_runs: bool, within_s: int) -> None:
+    world = started(2)
+    host, other = world.hosts
+    world.kill(host)
+    world.run(5 * SECOND)
+    if not peer_runs:
+        world.kill(other)
+    world.start(host)
+    wanted = lock(world, host, b"site")
+    assert world.run(within_s * SECOND, lambda: wanted in host.answers)
 
 
 @pytest.mark.parametrize("starts_after_s", [0, 1, 5, 11])

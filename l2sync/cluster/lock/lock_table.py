@@ -220,7 +220,7 @@ def is_waiting(table: LockTable, entry: LockEntry) -> bool:
     An earlier entry alone does not show that. A user's lock that was announced as held waits for nothing, nor does a
     stand-in. And a user's lock and the batches under it are held together, whichever comes first.
     """
-    if entry.purpose == Purpose.USER and (entry.lamport == HELD or is_stand_in(entry)):
+    if entry.purpose == Purpose.USER and entry.lamport == HELD:
         return False
     rivals = table._rivals.get(entry.key, ())  # noqa: SLF001 - a method would be exported with the class
     earlier = (other for other in rivals if other.stamp < entry.stamp)

@@ -8,11 +8,9 @@ from l2sync.cluster.base.state import ClusterState
 from l2sync.cluster.delivery.messenger import Messenger
 from l2sync.frames import Kind, Lock, Purpose, Unlockall
 
-from .lock_table import FIRST_STAND_IN, LockEntry, LockTable
+from .lock_table import FIRST_STAND_IN, HELD, LockEntry, LockTable
 
 _NUMBERS = (1 << 32) - FIRST_STAND_IN
-_LAMPORT = 1
-"""Their logical time. It puts them after held locks and before requests, also for agents that know no stand-ins."""
 
 
 class StandIns:
@@ -20,6 +18,9 @@ class StandIns:
 
     A stand-in is never granted and waits for nothing: it only makes others wait. It lasts the whole grace even if the
     peer returns, because other nodes may not have met the peer again by then.
+
+    Its logical time is `HELD`, because agents that know no stand-ins order by that alone, and a session's first request
+    has time 1.
     """
 
     def __init__(self, cluster_state: ClusterState, messenger: Messenger, table: LockTable) -> None:
@@ -42,7 +43,7 @@ class StandIns:
                 break
             number = FIRST_STAND_IN + self._count % _NUMBERS
             self._count += 1
-            entry = LockEntry(state.session, number, state.id, _LAMPORT, tree, Purpose.USER, paths)
+            entry = LockEntry(state.session, number, state.id, HELD, tree, Purpose.USER, paths)
             entry.ends_at = now + state.settings.claim_outlives
             self._table.add(entry)
             self._entries.append(entry)

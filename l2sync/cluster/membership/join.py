@@ -98,6 +98,7 @@ class Membership(Component):
         self.registering_since = 0
         """When this node last began to register (ns)."""
         self._has_settled = False
+        self._awaits_known_nodes = True
         self.joining_since = 0
         """When this node first took an id (ns)."""
 
@@ -313,11 +314,15 @@ class Membership(Component):
         return self.active and peer.session in self.cluster_state.unanswered
 
     def expects_peers(self) -> bool:
-        """Whether this node has just joined, and has heard nodes that it has not met: they may have begun alone too.
+        """Whether this node has just joined, and may be about to meet nodes that hold locks.
 
-        That ends after ``settled``, because anybody can replay a hello.
+        Nodes that it has heard may have begun alone too. They count until ``settled``, because anybody can replay a
+        hello. Nodes of the registry may have missed the hellos. They count for as long as an online peer may be silent.
         """
-        return not self._has_settled and len(self.pending_peers) > 0
+        if not self._has_settled and len(self.pending_peers) > 0:
+            return True
+        state = self.cluster_state
+        return self._awaits_known_nodes and not {state.name, *(p.name for p in state.online())} >= state.registry.keys()
 
     # --- time -------------------------------------------------------------------------------------
 
@@ -337,8 +342,15 @@ class Membership(Component):
             else:
                 self._send_register(now)
         if self.active:
-            self._has_settled |= now - self.joining_since > self.cluster_state.settings.settled
+            self._end_initial_waits(now)
             self.liveness.handle_timer(now)
+
+    def _end_initial_waits(self, now: int) -> None:
+        settings = self.cluster_state.settings
+        self._has_settled |= now - self.joining_since > settings.settled
+        if self._awaits_known_nodes:
+            waited = self.cluster_state.stalls.running_time(self.joining_since, now)
+            self._awaits_known_nodes = waited <= settings.ping_interval * settings.pings_missed
 
     def _give_up_on_unanswered(self, now: int) -> None:
         for session in self.cluster_state.unanswered:
