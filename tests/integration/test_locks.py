@@ -80,6 +80,9 @@ def test_a_restarted_agent_does_not_grant_the_lock_of_its_last_session_at_once(
                 first.end(end)
                 first.start()
                 assert wait(first.answers)
+                if release:
+                    # 0.2.0 keeps no grace of its own, and grants alone if no peer answers its hellos within 0.3 s.
+                    assert wait(lambda: any(peer["state"] == "online" for peer in (first.status() or {})["peers"]))
                 assert first.ask("lock", "--wait", "60", str(first.tree), "--", "true", timeout=90).returncode == 0
                 assert time.monotonic() - lost >= 10
             finally:
