@@ -17,9 +17,7 @@ MAX_LAG = _LAG_STEPS_S[-1] * SECOND
 _PEAK_HOLD = 30 * SECOND
 """For how long a recorded lag stays after the real one has fallen."""
 POSITION_INTERVAL = 2 * SECOND
-"""The recorded position advances at most this often."""
-_MAX_POSITION_AGE = MAX_LAG + 3 * SECOND
-"""A replica's position follows its commits, by a grant, a write to its index, and a snapshot."""
+"""The recorded position advances at most this often, unless it would get older than `MAX_LAG`."""
 
 
 class Coverage(NamedTuple):
@@ -89,9 +87,8 @@ class Replicas:
                 self._recorded = Coverage(one.position, max(one.until, self._recorded.until))
         positions = inputs.positions.get(inputs.run.tree)
         capable = positions.held if positions is not None else {}
-        self._held = {
-            host: one for host, one in self._held.items() if host in capable and now - one.until <= _MAX_POSITION_AGE
-        }
+        # A snapshot of any replica passes if it holds the oldest of these positions, so the limit applies to them too.
+        self._held = {host: one for host, one in self._held.items() if host in capable and now - one.until <= MAX_LAG}
 
     def position(self, inputs: PlacementInput, replicas: Iterable[str], now: int) -> tuple[Position | None, bool]:
         """The position to record with these replicas, and whether it is older than `MAX_LAG`. Call `update` first."""
@@ -110,4 +107,4 @@ class Replicas:
             return True
         if new.position.sequence <= self._recorded.position.sequence:
             return new.position != self._recorded.position  # a slower host has become a replica
-        return now - self._advanced_at >= POSITION_INTERVAL
+        return now - self._advanced_at >= POSITION_INTERVAL or now - self._recorded.until > MAX_LAG

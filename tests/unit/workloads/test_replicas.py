@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+import pytest
 from msgspec.structs import replace as change
 
 from l2sync.base.time_units import SECOND
-from l2sync.schema.workloads import Run, Workload
+from l2sync.schema.positions import IssuedPosition, TreePositions
+from l2sync.schema.workloads import Position, Run, Workload
 from l2sync.workloads.placement import PlacementInput, start_blocker
-from l2sync.workloads.replicas import Replicas
+from l2sync.workloads.replicas import MAX_LAG, Replicas
 
 ALL = frozenset({"web1", "web2", "web3"})
 
@@ -47,3 +49,19 @@ def test_a_replica_whose_tree_is_syncing_takes_over_only_from_a_failed_or_runnin
     assert "not in sync" in start_blocker(replace(failed, run=change(run, ended_at=1.0)))
     assert "not in sync" in start_blocker(replace(failed, tree_state="paused"))
     assert "may lack" in start_blocker(replace(failed, host="web3"))
+
+
+@pytest.mark.parametrize("slow_s", [1, 4, 5.5, 6.5, 7.5])
+def test_a_snapshot_that_holds_the_recorded_position_lacks_no_more_than_a_replica_may(slow_s: float) -> None:
+    """The record has the position of the slowest replica, and a snapshot of the fastest one is still named."""
+    replicas, lags = Replicas(), {"web1": 0, "web2": 0, "web3": int(slow_s * SECOND)}
+    for now in range(100 * SECOND, 120 * SECOND, SECOND):
+        ages = {host: lag + SECOND for host, lag in lags.items()}  # a position follows the commits
+        issued = {host: IssuedPosition(Position("a", now - age), age) for host, age in ages.items()}
+        positions = {"www": TreePositions({host: {} for host in ALL}, issued)}
+        lag = {host: lags[host] for host in ("web2", "web3")}
+        inputs = PlacementInput("web1", run=Run(tree="www"), online=ALL, lag=lag, taken_at=now, positions=positions)
+        named = replicas.update(inputs, now)
+        position, _ = replicas.position(inputs, named, now)
+        assert position is not None and now - position.sequence <= MAX_LAG
+        assert named.keys() == ({"web2", "web3"} if ages["web3"] <= MAX_LAG else {"web2"})
