@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import dataclasses
 import os
 import random
 import secrets
@@ -331,11 +330,10 @@ async def _open_index(config: Config, tree: TreeSection, state_dir: Path, worker
 def _with_join_mark(config: Config, store: TreeStore, setup: TreeSetup) -> TreeSetup:
     """Add whether the tree has yet to join. Closes the store if that fails. Raises OSError, ConfigError."""
     try:
-        mark = load_join_mark(Path(config.file), Path(config.node.state_dir), setup.name, setup.last_in_sync_s)
+        return load_join_mark(Path(config.file), Path(config.node.state_dir), setup)
     except BaseException:
         store.close()
         raise
-    return dataclasses.replace(setup, join=mark)
 
 
 def _connect(tree: _OpenTree, node: Node, driver: Driver, looker: Worker) -> TreeWatch:

@@ -64,6 +64,7 @@ from l2sync.node.api import (
 )
 from l2sync.node.api.effects import StorePositions
 from l2sync.node.api.events import PositionsStored
+from l2sync.node.api.settings import JoinRecord
 
 CHUNK = 1 << 16
 
@@ -105,6 +106,7 @@ class SimDisk:
     positions: dict[int, int] = field(default_factory=dict)
     lost: bool = False
     join: JoinMark | None = None
+    join_record: JoinRecord | None = None
     tombstone_days: int = 90
     aside: dict[TreePath, Node] = field(default_factory=dict)
     privileged: bool = True
@@ -200,6 +202,7 @@ class SimDisk:
             kept=self.kept_back,
             positions=self.positions,
             join=self.join,
+            join_record=self.join_record,
         )
 
     def lose_state(self, replica: int) -> None:
@@ -268,8 +271,8 @@ class SimDisk:
             case StorePositions(_, epoch, positions):
                 self.positions = dict(positions)
                 return PositionsStored(self.name, epoch, positions)
-            case RememberJoin(_, mark):
-                self.join = mark
+            case RememberJoin(_, mark, _, record):
+                self.join, self.join_record = mark, record
             case RememberKept(_, kept):
                 self.kept_back = kept
             case RecordInSync(_, wall):

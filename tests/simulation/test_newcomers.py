@@ -5,13 +5,24 @@ from __future__ import annotations
 import copy
 import os
 from dataclasses import replace
+from itertools import count
 from pathlib import Path
 
 import pytest
 
 from l2sync.frames import Verdict
 from l2sync.modtree import ROOT, Kind
-from l2sync.node.api import Committed, DecideRequest, Direction, FlushRequest, JoinMark
+from l2sync.node.api import (
+    Commit,
+    Committed,
+    DecideRequest,
+    Direction,
+    FlushRequest,
+    JoinMark,
+    Persist,
+    RememberJoin,
+    SetAside,
+)
 from l2sync.store import TreeOptions
 from tests.rig.simulated_segment import Rules
 from tests.rig.world import SECOND, Host, World
@@ -263,6 +274,23 @@ def test_a_host_that_has_lost_its_state_can_be_joined() -> None:
     assert plain(new) == LIVE and copies(new) == [b"default page"]
 
 
+@pytest.mark.parametrize("restarts", [False, True])
+def test_a_found_file_that_was_in_use_during_the_join_still_defers(restarts: bool) -> None:
+    world = live_cluster({})
+    add(world, LIVE, OLD, invited=True)  # so the cluster's version is found as well, and older
+    start_all(world)
+    new = add(world, {b"index.html": b"default page"}, NEW, invited=True)
+    new.disk.open_for_writing.add(b"index.html")
+    world.start(new)
+    assert world.run(30 * SECOND, lambda: new.disk.join is None)
+    if restarts:
+        stop(world, new)
+        world.start(new)
+    new.disk.open_for_writing.clear()
+    settled(world)
+    assert plain(new) == LIVE and copies(new) == [b"default page"] and new.disk.join_record is None
+
+
 def test_a_path_that_fails_does_not_keep_a_host_from_joining() -> None:
     world = live_cluster()
     new = add(world, {b"index.html": b"default page", b"own": b"own"}, NEW, invited=True)
@@ -336,6 +364,66 @@ def test_one_member_that_lacks_a_file_does_not_speak_for_one_that_has_deleted_it
     world.start(behind, new)
     world.run(30 * SECOND)
     assert b"brief" not in deleter.disk.files and b"brief" in new.disk.aside
+
+
+def kill_at_step(world: World, host: Host, step: int) -> bool:
+    """Start a host, and kill it once its disk has done so many writes. Returns whether it was still joining."""
+    writes = list[object]()
+    kinds = (Persist, Commit, SetAside, RememberJoin)
+    world.observer = lambda who, what: writes.append(what) if who is host and isinstance(what, kinds) else None
+    world.start(host)
+    assert world.run(60 * SECOND, lambda: len(writes) >= step or host.disk.join is None)
+    world.kill(host)
+    return host.disk.join is not None
+
+
+@pytest.mark.parametrize("other", ["an older edit", "a deletion"])
+def test_a_member_s_version_does_not_count_as_found_after_a_kill_at_any_step(other: str) -> None:
+    for step in count(1):
+        world = live_cluster()
+        first, second = world.hosts
+        stop(world, second)
+        world.touch(first, first.disk.write(b"index.html", b"the winner", OLD + 2 * SECOND))
+        world.run(SECOND)
+        start_alone(world, second)
+        if other == "a deletion":
+            world.delete(second, b"index.html")
+        else:
+            world.touch(second, second.disk.write(b"index.html", b"the loser", OLD + SECOND))
+        world.run(SECOND)
+        start_alone(world, first)
+        new = add(world, {b"dir/sub/b": b"found", b"dir/sub/own": b"own"}, NEW, invited=True)
+        joining = kill_at_step(world, new, step)
+        expected = b"the winner" if b"index.html" in new.disk.files else plain(second).get(b"index.html")
+        start_alone(world, second, new)
+        assert plain(second).get(b"index.html") == expected and not new.disk.aside, step
+        start_all(world)
+        assert plain(new) == LIVE | {b"index.html": b"the winner", b"dir/sub/own": b"own"}, step
+        assert copies(new) == [b"found"] + [b"the loser"] * (other != "a deletion"), step
+        if not joining:
+            break
+    assert step > 3
+
+
+@pytest.mark.parametrize("changes_clusters", [False, True])
+def test_all_that_a_host_had_counts_as_found_after_a_kill_at_any_step(changes_clusters: bool) -> None:
+    files = {b"index.html": b"former", b"dir/sub/b": b"former too", b"own": b"own"}
+    for step in count(1):
+        world = live_cluster()
+        new = add(world, files, NEW)
+        if changes_clusters:
+            former = World(2, seed=5)
+            former.hosts[0].disk.files = new.disk.files
+            former.start()
+            settled(former)
+            new.disk = former.hosts[1].disk
+        new.disk.join = JoinMark.EXPECTED
+        joining = kill_at_step(world, new, step)
+        start_all(world)
+        assert plain(new) == LIVE | {b"own": b"own"} and copies(new) == [b"former", b"former too"], step
+        if not joining:
+            break
+    assert step > 3
 
 
 @pytest.mark.parametrize("commits", [1, 2])

@@ -6,16 +6,17 @@ edited. The agent can't write there. It keeps the last token that it has seen be
 
 from __future__ import annotations
 
+import dataclasses
 import secrets
 from collections.abc import Iterable
 from pathlib import Path
 
 import msgspec
-from msgspec.structs import replace
 
 from l2sync.agent.config.errors import ConfigError, Fault
 from l2sync.base.formats import JsonFormat, LaterFormat
-from l2sync.node.api import JoinMark, RememberJoin
+from l2sync.node.api import JoinMark, RememberJoin, TreeSetup
+from l2sync.node.api.settings import JoinRecord
 
 from .state_file import StateFile, later_format_fault, warn_unreadable
 
@@ -26,6 +27,7 @@ class _State(msgspec.Struct, frozen=True):
     token: str = ""
     mark: JoinMark | None = None
     last_in_sync_s: int | None = None
+    record: JoinRecord | None = None
 
 
 _STATE = JsonFormat("the mark of a joining tree", _State)
@@ -67,11 +69,9 @@ def is_joining(config: Path, state_dir: Path, tree: str) -> bool:
     return state.mark is not None or _tokens(config).get(tree, state.token) != state.token
 
 
-def load_join_mark(config: Path, state_dir: Path, tree: str, last_in_sync_s: int | None) -> JoinMark | None:
-    """A tree's mark; None if it has joined. A new token sets it. Raises OSError, ConfigError.
-
-    ``last_in_sync_s``: as the tree's index says.
-    """
+def load_join_mark(config: Path, state_dir: Path, setup: TreeSetup) -> TreeSetup:
+    """Add a tree's mark and record to what its index says. A new token sets the mark. Raises OSError, ConfigError."""
+    tree, last_in_sync_s = setup.name, setup.last_in_sync_s
     state = stored = _load(state_dir, tree)
     if (token := _tokens(config).get(tree, state.token)) != state.token:
         state = _State(token, JoinMark.EXPECTED, last_in_sync_s)
@@ -79,12 +79,12 @@ def load_join_mark(config: Path, state_dir: Path, tree: str, last_in_sync_s: int
         state = _State(token)  # an earlier release has synced the tree meanwhile
     if state != stored:
         join_file(tree).save(state_dir, state)
-    return state.mark
+    return dataclasses.replace(setup, join=state.mark, join_record=state.record)
 
 
 def save_join_mark(state_dir: Path, effect: RememberJoin) -> None:
     """Write a tree's mark durably. Raises OSError."""
-    state = replace(_load(state_dir, effect.tree), mark=effect.mark, last_in_sync_s=effect.last_in_sync_s)
+    state = _State(_load(state_dir, effect.tree).token, effect.mark, effect.last_in_sync_s, effect.record)
     join_file(effect.tree).save(state_dir, state)
 
 

@@ -11,7 +11,7 @@ from l2sync.cluster import BanRecord
 from l2sync.consensus import Envelope
 from l2sync.modtree import Chunk, Entry, Target, TreePath
 
-from .settings import BatchKey, Duty, JoinMark, KeptBack
+from .settings import BatchKey, Duty, JoinMark, JoinRecord, KeptBack
 
 
 @dataclass(frozen=True, slots=True)
@@ -336,12 +336,13 @@ class StorePositions:
 
 @dataclass(frozen=True, slots=True)
 class RememberJoin:
-    """Record across restarts why a tree is joining; None: it has joined. ``last_in_sync_s``: as in `TreeSetup`."""
+    """Record across restarts why a tree is joining; None: it has joined. The other fields are as in `TreeSetup`."""
 
     duty: ClassVar = Duty.PERSIST
     tree: str
     mark: JoinMark | None
     last_in_sync_s: int | None = None
+    record: JoinRecord | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -38,6 +38,15 @@ class JoinMark(Enum):
     """The tree is new here, and no node has been online to say whether the cluster has it."""
 
 
+class JoinRecord(NamedTuple):
+    """What a first merge needs after a restart, besides its `JoinMark`."""
+
+    inherited: tuple[tuple[int, int], ...]
+    """The writes that the index had before the join, as of another cluster: each replica's highest dot."""
+    uncompared: tuple[TreePath, ...] = ()
+    """Once the tree has joined: the paths that were left out, because they could not be updated."""
+
+
 class KeptBack(NamedTuple):
     """Deletions that are held for a user's decision.
 
@@ -85,6 +94,8 @@ class TreeSetup:
     """The positions that the index holds: sequence numbers by history."""
     join: JoinMark | None = None
     """Set if the tree has yet to join the cluster's."""
+    join_record: JoinRecord | None = None
+    """Set from the first scan of a joining tree until all of its paths are compared."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -38,8 +38,6 @@ def merge_rule(shared: SharedTree) -> Callable[[Entry | None, Entry], Resolution
     """How an entry of this tree, if there is one, is merged with another node's."""
 
     def first_merge(mine: Entry | None, theirs: Entry) -> Resolution:
-        if shared.first_merge is not None and shared.withholds(theirs.path):
-            shared.first_merge.received.add(theirs.dot)
         if mine is None or not _defers(shared, mine):
             return merge(mine, theirs)
         return merge_deferring(mine, theirs, shared.tree.has_children(mine.path))
@@ -48,10 +46,11 @@ def merge_rule(shared: SharedTree) -> Callable[[Entry | None, Entry], Resolution
 
 
 def _defers(shared: SharedTree, mine: Entry) -> bool:
-    """Whether an entry counts as found. If the host has changed clusters, it may have any author.
+    """Whether an entry counts as found: it is withheld, and includes no write of the cluster.
 
-    One that may have been sent doesn't: the other nodes merge it by the ordinary rule, and so must this one.
+    After a restart all paths are withheld again, so only the version tells what the first merge has brought.
     """
-    return (
-        shared.first_merge is not None and shared.withholds(mine.path) and mine.dot not in shared.first_merge.received
-    )
+    if shared.first_merge is None or not shared.withholds(mine.path):
+        return False
+    is_own, inherited = shared.write_counter.is_own, shared.first_merge.inherited
+    return all(is_own(replica) or counter <= inherited.get(replica, 0) for replica, counter in mine.version.dots)

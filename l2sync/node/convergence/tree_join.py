@@ -129,8 +129,7 @@ class TreeJoin(Component):
             else:
                 first_merge.begin(shared.tree)
         if not first_merge.uncompared:
-            self._joined(shared)
-            self._end(shared)
+            self._joined(shared, first_merge)
 
     def handle_timer(self, now: int) -> None:
         """Help on the first merges that have made no progress."""
@@ -154,7 +153,7 @@ class TreeJoin(Component):
                 path for path in left if path not in failing and not any(a in failing for a in ancestors(path) if a)
             ]
         if not left:
-            self._joined(shared)
+            self._joined(shared, first_merge)
             return
         peer = self.ctx.rng.choice([peer for peer, state in self._members(shared) if _is_ready(state)])
         asked = left if len(left) <= _MAX_ASKED else self.ctx.rng.sample(left, _MAX_ASKED)
@@ -192,27 +191,33 @@ class TreeJoin(Component):
         """Save why a tree is joining, if it is."""
         first_merge, progress = shared.first_merge, self._progress[shared]
         if first_merge is not None and shared.joining and not (progress.saved and shared.setup.join is mark):
-            first_merge.mark, progress.saved, shared.setup = mark, True, replace(shared.setup, join=mark)
-            self.ctx.emit(RememberJoin(shared.name, mark, shared.setup.last_in_sync_s))
+            first_merge.mark, progress.saved = mark, True
+            self._save(shared)
 
-    def _joined(self, shared: SharedTree) -> None:
+    def _joined(self, shared: SharedTree, first_merge: FirstMerge) -> None:
         """All paths are compared, except for those that can't be updated here. They stay withheld."""
         if shared.joining:
-            self._unmark(shared)
             self.ctx.notify("tree_joined", tree=shared.name)
+        if first_merge.uncompared:
+            first_merge.mark = None
+            self._save(shared)
+            self._digest_announcer.changed()
+        else:
+            self._end(shared)
 
     def _end(self, shared: SharedTree) -> None:
         """From now on the tree is synced as any other."""
-        self._unmark(shared)
         shared.first_merge = None
-
-    def _unmark(self, shared: SharedTree) -> None:
-        if shared.first_merge is not None:
-            shared.first_merge.mark = None
-        if shared.setup.join is not None:
-            shared.setup = replace(shared.setup, join=None)
-            self.ctx.emit(RememberJoin(shared.name, None))
+        if shared.setup.join is not None or shared.setup.join_record is not None:
+            self._save(shared)
         self._digest_announcer.changed()
+
+    def _save(self, shared: SharedTree) -> None:
+        """Make the state of a tree's first merge durable."""
+        first_merge = shared.first_merge
+        mark, record = (None, None) if first_merge is None else (first_merge.mark, first_merge.record())
+        shared.setup = replace(shared.setup, join=mark, join_record=record)
+        self.ctx.emit(RememberJoin(shared.name, mark, shared.setup.last_in_sync_s, record))
 
 
 def _is_ready(state: TreeState) -> bool:

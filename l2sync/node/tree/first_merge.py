@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Set
+from collections.abc import Iterable, Mapping, Set
 from dataclasses import dataclass, field
 
 import msgspec
 
 from l2sync.base.time_units import SECOND
 from l2sync.modtree import ROOT, Entry, Kind, ModTree, Resolution, TreePath, as_written, copy_of, merge, parent
-from l2sync.node.api import JoinMark
+from l2sync.node.api import JoinMark, TreeSetup
+from l2sync.node.api.settings import JoinRecord
 
 
 @dataclass(slots=True)
@@ -22,14 +23,27 @@ class FirstMerge:
 
     mark: JoinMark | None
     """Why the tree is joining. None: it has joined, and only paths that can't be updated are left to compare."""
+    inherited: Mapping[int, int]
+    """The highest counter of each replica in the index before the join. It may be that of another cluster."""
     uncompared: set[TreePath] | None = None
     """The paths that have yet to be compared. None: all, since no member has been ready in this session."""
     waiting: bool = True
     """Whether no member is ready to compare."""
     _lacked_by: dict[TreePath, frozenset[int]] = field(default_factory=dict)
     """For uncompared paths, the sessions of the members that lack them."""
-    received: set[tuple[int, int]] = field(default_factory=set)
-    """The dots of the versions that peers have sent for withheld paths. Those are the cluster's, and defer to none."""
+
+    @classmethod
+    def of(cls, setup: TreeSetup, is_empty: bool) -> FirstMerge | None:
+        """The first merge with which a tree starts, if it has one. ``is_empty``: whether its index is."""
+        record = setup.join_record
+        if setup.join is not None or (is_empty and setup.direction == "both"):
+            return cls(setup.join or JoinMark.POSSIBLE, dict(record.inherited) if record else _writes_in(setup.known))
+        return cls(None, dict(record.inherited), set(record.uncompared)) if record else None
+
+    def record(self) -> JoinRecord:
+        """What has to outlast a restart. While the tree is joining, all paths are compared again after one."""
+        left = sorted(self.uncompared or ()) if self.mark is None else ()
+        return JoinRecord(tuple(self.inherited.items()), tuple(left))
 
     def withholds(self, path: TreePath) -> bool:
         """Whether the path's entry must not be sent yet."""
@@ -61,6 +75,15 @@ class FirstMerge:
             lacking = self._lacked_by[path] = sessions if known is None else known | sessions
             if lacking >= members and (path == ROOT or parent(path) == ROOT or not self.withholds(parent(path))):
                 self.compared((path,))
+
+
+def _writes_in(tree: ModTree) -> dict[int, int]:
+    """The highest counter of each replica id in a tree's versions."""
+    highest = dict[int, int]()
+    for entry in filter(None, map(tree.get, tree.paths())):
+        for replica, counter in entry.version.dots:
+            highest[replica] = max(counter, highest.get(replica, 0))
+    return highest
 
 
 def is_obsolete(mine: Entry, theirs: Entry) -> bool:

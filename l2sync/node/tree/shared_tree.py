@@ -25,7 +25,7 @@ from l2sync.modtree import (
     merge,
     to_entry,
 )
-from l2sync.node.api import JoinMark, NodeSettings, ScanParts, TreeSetup
+from l2sync.node.api import NodeSettings, ScanParts, TreeSetup
 
 from .caught_up import CaughtUp
 from .change_history import Listener
@@ -128,8 +128,7 @@ class SharedTree:
         self.unsent = UnsentChanges(UnsentWalk(self.counter))
         self.tree = self.setup.known
         self.unknown = not self.tree.alive and not self.counter
-        if self.setup.join is not None or (self.unknown and self.setup.direction == "both"):
-            self.first_merge = FirstMerge(self.setup.join or JoinMark.POSSIBLE)
+        self.first_merge = FirstMerge.of(self.setup, self.unknown)
 
     @property
     def name(self) -> str:

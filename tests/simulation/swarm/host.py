@@ -94,6 +94,7 @@ class Host:
             lost=index.lost,
             kept=index.kept,
             join=index.join,
+            join_record=index.join_record,
             direction="receive" if self.receives else "both",
         )
         self.node = Node(
@@ -217,8 +218,8 @@ class Host:
                 self.store.index.renew(replica, counter)
             case api.RecordInSync(_, wall):
                 self.store.index.remember(wall)
-            case api.RememberJoin(_, mark):
-                self.store.index.join = mark
+            case api.RememberJoin(_, mark, _, record):
+                self.store.index.join, self.store.index.join_record = mark, record
             case api.RememberKept(_, kept):
                 self.store.index.kept = kept
             case api.Forget(_, digests):

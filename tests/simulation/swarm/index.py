@@ -8,6 +8,7 @@ from random import Random
 
 from l2sync.modtree import Entry, TreePath
 from l2sync.node.api import JoinMark, KeptBack
+from l2sync.node.api.settings import JoinRecord
 
 Journal = list[tuple[str, Entry]]
 
@@ -25,6 +26,7 @@ class Index:
     journal: Journal = field(default_factory=list)
     leftover: Journal = field(default_factory=list)
     join: JoinMark | None = None
+    join_record: JoinRecord | None = None
     _lazy: list[tuple[Journal, Journal]] = field(default_factory=list)
     """The states that a power loss may fall back to, the durable one first."""
 
@@ -91,4 +93,5 @@ class Index:
             list(self.journal),
             list(self.leftover),
             self.join,
+            self.join_record,
         )
