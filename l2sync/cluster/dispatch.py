@@ -107,12 +107,12 @@ class FrameDispatcher:
         elif kind in STREAMED:
             self._streamed(peer, header, body, now)
         elif message in self._receivers:
-            told = message.parse(body)
-            if isinstance(told, Ping) and _has_fallen_back(peer, header, told.stream):
+            parsed = message.parse(body)
+            if isinstance(parsed, Ping) and _has_fallen_back(peer, header, parsed.stream):
                 self.registrar.stream_fell_back(peer, now)
                 return
             for component in self._receivers[message]:
-                component.receive(peer, told, header, now)
+                component.receive(peer, parsed, header, now)
 
     def _admit(self, peer: Peer, header: Header, body: bytes, now: int, source: bytes | None) -> bool:
         """Take note of a known session's frame. Returns False if this serial was seen before."""

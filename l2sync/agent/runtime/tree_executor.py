@@ -327,8 +327,8 @@ class TreeExecutor:
                 self.jobs.log.warning("not_restored", path=path, reason=reason)
             for path, reason in islice(done.narrowed.items(), _MAX_LOGGED):
                 self.jobs.log.warning("restored_narrowed", path=path, reason=reason)
-            told = api.GaveBack(self.name, effect.token, tuple(missing), done.summary())
-            self.scans.begin(done.changed, lambda _: self.jobs.report(told))
+            reply = api.GaveBack(self.name, effect.token, tuple(missing), done.summary())
+            self.scans.begin(done.changed, lambda _: self.jobs.report(reply))
 
         absent = {host: time.time() - silent / SECOND for host, silent in effect.absent}
         self.worker.post(lambda: self.store.history.restore_deleted(effect.paths, absent), finish)
