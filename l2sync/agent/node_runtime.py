@@ -150,6 +150,7 @@ class NodeRuntime:
         client, gate = QuorumClient(self.quorum), GateRequests(self._carrier, config.cluster.name, self._tunnel)
         queues, roots = QueueClient(client), {tree.name: Path(tree.path) for tree in config.trees}
         self.gate_watch = GateWatch(config, self._carrier.absent_s)
+        self._lost_locks = LostLocks(state_dir / "trees", roots)
         self.control_service = ControlService(
             driver,
             self.watches,
@@ -162,7 +163,7 @@ class NodeRuntime:
             overlay=OverlayRequests(
                 bridge_info(config), keys.keys.values(), self._status, self._hears_far, monotonic_ns
             ),
-            lost_locks=LostLocks(state_dir / "trees", roots),
+            lost_locks=self._lost_locks,
             reloads=inputs.reloads,
             gate_problems=self.gate_watch.problems,
             hooks=len(config.hooks),
@@ -210,6 +211,7 @@ class NodeRuntime:
             nursery.start_soon(self._write_changes)
             nursery.start_soon(self.control_service.events.run)
             nursery.start_soon(self._feeds.run)
+            nursery.start_soon(self._lost_locks.expire)
             nursery.start_soon(self.quorum.run)
             nursery.start_soon(self.key_rotation.run)
             if self._bridge is not None:

@@ -60,7 +60,7 @@ class ClientLocks:
                 return
             raise Refusal("timeout", self._holders(wanted))
         finally:
-            self.release(taken, unused=True)
+            self.release(taken)
 
     def _lock_request(self, name: str, paths: tuple[TreePath, ...]) -> Callable[[int], api.Request]:
         return lambda number: api.LockRequest(number, name, paths)
@@ -76,13 +76,13 @@ class ClientLocks:
                 self._log.warning("unlocked_unseen", tree=name, reason=str(error))
         while held:
             name, lock = held.pop()
-            self._lost.ended(name, released=True)
+            self._lost.released(name)
             await self._driver.ask(partial(api.UnlockRequest, lock=lock))
 
-    def release(self, held: Held, unused: bool = False) -> None:
-        """Release the locks of a client that has disconnected. ``unused``: no command has run under them."""
+    def release(self, held: Held) -> None:
+        """Release the locks of a client that has disconnected."""
         for name, number in held:
-            self._lost.ended(name, released=unused)
+            self._lost.released(name)
             self._driver.cancel(number)
         held.clear()
 

@@ -20,7 +20,7 @@ class LostLocks:
     """Marks the trees in which clients hold locks, by empty files ``NAME.locked`` in a directory.
 
     Peers keep the grace too, but there may be none. A mark is not synced: a power failure ends the commands as well.
-    Only an explicit release removes it, because a client also disconnects when the agent stops. Make it in trio's loop.
+    It stays if the session ends under a lock, or within the grace. Make it in trio's loop.
     """
 
     def __init__(self, directory: Path, trees: Iterable[str]) -> None:
@@ -38,16 +38,25 @@ class LostLocks:
         if any(map(self.in_grace, trees)):
             await trio.sleep_until(self._grace_ends)
 
+    async def expire(self) -> None:
+        """Remove the last session's marks when their grace is over, so that the next session has none."""
+        await self.wait_for_grace(self._lost)
+        for tree in self._lost:
+            self._unmark_if_free(tree)
+
     def granted(self, tree: str) -> None:
         """A client has got a lock. If the mark can't be made, as on a full disk, only peers keep the grace."""
         self._held[tree] += 1
         with suppress(OSError):
             self._mark(tree).touch(0o600)
 
-    def ended(self, tree: str, released: bool) -> None:
-        """A client's lock has ended. ``released``: at its request, so that its command has ended too."""
+    def released(self, tree: str) -> None:
+        """A client has released a lock, or has disconnected. Not for a lock that is lost with the session."""
         self._held[tree] -= 1
-        if released and not self._held[tree]:
+        self._unmark_if_free(tree)
+
+    def _unmark_if_free(self, tree: str) -> None:
+        if not self._held[tree]:
             with suppress(OSError):
                 self._mark(tree).unlink()
 

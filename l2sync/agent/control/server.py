@@ -159,7 +159,10 @@ class ControlServer:
         with trio.CancelScope() as scope:
             self._asking.add(scope)
             try:
-                return await control_service.answer(query, locks)
+                reply = await control_service.answer(query, locks)
+                if not (scope.cancel_called and locks):
+                    return reply
+                locks.clear()  # they were granted as the session ended, and the client would not learn of their loss
             finally:
                 self._asking.discard(scope)
         return None
@@ -216,7 +219,17 @@ class _Conversation:
     async def hold(self) -> None:
         """Answer until the client disconnects, or has lost its locks."""
         with self._scope:
-            await self._hold()
+            # A cancellation releases nothing: the agent ends, the commands still run, and peers have to keep the grace.
+            try:
+                await self._hold()
+            except Exception:
+                self._release_locks()
+                raise
+            self._release_locks()
+
+    def _release_locks(self) -> None:
+        if self._control_service is not None:
+            self._control_service.locks.release(self._locks)
 
     async def _hold(self) -> None:
         send, receive = trio.open_memory_channel[bytes](16)
@@ -245,8 +258,6 @@ class _Conversation:
                 while True:
                     self._done(receive.receive_nowait())
             self._count(-self._unanswered)
-            if self._control_service is not None:
-                self._control_service.locks.release(self._locks)
 
     async def _read(self, lines: trio.MemorySendChannel[bytes]) -> None:
         """Pass on line after line. When the client disconnects, its running request is cancelled.

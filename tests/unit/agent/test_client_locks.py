@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import os
 from base64 import b64encode
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 import trio
 
+from l2sync.agent.control.lost_locks import GRACE_S, LostLocks
 from l2sync.cli.base.connection import named
 from l2sync.client.blocking import Client
 from l2sync.client.errors import RequestFailed
@@ -17,9 +19,10 @@ from l2sync.schema.requests import (
     LockQuery,
     Named,
     UnlockQuery,
+    encode_line,
 )
 
-from .control_bench import agent, grant
+from .control_bench import ControlBench, agent, grant
 from .fakes import until
 
 
@@ -76,3 +79,76 @@ async def test_a_lock_not_had_in_time_is_given_up(tmp_path: Path):
         with pytest.raises(RequestFailed) as caught:
             await d.ask(LockQuery((Named(bytes(d.root)),), 0.01))
         assert caught.value.code == "timeout" and len(d.of(api.CancelRequest)) == 1
+
+
+async def request_lock(bench: ControlBench) -> trio.SocketStream:
+    stream = await trio.open_unix_socket(bench.path)
+    await stream.send_all(encode_line(LockQuery((named(bench.root),))))
+    return stream
+
+
+async def hold_lock(bench: ControlBench) -> trio.SocketStream:
+    bench.node.answer = grant
+    stream = await request_lock(bench)
+    assert b'"ok":true' in await stream.receive_some()
+    return stream
+
+
+def next_session_waits(tmp_path: Path) -> bool:
+    return LostLocks(tmp_path / "agent-state", ["t"]).in_grace("t")
+
+
+async def test_a_restart_has_a_grace_until_the_last_holder_has_hung_up(tmp_path: Path):
+    async with agent(tmp_path) as d:
+        holders = [await hold_lock(d), await hold_lock(d)]
+        for count, holder in enumerate(holders, 1):
+            assert next_session_waits(tmp_path)
+            await holder.aclose()
+            await until(lambda count=count: len(d.of(api.CancelRequest)) == count)
+        assert not next_session_waits(tmp_path)
+
+
+@pytest.mark.parametrize("orderly", [True, False])
+async def test_an_agent_that_ends_releases_no_lock(tmp_path: Path, orderly: bool):
+    """Peers would grant a released lock at once, while the command under it still runs."""
+    async with agent(tmp_path) as d:
+        holder = await hold_lock(d)
+        if orderly:
+            d.server.shut("ending")
+            assert await holder.receive_some() == b""
+    await holder.aclose()
+    assert d.of(api.CancelRequest) == d.of(api.UnlockRequest) == [] and next_session_waits(tmp_path)
+
+
+async def test_a_lock_that_is_granted_as_the_session_ends_is_requested_again(tmp_path: Path):
+    async with agent(tmp_path) as d:
+        ask = d.driver.ask
+
+        async def end_session_before_the_asker_resumes(make: Callable[[int], api.Request]) -> object:
+            reply = await ask(make)
+            if len(d.of(api.LockRequest)) == 1:
+                d.server.shut("beginning anew")
+                d.server.open(d.control_service)
+            return reply
+
+        d.driver.ask = end_session_before_the_asker_resumes
+        async with await hold_lock(d):
+            assert len(d.of(api.LockRequest)) == 2
+
+
+async def test_a_mark_lasts_through_restarts_until_a_whole_grace_has_passed(tmp_path: Path, autojump_clock: object):
+    trees = ["lost", "locked again", "free"]
+    first = LostLocks(tmp_path, trees)
+    first.granted("lost")
+    first.granted("locked again")
+    with trio.move_on_after(GRACE_S - 1):
+        await LostLocks(tmp_path, trees).expire()
+
+    third, began = LostLocks(tmp_path, trees), trio.current_time()
+    await third.wait_for_grace(["free"])
+    assert trio.current_time() == began
+    await third.wait_for_grace(["free", "locked again"])
+    assert trio.current_time() == began + GRACE_S
+    third.granted("locked again")
+    await third.expire()
+    assert list(filter(LostLocks(tmp_path, trees).in_grace, trees)) == ["locked again"]
