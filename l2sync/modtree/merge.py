@@ -124,14 +124,12 @@ def _of_replaced(versions: list[Entry]) -> Entry:
     A deleted version must not come back. It counts as deleted if a version that replaced it has beaten a deletion that
     it doesn't include. If that is so for all versions, the path is deleted.
     """
-    standing = [one for one in versions if not any(_seen(one, v) and _buried_more(v, one) for v in versions)]
-    if standing:
-        return standing[0]
     newest, vector = versions[0], versions[0].version
     for one in versions:
         vector = vector.join(one.version)
-    told = b"".join(b"%x:%d " % dot for dot in vector.dots)
-    dot = (int.from_bytes(blake3(b"deletion of what had lost " + told + newest.path).digest(length=8), "big"), 1)
+    if standing := [one for one in versions if not any(_seen(one, v) and _buried_more(v, one) for v in versions)]:
+        return _least_unreplaced(standing, vector)
+    dot = _derived_dot(b"deletion of what had lost", vector, newest.path)
     return Entry(
         path=newest.path,
         kind=Kind.TOMBSTONE,
@@ -144,6 +142,26 @@ def _of_replaced(versions: list[Entry]) -> Entry:
         author=newest.author,
         dot=dot,
     )
+
+
+def _least_unreplaced(versions: list[Entry], vector: VersionVector) -> Entry:
+    """Of versions that include each other's dots, the least one that no user is known to have replaced.
+
+    It may merely have lost to a greater one, which can't have lost to it. Without such a one, the greatest stands.
+    ``versions`` are in descending order, and ``vector`` is their join.
+    """
+    candidates = [one for one in versions if not one.deleted and vector.counter(one.dot[0]) == one.dot[1]]
+    if not candidates or candidates[-1] is versions[0] or len(vector.dots) + len(versions) >= MOST_DOTS:
+        return versions[0]
+    # Agents of 0.2.0 choose the greatest. Without one more dot, they and this node would each keep their own for ever.
+    winner = candidates[-1]
+    return msgspec.structs.replace(winner, version=vector.advance(*_derived_dot(b"least", vector, winner.path)))
+
+
+def _derived_dot(purpose: bytes, vector: VersionVector, path: TreePath) -> tuple[int, int]:
+    """A dot that a vector lacks, and that all nodes derive from it alike."""
+    dots = b"".join(b"%x:%d " % dot for dot in vector.dots)
+    return int.from_bytes(blake3(purpose + b" " + dots + path).digest(length=8), "big"), 1
 
 
 def _grave(dot: tuple[int, int]) -> tuple[int, int]:

@@ -6,6 +6,7 @@ import re
 from itertools import permutations
 
 import msgspec
+import pytest
 from blake3 import blake3
 from hypothesis import assume, example, given
 from hypothesis import strategies as st
@@ -139,6 +140,34 @@ def test_what_was_replaced_by_what_lost_elsewhere_still_stands() -> None:
     assert len(there.copies) == len(here.copies) == 1
     end = merge(there.winner, here.winner)
     assert end.winner.content == other.content and end.copies == ()
+
+
+@pytest.mark.parametrize("by", [3, 4], ids=["by its author", "on another host"])
+@pytest.mark.parametrize("old", [file(b"f", b"old", mtime=3), folder(b"f")], ids=["file", "directory"])
+def test_a_replaced_version_does_not_return_though_it_beat_the_winner_on_its_way(old: Observation, by: int) -> None:
+    wanted, replaced = written(file(b"f", b"wanted", mtime=2), by=2), written(old, by=3)
+    successor = written(file(b"f", b"successor", mtime=1), by=by, count=2, over=replaced)
+    bystander = written(file(b"f", b"bystander", mtime=0), by=5)
+    here = merge(wanted, successor).winner
+    there = merge(merge(wanted, replaced).winner, bystander).winner
+    assert (here.dot, there.dot) == (wanted.dot, replaced.dot)
+    end = merge(here, there)
+    assert end.winner.dot == wanted.dot and end.copies == () and end == merge(there, here)
+
+    # 0.2.0 lets the greater version stand. It takes ours only if the vector says more than its own.
+    released = msgspec.structs.replace(there, version=there.version.join(here.version))
+    assert end.winner.version.compare(released.version) is Order.AFTER
+    assert merge(end.winner, released) == (end.winner, ())
+
+
+def test_a_version_that_its_author_replaced_does_not_return_though_it_is_the_lesser() -> None:
+    wanted, greater = written(file(b"f", b"wanted", mtime=5), by=2), written(file(b"f", b"greater", mtime=9), by=3)
+    replaced = written(file(b"f", b"replaced", mtime=1), by=4, over=greater)
+    successor = written(file(b"f", b"successor", mtime=2), by=4, count=2, over=replaced)
+    here = merge(wanted, successor).winner
+    there = merge(merge(merge(wanted, greater).winner, replaced).winner, written(file(b"f", b"", mtime=0), by=5)).winner
+    assert (here.dot, there.dot) == (wanted.dot, replaced.dot)
+    assert merge(here, there).winner.dot == wanted.dot
 
 
 def test_equal_content_makes_no_copy() -> None:
