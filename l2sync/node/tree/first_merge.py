@@ -54,9 +54,15 @@ class FirstMerge:
         self.uncompared = set(tree.paths()).difference(path for path, _ in tree.tombstones())
 
     def changed(self, paths: Iterable[TreePath]) -> None:
-        """These paths were changed here. While members are ready that adds no work, so that a busy tree can join."""
-        if self.uncompared is not None and self.waiting and self.mark is not None:
-            self.uncompared.update(paths)
+        """These paths were changed here. While members are ready that adds little work, so that a busy tree can join.
+
+        Then only those are withheld whose directory is: sent without it, they would displace the cluster's file there.
+        """
+        if self.uncompared is not None and self.mark is not None:
+            self.uncompared.update(path for path in paths if self.waiting or self._awaits_directory(path))
+
+    def _awaits_directory(self, path: TreePath) -> bool:
+        return path != ROOT and parent(path) != ROOT and self.withholds(parent(path))
 
     def compared(self, paths: Iterable[TreePath]) -> None:
         """These paths need no more comparison."""
