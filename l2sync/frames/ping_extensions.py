@@ -25,13 +25,15 @@ class Feature(IntFlag):
     """It announces the options and the pauses of its trees, and reads those of others."""
     WAITING_PATHS = 0x40
     """It reads the ``waiting`` payload of an updtree."""
-    ANNOUNCE_GRANTS = 0x100
-    """It sends a user's lock again with logical time 0 as soon as that is granted."""
-    POSITIONS = 0x200
-    """It reads the ``positions`` payload of an updtree, and announces the epochs of its trees."""
 
 
-ALL_FEATURES = Feature(sum(Feature))
+# Later features are constants, because a member of `Feature` would be an exported name.
+ANNOUNCE_GRANTS = Feature(0x100)
+"""A node sends a user's lock again with logical time 0 as soon as that is granted."""
+POSITIONS = Feature(0x200)
+"""A node reads the ``positions`` payload of an updtree, and announces the epochs of its trees."""
+
+ALL_FEATURES = Feature(sum(Feature)) | ANNOUNCE_GRANTS | POSITIONS
 """The features of this agent."""
 
 

@@ -8,6 +8,7 @@ import io
 import struct
 from collections.abc import Callable
 from enum import IntEnum
+from itertools import chain
 from typing import Any, ClassVar, Self, TypeVar
 
 from construct import (
@@ -162,12 +163,12 @@ class PrefixField(Blob):
 
 
 class Choice(Construct):
-    """A u8 with a value of an enumeration."""
+    """A u8 with a value of an enumeration, or of one of several whose values are disjoint."""
 
-    def __init__(self, values: type[IntEnum] | type[bool]) -> None:
+    def __init__(self, values: type[IntEnum] | type[bool], *more: type[IntEnum]) -> None:
         super().__init__()
         self.values = values
-        self.allowed = {int(v): v for v in ((False, True) if values is bool else tuple(values))}
+        self.allowed = {int(v): v for v in chain((False, True) if values is bool else tuple(values), *more)}
 
     def _parse(self, stream: Any, context: Any, path: str) -> Any:
         value = Int8ub._parse(stream, context, path)

@@ -28,6 +28,11 @@ class Form(IntEnum):
     COMPARE = 4
     COMPARED = 5
     WAITING = 8
+
+
+class InternalForm(IntEnum):
+    """Further kinds of payload, numbered with those of `Form`. Unlike its members, they are no exported names."""
+
     POSITIONS = 9
 
 
@@ -191,7 +196,7 @@ class Claim(IntEnum):
 class Positions(Message):
     """Announces or grants positions in a tree's history. Only for nodes with the feature `POSITIONS`."""
 
-    FORM: ClassVar = Form.POSITIONS
+    FORM: ClassVar = InternalForm.POSITIONS
     claim: Claim
     epoch: int
     positions: tuple[tuple[int, int], ...]
@@ -241,23 +246,31 @@ class Entries(Message):
 
 
 Payload = Digests | Ask | Entries | Compare | Compared | Waiting | Positions
-_PAYLOADS: dict[Form, type[Payload]] = {
+_PAYLOADS: dict[Form | InternalForm, type[Payload]] = {
     Form.DIGESTS: Digests,
     Form.ASK: Ask,
     Form.ENTRIES: Entries,
     Form.COMPARE: Compare,
     Form.COMPARED: Compared,
     Form.WAITING: Waiting,
-    Form.POSITIONS: Positions,
+    InternalForm.POSITIONS: Positions,
 }
+_FORMS = {int(form): form for form in _PAYLOADS}
 _UPDTREE = struct.Struct(">QIBB")
+
+
+def _form(number: int) -> Form | InternalForm:
+    """The kind of payload with this number. Raises ValueError if there is none."""
+    if number not in _FORMS:
+        raise ValueError(f"{number} is no kind of payload")
+    return _FORMS[number]
 
 
 @declared(
     Record(
         "tree" / Int64ub * "the tree: a hash of its name",
         "batch" / Int32ub * "the number of the batch with these entries; 0: none",
-        "form" / Choice(Form) * "the kind of payload",
+        "form" / Choice(Form, InternalForm) * "the kind of payload",
         "codec" / Choice(Codec) * "the compression",
         "payload" / GreedyBytes * "one of the payloads below",
     )
@@ -268,18 +281,18 @@ class Updtree(Message):
 
     tree: int
     batch: int
-    form: Form
+    form: Form | InternalForm
     codec: Codec
     payload: bytes
 
     def _pack(self) -> bytes:
-        head = _UPDTREE.pack(self.tree, self.batch, Form(self.form), Codec(self.codec))
+        head = _UPDTREE.pack(self.tree, self.batch, _form(self.form), Codec(self.codec))
         return head + self.payload
 
     @classmethod
     def _parse(cls, body: bytes) -> Self:
         tree, batch, form, codec = _UPDTREE.unpack_from(body)
-        return cls(tree, batch, Form(form), Codec(codec), body[_UPDTREE.size :])
+        return cls(tree, batch, _form(form), Codec(codec), body[_UPDTREE.size :])
 
 
 def pack_updtree(tree: int, batch: int, payload: Payload) -> bytes:

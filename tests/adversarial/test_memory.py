@@ -11,6 +11,7 @@ import pytest
 import zstandard
 
 from l2sync.frames import NOID, Codec, Digests, Entries, Form, Kind, Piece, Updtree, pack_data
+from l2sync.frames.updtree import InternalForm
 from l2sync.modtree import CHUNK_RECORD, Entry, TreePath, pack_entry
 from l2sync.node import Node
 from l2sync.node.convergence import anti_entropy
@@ -39,7 +40,7 @@ def test_compressed_bombs_are_not_unpacked() -> None:
     liar[5:9] = (100).to_bytes(4, "little")
     unknown = zstandard.ZstdCompressor().compressobj().compress(bytes(64 << 20))
     tracemalloc.start()
-    for form in Form:
+    for form in (*Form, *InternalForm):
         for number, bomb in enumerate((many, bytes(liar), unknown, many[:200])):
             mallory.tell(Kind.UPDTREE, Updtree(WWW, number, form, Codec.ZSTD, bomb).pack())
             world.run(20 * MS)

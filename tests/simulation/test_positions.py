@@ -7,7 +7,8 @@ from random import Random
 
 import pytest
 
-from l2sync.frames import ALL_FEATURES, Feature, Verdict
+from l2sync.frames import ALL_FEATURES, Verdict
+from l2sync.frames.ping_extensions import POSITIONS
 from l2sync.node.api import DecideRequest
 from l2sync.node.api.effects import StorePositions
 from l2sync.node.convergence.positions import MAX_HISTORIES, STORE_INTERVAL
@@ -225,7 +226,7 @@ def test_an_agent_without_positions_gets_no_message_about_them() -> None:
     world.start()
     writer, old = world.hosts
     assert writer.node is not None and old.node is not None
-    old.node.ctx.features = ALL_FEATURES & ~Feature.POSITIONS
+    old.node.ctx.features = ALL_FEATURES ^ POSITIONS
     assert world.run(10 * SECOND, world.in_sync)
     position = issue(world, writer)
     world.run(3 * SECOND)

@@ -1,4 +1,4 @@
-"""What a release's top-level packages exported is still there, and takes the arguments that it took."""
+"""What a release's top-level packages exported is still there, and takes the same arguments. Nothing is added."""
 
 from __future__ import annotations
 
@@ -56,3 +56,5 @@ def test_exports_of_a_release_keep_working(tmp_path, release):
     assert "l2sync.store.TreeStore.take_up" in old
     assert ("l2sync.store.TreeStore.reconfigure" in old) == (release == "dc18690b"), "the release's own code was read"
     assert [name for name in old if name not in new or not accepts(new[name], old[name])] == []
+    if release == "dc18690b":
+        assert sorted(new.keys() - old.keys()) == [], "an exported name has to stay, so new ones stay in deeper modules"

@@ -100,7 +100,8 @@ def type_of(part: Construct) -> str:
     if isinstance(part, schema.Record):
         return part.of.__name__
     if isinstance(part, schema.Choice):
-        return "flag" if part.values is bool else "u8: " + ", ".join(f"{v.value} {v.name.lower()}" for v in part.values)
+        names = (f"{number} {value.name.lower()}" for number, value in part.allowed.items())
+        return "flag" if part.values is bool else "u8: " + ", ".join(names)
     for kind, name in ((schema.TextField, "text"), (schema.NameField, "name"), (schema.PrefixField, "prefix")):
         if isinstance(part, kind):
             return name

@@ -9,8 +9,8 @@ from typing import TypeVar
 from l2sync.base.deadlines import earliest
 from l2sync.base.time_units import SECOND
 from l2sync.cluster import Event, Peer, PeerOffline, PeerPinged
-from l2sync.frames import Feature, Kind, TreeState, pack_updtree
-from l2sync.frames.ping_extensions import epoch_in
+from l2sync.frames import Kind, TreeState, pack_updtree
+from l2sync.frames.ping_extensions import POSITIONS, epoch_in
 from l2sync.frames.updtree import Claim, Positions
 from l2sync.node.api import AcceptRoot, DiskEvent, Effect, Persist, SetAside, TakenUp
 from l2sync.node.api.effects import StorePositions
@@ -165,7 +165,7 @@ class PositionTracker(Component):
                 if shared.name in self._met:
                     self._met[shared.name].add(peer.name)
                 in_use = self._own[shared.name].held or peer.session in self._peers[shared.name]
-                if in_use and self.ctx.supports(peer, Feature.POSITIONS):
+                if in_use and self.ctx.supports(peer, POSITIONS):
                     self._announce(shared, peer, now)
                     self._grant(shared, peer, state, now)
 
@@ -184,7 +184,7 @@ class PositionTracker(Component):
 
     def _capable(self, shared: SharedTree) -> list[tuple[Peer, TreeState]]:
         """The online peers with this tree that know positions, also where a user has paused it."""
-        peers = (peer for peer in self.ctx.online() if self.ctx.supports(peer, Feature.POSITIONS))
+        peers = (peer for peer in self.ctx.online() if self.ctx.supports(peer, POSITIONS))
         return [(peer, state) for peer in peers for state in peer.trees if state.tree == shared.tag]
 
     def _announce(self, shared: SharedTree, peer: Peer, now: int) -> None:

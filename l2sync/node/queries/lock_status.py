@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from l2sync.cluster import LockEntry
 from l2sync.cluster.lock.lock_table import HELD, LockState, is_stand_in, is_waiting
-from l2sync.frames import Feature, Purpose
+from l2sync.frames import Purpose
+from l2sync.frames.ping_extensions import ANNOUNCE_GRANTS
 from l2sync.node.base.context import Context
 
 
@@ -33,6 +34,6 @@ def is_held(ctx: Context, lock: LockEntry) -> bool:
     if lock.session == ctx.cluster.session:
         return lock.granted
     peer = ctx.cluster.session_peer(lock.session)
-    if lock.purpose == Purpose.USER and peer is not None and ctx.supports(peer, Feature.ANNOUNCE_GRANTS):
+    if lock.purpose == Purpose.USER and peer is not None and ctx.supports(peer, ANNOUNCE_GRANTS):
         return lock.lamport == HELD
     return not is_waiting(ctx.cluster.locks, lock)

@@ -3,7 +3,7 @@
 from hypothesis import strategies as st
 
 from l2sync import frames
-from l2sync.frames.updtree import Claim, Positions
+from l2sync.frames.updtree import Claim, InternalForm, Positions
 
 
 def unsigned(bits: int) -> st.SearchStrategy[int]:
@@ -140,7 +140,7 @@ bodies = st.one_of(
         frames.Updtree,
         unsigned(64),
         unsigned(32),
-        st.sampled_from(frames.Form),
+        st.sampled_from([*frames.Form, *InternalForm]),
         st.sampled_from(frames.Codec),
         octets,
     ),
