@@ -1,7 +1,7 @@
 """Replica ids: the keys of version vectors. An index writes under many in turn, its lineage (decision 37).
 
-The upper 28 bits of an id name the lineage. The others grow by a random step from one id to the next, so the dots of a
-lineage sort in the order of their writes, also on agents that know nothing of lineages.
+The upper 28 bits of an id name the lineage. The others grow by a random step from one id to the next, so agents that
+know nothing of lineages sort its dots in the order of their writes, until the ids wrap around.
 """
 
 from __future__ import annotations
