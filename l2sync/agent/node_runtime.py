@@ -76,6 +76,7 @@ from .runtime.driver import Driver
 from .runtime.effect_runner import EffectHandlers
 from .runtime.interfaces import SocketLink
 from .runtime.key_rotation import KeyRotation
+from .runtime.last_final import LastFinalFile
 from .runtime.pending_scans import PendingScans
 from .runtime.rate_limit import RateLimit
 from .runtime.tree_executor import kept_back
@@ -424,6 +425,7 @@ def _setup(tree: TreeSection, store: TreeStore, suspicion: str | None) -> TreeSe
         kept=kept_back(store),
         options=shared_options(tree),
         positions=read_positions(store.index),
+        last_final=LastFinalFile(store.index.path.parent, tree.name).read(),
     )
 
 

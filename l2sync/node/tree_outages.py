@@ -63,6 +63,7 @@ class TreeOutages(Component):
         self._tree_outages[shared.name] = _Outage(wait, now, now + wait)
         reason = str(error) or type(error).__name__
         blank = replace(shared.setup, known=ModTree(), replica=shared.replica, counter=shared.counter, lost=False)
+        blank = replace(blank, last_final=shared.write_counter.recorded)
         self._put(shared, replace(blank, outage=f"an internal error, see the log of the agent: {reason}"), now)
         self.ctx.notify("tree_failed", "error", tree=shared.name, again_s=wait // 10**9, reason=reason, exc_info=error)
         return True

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import signal
+import sqlite3
 import subprocess
+from contextlib import closing
 
 import pytest
 
+from l2sync.modtree import expand, unpack_entry
 from tests.rig.agents import wait
 
 from .test_earlier_version import unpack
@@ -48,3 +51,33 @@ def test_saves_after_a_rollback_replace_no_save_that_reached_all(cluster, tmp_pa
     made.judge()
     assert sorted(path.read_text() for path in peer.tree.glob("index*")) == ["after 2", "reached all"]
     assert "index_rolled_back" in (log := (host.place / "log").read_text()) or "older than expected" in log
+
+
+def indexed(agent, path):
+    """The entry of a path in the index of a running agent."""
+    (place,) = agent.place.rglob("trees/*.db")
+    with closing(sqlite3.connect(f"file:{place}?mode=ro", uri=True)) as db:
+        row = db.execute("SELECT packed FROM entry WHERE path=?", (path,)).fetchone()
+    return row and unpack_entry(expand(row[0]))[0]
+
+
+def test_after_a_kill_only_the_writes_that_no_peer_has_confirmed_get_a_new_dot(cluster):
+    made = cluster(2)
+    host, peer = made.agents
+    made.start()
+    for name in ("first", "second", "confirmed"):
+        (host.tree / name).write_text(name)
+        made.flush()
+    with peer.stopped():
+        (host.tree / "provisional").write_text("provisional")
+        assert wait(lambda: indexed(host, b"provisional"))
+        host.end(signal.SIGKILL)
+        confirmed, provisional = indexed(host, b"confirmed"), indexed(host, b"provisional")
+    host.start()
+    assert wait((peer.tree / "provisional").exists)
+    made.flush()
+    made.judge()
+    assert indexed(host, b"confirmed") == confirmed
+    # On a slow machine the first run may have lost its witness, and reissued the write itself.
+    assert indexed(peer, b"provisional").version.counter(confirmed.dot[0]) < provisional.dot[1]
+    assert indexed(peer, b"provisional").same_state(provisional)

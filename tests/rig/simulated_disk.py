@@ -62,7 +62,7 @@ from l2sync.node.api import (
     TreeSetup,
     WritersChecked,
 )
-from l2sync.node.api.effects import StorePositions
+from l2sync.node.api.effects import RecordLastFinal, StorePositions
 from l2sync.node.api.events import PositionsStored
 from l2sync.node.api.settings import JoinRecord
 
@@ -107,6 +107,7 @@ class SimDisk:
     lost: bool = False
     join: JoinMark | None = None
     join_record: JoinRecord | None = None
+    last_final: tuple[int, int] | None = None
     tombstone_days: int = 90
     aside: dict[TreePath, Node] = field(default_factory=dict)
     privileged: bool = True
@@ -203,6 +204,7 @@ class SimDisk:
             positions=self.positions,
             join=self.join,
             join_record=self.join_record,
+            last_final=self.last_final,
         )
 
     def lose_state(self, replica: int) -> None:
@@ -251,6 +253,8 @@ class SimDisk:
             case Persist(_, entries, counter):
                 self.index.update((e.path, e) for e in entries)
                 self.counter = max(self.counter, counter)
+            case RecordLastFinal(_, dot):
+                self.last_final = dot
             case ReplaceReplicaId(_, replica, counter):
                 self.replica, self.counter = replica, counter
             case Rescan(_, paths, number):

@@ -7,6 +7,7 @@ from pathlib import Path
 
 from l2sync.modtree import ModTree, Observation, TreePath
 from l2sync.node import api
+from l2sync.node.api.effects import RecordLastFinal
 from l2sync.store import TreeOptions, TreeStore
 
 _NAME = "www"
@@ -19,6 +20,7 @@ class RealDisk:
         self.root = base / name
         self.root.mkdir()
         self.staged: dict[tuple[int, int], object] = {}
+        self.last_final: tuple[int, int] | None = None
         self._whole = False
         """Whether the look that comes in portions is one at all of the tree."""
         self.store = TreeStore.open(_NAME, self.root, base / f"{name}-state", TreeOptions(), name)
@@ -31,7 +33,8 @@ class RealDisk:
     def setup(self) -> api.TreeSetup:
         """What the node starts from."""
         store = self.store
-        return api.TreeSetup(_NAME, str(self.root), store.replica, store.counter, ModTree(store.load()))
+        known = ModTree(store.load())
+        return api.TreeSetup(_NAME, str(self.root), store.replica, store.counter, known, last_final=self.last_final)
 
     def scan(self, paths: tuple[TreePath, ...] | None) -> api.Observed:
         """Whatever differs from the index."""
@@ -56,6 +59,8 @@ class RealDisk:
         match request:
             case api.Persist(_, entries, counter):
                 store.persist(entries, counter)
+            case RecordLastFinal(_, dot):
+                self.last_final = dot
             case api.ReplaceReplicaId(_, replica, counter):
                 store.new_replica(replica, counter)
             case api.RecordInSync(_, wall):

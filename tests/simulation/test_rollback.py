@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 
 from l2sync.modtree.version import MOST_DOTS
-from l2sync.node.tree import write_counter
 from tests.rig.world import MS, SECOND, World
 
 from .test_world import contents, settled
@@ -133,26 +132,75 @@ def test_a_snapshot_of_a_host_that_is_cut_off(memory, before, after):
     assert converged(world) == [b"after %d" % (after - 1), b"before %d" % (before - 1)]
 
 
-@pytest.mark.parametrize("end", ["clock jump", "shutdown"])
-def test_saves_after_a_memory_rollback_outlast_the_end_of_the_session(end):
+@pytest.mark.parametrize("end", ["clock jump", "shutdown", "kill", "error", "error and kill"])
+@pytest.mark.parametrize("alone", [False, True], ids=["with a witness", "alone in the snapshot"])
+@pytest.mark.parametrize(("before", "after"), [(1, 3), (3, 1), (2, 2)])
+def test_saves_after_a_memory_rollback_outlast_the_end_of_the_session(end, alone, before, after):
     world = cluster()
     host = world.hosts[0]
+    if alone:
+        world.segment.partition([host.port])
+        world.run(10 * SECOND)
+        save(world, host, b"index.html", b"in the snapshot")
     snapshot = host.snapshot()
-    save(world, host, b"index.html", b"reached all")
-    settled(world)
+    for number in range(before):
+        save(world, host, b"index.html", b"before %d" % number)
+    world.segment.heal()
+    converged(world)
     world.segment.partition([host.port])
     roll_back(world, host, snapshot, memory=True)
-    for number in range(3):
+    for number in range(after):
         save(world, host, b"index.html", b"after %d" % number)
     if end == "clock jump":
         host.node.resumed("the time was set", world.now)
-    else:
+    elif end == "shutdown":
         host.node.leave(world.now)
+    elif end != "kill":
+        assert host.node.break_off(RuntimeError("a bug"), world.now, host.disk.name)
     world.carry_out(host)
-    world.kill(host)
-    world.start(host)
+    if end != "error":
+        world.kill(host)
+        world.start(host)
+    world.run(10 * SECOND)
+    world.report(host, host.disk.scan(None))  # as the agent does when it has read the index again
     world.segment.heal()
-    assert converged(world) == [b"after 2", b"reached all"]
+    assert converged(world) == [b"after %d" % (after - 1), b"before %d" % (before - 1)]
+
+
+@pytest.mark.parametrize("delay_us", range(5000, 9000, 100))
+def test_a_save_that_a_peer_has_deleted_does_not_return_with_its_killed_author(delay_us):
+    world = cluster()
+    host, peer = world.hosts
+    world.write(host, b"job", b"done once")
+    world.run(delay_us * 1000)
+    world.kill(host)
+    world.run(15 * SECOND)
+    arrived = b"job" in contents(peer)
+    if arrived:
+        world.delete(peer, b"job")
+        world.run(SECOND)
+    world.start(host)
+    assert converged(world) == [b"done once"] * (not arrived) + [b"edit 2"]
+
+
+@pytest.mark.parametrize("alone", [False, True])
+def test_a_snapshot_of_a_running_host_revives_nothing(alone):
+    world = cluster()
+    host = world.hosts[0]
+    if alone:
+        world.segment.partition([host.port])
+        world.run(10 * SECOND)
+    for number in range(3):
+        save(world, host, b"index.html", b"in the snapshot %d" % number)
+        save(world, host, b"obsolete", b"version %d" % number)
+    snapshot = host.snapshot()
+    save(world, host, b"index.html", b"newest")
+    world.delete(host, b"obsolete")
+    world.run(SECOND)
+    world.segment.heal()
+    converged(world)
+    roll_back(world, host, snapshot, memory=False)
+    assert converged(world) == [b"newest"]
 
 
 @pytest.mark.parametrize("memory", [False, True], ids=["disk", "memory"])
@@ -251,9 +299,7 @@ def test_a_peer_that_is_met_just_after_a_memory_rollback_is_no_witness(seed):
     assert converged(world) == [b"after 2", b"reached one", b"the other host asks for this"]
 
 
-@pytest.mark.parametrize("limit", ["_BULK", "MAX_PROVISIONAL"])
-def test_a_job_that_rewrites_many_files_while_a_peer_is_away_leaves_no_conflict_copy(limit, monkeypatch):
-    monkeypatch.setattr(write_counter, limit, 4)
+def test_a_job_that_rewrites_many_files_while_a_peer_is_away_leaves_no_conflict_copy():
     world = cluster()
     host, away = world.hosts
     paths = [b"index.html", b"a", b"b", b"c", b"obsolete"]

@@ -111,11 +111,8 @@ class EffectRunner:
                 await self._until_durable(None, lambda: trio.to_thread.run_sync(self._handlers.save_bans, records))
             case api.RememberJoin():
                 await self._until_durable(None, lambda: trio.to_thread.run_sync(self._handlers.save_join_mark, effect))
-            case api.ReplaceReplicaId(tree, replica, counter):
-                tree_executor = self._tree_executors[tree]
-                await self._until_durable(
-                    tree, lambda: tree_executor.worker.run(lambda: tree_executor.store.new_replica(replica, counter))
-                )
+            case api.ReplaceReplicaId(tree):
+                await self._until_durable(tree, lambda: self._tree_executors[tree].replace_replica_id(effect))
             case _:
                 self.carry_out_now(effect)
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 import stat
 import time
 from collections.abc import Awaitable, Callable
+from functools import cached_property
 from itertools import islice
 from typing import NamedTuple, TypeVar
 
@@ -18,7 +19,7 @@ from l2sync.base.time_units import SECOND
 from l2sync.base.wakeups import Urgency
 from l2sync.modtree import Kind, TreePath
 from l2sync.node import api
-from l2sync.node.api.effects import StorePositions
+from l2sync.node.api.effects import RecordLastFinal, StorePositions
 from l2sync.node.api.events import PositionsStored
 from l2sync.store import Seen, TreeOptions, TreeStore
 from l2sync.store.history.restore import RestoreResult
@@ -26,6 +27,7 @@ from l2sync.store.index.positions import read_positions, write_positions
 
 from .crash_marker import Work
 from .disk_jobs import DiskJobs
+from .last_final import LastFinalFile
 from .long_preparations import LongPreparations
 from .own_writes import OwnWrites
 from .tree_scans import TreeScans
@@ -42,6 +44,7 @@ DiskRequest = (
     | api.KeepDeleted
     | api.RememberKept
     | api.RecordInSync
+    | RecordLastFinal
     | StorePositions
     | api.Prepare
     | api.Store
@@ -108,6 +111,20 @@ class TreeExecutor:
     def worker(self) -> Worker:
         return self.jobs.worker
 
+    @cached_property
+    def _last_final(self) -> LastFinalFile:
+        return LastFinalFile(self.store.index.path.parent, self.name)
+
+    async def replace_replica_id(self, effect: api.ReplaceReplicaId) -> None:
+        """Make a new replica id durable. Raises OSError, and the store's errors."""
+        last_final = self._last_final
+
+        def write() -> None:
+            last_final.sync()
+            self.store.new_replica(effect.replica, effect.counter)
+
+        await self.worker.run(write)
+
     def persist(self, effect: api.Persist) -> Callable[[], Awaitable[None]]:
         """Begin to write entries to the index. Await what is returned for the end. It raises the store's errors."""
         return self.worker.begin(lambda: self.store.persist(effect.entries, effect.counter, effect.silent))
@@ -153,6 +170,8 @@ class TreeExecutor:
                 self.jobs.attempt("note_together", lambda: self.store.note_together(wall))
             case api.RememberKept(_, kept):
                 self.jobs.attempt("note_kept", lambda: self.store.note_kept(kept))
+            case RecordLastFinal(_, dot):
+                self._last_final.record(dot, self._looker)
             case StorePositions():
                 self._store_positions(effect)
             case api.SetAside():

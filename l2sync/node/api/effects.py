@@ -190,8 +190,23 @@ class ReloadIndex:
 
 
 @dataclass(frozen=True, slots=True)
+class RecordLastFinal:
+    """Record the dot after which the writes of its replica id are provisional; None: no write is (decision 37).
+
+    It must survive the process before any later effect, and be durable soon.
+    """
+
+    duty: ClassVar = Duty.PERSIST
+    tree: str
+    dot: tuple[int, int] | None
+
+
+@dataclass(frozen=True, slots=True)
 class ReplaceReplicaId:
-    """Record in the index the replica id under which this node writes now, and the number of its last write."""
+    """Record in the index the replica id under which this node writes now, and the number of its last write.
+
+    This and the last `RecordLastFinal` must be durable before any later effect.
+    """
 
     duty: ClassVar = Duty.PERSIST
     tree: str
@@ -388,6 +403,7 @@ Effect: TypeAlias = (
     | Explain
     | CheckWriters
     | AwaitScans
+    | RecordLastFinal
     | ReplaceReplicaId
     | RememberIds
     | RememberBans

@@ -96,6 +96,8 @@ class TreeSetup:
     """Set if the tree has yet to join the cluster's."""
     join_record: JoinRecord | None = None
     """Set from the first scan of a joining tree until all of its paths are compared."""
+    last_final: tuple[int, int] | None = None
+    """The dot of the last `RecordLastFinal`."""
 
 
 @dataclass(frozen=True, slots=True)

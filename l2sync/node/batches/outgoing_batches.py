@@ -147,7 +147,7 @@ class OutgoingBatches(Component):
         key = (self.ctx.cluster.session, number)
         batch = OutgoingBatch(key, shared, new.entries, table, batch_sender, audience, now, reminded_at=now)
         batch.lane, batch.precedes_pointers, self.last_number = new.lane, new.precedes_pointers, number
-        batch.last_write = shared.replica, shared.counter
+        batch.last_write = shared.write_counter.begin_batch()
         batch.provisional = shared.write_counter.final < shared.counter
         batch.far.update(peer.id for peer in self.ctx.online() if peer.far and peer.id in audience)
         size = sum(chunk.length for chunk in table.chunks)

@@ -11,6 +11,7 @@ from collections.abc import Iterable
 from l2sync.cluster import Event, Outworn, Peer, PeerOffline
 from l2sync.modtree import Entry
 from l2sync.node.api import Persist, ReplaceReplicaId
+from l2sync.node.api.effects import RecordLastFinal
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context
 from l2sync.node.tree.shared_tree import SharedTree
@@ -38,10 +39,10 @@ def note_reply(ctx: Context, shared: SharedTree, peer: Peer, last_write: int, wi
     counter, epoch = shared.write_counter, peer.unicast_in.epoch
     if counter.witnesses.get(peer.session) == epoch:
         counter.confirm(last_write)
+        _record_last_final(ctx, shared)
         return True
     _lose_witness(ctx, shared, peer.session)  # if it was one, it has dropped this node meanwhile
-    if not counter.witnesses:
-        reissue(ctx, shared)
+    counter.end_scan()
     if counter.retired or witnessed:
         counter.witnesses[peer.session] = epoch
     return peer.session in counter.witnesses
@@ -56,13 +57,19 @@ def check_incoming(ctx: Context, shared: SharedTree, entries: Iterable[Entry]) -
             rolled_back = rolled_back or counter.was_rolled_back(replica, count)
             if replica == counter.replica and count > counter.final and not counter.retired:
                 reissue(ctx, shared)
-    if not counter.witnesses and counter.final < counter.counter:
-        reissue(ctx, shared)
     # A running copy of this host writes in the same lineage. `DuplicateIdentities` reports that.
     if rolled_back and not shared.rollback_logged and ctx.acquainted() and not _has_twin(ctx, shared):
         shared.rollback_logged = True
         reason = "other nodes know writes of this node that its index lacks: was a snapshot or a backup restored?"
         ctx.notify("index_rolled_back", "warning", tree=shared.name, reason=reason)
+
+
+def _record_last_final(ctx: Context, shared: SharedTree) -> None:
+    """This precedes each commit of a batch, so that the next run reissues no write that a peer has."""
+    counter = shared.write_counter
+    if counter.recorded != (dot := counter.last_final):
+        counter.recorded = dot
+        ctx.emit(RecordLastFinal(shared.name, dot))
 
 
 def _has_twin(ctx: Context, shared: SharedTree) -> bool:
@@ -78,7 +85,7 @@ def _lose_witness(ctx: Context, shared: SharedTree, session: int) -> None:
 
 
 class RollbackGuard(Component):
-    """Reissues provisional writes that no witness will confirm, and has the index record each new replica id."""
+    """Reissues provisional writes that no witness will confirm, and has the disk record what the next run needs."""
 
     def __init__(self, context: Context) -> None:
         self.ctx = context
@@ -92,16 +99,20 @@ class RollbackGuard(Component):
             self.end_session()
 
     def end_session(self) -> None:
-        """Reissue all provisional writes: the next session takes what the index has for final."""
+        """Reissue all provisional writes now: the next session would have to search the tree for them."""
         for shared in self.ctx.trees.values():
             reissue(self.ctx, shared)
 
     def settle(self, now: int) -> None:
-        """Bound the provisional writes, and record the replica id, so that the next session's ids are greater."""
+        """Reissue what the last run has left provisional. Record the replica id, so that later ids are greater."""
         for shared in self.ctx.trees.values():
+            if shared.outage is not None:
+                continue  # the index has writes that the node doesn't know now
             counter = shared.write_counter
-            if counter.overflows:
+            counter.end_scan()
+            if counter.inherited:
                 reissue(self.ctx, shared)
+            _record_last_final(self.ctx, shared)
             if counter.stored_replica != counter.replica:
                 counter.stored_replica = counter.replica
                 self.ctx.emit(ReplaceReplicaId(shared.name, counter.replica, counter.counter))

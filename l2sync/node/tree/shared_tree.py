@@ -124,7 +124,7 @@ class SharedTree:
         self.short_lived = ShortLivedFiles(self.settings.copies_each // 6)
         self.tag = tree_tag(self.setup.name, self.setup.options)
         self.name_tag, self.note_tag = tree_tag(self.setup.name), note_tag(self.setup.name)
-        self.write_counter = WriteCounter(self.setup.replica, self.setup.counter, self.draw)
+        self.write_counter = WriteCounter(self.setup.replica, self.setup.counter, self.draw, self.setup.last_final)
         self.unsent = UnsentChanges(UnsentWalk(self.counter))
         self.tree = self.setup.known
         self.unknown = not self.tree.alive and not self.counter
@@ -232,7 +232,8 @@ class SharedTree:
         made = list[Entry]()
         born = list[TreePath]()
         before = list[Entry | None]()
-        moved, draws = self._moved_content(observations), self.write_counter.retired
+        moved = self._moved_content(observations)
+        self.write_counter.end_scan()
         for seen in observations:
             old = self.tree.get(seen.path)
             if _says_nothing_new(seen, old):
@@ -240,7 +241,7 @@ class SharedTree:
             if seen.kind is _TOMBSTONE and wall is not None:
                 seen = msgspec.structs.replace(seen, size=wall | seen.size & MOVED)
             replica, count = self.write_counter.next_dot(seen.path, old, self._must_follow(seen, moved))
-            entry = to_entry(seen, old, replica, count, author)
+            entry = to_entry(seen, self.write_counter.without_unsent_dot(old), replica, count, author)
             if (overtaken := self.local_only.overtaken.pop(seen.path, None)) is not None:
                 entry = msgspec.structs.replace(entry, version=entry.version.join(overtaken.version))
             if old is not None:
@@ -250,9 +251,8 @@ class SharedTree:
             before.append(old)
             if entry.kind is not _TOMBSTONE and (old is None or old.deleted):
                 born.append(entry.path)
+        self.write_counter.end_scan()
         if made:
-            if draws:
-                self.write_counter.end_first_scan_of_replica()
             if self.replication_log is not None:
                 self.replication_log.append(made)
             self._orphan(made, now)

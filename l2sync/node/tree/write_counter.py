@@ -13,10 +13,9 @@ from l2sync.modtree.version import MOST_COUNT, MOST_DOTS
 
 MAX_PROVISIONAL = 10_000
 """With more provisional writes than this, their paths are not remembered: the tree has to be searched."""
-_BULK = 500
-"""Without a witness, a scan of so many writes gets a replica id of its own, so that none has to be reissued."""
+_MAX_DRAWN = 10_000
 _LONG_VECTOR = 16
-"""Writes to paths with so many dots count for neither limit. Else a job that rewrites them would fill their vectors."""
+"""From so many dots on, a path's write replaces the dot of an unsent one. Else a busy file would fill its vector."""
 
 Draw = Callable[[int], bytes]
 """Returns so many random bytes that no copy of this process has drawn, not even one from a snapshot of its memory."""
@@ -31,12 +30,15 @@ class WriteCounter:
     older than the replica id, or than a batch to which a witness has replied: it would have broken at a rollback past
     anything that was sent. All other writes are *provisional*, and no peer may commit them.
 
-    Invariants: the counter never falls, whatever the replica id. All provisional writes have the current id.
+    Invariants: the counter never falls, whatever the replica id. All provisional writes have one id. Without a witness
+    there are none, because an id then serves one scan.
     """
 
     replica: int
     counter: int
     draw: Draw
+    recorded: tuple[int, int] | None = None
+    """`last_final`, as the disk has it."""
     final: int = field(init=False)
     """The writes up to this number are final."""
     retired: bool = True
@@ -45,21 +47,30 @@ class WriteCounter:
     """By session: the epoch of the witness's stream to this node."""
     stored_replica: int = field(init=False)
     """The replica id that the index has."""
-    _first_count: int = field(init=False)
+    inherited: bool = field(init=False)
+    """Whether the index may have provisional writes of an earlier run, after the dot `recorded`. `reissue` is due."""
+    _fresh: bool = False
+    """Whether the replica id was drawn after all that is written now was scanned."""
     _drawn: set[int] = field(default_factory=set)
+    """The replica ids of the writes after number ``_first_count``."""
+    _first_count: int = field(init=False)
     _provisional: dict[TreePath, int] | None = field(default_factory=dict)
     """By path: the number of its last provisional write. None: too many to name."""
-    _short_vectors: int = 0
-    """How many paths with fewer than `_LONG_VECTOR` dots were written since all writes were last final."""
+    _unsent: dict[TreePath, int] = field(default_factory=dict)
+    """For paths with long vectors: a replica id in the vector that was drawn after the last batch began."""
 
     def __post_init__(self) -> None:
         self.final = self._first_count = self.counter
         self.stored_replica = self.replica
+        dot = self.recorded
+        self.inherited = dot is not None and (dot[1] < self.counter or not self.is_own(dot[0]))
 
     @property
-    def overflows(self) -> bool:
-        """Whether `reissue` is due, because nobody confirms the provisional writes and they have become many."""
-        return not self.witnesses and self._short_vectors >= MAX_PROVISIONAL // 2
+    def last_final(self) -> tuple[int, int] | None:
+        """The dot after which the writes of its replica id are provisional. None while no id is in use."""
+        if self.inherited:
+            return self.recorded
+        return None if self.retired else (self.replica, self.final)
 
     def is_own(self, replica: int) -> bool:
         """Whether this node's index writes, or has written, under a replica id."""
@@ -68,22 +79,38 @@ class WriteCounter:
     def next_dot(self, path: TreePath, old: Entry | None, pointer: bool = False) -> tuple[int, int]:
         """The dot for a write that replaces ``old``. Its counter tells whether it is a pointer (`Entry.is_pointer`)."""
         if self.retired:
-            self.replica, self.retired = successor(self.replica, self.draw(STEP_BYTES)), False
-            self._drawn.add(self.replica)
-        if old is None:
-            self._short_vectors += 1
-        else:
+            self._draw_replica()
+        if old is not None:
             self.pass_version(old.version)
-            if len(old.version.dots) < _LONG_VECTOR and old.version.counter(self.replica) <= self.final:
-                self._short_vectors += 1
         if pointer:
             self.counter += POINTER_STRIDE - self.counter % POINTER_STRIDE
         else:
             self.counter += 1 if (self.counter + 1) % POINTER_STRIDE else 2
-        if self._provisional is not None:
+        if self._fresh:
+            self.final = self.counter
+        elif self._provisional is not None:
             self._provisional[path] = self.counter
             if len(self._provisional) > MAX_PROVISIONAL:
                 self._provisional = None
+        return self.replica, self.counter
+
+    def _draw_replica(self) -> None:
+        if len(self._drawn) >= _MAX_DRAWN:
+            self._drawn, self._first_count = set(), self.counter
+        self.replica, self.retired, self._fresh = successor(self.replica, self.draw(STEP_BYTES)), False, True
+        self._drawn.add(self.replica)
+
+    def without_unsent_dot(self, old: Entry | None) -> Entry | None:
+        """The version on which to base the write that has just got its dot: ``old``, less a dot that no peer has."""
+        if not self._fresh or old is None or len(old.version.dots) < _LONG_VECTOR:
+            return old
+        unsent, self._unsent[old.path] = self._unsent.get(old.path), self.replica
+        return old if unsent is None else msgspec.structs.replace(old, version=old.version.cut(unsent, 0))
+
+    def begin_batch(self) -> tuple[int, int]:
+        """Peers may get any write made so far. Returns the dot of the last."""
+        self.end_scan()
+        self._unsent.clear()
         return self.replica, self.counter
 
     def pass_version(self, version: VersionVector) -> None:
@@ -94,10 +121,10 @@ class WriteCounter:
             if all_final:
                 self.final = self.counter
 
-    def end_first_scan_of_replica(self) -> None:
-        """The replica id was drawn for the scan that has just ended. Its writes are final."""
-        self.retired = self.retired or (self._short_vectors >= _BULK and not self.witnesses)
-        self.confirm(self.counter)
+    def end_scan(self) -> None:
+        """Later writes may be scanned after the replica id was drawn. They need a witness, or another id."""
+        self._fresh = False
+        self.retired = self.retired or not self.witnesses
 
     def confirm(self, counter: int) -> None:
         """Make the writes up to this number final."""
@@ -105,7 +132,7 @@ class WriteCounter:
             return
         self.final = counter
         if counter == self.counter:
-            self._provisional, self._short_vectors = {}, 0
+            self._provisional = {}
         elif self._provisional:
             self._provisional = {path: count for path, count in self._provisional.items() if count > counter}
 
@@ -118,21 +145,19 @@ class WriteCounter:
     def reissue(self, tree: ModTree) -> list[Entry]:
         """Retire the replica id and all witnesses. Returns final versions in place of the provisional ones.
 
-        With witnesses, peers may have got other writes with the same dots, so the new vectors don't include those.
-        Without, any such write was reissued as well. Then the vectors stay whole, and still replace what a backup of
-        the index has.
+        Peers may have got other writes with the same dots, so the new vectors don't include those.
         """
-        former, final, exposed = self.replica, self.final, bool(self.witnesses)
-        paths: Iterable[TreePath] = tree.paths() if self._provisional is None else list(self._provisional)
+        former, final = self.last_final or (self.replica, self.final)
+        paths: Iterable[TreePath] = tree.paths() if self.inherited or self._provisional is None else self._provisional
         entries = [one for path in paths if (one := tree.get(path)) is not None and one.version.counter(former) > final]
         self.retired, self.witnesses = True, {}
         reissued = []
         for entry in sorted(entries, key=lambda one: one.dot[1]):
             # Also if the write has lost to a peer's: a commit that is under way must not supersede the result.
             dot = self.next_dot(entry.path, entry, entry.is_pointer)
-            version = (entry.version.cut(former, final) if exposed else entry.version).advance(*dot)
+            version = entry.version.cut(former, final).advance(*dot)
             has_won = entry.dot[0] == former and entry.dot[1] > final
             reissued.append(msgspec.structs.replace(entry, version=version, dot=dot if has_won else entry.dot))
-        self.confirm(self.counter)
-        self.retired = True
+        self.final, self._provisional, self.inherited = self.counter, {}, False
+        self.end_scan()
         return reissued

@@ -45,13 +45,13 @@ class Database:
 
     def __init__(self, path: Path) -> None:
         path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
-        self._path = path
+        self.path = path
         self._meta: dict[str, str] | None = None
         """The values of the table ``meta``; None before they are read. Nobody else writes to the file."""
         self._db = self._connect()
 
     def _connect(self) -> sqlite3.Connection:
-        db = INDEX_FORMAT.connect(self._path)
+        db = INDEX_FORMAT.connect(self.path)
         try:
             db.execute("PRAGMA temp_store=MEMORY")
             db.execute("PRAGMA cache_size=-8192")

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 from l2sync.frames import Keyring
 from l2sync.modtree import ModTree, TreePath, as_written, parent
 from l2sync.node import Node, api
+from l2sync.node.api.effects import RecordLastFinal
 from tests.rig.frame_filter import Ear
 
 from .applying import commit
@@ -95,6 +96,7 @@ class Host:
             kept=index.kept,
             join=index.join,
             join_record=index.join_record,
+            last_final=index.last_final,
             direction="receive" if self.receives else "both",
         )
         self.node = Node(
@@ -214,6 +216,8 @@ class Host:
                 self.world.order.made(self, entries)
                 self._waiting = True
                 self.post(lambda: self.store.persist(entries, counter), None, ends_wait=True)
+            case RecordLastFinal(_, dot):
+                self.store.index.last_final = dot
             case api.ReplaceReplicaId(_, replica, counter):
                 self.store.index.renew(replica, counter)
             case api.RecordInSync(_, wall):

@@ -27,6 +27,7 @@ class Index:
     leftover: Journal = field(default_factory=list)
     join: JoinMark | None = None
     join_record: JoinRecord | None = None
+    last_final: tuple[int, int] | None = None
     _lazy: list[tuple[Journal, Journal]] = field(default_factory=list)
     """The states that a power loss may fall back to, the durable one first."""
 
@@ -94,4 +95,5 @@ class Index:
             list(self.leftover),
             self.join,
             self.join_record,
+            self.last_final,
         )
