@@ -15,7 +15,9 @@ from typing import Any
 import msgspec
 import pytest
 
+from l2sync.schema.positions import LagInfo
 from l2sync.schema.quorum import GetSettingQuery, SettingInfo
+from l2sync.schema.requests import LagQuery
 from l2sync.schema.workloads import LAST_RUN
 from tests.rig.agents import PATIENCE_S, Agent, Cluster, wait
 from tests.rig.quorum.faults import found_quorum, run
@@ -81,16 +83,23 @@ class Shop(Site):
         found: list[dict[str, Any]] = json.loads(self.listed("--json") or '[{"replicas": [], "why": ""}]')
         return found[0]
 
-    def position(self) -> object:
+    def position(self) -> dict[str, Any] | None:
         """The position in the run record."""
         reply = self.bystander.request(GetSettingQuery(LAST_RUN + "shop"))
         return json.loads(msgspec.json.decode(reply.data, type=SettingInfo).value).get("position")
 
     def await_recorded(self) -> None:
-        """Wait until the record of an idle tree has stopped moving."""
-        seen = None
-        while seen != (seen := self.position()):
-            time.sleep(4)
+        """Wait until the run record has a position that covers all that was written on the shop's host."""
+        written_at = time.monotonic_ns()
+
+        def is_recorded() -> bool:
+            asked_at = time.monotonic_ns()
+            lag = msgspec.json.decode(self.writer.request(LagQuery(("www",))).data, type=LagInfo)
+            issued = lag.positions["www"].issued.get("web1")
+            covers = issued is not None and asked_at - issued.age_ns >= written_at
+            return covers and self.position() == msgspec.to_builtins(issued.position)
+
+        assert wait(is_recorded), self.logs()
 
     def boot(self, agent: Agent) -> None:
         agent.start()
