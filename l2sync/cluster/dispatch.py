@@ -34,6 +34,7 @@ from .base.peer import Peer, PeerState
 from .base.route_modes import UNCOUNTED
 from .base.state import ClusterState
 from .delivery.messenger import Messenger
+from .delivery.stream_reports import report_in
 from .lock.lock_manager import LockManager
 from .membership.join import Membership
 from .membership.registrar import Registrar
@@ -108,11 +109,26 @@ class FrameDispatcher:
             self._streamed(peer, header, body, now)
         elif message in self._receivers:
             parsed = message.parse(body)
-            if isinstance(parsed, Ping) and _has_fallen_back(peer, header, parsed.stream):
-                self.registrar.stream_fell_back(peer, now)
+            if isinstance(parsed, Ping) and self._handle_rollback(peer, header, parsed, now):
                 return
             for component in self._receivers[message]:
                 component.receive(peer, parsed, header, now)
+
+    def _handle_rollback(self, peer: Peer, header: Header, ping: Ping, now: int) -> bool:
+        """If a ping shows that the memory of either node was rolled back, end that node's session, and return True."""
+        report = report_in(ping.trees, self.cluster_state.session)
+        if _has_fallen_back(peer, header, ping.stream):
+            self.registrar.stream_fell_back(peer, now, None if report is None else report.nonce)
+        elif report is None:
+            return False
+        elif report.is_ahead(peer, self.cluster_state.broadcast_next):
+            reason = f"{peer.name!r} has received messages that this node does not remember sending"
+            self.cluster_state.begin_anew(f"{reason}: was this host restored from a snapshot of its memory?")
+        elif header.serial == peer.replay.highest and self.messenger.has_forgotten(peer, report):
+            self.registrar.stream_fell_back(peer, now, report.nonce)
+        else:
+            return False
+        return True
 
     def _admit(self, peer: Peer, header: Header, body: bytes, now: int, source: bytes | None) -> bool:
         """Take note of a known session's frame. Returns False if this serial was seen before."""

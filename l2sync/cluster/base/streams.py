@@ -137,3 +137,13 @@ class EpochStream:
 def epoch_start(epoch: int) -> int:
     """The first sequence number of an epoch."""
     return (epoch & _EPOCHS) << _EPOCH_SHIFT
+
+
+def same_epoch(seq: int, other: int) -> bool:
+    """Whether two sequence numbers of a unicast stream belong to one epoch."""
+    return seq >> _EPOCH_SHIFT == other >> _EPOCH_SHIFT
+
+
+def is_later_epoch(seq: int, other: int) -> bool:
+    """Whether a sequence number belongs to a later epoch than the other, as `EpochStream` compares them."""
+    return 0 < ((seq >> _EPOCH_SHIFT) - (other >> _EPOCH_SHIFT)) & _EPOCHS <= _EPOCHS // 2

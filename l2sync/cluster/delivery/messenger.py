@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
+from itertools import chain
 
 from l2sync.base.wakeups import Urgency
 from l2sync.cluster.base.component import Component
@@ -28,6 +29,7 @@ from l2sync.frames import (
 )
 
 from .ack_tracker import AckTracker, OutstandingFragment
+from .stream_reports import StreamReport, StreamReporter
 
 _SUSPECT_AFTER = 2
 """After so many unacked transmissions, a fragment may be too large for the path."""
@@ -47,6 +49,7 @@ class Messenger(Component):
         """``on_silent`` is called for each peer that has not acked a message in time."""
         self.cluster_state = cluster_state
         self.tracker = AckTracker()
+        self.reporter = StreamReporter(cluster_state)
         self._on_silent = on_silent
         self._queues: dict[int | None, deque[OutstandingFragment]] = {}
         self._flying: dict[int | None, int] = {}
@@ -137,6 +140,14 @@ class Messenger(Component):
             peer.session, seq
         )
 
+    def has_forgotten(self, peer: Peer, report: StreamReport) -> bool:
+        """Whether a peer expects a fragment that it has acked. The report must be newer than all its acks."""
+        if not report.was_owed(peer, self.cluster_state.broadcast_next):
+            return False
+        target = peer.session if report.unicast else None
+        fragments = chain(self._queues.get(target, ()), (pending for pending, _ in self.tracker.by_serial.values()))
+        return not any(p.to == target and p.seq == report.expected and peer.session in p.unacked_by for p in fragments)
+
     def acknowledged(self, peer: Peer, ack: Ack, now: int) -> list[OutstandingFragment]:
         """Handle a peer's ack; returns the fragments that it acked for the first time."""
         settled, sent_at = self.tracker.acked(peer.session, ack.ranges)
@@ -158,6 +169,7 @@ class Messenger(Component):
         self.settle(peer.session, now)
         peer.acks.settle()
         self._ack_due.pop(peer.session, None)
+        self.reporter.forget(peer)
 
     def settle(self, session: int, now: int) -> None:
         """Await no more acks of a session, for any message: a part of them would leave gaps in its stream."""
@@ -220,6 +232,8 @@ class Messenger(Component):
             self.cluster_state.doubt(peer, now)
         before, whole_before = stream.expected, not stream.held
         answer, whole = stream.accept(header.kind, prefix.seq, prefix.flags, piece)
+        if stream.expected != prefix.seq + 1:
+            self.reporter.add(peer, bool(prefix.flags & UNICAST))
         if answer:
             self.owe_ack(peer, header.serial, header.kind, now)
         for kind, message in whole:

@@ -107,6 +107,8 @@ class Liveness:
         self.cluster_state.hear_time(peer, message.lamport, now)
         peer.keys, peer.version = message.keys[:_MOST_KEYS], message.version[:_MOST_VERSION]
         peer.pinged, peer.trees, peer.mtu = True, message.trees, message.mtu
+        if peer.broadcast_in is not None and message.stream > peer.broadcast_in.expected:
+            self.messenger.reporter.add(peer, unicast=False)
         self.cluster_state.report(PeerPinged(peer.id))
 
     def bye(self, peer: Peer, message: Bye, now: int) -> None:
@@ -129,7 +131,7 @@ class Liveness:
         self._ping_at = now + interval * 9 // 10 + self.cluster_state.rng.randrange(max(interval // 5, 1))
         if self.cluster_state.id != NOID:
             self.told_trees = self.trees
-        self.emit_ping(self.trees)
+        self.emit_ping(self.trees + self.messenger.reporter.take(now))
 
     def emit_ping(self, trees: tuple[TreeState, ...]) -> None:
         """Send a ping with these states of the trees. The time of the next one stays."""

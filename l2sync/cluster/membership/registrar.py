@@ -116,13 +116,13 @@ class Registrar:
             peer.behind_at = now
             self.challenge(header, now, address)
 
-    def stream_fell_back(self, peer: Peer, now: int) -> None:
-        """A peer's newest frame names an earlier place in its stream: its host was restored from a memory snapshot.
+    def stream_fell_back(self, peer: Peer, now: int, nonce: bytes | None = None) -> None:
+        """A peer's newest frame names an earlier place in a stream: its host was restored from a memory snapshot.
 
         Its serials have caught up, but its messages would pass for repetitions. If the nonce in the die has expired,
-        the peer registers again with a new one.
+        the peer registers again with a new one. ``nonce``: the peer's current one, if that frame has it.
         """
-        self._admission.behind(peer, peer.nonce, now)
+        self._admission.behind(peer, nonce or peer.nonce, now)
         self._membership.liveness.offline(peer, "its stream has fallen back", now)
 
     def _may_take(self, header: Header, message: Register, now: int, address: bytes | None) -> bool:

@@ -152,6 +152,8 @@ class Ledger:
         if effect.level != "debug":
             told = " ".join(f"{key}={value}" for key, value in effect.fields.items())
             self.say(f"{host.name}: {effect.event} {told}")
+        if effect.event == "session_outworn" and "snapshot of its memory" in str(effect.fields):
+            raise Violation(f"false alarm: {host.name} ends its session, though no memory is ever rolled back here")
 
     def stepped(self, host: Host) -> None:
         """A step of disk work is done: look at what came to the index, and at what users can see."""
