@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import re
 import signal
 import subprocess
@@ -180,3 +181,40 @@ def test_a_seeded_host_revives_nothing(cluster: Make, place: Path, release: str 
     aside = {str(path.relative_to(top)): path for top in places for path in top.rglob("*") if not path.is_dir()}
     assert sorted(aside) == obsolete and aside["deleted"].read_text() == "deleted"
     assert all(str(top) in (new.place / "log").read_text() for top in places)
+
+
+@pytest.mark.parametrize("release", [None, "dc18690b"])
+def test_a_deletion_holds_although_its_host_was_away_at_the_join(
+    cluster: Make, place: Path, release: str | None
+) -> None:
+    made = cluster(3)
+    deleter, behind, new = made.agents
+    (deleter.tree / "stays").write_text("stays")
+    deleter.code = behind.code = release and unpack(release, place / "earlier")
+    deleter.start()
+    behind.start()
+    made.flush()
+    behind.end()
+    (deleter.tree / "dir").mkdir()
+    (deleter.tree / "dir/brief").write_text("brief")
+    os.utime(deleter.tree / "dir", (1e9, 1e9))  # the time of a deletion is rounded down to seconds
+    assert wait(lambda: deleter.status()["trees"][0]["entries"] == 4)
+    subprocess.run(["rsync", "-aHAX", "--exclude=/.l2sync", f"{deleter.tree}/", f"{new.tree}/"], check=True)
+    subprocess.run(["rm", "-r", deleter.tree / "dir"], check=True)
+    assert wait(lambda: deleter.status()["trees"][0]["entries"] == 2)
+    deleter.end()
+    behind.start()
+    assert wait(lambda: states(behind) == ["in sync"])
+    invite(behind, new)
+    new.start()
+    made.flush()
+    assert names(behind.tree) == ["dir", "dir/brief", "stays"]
+
+    deleter.start()
+    made.flush()
+    made.judge()
+    aside = [path.read_text() for path in new.tree.glob(".l2sync/aside/*/dir/brief")]
+    if release is None:
+        assert names(new.tree) == ["stays"] and aside == ["brief"]
+    else:  # it lets the file win, and the trees agree either way
+        assert aside == ["brief"] or (new.tree / "dir/brief").read_text() == "brief"

@@ -366,6 +366,78 @@ def test_one_member_that_lacks_a_file_does_not_speak_for_one_that_has_deleted_it
     assert b"brief" not in deleter.disk.files and b"brief" in new.disk.aside
 
 
+def seed_and_absent_deleter(known: str) -> tuple[World, Host, Host]:
+    """A cluster, its stopped host that has deleted ``dir/x`` and renamed ``old``, and a seeded host that has joined.
+
+    ``known``: what the member that is online has at these paths.
+    """
+    world, files = live_cluster(), {b"dir/x": b"x", b"old/f": b"f"}
+    deleter, behind = world.hosts
+    for path, data in files.items() if known != "nothing" else ():
+        world.touch(deleter, deleter.disk.write(path, data, OLD))
+    settled(world)
+    for path in (b"dir/x", b"old") if known == "an earlier deletion" else ():
+        world.delete(deleter, path)
+    settled(world)
+    stop(world, behind)
+    for path, data in files.items() if known != "the same" else ():
+        world.touch(deleter, deleter.disk.write(path, data, WALL * SECOND + world.now))
+    world.run(5 * SECOND)
+    new = seeded(world)
+    world.delete(deleter, b"dir/x")
+    world.rename(deleter, b"old", b"new")
+    world.run(5 * SECOND)
+    start_alone(world, behind, new)
+    settled(world)
+    assert new.disk.join is None and plain(behind) == LIVE | files
+    return world, deleter, new
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("away", ["nobody", "the new host"])
+@pytest.mark.parametrize("known", ["the same", "an older version", "an earlier deletion", "nothing"])
+def test_a_deletion_that_only_an_absent_host_knows_holds_when_that_returns(known: str, away: str) -> None:
+    world, deleter, new = seed_and_absent_deleter(known)
+    if away == "the new host":
+        stop(world, new)
+        world.start(deleter)
+        settled(world)
+    start_all(world)
+    assert plain(new) == LIVE | {b"new/f": b"f"} and b"old" not in new.disk.files
+    brought = {b"dir/x", b"old/f"} if known in ("an earlier deletion", "nothing") else set()
+    assert [set(host.disk.aside) for host in world.hosts] == [set(), set(), brought]
+
+
+def test_an_absent_host_s_deletion_beats_no_edit_of_a_found_file() -> None:
+    world, _, new = seed_and_absent_deleter("nothing")
+    world.touch(new, new.disk.write(b"dir/x", b"edited", OLD))
+    settled(world)
+    start_all(world)
+    assert plain(new) == LIVE | {b"new/f": b"f", b"dir/x": b"edited"}
+
+
+def test_an_ordinary_deletion_of_a_found_file_puts_nothing_aside() -> None:
+    world, _, new = seed_and_absent_deleter("nothing")
+    world.delete(world.hosts[1], b"dir/x")
+    settled(world)
+    assert b"dir/x" not in new.disk.files and not new.disk.aside
+
+
+@pytest.mark.parametrize("changes_clusters", [False, True])
+def test_a_joining_host_s_deletion_beats_no_file_that_an_earlier_one_brought(changes_clusters: bool) -> None:
+    world = live_cluster({})
+    add(world, LIVE, OLD, invited=True)
+    start_all(world)
+    new = add(world, LIVE | {b"own": b"own"}, OLD, invited=not changes_clusters)
+    start_alone(world, new)
+    world.delete(new, b"dir/a")
+    world.run(SECOND)
+    stop(world, new)
+    new.disk.join = JoinMark.EXPECTED
+    start_all(world)
+    assert plain(new) == LIVE | {b"own": b"own"} and not any(host.disk.aside for host in world.hosts)
+
+
 def kill_at_step(world: World, host: Host, step: int) -> bool:
     """Start a host, and kill it once its disk has done so many writes. Returns whether it was still joining."""
     writes = list[object]()
@@ -377,6 +449,7 @@ def kill_at_step(world: World, host: Host, step: int) -> bool:
     return host.disk.join is not None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("other", ["an older edit", "a deletion"])
 def test_a_member_s_version_does_not_count_as_found_after_a_kill_at_any_step(other: str) -> None:
     for step in count(1):
@@ -405,6 +478,7 @@ def test_a_member_s_version_does_not_count_as_found_after_a_kill_at_any_step(oth
     assert step > 3
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("changes_clusters", [False, True])
 def test_all_that_a_host_had_counts_as_found_after_a_kill_at_any_step(changes_clusters: bool) -> None:
     files = {b"index.html": b"former", b"dir/sub/b": b"former too", b"own": b"own"}

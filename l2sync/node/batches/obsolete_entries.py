@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 
-from l2sync.modtree import Entry, Resolution, TreePath, merge
+from l2sync.modtree import Entry, Kind, Resolution, TreePath, as_written
 from l2sync.node.api import SetAside
 from l2sync.node.base.context import Context
 from l2sync.node.tree.first_merge import is_obsolete, merge_deferring
+from l2sync.node.tree.late_deletions import is_revoked, merge_stamped, stamped
 from l2sync.node.tree.shared_tree import SharedTree
 
 
@@ -16,12 +17,12 @@ def set_obsolete_aside(ctx: Context, shared: SharedTree, entries: Iterable[Entry
 
     The paths leave the index without a deletion, so the cluster's entries are taken as they are.
     """
-    if shared.first_merge is None or shared.receives_only:
+    if shared.receives_only:
         return
     gone = list[TreePath]()
-    for theirs in entries:
+    for theirs in entries if shared.first_merge is not None else (one for one in entries if as_written(one).deleted):
         mine = shared.tree.get(theirs.path)
-        if mine is not None and _defers(shared, mine) and is_obsolete(mine, theirs):
+        if mine is not None and _goes_aside(shared, mine, theirs):
             gone += shared.tree.paths(mine.path)
     if not gone:
         return
@@ -34,15 +35,27 @@ def set_obsolete_aside(ctx: Context, shared: SharedTree, entries: Iterable[Entry
     shared.changed_at = now
 
 
+def _goes_aside(shared: SharedTree, mine: Entry, theirs: Entry) -> bool:
+    if _defers(shared, mine):
+        return is_obsolete(mine, theirs)
+    return mine.kind is not Kind.DIR and is_found_here(shared, mine) and is_revoked(mine, theirs)
+
+
+def is_found_here(shared: SharedTree, entry: Entry) -> bool:
+    """Whether an entry is of something that exists, and that this node has found."""
+    return entry.found and shared.write_counter.is_own(entry.dot[0]) and not as_written(entry).deleted
+
+
 def merge_rule(shared: SharedTree) -> Callable[[Entry | None, Entry], Resolution]:
     """How an entry of this tree, if there is one, is merged with another node's."""
 
     def first_merge(mine: Entry | None, theirs: Entry) -> Resolution:
         if mine is None or not _defers(shared, mine):
-            return merge(mine, theirs)
-        return merge_deferring(mine, theirs, shared.tree.has_children(mine.path))
+            return merge_stamped(mine, theirs)
+        winner, copies = merge_deferring(mine, theirs, shared.tree.has_children(mine.path))
+        return Resolution(stamped(winner) if is_found_here(shared, winner) else winner, copies)
 
-    return merge if shared.first_merge is None or shared.receives_only else first_merge
+    return merge_stamped if shared.first_merge is None or shared.receives_only else first_merge
 
 
 def _defers(shared: SharedTree, mine: Entry) -> bool:

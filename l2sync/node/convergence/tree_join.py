@@ -11,12 +11,14 @@ from l2sync.cluster import Peer
 from l2sync.frames import Ask, Kind, TreeState, pack_updtree
 from l2sync.frames.ping_extensions import is_joining
 from l2sync.modtree import TreePath, ancestors
-from l2sync.node.api import Committed, DiskEvent, JoinMark, Observed, RememberJoin
+from l2sync.node.api import Committed, DiskEvent, JoinMark, Observed, Persist, RememberJoin
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context, TreeReadiness, exclusion, readiness
 from l2sync.node.base.per_tree import PerTree
 from l2sync.node.base.size_limited import portions
+from l2sync.node.batches.obsolete_entries import is_found_here
 from l2sync.node.tree.first_merge import FirstMerge
+from l2sync.node.tree.late_deletions import stamped
 from l2sync.node.tree.shared_tree import SharedTree
 
 from .digest_announcer import DigestAnnouncer
@@ -94,7 +96,19 @@ class TreeJoin(Component):
             alike = frozenset(one.session for one, state in members if state.digest == digest)
             # A paused member may stay so for days. One that scans will answer soon.
             awaited = (TreeReadiness.READY, TreeReadiness.SCANNING)
-            shared.first_merge.lacked(paths, alike, {one.session for one, s in members if readiness(s) in awaited})
+            sessions = {one.session for one, state in members if readiness(state) in awaited}
+            self._stamp(shared, shared.first_merge.lacked(paths, alike, sessions))
+
+    def _stamp(self, shared: SharedTree, paths: list[TreePath]) -> None:
+        """Stamp the entries that are about to be sent, since a member that is away may have deleted their paths."""
+        entries = tuple(stamped(one) for one in map(shared.tree.get, paths) if one and is_found_here(shared, one))
+        for entry in entries:
+            shared.tree.put(entry)
+        if entries:
+            shared.changed_at = self.ctx.now
+            if shared.replication_log is not None:
+                shared.replication_log.append(entries)
+            self.ctx.emit(Persist(shared.name, entries, shared.counter, silent=True))
 
     def give_up(self, shared: SharedTree) -> bool:
         """A user says that no member will come. Returns whether the tree was waiting for one."""

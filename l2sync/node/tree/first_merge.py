@@ -50,8 +50,8 @@ class FirstMerge:
         return self.uncompared is None or path in self.uncompared
 
     def begin(self, tree: ModTree) -> None:
-        """A member is ready: all that exists in the tree now is to be compared."""
-        self.uncompared = set(tree.paths()).difference(path for path, _ in tree.tombstones())
+        """A member is ready: all entries are to be compared, also deletions, which could beat a stamped entry."""
+        self.uncompared = set(tree.paths())
 
     def changed(self, paths: Iterable[TreePath]) -> None:
         """These paths were changed here. While members are ready that adds little work, so that a busy tree can join.
@@ -71,16 +71,20 @@ class FirstMerge:
             self.uncompared.discard(path)
             self._lacked_by.pop(path, None)
 
-    def lacked(self, paths: Iterable[TreePath], sessions: frozenset[int], members: Set[int]) -> None:
-        """The nodes with these ``sessions`` have no entry at these paths. A path that all ``members`` lack is compared.
+    def lacked(self, paths: Iterable[TreePath], sessions: frozenset[int], members: Set[int]) -> list[TreePath]:
+        """The nodes with these ``sessions`` have no entry at these paths. Returns the paths that are compared now.
 
-        But not before its directory, which may have to be set aside with all its content.
+        Those are the ones that all ``members`` lack. But none comes before its directory, which may have to be set
+        aside with all its content.
         """
+        done = list[TreePath]()
         for path in sorted(self.uncompared.intersection(paths)) if self.uncompared else ():
             known = self._lacked_by.get(path)
             lacking = self._lacked_by[path] = sessions if known is None else known | sessions
             if lacking >= members and (path == ROOT or parent(path) == ROOT or not self.withholds(parent(path))):
                 self.compared((path,))
+                done.append(path)
+        return done
 
 
 def _writes_in(tree: ModTree) -> dict[int, int]:
@@ -98,11 +102,11 @@ def is_obsolete(mine: Entry, theirs: Entry) -> bool:
     That is so for a file that is no newer than the cluster's deletion of it, and for a directory at a file's path.
     """
     mine, theirs = as_written(mine), as_written(theirs)
-    if mine.deleted or not _independent(mine, theirs):
+    if mine.deleted or not are_independent(mine, theirs):
         return False
     if mine.kind is Kind.DIR:
         return not theirs.deleted and theirs.kind is not Kind.DIR and mine.path != ROOT
-    return theirs.deleted and _predates(mine, theirs)
+    return theirs.deleted and predates(mine, theirs)
 
 
 def merge_deferring(mine: Entry, theirs: Entry, has_children: bool) -> Resolution:
@@ -112,13 +116,13 @@ def merge_deferring(mine: Entry, theirs: Entry, has_children: bool) -> Resolutio
     deleted, and lingers while anything in it survives.
     """
     ordinary = merge(mine, theirs)
-    if mine.deleted or ordinary.winner.dot != mine.dot or not _independent(mine, theirs):
+    if mine.deleted or ordinary.winner.dot != mine.dot or not are_independent(mine, theirs):
         return ordinary
     if mine.kind is not Kind.DIR:
         if theirs.deleted:
             return ordinary
     elif theirs.deleted:
-        if not _predates(mine, theirs) and not has_children:
+        if not predates(mine, theirs) and not has_children:
             return ordinary
     elif theirs.kind is not Kind.DIR:
         return ordinary  # see `is_obsolete`
@@ -126,13 +130,13 @@ def merge_deferring(mine: Entry, theirs: Entry, has_children: bool) -> Resolutio
     return Resolution(msgspec.structs.replace(theirs, version=theirs.version.join(mine.version)), copies)
 
 
-def _independent(mine: Entry, theirs: Entry) -> bool:
+def are_independent(mine: Entry, theirs: Entry) -> bool:
     """Whether both have a version, and neither includes the other's write."""
     pairs = (mine.dot, theirs.version), (theirs.dot, mine.version)
     return all(version.dots and version.counter(replica) < counter for (replica, counter), version in pairs)
 
 
-def _predates(mine: Entry, tombstone: Entry) -> bool:
+def predates(mine: Entry, tombstone: Entry) -> bool:
     """Whether an entry is no newer than a deletion.
 
     The time of a deletion is rounded down to seconds, or unknown. So that of the deleted version counts as well.
