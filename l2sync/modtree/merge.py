@@ -169,6 +169,12 @@ def _grave(dot: tuple[int, int]) -> tuple[int, int]:
     return int.from_bytes(blake3(b"grave %d" % dot[0]).digest(length=8), "big"), dot[1]
 
 
+def has_beaten(entry: Entry, deletion: Entry) -> bool:
+    """Whether a version has won against this deletion in a merge, or was written over one that has."""
+    grave, counter = _grave(deletion.dot)
+    return 0 < counter <= entry.version.counter(grave)
+
+
 def _buried_more(one: Entry, other: Entry) -> bool:
     """Whether a version has beaten a deletion that the other one doesn't include."""
     graves = (_grave(dot)[0] for dot in one.version.dots)

@@ -14,12 +14,14 @@ from l2sync.node.safety.local_undo import make_way
 from l2sync.node.tree.path_failures import version_digest
 from l2sync.node.tree.shared_tree import SharedTree
 
+from .closed_ancestors import protect_survivors
 from .commit_queue import CommitQueue
 from .commit_stages import CommitStages
 from .incoming_batch import IncomingBatch
 from .incoming_state import ONCE_COMPLETE, CommitState, ContentState
 from .merge_plan import is_news, make_plan
 from .obsolete_entries import merge_rule, set_obsolete_aside
+from .opening_gate import OpeningGate
 from .orphans import release_orphans, without_orphans
 from .pointer_filter import without_dangling_links, without_early_pointers
 from .receive_budget import ReceiveBudget
@@ -40,12 +42,14 @@ class BatchCommits:
         batches: MutableMapping[BatchKey, IncomingBatch],
         staging: StagingRequests,
         receive_budget: ReceiveBudget,
+        opening_gate: OpeningGate,
     ) -> None:
         self.ctx = context
         self.commit_queue = CommitQueue(batches)
         self._batches = batches
         self._staging = staging
         self._receive_budget = receive_budget
+        self._opening_gate = opening_gate
         self._paused: set[str] = set()
         """Trees that were paused when their next commit was due."""
 
@@ -83,9 +87,11 @@ class BatchCommits:
             release_orphans(shared, entries, now)
             entries = without_orphans(batch, without_early_pointers(self.ctx, batch, entries), now)
             entries = without_dangling_links(batch, entries)
+            entries = self._opening_gate.admit(batch, entries, now)
             entries += make_way(self.ctx, shared, entries, now)
             set_obsolete_aside(self.ctx, shared, entries, now)
             plan = make_plan(shared.tree, entries, shared.receives_only, merge_rule(shared))
+            protect_survivors(plan, entries, batch.entries)
             if shared.stale_rejoin is not None:
                 shared.stale_rejoin.made.update(*plan.conflict_copies.values())
             batch.advance(CommitState.COMMITTING)

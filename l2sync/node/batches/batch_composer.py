@@ -26,6 +26,7 @@ from l2sync.node.tree.unsent_changes import MAX_URGENT
 from .batch_locks import lock_paths
 from .batch_pacing import BatchPacing
 from .batch_packing import tellable
+from .closed_ancestors import closed_ancestors
 from .ordinary_order import choose
 from .outgoing_batch import Lane, OutgoingBatch
 from .pointer_order import choose_pointers, in_order
@@ -41,7 +42,7 @@ LEAST_OF_MANY = 200
 
 @dataclass(frozen=True, slots=True)
 class NextBatch:
-    """The entries of a new batch. ``packed`` has them as they are sent, in the same order."""
+    """The entries of a new batch. ``packed`` has them as they are sent, and then their `closed_ancestors`."""
 
     entries: tuple[Entry, ...]
     packed: list[bytes]
@@ -113,7 +114,8 @@ class BatchComposer:
             pointers.sent(entries)
         elif before:
             pointers.blockers.difference_update(entry.path for entry in entries)
-        return NextBatch(entries, [packed for _, packed in some], paths, fresh, lane, len(pointers.blockers) < before)
+        packed = [one for _, one in some + tellable(closed_ancestors(shared, entries))[0]]
+        return NextBatch(entries, packed, paths, fresh, lane, len(pointers.blockers) < before)
 
     def _next_lane(self, shared: SharedTree, now: int) -> Lane | None:
         """The lane that has a batch to send now; None if none has."""

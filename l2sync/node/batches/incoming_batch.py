@@ -167,7 +167,7 @@ class IncomingBatch:
         """
         self.backoff_ns = schedule.want_wait()
         table = self.table = chunk_table(self.entries)
-        if len(self.relevant) == len(self.entries):
+        if sum(bool(one.chunks) for one in self.relevant) == sum(bool(one.chunks) for one in self.entries):
             needed = set(range(len(table.chunks)))
         else:
             needed = {table.index[chunk.hash] for entry in self.relevant for chunk, _ in entry.chunk_runs()}

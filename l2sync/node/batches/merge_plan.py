@@ -56,7 +56,7 @@ class MergePlan:
     conflict_copies: dict[TreePath, set[TreePath]] = field(default_factory=dict)
     """For each path, the conflict copies of what its target replaces, or of a version that loses to it."""
     gave_way: set[TreePath] = field(default_factory=set)
-    """Paths where a file stood and a directory is needed, and the file's copies. Other nodes may not know them yet."""
+    """Targets that other nodes may not know: files that gave way to a directory, their copies, and restricted files."""
 
     _standing: dict[TreePath, Entry | None] = field(default_factory=dict)
 

@@ -17,10 +17,12 @@ from l2sync.cluster import Event, PeerPinged
 from l2sync.frames import Ask, Digests, Kind, Piece, TreeState, pack_updtree
 from l2sync.modtree import ROOT, InvalidPath, ModTree, TreePath, tree_path
 from l2sync.modtree import Piece as TreePiece
+from l2sync.node.api import ScanParts
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context, TreeFlag, TreeReadiness, readiness
 from l2sync.node.base.size_limited import portions
 from l2sync.node.batches.incoming_batches import IncomingBatches
+from l2sync.node.batches.opening_check import is_probe
 from l2sync.node.batches.outgoing_batches import OutgoingBatches
 from l2sync.node.safety.tombstone_gc import TombstoneGc
 from l2sync.node.tree.shared_tree import SharedTree
@@ -199,13 +201,23 @@ class AntiEntropy(Component):
 
         Raises InvalidPath.
         """
-        if self._incoming_batches.busy(shared):
+        if not message.pieces:
+            return
+        if is_probe(message):
+            self._reply_to_probe(peer, shared, message, now)
+        elif self._incoming_batches.busy(shared):
             waiting = self._waiting[shared.name]
             waiting.append((now, peer, message, _memory(message)))
             while len(waiting) > _WAITING or sum(one[3] for one in waiting) > WAITING_BYTES:
                 waiting.popleft()
         else:
             self.digests(peer, shared, message, now)
+
+    def _reply_to_probe(self, peer: int, shared: SharedTree, message: Digests, now: int) -> None:
+        """Send the pieces that a peer needs to open a directory, unless a scan may have more changes in it."""
+        if shared.scanned and not shared.found and shared.scan_parts is ScanParts.NONE:
+            found = (shared.tree.differences(to_tree_piece(piece), listed=False) for piece in message.pieces)
+            self._send_pieces(shared, [place for one in found for place in one.deeper], peer, now)
 
     def go_on(self, shared: SharedTree, now: int) -> None:
         """Drop digests that have waited too long. If no batch is received any more, compare the others."""

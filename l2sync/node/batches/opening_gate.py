@@ -1,0 +1,206 @@
+"""Opens a directory to more users only when its content is as on the node that sent the opening (decision 135)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from l2sync.base.display_path import display_path
+from l2sync.base.time_units import SECOND
+from l2sync.cluster import Event, PeerOffline
+from l2sync.frames import Ask, Digests, Kind, pack_updtree
+from l2sync.modtree import Entry, TreePath, ancestors, lingering
+from l2sync.modtree import Kind as EntryKind
+from l2sync.modtree.merge import supersedes
+from l2sync.node.base.component import Component
+from l2sync.node.base.context import Context, TreeFlag
+from l2sync.node.base.size_limited import portions
+from l2sync.node.tree.opened_directory import opens
+from l2sync.node.tree.shared_tree import SharedTree
+
+from .closed_ancestors import owner_only
+from .incoming_batch import IncomingBatch
+from .merge_plan import MergePlan, is_news, make_plan
+from .opening_check import OpeningCheck
+from .pointer_filter import CATCHING_UP, without_early_pointers
+
+_DIRECTORY_OR_GONE = (EntryKind.DIR, EntryKind.TOMBSTONE)
+_RETRY = SECOND
+_REPORT_AFTER = 2 * SECOND
+"""A directory that has to stay closed for so long (ns) is listed among the failures."""
+_LIFETIME = 120 * SECOND
+"""A check is dropped after this time (ns). Anti-entropy then brings the opening again, maybe from another peer."""
+_ASKS_PER_MESSAGE = 1000
+_ASK_BYTES = 256 << 10
+
+
+class OpeningGate(Component):
+    """Checks the directories that incoming batches open, and defers those that would show an outdated file.
+
+    A check begins when a batch's entries arrive, so it normally ends before the commit. Nothing depends on the order in
+    which a sender puts its changes. Invariant: a path is among the openings of at most one check.
+    """
+
+    def __init__(self, context: Context) -> None:
+        self.ctx = context
+        self._checks: list[OpeningCheck] = []
+        self._begun = 0
+
+    def listed(self, batch: IncomingBatch, now: int) -> None:
+        """All entries of a batch are known."""
+        for check in self._checks_of(batch.shared):
+            if check.session == batch.key[0]:
+                check.note_listed(batch.entries)
+        self._cover(batch, batch.relevant, now)
+
+    def _checks_of(self, shared: SharedTree) -> list[OpeningCheck]:
+        return [check for check in self._checks if check.shared is shared]
+
+    def _cover(self, batch: IncomingBatch, entries: Iterable[Entry], now: int) -> dict[TreePath, Entry]:
+        """Have a check for each opening among these entries. Returns the openings."""
+        shared, checks = batch.shared, self._checks_of(batch.shared)
+        by_path = {entry.path: entry for entry in entries if entry.kind in _DIRECTORY_OR_GONE}
+        found = {path: by_path[path] for path in shared.tree.with_children(by_path) if _opens(shared, by_path[path])}
+        unchecked = dict(found)
+        for check in checks:
+            for path in sorted(check.openings.keys() & by_path.keys()):
+                known, entry = check.openings[path], by_path[path]
+                if supersedes(known, entry):
+                    unchecked.pop(path, None)
+                elif path in found and not opens(_as_directory(known), _as_directory(entry)):
+                    check.openings[path] = unchecked.pop(path)
+                else:  # closed again or opened further, maybe after more was removed
+                    _end(check, path)
+        if unchecked:
+            self._begun += 1
+            flags = (state.state for peer, state in self.ctx.sharing(shared) if peer.id == batch.peer)
+            sends_only = any(flag & TreeFlag.SENDS for flag in flags)
+            self._checks.append(OpeningCheck(shared, batch.key[0], self._begun, unchecked, now, sends_only))
+            self._probe(self._checks[-1], False, now)
+        return found
+
+    def admit(self, batch: IncomingBatch, entries: list[Entry], now: int) -> list[Entry]:
+        """The entries to commit: without the openings that must wait, and with the deferred ones that need no longer.
+
+        What is left out is added to ``batch.put_off``.
+        """
+        shared = batch.shared
+        openings = self._cover(batch, entries, now)
+        if not (checks := self._checks_of(shared)):
+            return entries
+        admitted = [entry for entry in entries if entry.path not in openings]
+        for check in checks:
+            for path in sorted(check.openings.keys() & openings.keys()):
+                if is_news(check.deferred.get(path), openings[path]):
+                    check.deferred[path] = openings[path]
+            admitted += (one for one in check.deferred.values() if is_news(shared.tree.get(one.path), one))
+        count = None
+        while count != len(admitted):  # an opening may have counted on what another one holds back
+            count, plan = len(admitted), make_plan(shared.tree, admitted, shared.receives_only)
+            for check in checks:
+                check.note_conflicts(admitted, plan)
+                admitted = _without_blocked(check, batch, admitted, plan, now)
+            admitted = without_early_pointers(self.ctx, batch, admitted)
+        paths = {entry.path for entry in admitted}
+        for check in checks:
+            admitted += (owner_only(one) for one in check.awaiting_replacement() if one.path not in paths)
+            for path, entry in list(check.deferred.items()):
+                if path in paths or not is_news(shared.tree.get(path), entry):
+                    _end(check, path)
+        self._checks = [check for check in self._checks if check.openings]
+        return admitted
+
+    def without_replies(self, session: int, shared: SharedTree, message: Digests, now: int) -> Digests:
+        """Take the pieces that reply to probes, and return the others. Raises InvalidPath."""
+        replies = set[int]()
+        for check in self._checks_of(shared):
+            taken = {at for at, piece in enumerate(message.pieces) if check.session == session and check.compare(piece)}
+            if taken:
+                replies |= taken
+                self._probe(check, False, now)
+                check.due = now if check.is_listed else now + _RETRY
+        return Digests(tuple(piece for at, piece in enumerate(message.pieces) if at not in replies))
+
+    def _probe(self, check: OpeningCheck, again: bool, now: int) -> None:
+        for message in check.probes(again):
+            self._send(check, message, now)
+            check.due = now + _RETRY
+
+    def _send(self, check: OpeningCheck, message: Ask | Digests, now: int) -> None:
+        if (peer := self.ctx.cluster.cluster_state.sessions.get(check.session)) is not None:
+            self.ctx.cluster.send(Kind.UPDTREE, pack_updtree(check.shared.tag, 0, message), now, peer.id)
+
+    def handle_timer(self, now: int) -> None:
+        """Repeat probes, and ask for what deferred openings wait for."""
+        self._checks = [check for check in self._checks if check.openings and now - check.began < _LIFETIME]
+        for check in self._checks:
+            if now < check.due:
+                continue
+            self._probe(check, True, now)
+            check.due = now + max(_RETRY, (now - check.began) // 4)
+            if check.is_listed and check.deferred:
+                self._ask(check, now)
+
+    def _ask(self, check: OpeningCheck, now: int) -> None:
+        """Ask for the differing paths, and for the openings that are free or wait for new content, to get a commit."""
+        shared = check.shared
+        blockers = check.blockers(MergePlan(shared.tree))
+        wanted = check.withheld.union(check.unheard(), check.deferred.keys() - blockers.keys())
+        for run in portions(sorted(wanted), len, _ASKS_PER_MESSAGE, _ASK_BYTES):
+            self._send(check, Ask(tuple((bytes(path), False) for path in run)), now)
+        for path in sorted(check.deferred.keys() & blockers.keys()) if now - check.began >= _REPORT_AFTER else ():
+            reason = f"it is not opened to more users until {display_path(blockers[path])} is in sync"
+            shared.path_failures.cannot_apply(path, reason, b"", now)
+
+    def next_deadline(self) -> int | None:
+        """When a check has to send something (ns); None if there is none."""
+        return min(check.due for check in self._checks) if self._checks else None
+
+    def cluster_reported(self, event: Event, now: int) -> None:
+        """Drop the checks with a peer that is offline."""
+        if isinstance(event, PeerOffline):
+            self._checks = [check for check in self._checks if check.session != event.session]
+
+    def forget(self, shared: SharedTree, now: int) -> None:
+        """Drop the checks of a tree."""
+        self._checks = [check for check in self._checks if check.shared is not shared]
+
+
+def _without_blocked(
+    check: OpeningCheck, batch: IncomingBatch, entries: list[Entry], plan: MergePlan, now: int
+) -> list[Entry]:
+    """Leave out a check's openings that must wait. If one also keeps somebody out, so must its new content."""
+    shared = batch.shared
+    blocked = {path for path in check.deferred if not (plan.view(path) or check.deferred[path]).deleted}
+    if check.is_listed and blocked:
+        blocked &= check.blockers(plan).keys()
+    closing = {path for path in blocked if opens(_as_directory(check.deferred[path]), shared.tree.get(path))}
+    below = (one for one in entries if closing and not closing.isdisjoint(ancestors(one.path)))
+    withheld = {one.path for one in below if _is_new_content(shared.tree.get(one.path), one)}
+    check.withheld |= withheld
+    # Links may rely on these. They don't wait for an opening that is blocked, which may itself wait for a rename.
+    shared.caught_up.skip(sorted(withheld if check.is_listed else withheld | blocked), now)
+    left_out = blocked | withheld
+    batch.put_off.update((one.path, CATCHING_UP) for one in batch.relevant if one.path in left_out)
+    return [one for one in entries if one.path not in left_out]
+
+
+def _end(check: OpeningCheck, path: TreePath) -> None:
+    del check.openings[path]
+    check.deferred.pop(path, None)
+
+
+def _as_directory(entry: Entry) -> Entry:
+    """A tombstone counts, too: a deleted directory gets its permissions while something in it is alive."""
+    return lingering(entry) if entry.deleted else entry
+
+
+def _opens(shared: SharedTree, entry: Entry) -> bool:
+    """Whether an entry may open a directory that isn't empty."""
+    return opens(shared.tree.get(entry.path), _as_directory(entry)) and any(shared.tree.undeleted_children(entry.path))
+
+
+def _is_new_content(mine: Entry | None, theirs: Entry) -> bool:
+    """Whether an entry adds a path, or gives a file other content."""
+    if theirs.deleted:
+        return False
+    return mine is None or mine.deleted or (mine.kind is EntryKind.FILE and not mine.same_content(theirs))

@@ -1,0 +1,324 @@
+"""No node shows a file in an opened directory that was never in it where it was opened. Nodes have real stores."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import stat
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from l2sync.base.time_units import MS
+from l2sync.modtree import ROOT, TreePath
+from l2sync.node import api
+from tests.rig.simulated_segment import Rules
+from tests.rig.world import SECOND, Host, World
+
+from .realdisk import RealDisk
+
+USER, FORMER_OWNER = 12345, 12346
+SECRET = b"secret"
+
+
+def can_read(root: Path, file: Path, user: int) -> bool:
+    def allows(path: Path, bit: int) -> bool:
+        status = path.lstat()
+        return status.st_uid == user or bool(status.st_mode & bit)
+
+    above = (path for path in file.parents if path.is_relative_to(root))
+    return allows(file, stat.S_IROTH) and all(allows(path, stat.S_IXOTH) for path in above)
+
+
+def mode(path: Path) -> int:
+    return stat.S_IMODE(path.stat().st_mode)
+
+
+def write(path: Path, data: bytes, mtime_s: int | None = None) -> None:
+    path.write_bytes(data)
+    path.chmod(0o644)
+    if mtime_s is not None:
+        os.utime(path, (mtime_s, mtime_s))
+
+
+class WatchedWorld(World):
+    """Three nodes with `closed/sub/key`. After each commit, no user may be able to read what is ``hidden`` from him."""
+
+    def __init__(self, base: Path) -> None:
+        super().__init__(3, rules=Rules(rate=100_000_000))
+        self.disks = [RealDisk(base, host.name, number) for number, host in enumerate(self.hosts, 1)]
+        for host, disk in zip(self.hosts, self.disks, strict=True):
+            host.disk = disk
+            disk.root.chmod(0o755)
+        self.closed = [disk.root / "closed" for disk in self.disks]
+        for path, bits in ((self.closed[0], 0o700), (self.closed[0] / "sub", 0o755)):
+            path.mkdir()
+            path.chmod(bits)
+        write(self.closed[0] / "sub/key", SECRET)
+        write(self.closed[0] / "page", b"page")
+        self.hidden = {USER: SECRET}
+        self.observer = self._check
+        self.start()
+        self.converge()
+
+    def _check(self, host: Host, event: object) -> None:
+        root = self.disks[host.number].root
+        for file in root.glob("closed/**/*") if isinstance(event, api.Committed) else ():
+            for user, secret in self.hidden.items() if file.is_file() else ():
+                shown = can_read(root, file, user) and file.read_bytes().startswith(secret)
+                assert not shown, f"user {user} can read {file.relative_to(root)} on {host.name}"
+
+    def _rescan(self, host: Host, life: int, paths: tuple[TreePath, ...], renamed: TreePath | None) -> None:
+        self.report(host, host.disk.scan(None))
+
+    def scan(self, number: int) -> None:
+        self.touch(self.hosts[number], ROOT)
+        self.run(10 * MS)
+
+    def converge(self) -> None:
+        for _ in range(120):
+            self.run(500 * MS)
+            if self.in_sync() and self.same():
+                return
+        pytest.fail("the trees don't converge")
+
+    def away(self, *numbers: int) -> None:
+        for number in numbers:
+            self.kill(self.hosts[number])
+        assert self.run(60 * SECOND, self.joined)
+
+    def contents(self) -> set[bytes]:
+        return {file.read_bytes() for file in self.closed[2].rglob("*") if file.is_file()}
+
+
+@pytest.fixture
+def world(tmp_path: Path) -> Iterator[WatchedWorld]:
+    made = WatchedWorld(tmp_path)
+    yield made
+    for disk in made.disks:
+        disk.close()
+
+
+def _make_anew(closed: Path) -> None:
+    shutil.rmtree(closed)
+    closed.mkdir(0o700)
+
+
+def _save(closed: Path) -> None:
+    write(closed / "sub/new", b"public")
+    (closed / "sub/new").rename(closed / "sub/key")
+
+
+REMOVALS: dict[str, Callable[[Path], object]] = {
+    "delete": lambda closed: (closed / "sub/key").unlink(),
+    "move away": lambda closed: (closed / "sub/key").rename(closed.parent / "elsewhere"),
+    "overwrite": lambda closed: write(closed / "sub/key", b"public" * 200_000),
+    "save": _save,
+    "chmod": lambda closed: (closed / "sub/key").chmod(0o600),
+    "make anew": _make_anew,
+}
+
+
+def remove_and_open(world: WatchedWorld, how: str) -> None:
+    REMOVALS[how](world.closed[0])
+    world.scan(0)
+    world.closed[0].chmod(0o755)
+    world.scan(0)
+
+
+@pytest.mark.parametrize("how", [*REMOVALS, "close below"])
+@pytest.mark.parametrize("via", ["origin", "third node"])
+def test_a_node_that_catches_up(world: WatchedWorld, how: str, via: str) -> None:
+    world.away(2)
+    if how == "close below":
+        (world.closed[0] / "sub").chmod(0o700)
+        world.closed[0].chmod(0o755)
+        world.scan(0)
+    else:
+        remove_and_open(world, how)
+    (world.disks[0].root / "current").symlink_to("closed")  # a pointer, after which deletions come last
+    world.scan(0)
+    world.converge()
+    if via == "third node":
+        world.away(0)
+    world.start(world.hosts[2])
+    world.converge()
+    assert mode(world.closed[2]) == 0o755
+
+
+def test_a_small_change_overtakes_the_replacement(world: WatchedWorld) -> None:
+    write(world.closed[0] / "sub/key", world.rng.randbytes(2 << 20))
+    world.scan(0)
+    world.closed[0].chmod(0o755)
+    world.scan(0)
+    world.converge()
+    assert mode(world.closed[2]) == 0o755
+
+
+def test_the_deletion_waits_for_a_lock(world: WatchedWorld) -> None:
+    world.submit(world.hosts[1], api.LockRequest(1, "www", (TreePath(b"closed/sub/key"),)))
+    world.run(SECOND)
+    remove_and_open(world, "delete")
+    world.run(5 * SECOND)
+    assert mode(world.closed[2]) == 0o700
+    node = world.hosts[2].node
+    assert node is not None
+    assert "until closed/sub/key" in node.ctx.trees["www"].path_failures.failing[TreePath(b"closed")].reason
+    world.submit(world.hosts[1], api.UnlockRequest(2, 1))
+    assert world.run(SECOND, lambda: mode(world.closed[2]) == 0o755)
+    world.converge()
+
+
+def test_the_root_is_opened(world: WatchedWorld) -> None:
+    world.disks[0].root.chmod(0o700)
+    world.scan(0)
+    world.converge()
+    assert world.run(SECOND, lambda: mode(world.disks[2].root) == 0o700)
+    world.closed[0].chmod(0o755)
+    world.scan(0)
+    world.converge()
+    world.away(2)
+    (world.closed[0] / "sub/key").unlink()
+    world.disks[0].root.chmod(0o755)
+    world.scan(0)
+    world.start(world.hosts[2])
+    world.converge()
+    assert mode(world.disks[2].root) == 0o755
+
+
+def test_more_changes_than_get_their_versions_at_once(world: WatchedWorld) -> None:
+    files = [world.closed[0] / f"sub/{number}" for number in range(1100)]
+    for file in files:
+        write(file, SECRET)
+    world.observer, watch = lambda host, event: None, world.observer
+    world.scan(0)
+    assert world.run(60 * SECOND, lambda: (world.closed[2] / "sub/999").exists() and world.in_sync())
+    world.observer = watch
+    for file in (*files, world.closed[0] / "sub/key"):
+        file.chmod(0o600)
+    world.closed[0].chmod(0o755)
+    world.scan(0)
+    assert world.run(60 * SECOND, lambda: mode(world.closed[2]) == 0o755 and world.in_sync())
+
+
+@pytest.mark.root
+@pytest.mark.parametrize("how", ["delete", "overwrite"])
+def test_a_new_owner_gets_nothing_old_and_the_former_nothing_new(world: WatchedWorld, how: str) -> None:
+    os.chown(world.closed[0], FORMER_OWNER, 0)
+    world.scan(0)
+    assert world.run(5 * SECOND, lambda: world.closed[2].stat().st_uid == FORMER_OWNER)
+    world.away(2)
+    REMOVALS[how](world.closed[0])
+    os.chown(world.closed[0], USER, 0)
+    write(world.closed[0] / "new", b"public")
+    world.hidden[FORMER_OWNER] = b"public"
+    world.scan(0)
+    world.converge()
+    world.start(world.hosts[2])
+    world.converge()
+    assert world.closed[2].stat().st_uid == USER and mode(world.closed[2] / "new") == 0o644
+    assert how == "delete" or mode(world.closed[2] / "sub/key") == 0o644
+
+
+@pytest.mark.parametrize("how", REMOVALS)
+@pytest.mark.parametrize("edit", ["older", "newer"])
+@pytest.mark.parametrize("when", ["away", "at once", "merged first"])
+def test_a_concurrent_edit(world: WatchedWorld, how: str, edit: str, when: str) -> None:
+    if when != "at once":
+        world.away(1)
+    write(world.closed[1] / "sub/key", SECRET + b" 2", 1000 if edit == "older" else 4_000_000_000)
+    if when == "merged first":  # the node of the edit hears of the removal from a node that hasn't the opening
+        REMOVALS[how](world.closed[0])
+        world.scan(0)
+        world.converge()
+        world.away(0)
+        world.start(world.hosts[1])
+        world.converge()
+        world.closed[0].chmod(0o755)
+        world.start(world.hosts[0])
+    elif when == "away":
+        remove_and_open(world, how)
+        world.converge()
+        world.start(world.hosts[1])
+    else:
+        REMOVALS[how](world.closed[0])
+        world.closed[0].chmod(0o755)
+        world.touch(world.hosts[1], ROOT)
+        world.scan(0)
+    world.converge()
+    assert SECRET + b" 2" in world.contents() and mode(world.closed[2]) == 0o755
+    for number in range(3):
+        world.scan(number)
+    world.run(SECOND)
+    assert world.in_sync() and world.same()
+
+
+def test_a_survivor_is_opened_by_chmod(world: WatchedWorld) -> None:
+    world.away(1)
+    write(world.closed[1] / "sub/key", SECRET + b" 2")
+    remove_and_open(world, "delete")
+    world.start(world.hosts[1])
+    world.converge()
+    assert mode(world.closed[2] / "sub/key") == 0o600
+    world.hidden.clear()
+    (world.closed[1] / "sub/key").chmod(0o644)
+    world.scan(1)
+    world.converge()
+    assert mode(world.closed[2] / "sub/key") == 0o644
+
+
+def test_a_survivor_in_a_directory_that_stays_closed_keeps_its_mode(world: WatchedWorld) -> None:
+    world.away(1)
+    write(world.closed[1] / "sub/key", SECRET + b" 2")
+    (world.closed[0] / "sub/key").unlink()
+    world.scan(0)
+    world.start(world.hosts[1])
+    world.converge()
+    assert mode(world.closed[2] / "sub/key") == 0o644
+
+
+@pytest.mark.parametrize("direction", ["both", "send"])
+def test_a_file_that_is_in_the_directory_is_opened_with_it(world: WatchedWorld, direction: str) -> None:
+    world.hidden.clear()
+    world.away(0, 1)
+    setup = world.disks[0].setup
+    world.disks[0].setup = lambda: replace(setup(), direction=direction)  # type: ignore[method-assign, arg-type]
+    write(world.closed[1] / "page", b"edited")
+    world.closed[0].chmod(0o755)
+    world.start(*world.hosts[:2])
+    assert world.run(
+        30 * SECOND, lambda: {mode(one) for one in world.closed} == {0o755} and b"edited" in world.contents()
+    )
+    assert mode(world.closed[2] / "page") == mode(world.closed[2] / "sub/key") == 0o644
+
+
+def test_a_plain_chmod_overtakes_a_large_transfer(world: WatchedWorld) -> None:
+    world.hidden.clear()
+    for number in range(100):
+        write(world.closed[0] / str(number), b"")
+    world.scan(0)
+    world.converge()
+    write(world.closed[0] / "film", world.rng.randbytes(4 << 20))
+    world.scan(0)
+    world.closed[0].chmod(0o755)
+    world.scan(0)
+    assert world.run(100 * MS, lambda: {mode(one) for one in world.closed} == {0o755})
+    assert not (world.closed[2] / "film").exists()
+
+
+@pytest.mark.parametrize("writer", [0, 2])
+def test_a_busy_file_does_not_keep_the_directory_closed(world: WatchedWorld, writer: int) -> None:
+    world.hidden.clear()
+    for number in range(400):
+        write(world.closed[writer] / "page", b"%d" % number)
+        if number == 5:
+            world.closed[0].chmod(0o755)
+            world.touch(world.hosts[0], ROOT)
+        world.scan(writer)
+        if {mode(one) for one in world.closed} == {0o755}:
+            break
+    assert {mode(one) for one in world.closed} == {0o755}
+    world.converge()
+    assert mode(world.closed[1] / "page") == 0o644
