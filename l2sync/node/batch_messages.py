@@ -94,7 +94,7 @@ class BatchMessages(Component):
             self.ctx.cluster.progress(sender.session, message.batch, now)
             self._incoming_batches.entries(sender.id, (sender.session, message.batch), shared, payload, now)
         elif isinstance(payload, Digests):
-            payload = self._incoming_batches.opening_gate.without_replies(sender.session, shared, payload, now)
+            payload = self._incoming_batches.commits.opening_gate.without_replies(sender.session, shared, payload, now)
             self._anti_entropy.take(sender.id, shared, payload, now)
         elif isinstance(payload, Waiting):
             self._files_in_use.take(sender.session, shared, payload)

@@ -78,7 +78,7 @@ class Components:
             self.rollback_guard,
             # Batches before all that compares or holds trees: a comparison of a tree that is about to change is wasted.
             self.incoming_batches,
-            self.incoming_batches.opening_gate,
+            self.incoming_batches.commits.opening_gate,
             self.outgoing_batches,
             BatchMessages(
                 ctx, *batches, anti_entropy, files_in_use, catch_up, catch_up_responder, self.position_tracker

@@ -42,14 +42,13 @@ class BatchCommits:
         batches: MutableMapping[BatchKey, IncomingBatch],
         staging: StagingRequests,
         receive_budget: ReceiveBudget,
-        opening_gate: OpeningGate,
     ) -> None:
         self.ctx = context
         self.commit_queue = CommitQueue(batches)
+        self.opening_gate = OpeningGate(context)
         self._batches = batches
         self._staging = staging
         self._receive_budget = receive_budget
-        self._opening_gate = opening_gate
         self._paused: set[str] = set()
         """Trees that were paused when their next commit was due."""
 
@@ -87,7 +86,7 @@ class BatchCommits:
             release_orphans(shared, entries, now)
             entries = without_orphans(batch, without_early_pointers(self.ctx, batch, entries), now)
             entries = without_dangling_links(batch, entries)
-            entries = self._opening_gate.admit(batch, entries, now)
+            entries = self.opening_gate.admit(batch, entries, now)
             entries += make_way(self.ctx, shared, entries, now)
             set_obsolete_aside(self.ctx, shared, entries, now)
             plan = make_plan(shared.tree, entries, shared.receives_only, merge_rule(shared))

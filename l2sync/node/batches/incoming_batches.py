@@ -28,7 +28,6 @@ from .entry_filter import choose_relevant
 from .incoming_batch import IncomingBatch
 from .incoming_state import CommitState, ContentState
 from .loss_reports import LossReports
-from .opening_gate import OpeningGate
 from .receive_budget import ReceiveBudget
 from .shared_chunks import SharedChunks
 from .staging_requests import StagingRequests
@@ -55,8 +54,7 @@ class IncomingBatches(Component):
         self.shared_chunks = SharedChunks(self.batches)
         self.loss_reports = LossReports(context, self.batches)
         self.staging = StagingRequests(context, self.receive_budget.budget)
-        self.opening_gate = OpeningGate(context)
-        self.commits = BatchCommits(context, self.batches, self.staging, self.receive_budget, self.opening_gate)
+        self.commits = BatchCommits(context, self.batches, self.staging, self.receive_budget)
 
     @property
     def has_small(self) -> bool:
@@ -132,7 +130,7 @@ class IncomingBatches(Component):
             batch.failed.update(dict.fromkeys(batch.baseless, _NO_BASE))
             return self.commits.complete(batch, now)
         choose_relevant(self.ctx, batch, now)
-        self.opening_gate.listed(batch, now)
+        self.commits.opening_gate.listed(batch, now)
         batch.tabulate(self.loss_reports.cadence(batch), self.ctx.settings.small_bytes)
         if batch.relevant:
             batch.prepare_at = now + Wake.LATE_CHUNK.delay

@@ -8,7 +8,7 @@ from l2sync.base.display_path import display_path
 from l2sync.base.time_units import SECOND
 from l2sync.cluster import Event, PeerOffline
 from l2sync.frames import Ask, Digests, Kind, pack_updtree
-from l2sync.modtree import Entry, TreePath, ancestors, lingering
+from l2sync.modtree import Entry, TreePath, ancestors, directories_above, lingering
 from l2sync.modtree import Kind as EntryKind
 from l2sync.modtree.merge import supersedes
 from l2sync.node.base.component import Component
@@ -171,11 +171,15 @@ def _without_blocked(
     """Leave out a check's openings that must wait. If one also keeps somebody out, so must its new content."""
     shared = batch.shared
     blocked = {path for path in check.deferred if not (plan.view(path) or check.deferred[path]).deleted}
-    if check.is_listed and blocked:
-        blocked &= check.blockers(plan).keys()
     closing = {path for path in blocked if opens(_as_directory(check.deferred[path]), shared.tree.get(path))}
     below = (one for one in entries if closing and not closing.isdisjoint(ancestors(one.path)))
-    withheld = {one.path for one in below if _is_new_content(shared.tree.get(one.path), one)}
+    new = {one.path for one in below if _is_new_content(shared.tree.get(one.path), one)}
+    if check.is_listed and blocked:
+        # If this commit failed to update a file, the new content would stay with those who are to be kept out.
+        risky = closing & directories_above(new) & check.blockers(MergePlan(shared.tree)).keys() if new else set()
+        blocked &= check.blockers(plan).keys() | risky
+    closing &= blocked
+    withheld = {path for path in new if not closing.isdisjoint(ancestors(path))}
     check.withheld |= withheld
     # Links may rely on these. They don't wait for an opening that is blocked, which may itself wait for a rename.
     shared.caught_up.skip(sorted(withheld if check.is_listed else withheld | blocked), now)

@@ -33,6 +33,7 @@ from l2sync.store.history.exposure import lets_more_through
 from l2sync.store.history.versions import Keeping
 from l2sync.store.ignore.matcher import IgnoreMatcher
 from l2sync.store.index.index import Index, Row
+from l2sync.store.staging.checked_directories import indexed_access
 from l2sync.store.staging.deferred_free import DeferredFree
 from l2sync.store.staging.staging import StagedBatch
 from l2sync.store.staging.swap import Keep, Raced, put, put_if_free, take
@@ -464,11 +465,19 @@ class Applier:
         self._ended.append(job)
 
     def _check_emptied(self, job: Job) -> None:
-        """Raise InUse or Unsynced if a directory's new permissions would show a file that should be gone."""
+        """Raise InUse or Unsynced if a directory's new permissions would show what should be gone or closed."""
         if job.before is None or job.before.kind is not Kind.DIR:
             return
         before, after = Access.of(job.before), Access.of(job.entry)
-        for path in self._outdated.exposed(job.path, before, after) if lets_more_through(before, after) else ():
+        if not lets_more_through(before, after):
+            return
+        for path in (*self._result.failed, *self._result.changed):
+            wanted, row = self._wanted_directories.get(path), self._parents.get(path)
+            if wanted is None or row is None or row.kind is not Kind.DIR or not covers(job.path, path):
+                continue
+            if lets_more_through(Access.of(wanted), indexed_access(row)):
+                raise Unsynced(f"it is not opened to more users until {display_path(path)} is closed")
+        for path in self._outdated.exposed(job.path, before, after):
             below = path[len(job.path) :].lstrip(b"/")
             if has_writer(name(path), self._directories.holder(path)):
                 raise InUse(below)
