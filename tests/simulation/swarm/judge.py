@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import msgspec
 from blake3 import blake3
 
 from l2sync.modtree import ROOT, Entry, Kind, TreePath, ancestors, as_written, name, parent
 from l2sync.modtree.merge import is_conflict_copy
 from l2sync.modtree.replicas import lineage
+from l2sync.node.batches.closed_ancestors import is_marked
 
 from .busy import no_batch_given_up
 from .host import Host
@@ -188,6 +190,12 @@ def _went_aside_with_its_directory(world: World, path: TreePath, latest: list[En
     return found and any(one.kind in (Kind.FILE, Kind.LINK) for one in above)
 
 
+def _was_restricted(world: World, file: Entry) -> bool:
+    """Whether a node has restricted a file to its owner, and a directory above it has been both closed and open."""
+    modes = ({one.mode for one in world.ledger.version_log.surviving(path)} for path in ancestors(file.path))
+    return is_marked(file) and any(len({mode & 0o055 == 0o055 for mode in one}) == 2 for one in modes)
+
+
 def _as_the_rules_say(world: World) -> None:
     """Of the versions as they were written, the one stands that no later one has seen; of several, the greatest."""
     final, tainted = world.hosts[0].store.index.entries, world.ledger.tainted
@@ -231,5 +239,7 @@ def _as_the_rules_say(world: World) -> None:
             continue  # it had lost to what stands, or to what was replaced by what lost to what stands
         if stands is not None and _outlived(stands, wanted, latest):
             continue
+        if stands is not None and _was_restricted(world, stands):
+            wanted = msgspec.structs.replace(wanted, mode=wanted.mode & ~0o077)
         if stands is None or stands.dot != wanted.dot or stands.look() != wanted.look():
             raise Violation(f"wrong winner: {path!r} is {_told(stands)}, the rules say {_told(wanted)}")
