@@ -237,16 +237,6 @@ def test_the_former_owner_gets_nothing_new_while_a_file_cannot_go(world: Watched
     assert (world.closed[1] / "new").exists() and not (world.closed[2] / "new").exists()
 
 
-def test_a_directory_below_cannot_be_closed_at_first(world: WatchedWorld) -> None:
-    (world.closed[2] / "sub").chmod(0o775)  # not scanned yet
-    (world.closed[0] / "sub").chmod(0o700)
-    os.utime(world.closed[0] / "sub", (4_000_000_000, 4_000_000_000))  # so it wins the conflict
-    world.closed[0].chmod(0o755)
-    world.scan(0)
-    world.converge()
-    assert (mode(world.closed[2]), mode(world.closed[2] / "sub")) == (0o755, 0o700)
-
-
 @pytest.mark.parametrize("how", REMOVALS)
 @pytest.mark.parametrize("edit", ["older", "newer"])
 @pytest.mark.parametrize("when", ["away", "at once", "merged first"])

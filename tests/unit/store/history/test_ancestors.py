@@ -227,6 +227,16 @@ def test_a_directory_stays_closed_while_the_file_cannot_go(two: Pair, how: str, 
     assert "top/closed was 0700" in b.store.history.restore(KEY, None)[1][KEY]
 
 
+def test_a_directory_stays_closed_while_one_below_it_cannot_be_closed(two: Pair) -> None:
+    a, b = two
+    (a.root / "top/closed/sub").chmod(0o700)
+    (a.root / "top/closed").chmod(0o755)
+    (b.root / "top/closed/sub").chmod(0o775)  # not scanned yet
+    result = b.receive(a, a.scan())
+    assert not can_read(b)
+    assert "until top/closed/sub is closed" in result.failed[TreePath(b"top/closed")]
+
+
 def test_the_root_counts(two: Pair) -> None:
     a, b = two
     a.root.chmod(0o700)
