@@ -8,6 +8,7 @@ import stat
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from pathlib import Path
+from random import Random
 
 import pytest
 
@@ -169,6 +170,55 @@ def test_the_deletion_waits_for_a_lock(world: WatchedWorld) -> None:
     world.submit(world.hosts[1], api.UnlockRequest(2, 1))
     assert world.run(SECOND, lambda: mode(world.closed[2]) == 0o755)
     world.converge()
+
+
+def test_the_sender_fails_while_the_directory_waits(world: WatchedWorld) -> None:
+    with (world.closed[2] / "sub/key").open("a"):
+        remove_and_open(world, "delete")
+        world.run(3 * SECOND)
+        world.away(0)
+        assert (mode(world.closed[1]), mode(world.closed[2])) == (0o755, 0o700)
+    world.kill(world.hosts[2])
+    world.start(world.hosts[2])
+    world.converge()
+    assert mode(world.closed[2]) == 0o755
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_many_entries_on_a_lossy_segment(world: WatchedWorld, seed: int) -> None:
+    files = [world.closed[0] / f"sub/{number}" for number in range(150)]
+    for file in files:
+        write(file, b"page")
+    for file in (secrets := Random(seed).sample(files, 3)):
+        write(file, SECRET)
+    world.scan(0)
+    world.converge()
+    world.away(2)
+    for file in secrets:
+        file.unlink()
+    world.segment.rules = replace(world.segment.rules, loss=0.1 * seed, jitter=MS)
+    remove_and_open(world, "move away")
+    world.start(world.hosts[2])
+    world.converge()
+    assert mode(world.closed[2]) == 0o755
+
+
+def test_two_nodes_delete_the_file_and_the_editor_goes_on(world: WatchedWorld) -> None:
+    world.away(0, 1)
+    (world.closed[2] / "sub/key").unlink()
+    world.scan(2)
+    write(world.closed[1] / "sub/key", SECRET + b" 2")
+    world.start(world.hosts[1])
+    world.converge()
+    (world.closed[0] / "sub/key").unlink()
+    world.closed[0].chmod(0o755)
+    world.start(world.hosts[0])
+    for number in range(30):
+        (world.closed[1] / "sub/key").write_bytes(SECRET + b" %d" % number)
+        world.scan(1)
+        world.run(100 * MS)
+    world.converge()
+    assert mode(world.closed[2]) == 0o755 and world.contents() == {b"page", SECRET + b" 29"}
 
 
 def test_the_root_is_opened(world: WatchedWorld) -> None:

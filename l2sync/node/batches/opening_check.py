@@ -22,7 +22,6 @@ from l2sync.modtree import (
     VersionVector,
     ancestors,
     child_path,
-    covers,
     pack_entry,
     parent,
     tree_path,
@@ -137,10 +136,11 @@ class OpeningCheck:
         for path in found.offer:
             if any(digests.get(path, b"")):
                 self._add(tree.get(path), digests[path])
-        for top in found.lacking:
+        is_stale = self.shared.stale_rejoin is not None
+        for top in found.lacking if is_stale or tree.conflicts else ():
             # The peer has never seen these, unless it has forgotten their deletion. But a copy may be of what it has.
-            for path in tree.conflicts if self.shared.stale_rejoin is None else tree.paths(top):
-                if covers(top, path):
+            for path in tree.paths(top):
+                if is_stale or path in tree.conflicts:
                     self._add(tree.get(path))
         return True
 

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from l2sync.base.display_path import display_path
 from l2sync.base.time_units import SECOND
-from l2sync.cluster import Event, PeerOffline
+from l2sync.cluster import Event, Peer, PeerOffline
 from l2sync.frames import Ask, Digests, Kind, pack_updtree
 from l2sync.modtree import Entry, TreePath, ancestors, directories_above, lingering
 from l2sync.modtree import Kind as EntryKind
@@ -106,7 +106,7 @@ class OpeningGate(Component):
             for path, entry in list(check.deferred.items()):
                 if path in paths or not is_news(shared.tree.get(path), entry):
                     _end(check, path)
-        self._checks = [check for check in self._checks if check.openings]
+        self._drop_ended(now)
         return admitted
 
     def without_replies(self, session: int, shared: SharedTree, message: Digests, now: int) -> Digests:
@@ -126,12 +126,23 @@ class OpeningGate(Component):
             check.due = now + _RETRY
 
     def _send(self, check: OpeningCheck, message: Ask | Digests, now: int) -> None:
-        if (peer := self.ctx.cluster.cluster_state.sessions.get(check.session)) is not None:
+        if (peer := self._peer(check)) is not None:
             self.ctx.cluster.send(Kind.UPDTREE, pack_updtree(check.shared.tag, 0, message), now, peer.id)
+
+    def _peer(self, check: OpeningCheck) -> Peer | None:
+        """The peer of a check; None if it is offline, or no longer syncs the tree."""
+        peer = next((peer for peer in self.ctx.online() if peer.session == check.session), None)
+        shares = peer is not None and (not peer.pinged or any(one is peer for one, _ in self.ctx.sharing(check.shared)))
+        return peer if shares else None
+
+    def _drop_ended(self, now: int) -> None:
+        """Drop the checks that are done or can't go on, so that another peer may bring their openings."""
+        checks = (check for check in self._checks if check.openings and now - check.began < _LIFETIME)
+        self._checks = [check for check in checks if self._peer(check) is not None]
 
     def handle_timer(self, now: int) -> None:
         """Repeat probes, and ask for what deferred openings wait for."""
-        self._checks = [check for check in self._checks if check.openings and now - check.began < _LIFETIME]
+        self._drop_ended(now)
         for check in self._checks:
             if now < check.due:
                 continue
