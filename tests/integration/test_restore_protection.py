@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.rig.access import is_readable
 from tests.rig.agents import Agent, Cluster, wait
 
 from .test_earlier_version import unpack
@@ -47,15 +48,7 @@ def mode(path: Path) -> int:
 
 
 def can_read(agent: Agent, path: str) -> bool:
-    root = os.open(agent.tree, os.O_PATH)
-    os.setegid(USER)
-    os.seteuid(USER)
-    try:
-        return os.access(path, os.R_OK, dir_fd=root, effective_ids=True)
-    finally:
-        os.seteuid(0)
-        os.setegid(0)
-        os.close(root)
+    return is_readable(agent.tree, path, USER)
 
 
 @pytest.mark.parametrize("maker", [0, 1])

@@ -14,6 +14,8 @@ from tests.rig.agents import wait
 
 from .test_earlier_version import unpack
 
+pytestmark = [pytest.mark.root, pytest.mark.slow]
+
 
 def mirror(source, target):
     """As a snapshot does, this keeps the inodes of what is in both."""

@@ -39,6 +39,18 @@ def roll_back(world, host, snapshot, memory):
         world.start(host)
 
 
+def cut_off_after_a_rollback(memory):
+    """A cluster, and its host that has lost the save "reached all" and hears no peer."""
+    world = cluster()
+    host = world.hosts[0]
+    snapshot = host.snapshot()
+    save(world, host, b"index.html", b"reached all")
+    settled(world)
+    world.segment.partition([host.port])
+    roll_back(world, host, snapshot, memory)
+    return world, host
+
+
 def converged(world):
     assert world.run(120 * SECOND, lambda: world.in_sync() and world.same())
     world.run(5 * SECOND)
@@ -50,13 +62,7 @@ def converged(world):
 @pytest.mark.parametrize("saves", [1, 3, 30])
 @pytest.mark.parametrize("offline_s", [0, 1, 20])
 def test_saves_after_a_rollback_replace_no_save_that_was_rolled_back(memory, saves, offline_s):
-    world = cluster()
-    host = world.hosts[0]
-    snapshot = host.snapshot()
-    save(world, host, b"index.html", b"reached all")
-    settled(world)
-    world.segment.partition([host.port])
-    roll_back(world, host, snapshot, memory)
+    world, host = cut_off_after_a_rollback(memory)
     for number in range(saves):
         save(world, host, b"index.html", b"after %d" % number)
     world.run(offline_s * SECOND)
@@ -205,13 +211,7 @@ def test_a_snapshot_of_a_running_host_revives_nothing(alone):
 
 @pytest.mark.parametrize("memory", [False, True], ids=["disk", "memory"])
 def test_a_deletion_after_a_rollback_does_not_beat_the_save_that_was_rolled_back(memory):
-    world = cluster()
-    host = world.hosts[0]
-    snapshot = host.snapshot()
-    save(world, host, b"index.html", b"reached all")
-    settled(world)
-    world.segment.partition([host.port])
-    roll_back(world, host, snapshot, memory)
+    world, host = cut_off_after_a_rollback(memory)
     save(world, host, b"index.html", b"after")
     world.delete(host, b"index.html")
     world.run(10 * SECOND)

@@ -20,7 +20,10 @@ from l2sync.store import CannotResolve
 from l2sync.store.fs.openat import RENAME_EXCHANGE, rename_beneath
 from l2sync.store.fs.xattrs import Xattrs
 from l2sync.store.history import versions
+from tests.rig.access import is_readable
 from tests.rig.replica import Replica, differences
+
+from .test_versions import crash_in_commit
 
 pytestmark = pytest.mark.root
 Pair = tuple[Replica, Replica]
@@ -31,15 +34,7 @@ KEY = TreePath(b"top/closed/sub/key")
 
 def can_read(host: Replica, path: bytes = KEY, uid: int = USER) -> bool:
     """Whether the kernel lets a user read a path, starting at the tree's root."""
-    root = os.open(host.root, os.O_PATH)
-    os.setegid(uid)
-    os.seteuid(uid)
-    try:
-        return os.access(path, os.R_OK, dir_fd=root, effective_ids=True)
-    finally:
-        os.seteuid(0)
-        os.setegid(0)
-        os.close(root)
+    return is_readable(host.root, path, uid)
 
 
 def make_directory(path: Path, mode: int, uid: int = 0, gid: int = 0) -> None:
@@ -531,21 +526,12 @@ def test_a_file_system_without_hard_links_has_records_too(two: Pair, monkeypatch
     assert "top/closed was 0700" in refusal(b)
 
 
-def test_a_version_that_is_salvaged_after_a_crash_has_its_record(two: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_version_that_is_salvaged_after_a_crash_has_its_record(two: Pair) -> None:
     a, b = two
     (a.root / KEY.decode()).unlink()
     (a.root / "top/closed").chmod(0o755)
     key, entries = b.stage(a, a.scan())
-
-    def crash(*_: object) -> None:
-        raise KeyboardInterrupt
-
-    with monkeypatch.context() as patch:
-        patch.setattr(versions, "rename_beneath", crash)
-        with pytest.raises(KeyboardInterrupt):
-            b.commit(key, entries)
-    b.store.index.close()
-    b.open()
+    crash_in_commit(b, key, entries, versions, "rename_beneath")
     b.receive(a, entries)
     b.scan()
     assert len(records(b)) == 1 and "top/closed was 0700" in refusal(b)

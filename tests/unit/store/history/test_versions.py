@@ -11,13 +11,14 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from types import SimpleNamespace
 from typing import cast
+from unittest import mock
 
 import pytest
 
 from l2sync.agent.control.kept_versions import kept_versions
 from l2sync.agent.runtime.tree_executor import TreeExecutor
 from l2sync.base.time_units import DAY
-from l2sync.modtree import TreePath
+from l2sync.modtree import Entry, TreePath
 from l2sync.store.fs.openat import RENAME_EXCHANGE, rename_beneath
 from l2sync.store.history import versions
 from l2sync.store.history.restore_directories import CannotRestore
@@ -360,45 +361,29 @@ def test_what_stands_in_the_way_stays(keeping: Pair) -> None:
     }
 
 
-def test_a_crash_between_the_exchange_and_the_keeping_loses_nothing(
-    keeping: Pair, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_crash_between_the_exchange_and_the_keeping_loses_nothing(keeping: Pair) -> None:
     a, b = keeping
     change(a, "d/f", "second")
     made = a.scan()
     key, entries = b.stage(a, made)
-
-    def crash(*_: object) -> None:
-        raise KeyboardInterrupt
-
-    with monkeypatch.context() as patch:
-        patch.setattr(versions, "rename_beneath", crash)
-        with pytest.raises(KeyboardInterrupt):
-            b.commit(key, entries)
-    crashed_open(b)
+    crash_in_commit(b, key, entries, versions, "rename_beneath")
     assert (b.root / "d" / "f").read_text() == "second"
     assert kept(b) == [(b"d/f", "first")]
 
 
-def crashed_open(b: Replica) -> None:
-    """Open anew without an orderly end: the files stay as they are."""
+def crash_in_commit(b: Replica, key: tuple[int, int], entries: list[Entry], owner: object, function: str) -> None:
+    """Commit until this function is called. Then open anew without an orderly end: the files stay as they are."""
+    with mock.patch.object(owner, function, side_effect=KeyboardInterrupt), pytest.raises(KeyboardInterrupt):
+        b.commit(key, entries)
     b.store.index.close()
     b.open()
 
 
-def test_a_crash_after_the_keeping_keeps_it_once(keeping: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_crash_after_the_keeping_keeps_it_once(keeping: Pair) -> None:
     a, b = keeping
     change(a, "d/f", "second")
     key, entries = b.stage(a, a.scan())
-
-    def crash(*_: object, **__: object) -> None:
-        raise KeyboardInterrupt
-
-    with monkeypatch.context() as patch:
-        patch.setattr(b.store.index, "put", crash)
-        with pytest.raises(KeyboardInterrupt):
-            b.commit(key, entries)
-    crashed_open(b)
+    crash_in_commit(b, key, entries, b.store.index, "put")
     assert (b.root / "d" / "f").read_text() == "second" and kept(b) == [(b"d/f", "first")]
     assert b.scan() == [], "and it is the others' version, not one of our own"
 
