@@ -5,11 +5,13 @@ from __future__ import annotations
 import signal
 import subprocess
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
-from tests.rig.agents import Cluster, wait
+from tests.rig.agents import Agent, Cluster, wait
 
 from .test_earlier_version import unpack
 
@@ -55,6 +57,33 @@ def test_when_an_agent_is_killed_its_command_is_ended_before_another_gets_the_lo
         assert float(seen.read_text().split()[-1]) < granted - 2
 
 
+@contextmanager
+def holding(agent: Agent) -> Iterator[None]:
+    """Run a command under a lock of the agent's tree meanwhile."""
+    held = agent.place / "held"
+    command = agent.command("lock", "--on-loss", "end", str(agent.tree), "--", "sh", "-c", f">{held}; sleep 120")
+    with subprocess.Popen(command) as holder:
+        try:
+            assert wait(held.exists)
+            yield
+        finally:
+            holder.terminate()
+
+
+def restart(agent: Agent, end: signal.Signals) -> float:
+    """End the agent by a signal, and start it again. Returns the monotonic time before its end (s)."""
+    lost = time.monotonic()
+    agent.end(end)
+    agent.start()
+    assert wait(agent.answers)
+    return lost
+
+
+def assert_granted_after_grace(agent: Agent, lost: float) -> None:
+    assert agent.ask("lock", "--wait", "60", str(agent.tree), "--", "true", timeout=90).returncode == 0
+    assert time.monotonic() - lost >= 10
+
+
 @pytest.mark.parametrize(
     ("end", "release"), [(signal.SIGKILL, None), (signal.SIGTERM, None), (signal.SIGTERM, "dc18690b")]
 )
@@ -66,27 +95,15 @@ def test_a_restarted_agent_does_not_grant_the_lock_of_its_last_session_at_once(
         first.code = unpack(release, tmp_path / "earlier") if release else None
         cluster.start()
         cluster.settle()
-        held = cluster.place / "held"
-        command = first.command("lock", "--on-loss", "end", str(first.tree), "--", "sh", "-c", f">{held}; sleep 120")
-        with subprocess.Popen(command) as holder:
-            try:
-                assert wait(held.exists)
-                assert wait(
-                    lambda: (
-                        "web0 has locked" in second.ask("lock", "--wait", "1", str(second.tree), "--", "true").stderr
-                    )
-                )
-                lost = time.monotonic()
-                first.end(end)
-                first.start()
-                assert wait(first.answers)
-                if release:
-                    # 0.2.0 keeps no grace of its own, and grants alone if no peer answers its hellos within 0.3 s.
-                    assert wait(lambda: any(peer["state"] == "online" for peer in (first.status() or {})["peers"]))
-                assert first.ask("lock", "--wait", "60", str(first.tree), "--", "true", timeout=90).returncode == 0
-                assert time.monotonic() - lost >= 10
-            finally:
-                holder.terminate()
+        with holding(first):
+            assert wait(
+                lambda: "web0 has locked" in second.ask("lock", "--wait", "1", str(second.tree), "--", "true").stderr
+            )
+            lost = restart(first, end)
+            if release:
+                # 0.2.0 keeps no grace of its own, and grants alone if no peer answers its hellos within 0.3 s.
+                assert wait(lambda: any(peer["state"] == "online" for peer in (first.status() or {})["peers"]))
+            assert_granted_after_grace(first, lost)
         assert wait(lambda: not (second.status() or {})["locks"])
 
 
@@ -96,17 +113,17 @@ def test_an_agent_without_peers_keeps_the_grace_over_its_restart(tmp_path, end):
         (agent,) = cluster.agents
         cluster.start()
         cluster.settle()
-        held = cluster.place / "held"
-        command = agent.command("lock", "--on-loss", "end", str(agent.tree), "--", "sh", "-c", f">{held}; sleep 120")
-        with subprocess.Popen(command) as holder:
-            try:
-                assert wait(held.exists)
-                lost = time.monotonic()
-                agent.end(end)
-                agent.start()
-                assert wait(agent.answers)
-                assert agent.ask("lock", "--wait", "60", str(agent.tree), "--", "true", timeout=90).returncode == 0
-                assert time.monotonic() - lost >= 10
-            finally:
-                holder.terminate()
+        with holding(agent):
+            assert_granted_after_grace(agent, restart(agent, end))
         assert not list(agent.place.rglob("*.locked")), "after a release, the next start has no grace"
+
+
+def test_the_mark_of_a_lost_lock_ends_with_its_grace(tmp_path: Path) -> None:
+    with Cluster(1, tmp_path) as cluster:
+        (agent,) = cluster.agents
+        cluster.start()
+        cluster.settle()
+        with holding(agent):
+            lost = restart(agent, signal.SIGTERM)
+        assert wait(lambda: not list((agent.place / "state/trees").glob("*.locked")))
+        assert time.monotonic() - lost >= 10
