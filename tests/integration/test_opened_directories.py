@@ -41,7 +41,7 @@ def test_a_host_that_was_away_and_cannot_remove_the_file(three: Cluster, tmp_pat
     assert wait(lambda: (b.tree / "current").is_symlink() and mode(b.tree / "closed") == 0o755)
     with (c.tree / KEY).open("a"):
         c.start()
-        c.ask_until(["not opened to more users until"], "why", "www:closed")
+        c.ask_until(["The newest version cannot be put in place"], "why", "www:closed")
         assert not can_read(c, KEY)
     assert wait(lambda: mode(c.tree / "closed") == 0o755)
     assert not (c.tree / KEY).exists()
