@@ -152,13 +152,15 @@ class TreeJoin(Component):
             if first_merge is None or not _is_comparing(shared) or now < progress.check_at:
                 continue
             left = len(first_merge.uncompared or ())
-            if any(_is_ready(state) and state.digest == shared.digest for _, state in self._members(shared)):
+            # The last ready member may have timed out in this very call, before `settle` has noticed it.
+            ready = [(peer, state) for peer, state in self._members(shared) if _is_ready(state)]
+            if any(state.digest == shared.digest for _, state in ready):
                 first_merge.uncompared = set()
-            elif left == progress.left and not self._under_way(shared):
-                self._unblock(shared, first_merge, now)
+            elif ready and left == progress.left and not self._under_way(shared):
+                self._unblock(shared, first_merge, [peer for peer, _ in ready], now)
             progress.left, progress.check_at = left, now + _CHECK_INTERVAL
 
-    def _unblock(self, shared: SharedTree, first_merge: FirstMerge, now: int) -> None:
+    def _unblock(self, shared: SharedTree, first_merge: FirstMerge, ready: list[Peer], now: int) -> None:
         """Deal with the paths that anti-entropy doesn't settle: those that are gone, fail, or are equal already."""
         failing, left = shared.path_failures.failing, sorted(first_merge.uncompared or ())
         first_merge.compared(path for path in left if path not in shared.tree)
@@ -169,7 +171,7 @@ class TreeJoin(Component):
         if not left:
             self._joined(shared, first_merge)
             return
-        peer = self.ctx.rng.choice([peer for peer, state in self._members(shared) if _is_ready(state)])
+        peer = self.ctx.rng.choice(ready)
         asked = left if len(left) <= _MAX_ASKED else self.ctx.rng.sample(left, _MAX_ASKED)
         for run in portions(asked, len, _ASKS_PER_MESSAGE, _ASK_BYTES):
             ask = Ask(tuple((bytes(path), False) for path in run))
