@@ -287,6 +287,21 @@ def test_the_former_owner_gets_nothing_new_while_a_file_cannot_go(world: Watched
     assert (world.closed[1] / "new").exists() and not (world.closed[2] / "new").exists()
 
 
+@pytest.mark.parametrize("winners", [(0, 0), (0, 1)], ids=["one node wins", "each wins a level"])
+def test_two_nodes_let_in_different_users_and_write(world: WatchedWorld, winners: tuple[int, int]) -> None:
+    world.hidden.clear()
+    world.away(0, 1)
+    for number, bits in enumerate((0o750, 0o705)):
+        for name in ("key", f"from-{number}"):
+            write(world.closed[number] / "sub" / name, b"%s %d" % (name.encode(), number))
+        for path, winner in zip((world.closed[number], world.closed[number] / "sub"), winners, strict=True):
+            path.chmod(bits)
+            os.utime(path, (4_000_000_000 + (winner == number),) * 2)
+    world.start(*world.hosts[:2])
+    world.converge()
+    assert world.contents() == {b"page", b"key 0", b"key 1", b"from-0 0", b"from-1 1"}
+
+
 @pytest.mark.parametrize("how", REMOVALS)
 @pytest.mark.parametrize("edit", ["older", "newer"])
 @pytest.mark.parametrize("when", ["away", "at once", "merged first"])

@@ -12,6 +12,7 @@ from typing import TypeAlias
 
 from blake3 import blake3
 
+from l2sync.base.time_units import SECOND
 from l2sync.frames import Digests, Piece
 from l2sync.modtree import (
     ROOT,
@@ -41,6 +42,7 @@ _PLACES_PER_MESSAGE = 15
 _MAX_AWAITED = 4 * _PLACES_PER_MESSAGE
 _MAX_PARTS = 16 * _MAX_AWAITED
 _MAX_PREFIX = 16
+_DEADLOCK_TIMEOUT = 10 * SECOND
 
 
 def is_probe(message: Digests) -> bool:
@@ -52,8 +54,8 @@ def is_probe(message: Digests) -> bool:
 class _Difference:
     """A path that exists here, and that the peer has in another version.
 
-    It is settled when the peer has merged ``mine``, and this node the result. Later writes of either node don't
-    count, so that a busy file holds up nothing.
+    It is settled when the peer has merged ``mine``, and this node the result. The first step matters only for a file,
+    which the peer may restrict. Later writes of either node don't count, so that a busy file holds up nothing.
     """
 
     mine: VersionVector
@@ -154,7 +156,9 @@ class OpeningCheck:
             one = self._differences.get(entry.path)
             if one is None or one.theirs is not None:
                 continue
-            if entry.version.covers(one.mine) or (self.sends_only and not entry.deleted):
+            mine = self.shared.tree.get(entry.path)
+            may_restrict = mine is not None and mine.kind is Kind.FILE and (entry.deleted or not self.sends_only)
+            if not may_restrict or entry.version.covers(one.mine):
                 one.theirs = entry.version
 
     def note_conflicts(self, entries: Iterable[Entry], plan: MergePlan) -> None:
@@ -198,13 +202,17 @@ class OpeningCheck:
         """The differing paths of which the peer has yet to send a version that includes this node's."""
         return [path for path, one in self._differences.items() if one.theirs is None]
 
-    def awaiting_replacement(self) -> Iterator[Entry]:
-        """The files that block an opening, and whose replacements are withheld until it. They have to be restricted."""
-        for path in sorted(self.withheld.intersection(self._differences)):
-            mine, theirs = self.shared.tree.get(path), self._differences[path].theirs
-            if mine is None or theirs is None or mine.kind is not Kind.FILE or is_marked(mine):
+    def to_restrict(self, now: int) -> Iterator[Entry]:
+        """The files that block an opening and can't be settled before it, because new content is withheld.
+
+        First those whose replacements are withheld here. In the end all: the peer may withhold this node's content.
+        """
+        is_overdue = self.withheld and now - self.began >= _DEADLOCK_TIMEOUT
+        for path in sorted(self._differences if is_overdue else self.withheld.intersection(self._differences)):
+            mine = self.shared.tree.get(path)
+            if mine is None or mine.kind is not Kind.FILE or self.deferred.keys().isdisjoint(ancestors(path)):
                 continue
-            if mine.version.compare(theirs) is Order.BEFORE:
+            if not self._is_settled(mine, self._differences[path]):
                 yield mine
 
 

@@ -8,7 +8,7 @@ from l2sync.base.display_path import display_path
 from l2sync.base.time_units import SECOND
 from l2sync.cluster import Event, Peer, PeerOffline
 from l2sync.frames import Ask, Digests, Kind, pack_updtree
-from l2sync.modtree import Entry, TreePath, ancestors, directories_above, lingering
+from l2sync.modtree import Entry, TreePath, ancestors, as_written, directories_above, lingering, merge
 from l2sync.modtree import Kind as EntryKind
 from l2sync.modtree.merge import supersedes
 from l2sync.node.base.component import Component
@@ -102,7 +102,7 @@ class OpeningGate(Component):
             admitted = without_early_pointers(self.ctx, batch, admitted)
         paths = {entry.path for entry in admitted}
         for check in checks:
-            admitted += (owner_only(one) for one in check.awaiting_replacement() if one.path not in paths)
+            admitted += (owner_only(one) for one in check.to_restrict(now) if one.path not in paths)
             for path, entry in list(check.deferred.items()):
                 if path in paths or not is_news(shared.tree.get(path), entry):
                     _end(check, path)
@@ -211,7 +211,11 @@ def _as_directory(entry: Entry) -> Entry:
 
 def _opens(shared: SharedTree, entry: Entry) -> bool:
     """Whether an entry may open a directory that isn't empty."""
-    return opens(shared.tree.get(entry.path), _as_directory(entry)) and any(shared.tree.undeleted_children(entry.path))
+    mine = shared.tree.get(entry.path)
+    if mine is None or not opens(mine, _as_directory(entry)) or not any(shared.tree.undeleted_children(entry.path)):
+        return False
+    may_yield = shared.withholds(entry.path) or entry.path in shared.local_only.known
+    return may_yield or opens(mine, _as_directory(merge(as_written(mine), as_written(entry)).winner))
 
 
 def _is_new_content(mine: Entry | None, theirs: Entry) -> bool:
