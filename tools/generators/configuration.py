@@ -63,18 +63,18 @@ VALUES = """\
 
 Settings, options of the command, and parameters of the HTTP API take the same spellings.
 
-- **Sizes**: `512M`, `1.5G`, `1 GiB`, `1GB`. `K`, `M`, `G`, `T` and `KiB` to `TiB` are powers of 1024, and `kB` to `TB`
+- Sizes: `512M`, `1.5G`, `1 GiB`, `1GB`. `K`, `M`, `G`, `T` and `KiB` to `TiB` are powers of 1024, and `kB` to `TB`
   powers of 1000. A bare number is bytes; below 1 MiB it gets a warning.
-- **Rates**: `200Mbit`, `200mbit`, `200 Mbps` or `25MB/s`, in powers of 1000. `200M` and `200mbps` are refused, as they
+- Rates: `200Mbit`, `200mbit`, `200 Mbps` or `25MB/s`, in powers of 1000. `200M` and `200mbps` are refused, as they
   may mean bits or bytes.
-- **Durations**: `500ms`, `90s`, `1h30m`, `1.5h`, `2 days`, `1w`. A bare number is seconds, or has the unit in the key's
+- Durations: `500ms`, `90s`, `1h30m`, `1.5h`, `2 days`, `1w`. A bare number is seconds, or has the unit in the key's
   name, so `rescan_s = 3600` equals `rescan_s = "1h"`. `--for`, `--since` and `--max-away` need a unit.
-- **Times**: `03:00` (the last one), `2026-12-25`, `2026-12-25 03:00:00`, `2026-12-25T03:00Z`, `today`, `yesterday`,
+- Times: `03:00` (the last one), `2026-12-25`, `2026-12-25 03:00:00`, `2026-12-25T03:00Z`, `today`, `yesterday`,
   `@1798156800`, or a duration before now. Without a zone, they are local time. In the API, a number is seconds
   since 1970.
-- **Enum values**, such as `direction` or `--keep`, may be in any case.
-- **Paths** in settings and options may begin with `~` or `~USER`. In a file, `~` is the home of the file's owner.
-- **Names** of clusters, nodes and queues are exact: case and spaces count. A space at either end gets a warning, and
+- Enum values, such as `direction` or `--keep`, may be in any case.
+- Paths in settings and options may begin with `~` or `~USER`. In a file, `~` is the home of the file's owner.
+- Names of clusters, nodes and queues are exact: case and spaces count. A space at either end gets a warning, and
   `l2sync queue` names queues that differ in nothing else.
 """
 

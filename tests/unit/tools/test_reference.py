@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import sys
 import textwrap
 from pathlib import Path
@@ -64,6 +65,11 @@ def test_text_is_never_taken_for_markup() -> None:
     page = markdown("x", "z", text)
     assert r"`a|b` and \*.swp, see [gate.md](../gate.md)" in page
     assert r"| `-x [a\|b]` | 0\<=x |" in page
+
+
+def test_no_text_uses_bold_markup_which_the_generator_would_print() -> None:
+    for page in ("docs/reference/configuration.md", "docs/reference/commands.md"):
+        assert re.findall(r"\\\*\\\*\w.*", (ROOT / page).read_text()) == [], page
 
 
 def test_clicks_marks_do_not_reach_the_pages() -> None:
