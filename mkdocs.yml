@@ -53,6 +53,7 @@ nav:
   - Use:
       - getting-started.md
       - install.md
+      - upgrade.md
       - operations.md
       - troubleshooting.md
       - limits.md

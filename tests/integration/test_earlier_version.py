@@ -122,7 +122,7 @@ def test_old_and_new_agents_repair_each_others_losses(cluster: Make, earlier: Pa
 @pytest.mark.root
 @pytest.mark.slow
 def test_hosts_are_upgraded_one_by_one(cluster: Make, earlier: Path) -> None:
-    """As docs/install.md says. A new agent takes up what the old one knew: what changed meanwhile is no conflict."""
+    """As docs/upgrade.md says. A new agent takes up what the old one knew: what changed meanwhile is no conflict."""
     made = cluster(2)
     for agent in made.agents:
         agent.code = earlier

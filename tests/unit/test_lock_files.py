@@ -71,7 +71,7 @@ def test_a_lock_file_names_no_place(name: str) -> None:
 
 
 def test_nothing_is_installed_past_the_lock_files() -> None:
-    places = ("README.md", "docs/install.md", "tools/prepare", "tools/fuzz", "tools/test")
+    places = ("README.md", "docs/install.md", "docs/upgrade.md", "tools/prepare", "tools/fuzz", "tools/test")
     texts = {place: (ROOT / place).read_text() for place in places}
     for place, text in texts.items():
         for line in re.findall(r".*(?:pip|/python\" -m pip) install\b.*", text):

@@ -8,6 +8,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).parents[3]
 INSTALL = "docs/install.md"
+UPGRADE = "docs/upgrade.md"
 
 
 def blocks(page: str, heading: str) -> list[list[str]]:

@@ -12,7 +12,7 @@ import l2sync
 
 from .conftest import INSTALL_LINE, LATER, SITE_PACKAGES, Hosts, offer
 from .machine import Machine
-from .pages import INSTALL, ROOT, blocks, lines
+from .pages import INSTALL, ROOT, UPGRADE, blocks, lines
 
 pytestmark = [pytest.mark.root, pytest.mark.slow, pytest.mark.booted]
 CONFIG = "/etc/l2sync/l2sync.toml"
@@ -99,7 +99,7 @@ def _upgrade(web: Machine, later_package: Path) -> None:
     before = {unit: main_pid(web, unit) for unit in active_units(web)}
     assert before.keys() == {"l2sync.service", "l2sync-hooks.service", "l2sync-witness.service"}
     offer(later_package, web)
-    web.type(lines(INSTALL, "Upgrade", "apt install"))
+    web.type(lines(UPGRADE, "Upgrade", "apt install"))
     assert active_units(web) == before.keys()
     assert all(main_pid(web, unit) not in (pid, 0) for unit, pid in before.items())
     both = [f"l2sync {LATER}", "data path: compiled", "the agent's data path: compiled"]

@@ -12,7 +12,7 @@ import pytest
 from .conftest import LATER, Hosts, offer
 from .debian import SUITE, SUITES
 from .machine import Machine
-from .pages import INSTALL, blocks, lines
+from .pages import INSTALL, UPGRADE, lines
 
 pytestmark = [pytest.mark.root, pytest.mark.slow, pytest.mark.booted]
 MAX_LINES = 20
@@ -56,8 +56,8 @@ def test_three_hosts_from_installation_to_removal(hosts: Hosts, later_package: P
         host.do(f"hostname {name}")
     first, *others = everyone = list(machines.values())
 
-    sync, workload = blocks("README.md", "Install, and sync two hosts")
-    assert [sync, workload] == [lines(INSTALL, "The agent"), lines(INSTALL, "Quorum and workloads")]
+    sync, workload = lines("README.md", "Install, and sync two hosts"), lines(INSTALL, "Quorum and workloads")
+    assert sync == lines(INSTALL, "The agent")
     typed = type_lines(machines, [*sync, *lines(INSTALL, "The gate"), *workload])
     assert len(typed) + 1 + len(machines) <= MAX_LINES, "with tools/package, and a copy to each host"
     assert all(re.fullmatch(r"(apt install|l2sync|ssh \w+ l2sync) [^<>;&]*", line) for line in typed), "no edit"
@@ -81,7 +81,7 @@ def test_three_hosts_from_installation_to_removal(hosts: Hosts, later_package: P
     successor = await_shop(survivors, "open")
 
     offer(later_package, successor)
-    successor.type(lines(INSTALL, "Upgrade", "apt install")[:1])
+    successor.type(lines(UPGRADE, "Upgrade", "apt install")[:1])
     assert successor.do("l2sync version").splitlines()[0] == f"l2sync {LATER}"
     successor.do("echo again >/srv/www/index.html")
     last = await_shop(survivors, "again")
