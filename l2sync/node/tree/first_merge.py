@@ -81,7 +81,7 @@ class FirstMerge:
         for path in sorted(self.uncompared.intersection(paths)) if self.uncompared else ():
             known = self._lacked_by.get(path)
             lacking = self._lacked_by[path] = sessions if known is None else known | sessions
-            if lacking >= members and (path == ROOT or parent(path) == ROOT or not self.withholds(parent(path))):
+            if lacking >= members and not self._awaits_directory(path):
                 self.compared((path,))
                 done.append(path)
         return done
