@@ -119,7 +119,19 @@ def _nothing_lost(world: World) -> None:
         swept = [copy for copy, held in ledger.swept if _is_copy_of(copy, path) and _holds(held, thing)]
         if any(_is_copy_of(copy, gone) for copy in swept for gone in ledger.removed):
             continue
+        if thing[0] is Kind.DIR and _found_before_a_deletion(world, path):
+            continue
         raise Violation(f"lost: {thing[0].name} {path!r} of {who}, which nobody replaced")
+
+
+def _found_before_a_deletion(world: World, path: TreePath) -> bool:
+    """Whether only joining hosts had a directory at a path, and none was newer than the deletion that stands there."""
+    stands = world.hosts[0].store.index.get(path)
+    found = [one for one in world.ledger.versions.get(path, ()) if one.kind is Kind.DIR]
+    if stands is None or not stands.deleted or not found:
+        return False
+    deleted_at = max(stands.mtime_ns, (stands.deleted_at or 0) * 10**9)
+    return all(one.dot in world.ledger.unjoined and one.mtime_ns <= deleted_at for one in found)
 
 
 def _holds(entry: Entry, thing: Thing) -> bool:
