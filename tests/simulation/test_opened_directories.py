@@ -335,6 +335,32 @@ def test_a_concurrent_edit(world: WatchedWorld, how: str, edit: str, when: str) 
     assert world.in_sync() and world.same()
 
 
+@pytest.mark.parametrize("when", ["away", "at once"])
+@pytest.mark.parametrize("restarts", [0, 2])
+def test_a_new_file_on_another_node_does_not_undo_a_chmod(world: WatchedWorld, when: str, restarts: int) -> None:
+    world.hidden = {USER: b"written behind closed doors"}
+    for number, (before, after) in enumerate([(0o700, 0o755), (0o755, 0o700)]):
+        assert mode(world.closed[2]) == before
+        if when == "away":
+            world.away(1)
+        world.closed[0].chmod(after)
+        if after == 0o700:
+            write(world.closed[0] / "new key", world.hidden[USER])
+        for _ in range(restarts):  # later versions of the directory keep the lead
+            world.scan(0)
+            world.kill(world.hosts[0])
+            os.utime(world.closed[0])
+            world.start(world.hosts[0])
+        write(world.closed[1] / f"upload {number}", b"upload")
+        os.utime(world.closed[1], (4_000_000_000 + number,) * 2)
+        if when == "away":
+            world.start(world.hosts[1])
+        world.touch(world.hosts[1], ROOT)
+        world.scan(0)
+        world.converge()
+        assert {mode(one) for one in world.closed} == {after} and (world.closed[2] / f"upload {number}").exists()
+
+
 def test_a_survivor_is_opened_by_chmod(world: WatchedWorld) -> None:
     world.away(1)
     write(world.closed[1] / "sub/key", SECRET + b" 2")

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 
 from l2sync.modtree import Entry, Kind, Resolution, TreePath, as_written
+from l2sync.modtree.generations import writes
 from l2sync.node.api import SetAside
 from l2sync.node.base.context import Context
 from l2sync.node.tree.first_merge import is_obsolete, merge_deferring
@@ -66,4 +67,4 @@ def _defers(shared: SharedTree, mine: Entry) -> bool:
     if shared.first_merge is None or not shared.withholds(mine.path):
         return False
     is_own, inherited = shared.write_counter.is_own, shared.first_merge.inherited
-    return all(is_own(replica) or counter <= inherited.get(replica, 0) for replica, counter in mine.version.dots)
+    return all(is_own(replica) or counter <= inherited.get(replica, 0) for replica, counter in writes(mine.version))

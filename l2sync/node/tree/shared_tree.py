@@ -25,6 +25,7 @@ from l2sync.modtree import (
     merge,
     to_entry,
 )
+from l2sync.modtree.generations import with_generation
 from l2sync.node.api import NodeSettings, ScanParts, TreeSetup
 
 from .caught_up import CaughtUp
@@ -245,6 +246,7 @@ class SharedTree:
             if (overtaken := self.local_only.overtaken.pop(seen.path, None)) is not None:
                 entry = msgspec.structs.replace(entry, version=entry.version.join(overtaken.version))
             if old is not None:
+                entry = with_generation(entry, old)
                 self.delta_bases.note(old)
             self._written(entry)
             made.append(entry)

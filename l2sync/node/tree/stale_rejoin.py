@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 
 from l2sync.base.display_path import display_path
 from l2sync.modtree import ROOT, Entry, ModTree, Order, TreePath
+from l2sync.modtree.generations import writes
 from l2sync.modtree.replicas import lineage
 
 _NAMED = 5
@@ -104,4 +105,4 @@ class StaleRejoin:
 
 def _own_alone(entry: Entry, replica: int) -> bool:
     """Whether only this node's writes are in the version: the other nodes' version has not been merged yet."""
-    return {lineage(writer) for writer, _ in entry.version.dots} == {lineage(replica)}
+    return {lineage(writer) for writer, _ in writes(entry.version)} == {lineage(replica)}

@@ -158,9 +158,14 @@ def _saw(one: Entry, other: Entry) -> bool:
     return one.dot != other.dot and dict(one.version.dots).get(replica, 0) >= counter
 
 
+def _generation(entry: Entry) -> int:
+    """How often the attributes of a directory at this path had been changed."""
+    return entry.version.counter((1 << 64) - 1)
+
+
 def _rank(entry: Entry) -> tuple[object, ...]:
     kinds = {Kind.DIR: 4, Kind.FILE: 3, Kind.LINK: 2, Kind.TOMBSTONE: 0}
-    return kinds[entry.kind], not entry.found, entry.mtime_ns, entry.dot
+    return kinds[entry.kind], not entry.found, _generation(entry) * (entry.kind is Kind.DIR), entry.mtime_ns, entry.dot
 
 
 def _beat(one: Entry, other: Entry, written: dict[tuple[int, int], Entry]) -> bool:
