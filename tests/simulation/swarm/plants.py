@@ -168,7 +168,7 @@ PLANTS: dict[str, Plant] = {
     "copies-too-late": Plant(
         "a winner is put in place along with its copies", commit_stages.CommitStages, "of", _in_one_round
     ),
-    "mine-wins": Plant("of concurrent versions each node keeps its own", obsolete_entries, "merge", _mine_wins),
+    "mine-wins": Plant("of concurrent versions each node keeps its own", obsolete_entries, "merge_stamped", _mine_wins),
     "no-graves": Plant("a beaten deletion leaves no grave", _merging, "_buried_more", _no),
     "trust-old-state": Plant("each run writes under the same replica id", write_counter, "successor", _same_id),
     "overwrite": Plant(

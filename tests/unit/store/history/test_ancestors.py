@@ -201,7 +201,7 @@ def test_a_new_owners_file_is_not_recorded_as_the_former_owners(two: Pair) -> No
 
 @pytest.mark.parametrize("how", ["deleted", "replaced"])
 @pytest.mark.parametrize("together", [True, False], ids=["one batch", "two batches"])
-@pytest.mark.parametrize("obstacle", ["writer", "immutable"])
+@pytest.mark.parametrize("obstacle", ["writer", pytest.param("immutable", marks=pytest.mark.system)])
 def test_a_directory_stays_closed_while_the_file_cannot_go(two: Pair, how: str, together: bool, obstacle: str) -> None:
     a, b = two
     directories, key = made_again(a, how)
