@@ -37,3 +37,15 @@ def test_it_does_not_displace_the_cluster_s_file_at_the_path_of_its_directory(af
 def test_it_reaches_all_if_its_directory_stays(files: dict[bytes, bytes]) -> None:
     world, _ = save_while_joining(files, 0)
     assert all(plain(host) == files | {b"dir/old": b"old", b"dir/sub/new": b"new"} for host in world.hosts)
+
+
+def test_a_saved_conflict_copy_and_the_opening_of_its_directory_do_not_wait_for_each_other() -> None:
+    world = live_cluster({b"dir/page": b"live"}, Rules(delay=20 * MS))
+    new = add(world, {b"dir/page": b"old"}, NEW, invited=True)
+    new.disk.chmod(b"dir", 0o700)
+    world.start(new)
+    assert world.run(10 * SECOND, lambda: len(new.disk.files) > len(world.hosts[0].disk.files))
+    (copy,) = (path for path in new.disk.files if b".conflict-" in path)
+    world.write(new, copy, b"edited")
+    assert world.run(10 * SECOND, lambda: world.in_sync() and world.same())
+    assert world.hosts[0].disk.files[copy].data == b"edited" and new.disk.files[b"dir"].mode == 0o755

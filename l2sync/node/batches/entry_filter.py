@@ -29,8 +29,8 @@ def choose_relevant(ctx: Context, batch: IncomingBatch, now: int) -> None:
         shared.caught_up.missed(now)
         return
     news = [entry for entry in batch.entries if _news(shared, entry)]
-    if shared.first_merge is not None:  # the others are compared when they are committed
-        shared.first_merge.compared({entry.path for entry in batch.entries} - {entry.path for entry in news})
+    if shared.first_merge is not None:
+        shared.first_merge.listed(batch.entries, news)
     if shared.receives_only:
         news = _adopt_standing(ctx, shared, news, now)
     if shared.sends_only:

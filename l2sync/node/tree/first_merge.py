@@ -31,6 +31,8 @@ class FirstMerge:
     """Whether no member is ready to compare."""
     _lacked_by: dict[TreePath, frozenset[int]] = field(default_factory=dict)
     """For uncompared paths, the sessions of the members that lack them."""
+    _directories: set[TreePath] = field(default_factory=set)
+    """Uncompared paths at which a member has a directory. Its merge may wait for the content (decision 135)."""
 
     @classmethod
     def of(cls, setup: TreeSetup, is_empty: bool) -> FirstMerge | None:
@@ -62,7 +64,15 @@ class FirstMerge:
             self.uncompared.update(path for path in paths if self.waiting or self._awaits_directory(path))
 
     def _awaits_directory(self, path: TreePath) -> bool:
-        return path != ROOT and parent(path) != ROOT and self.withholds(parent(path))
+        above = ROOT if path == ROOT else parent(path)
+        return above != ROOT and self.withholds(above) and above not in self._directories
+
+    def listed(self, entries: Iterable[Entry], news: Iterable[Entry]) -> None:
+        """A member has sent these entries. Those among ``news`` are compared when they are committed."""
+        waiting = {entry.path: entry for entry in news}
+        self.compared(entry.path for entry in entries if entry.path not in waiting)
+        directories = (path for path, entry in waiting.items() if entry.kind is Kind.DIR)
+        self._directories.update(filter(self.withholds, directories))
 
     def compared(self, paths: Iterable[TreePath]) -> None:
         """These paths need no more comparison."""
@@ -70,6 +80,7 @@ class FirstMerge:
             assert self.uncompared is not None
             self.uncompared.discard(path)
             self._lacked_by.pop(path, None)
+            self._directories.discard(path)
 
     def lacked(self, paths: Iterable[TreePath], sessions: frozenset[int], members: Set[int]) -> list[TreePath]:
         """The nodes with these ``sessions`` have no entry at these paths. Returns the paths that are compared now.
