@@ -438,6 +438,18 @@ def test_a_joining_host_s_deletion_beats_no_file_that_an_earlier_one_brought(cha
     assert plain(new) == LIVE | {b"own": b"own"} and not any(host.disk.aside for host in world.hosts)
 
 
+def test_a_host_that_clears_its_own_files_later_deletes_none_that_a_join_has_brought() -> None:
+    world = live_cluster({})
+    add(world, LIVE, OLD, invited=True)
+    start_all(world)
+    stranger = add(world, {b"index.html": b"default page"}, OLD)
+    start_alone(world, stranger)
+    world.delete(stranger, b"index.html")
+    world.run(SECOND)
+    start_all(world)
+    assert plain(stranger) == LIVE and not any(host.disk.aside for host in world.hosts)
+
+
 def kill_at_step(world: World, host: Host, step: int) -> bool:
     """Start a host, and kill it once its disk has done so many writes. Returns whether it was still joining."""
     writes = list[object]()

@@ -89,7 +89,7 @@ class BatchCommits:
             entries = self.opening_gate.admit(batch, entries, now)
             entries += make_way(self.ctx, shared, entries, now)
             set_obsolete_aside(self.ctx, shared, entries, now)
-            plan = make_plan(shared.tree, entries, shared.receives_only, merge_rule(shared))
+            plan = make_plan(shared.tree, entries, shared.receives_only, merge_rule(shared, self.ctx.day(now)))
             protect_survivors(plan, entries, batch.entries)
             if shared.stale_rejoin is not None:
                 shared.stale_rejoin.made.update(*plan.conflict_copies.values())

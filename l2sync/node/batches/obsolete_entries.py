@@ -47,14 +47,14 @@ def is_found_here(shared: SharedTree, entry: Entry) -> bool:
     return entry.found and shared.write_counter.is_own(entry.dot[0]) and not as_written(entry).deleted
 
 
-def merge_rule(shared: SharedTree) -> Callable[[Entry | None, Entry], Resolution]:
-    """How an entry of this tree, if there is one, is merged with another node's."""
+def merge_rule(shared: SharedTree, wall: int | None = None) -> Callable[[Entry | None, Entry], Resolution]:
+    """How an entry of this tree, if there is one, is merged with another node's. ``wall``: seconds since 1970."""
 
     def first_merge(mine: Entry | None, theirs: Entry) -> Resolution:
         if mine is None or not _defers(shared, mine):
             return merge_stamped(mine, theirs)
         winner, copies = merge_deferring(mine, theirs, shared.tree.has_children(mine.path))
-        return Resolution(stamped(winner) if is_found_here(shared, winner) else winner, copies)
+        return Resolution(stamped(winner, wall) if is_found_here(shared, winner) else winner, copies)
 
     return merge_stamped if shared.first_merge is None or shared.receives_only else first_merge
 

@@ -101,7 +101,8 @@ class TreeJoin(Component):
 
     def _stamp(self, shared: SharedTree, paths: list[TreePath]) -> None:
         """Stamp the entries that are about to be sent, since a member that is away may have deleted their paths."""
-        entries = tuple(stamped(one) for one in map(shared.tree.get, paths) if one and is_found_here(shared, one))
+        found = (one for one in map(shared.tree.get, paths) if one and is_found_here(shared, one))
+        entries = tuple(stamped(one, self.ctx.day(self.ctx.now)) for one in found)
         for entry in entries:
             shared.tree.put(entry)
         if entries:
