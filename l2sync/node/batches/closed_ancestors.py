@@ -11,7 +11,7 @@ from collections.abc import Iterable, Sequence
 import msgspec
 from blake3 import blake3
 
-from l2sync.modtree import Entry, Kind, Order, TreePath, ancestors, copy_of, directories_above
+from l2sync.modtree import Entry, Kind, Order, TreePath, ancestors, as_written, copy_of, directories_above
 from l2sync.modtree.merge import has_beaten, is_copy, supersedes
 from l2sync.node.tree.opened_directory import ACCESS_ACL, is_closed, opens
 from l2sync.node.tree.shared_tree import SharedTree
@@ -80,8 +80,11 @@ def protect_survivors(plan: MergePlan, merged: Iterable[Entry], listed: Iterable
 
 
 def _is_opened(plan: MergePlan, theirs: Entry) -> bool:
+    """Whether this node's directory stays more open than theirs. One that is about to give way to theirs doesn't."""
     mine = plan.standing(theirs.path)
-    return mine is not None and not supersedes(theirs, mine) and opens(theirs, plan.view(theirs.path))
+    if mine is None or supersedes(theirs, mine) or not opens(theirs, plan.view(theirs.path)):
+        return False
+    return mine.dot == theirs.dot or plan.rule(as_written(mine), as_written(theirs)).winner.dot != theirs.dot
 
 
 def _undoes(plan: MergePlan, mine: Entry, theirs: Entry) -> bool:

@@ -214,6 +214,8 @@ def _opens(shared: SharedTree, entry: Entry) -> bool:
     mine = shared.tree.get(entry.path)
     if mine is None or not opens(mine, _as_directory(entry)) or not any(shared.tree.undeleted_children(entry.path)):
         return False
+    if shared.joining and opens(_as_directory(entry), mine):
+        return False  # waiting would restrict found files, and then they would no longer defer to the cluster's
     may_yield = shared.withholds(entry.path) or entry.path in shared.local_only.known
     return may_yield or opens(mine, _as_directory(merge(as_written(mine), as_written(entry)).winner))
 
