@@ -390,7 +390,7 @@ def test_a_file_that_is_in_the_directory_is_opened_with_it(world: WatchedWorld, 
     world.hidden.clear()
     world.away(0, 1)
     setup = world.disks[0].setup
-    world.disks[0].setup = lambda: replace(setup(), direction=direction)  # type: ignore[method-assign, arg-type]
+    world.disks[0].setup = lambda: replace(setup(), direction=direction)
     write(world.closed[1] / "page", b"edited")
     world.closed[0].chmod(0o755)
     world.start(*world.hosts[:2])

@@ -37,7 +37,7 @@ class SiteWorld(World):
         host.disk, setup = disk, disk.setup
         disk.store.reconfigure(TreeOptions(privileged=True))
         disk.root.chmod(0o755)
-        disk.setup = lambda: replace(setup(), join=JoinMark.EXPECTED if invited else None)  # type: ignore[method-assign]
+        disk.setup = lambda: replace(setup(), join=JoinMark.EXPECTED if invited else None)
         if files:
             self.deploy(host, files, gid, mtime_s)
         return host
