@@ -138,7 +138,8 @@ class BatchComposer:
     def _choose_ordinary(self, shared: SharedTree) -> tuple[list[Entry], bool]:
         for path in self._under_way(shared):
             shared.unsent.named.pop(path, None)
-        return choose(shared, self._most_entries(shared), self.ctx.settings.batch_bytes)
+        chosen, fresh = choose(shared, self._most_entries(shared), self.ctx.settings.batch_bytes)
+        return [entry for entry in chosen if not shared.unsent.pointers.intercept(entry, fresh)], fresh
 
     def _would_wait(self, shared: SharedTree, flying: list[OutgoingBatch]) -> bool:
         """Whether the urgent changes would wait for large ones in the ordinary lane."""
@@ -168,6 +169,7 @@ class BatchComposer:
         ]
         for entry in entries:
             unsent.named.pop(entry.path, None)
+        entries = [one for one in entries if one.kind is Kind.DIR or not unsent.pointers.intercept(one, True)]
         return [one for one in entries if not (one.chunks and shared.path_failures.without_content(one.path))], True
 
     # --- pointers ---------------------------------------------------------------------------------

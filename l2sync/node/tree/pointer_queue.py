@@ -58,6 +58,15 @@ class PointerQueue:
         """Queue a path behind all that is known now. It leaves the current group, which follows less."""
         self.waiting[path] = self.group.pop(path, False) or self.waiting.get(path, False) or own
 
+    def intercept(self, entry: Entry, own: bool) -> bool:
+        """Whether an entry that was queued as an ordinary change has to leave with the pointers. If so, it will.
+
+        Queues hold paths. While one waits, a user or a peer may put a pointer there.
+        """
+        if entry.is_pointer and not self.has(entry.path):
+            self.add(entry.path, own)
+        return self.has(entry.path)
+
     def discard(self, path: TreePath) -> None:
         """Don't send this path."""
         self.waiting.pop(path, None)
