@@ -307,6 +307,8 @@ class Host:
         yield
         known = ModTree(self.store.index.entries.values())
         paths = [path for path, digest in digests.items() if known.entry_digest(path) == digest]
+        if not look:
+            self.world.ledger.moved_aside(self, digests)
         self.store.index.forget(tuple(path for path in paths if path not in buried))
         volume = self.store.volume
         if not look:

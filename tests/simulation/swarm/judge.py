@@ -200,11 +200,10 @@ def _deferred(found: Entry, stands: Entry, final: dict[TreePath, Entry]) -> bool
     return emptied or found.mtime_ns <= max(stands.mtime_ns, (stands.deleted_at or 0) * 10**9)
 
 
-def _went_aside_with_its_directory(world: World, path: TreePath, latest: list[Entry]) -> bool:
-    """Whether only joining hosts had found the path, below a place where somebody had a file or a link."""
-    above = (one for place in ancestors(path) for one in world.ledger.versions.get(place, ()))
-    found = all(entry.dot in world.ledger.unjoined for entry in latest)
-    return found and any(one.kind in (Kind.FILE, Kind.LINK) for one in above)
+def _went_aside_with_its_directory(world: World, found: Entry) -> bool:
+    """Whether a joining host has moved a version aside with a directory at whose path somebody had a file or a link."""
+    places, versions = world.ledger.carried_aside.get(found.dot, ()), world.ledger.versions
+    return any(one.kind in (Kind.FILE, Kind.LINK) for place in places for one in versions.get(place, ()))
 
 
 def _was_restricted(world: World, file: Entry) -> bool:
@@ -234,8 +233,11 @@ def _as_the_rules_say(world: World) -> None:
             if not any(parent(other) == path and not one.deleted for other, one in final.items() if other != ROOT):
                 raise Violation(f"outlasts: {path!r} was deleted, and stands though nothing lives in it")
             stands = as_written(stands)
-        if stands is None and _went_aside_with_its_directory(world, path, latest):
+        in_tree = [one for one in latest if not _went_aside_with_its_directory(world, one)]
+        if stands is None and not in_tree:
             continue
+        if stands is not None and in_tree and stands.dot not in world.ledger.carried_aside:
+            latest, wanted = in_tree, max(in_tree, key=_rank)
         if stands is not None and wanted.dot in world.ledger.unjoined:
             latest = [
                 e for e in latest if not (e.dot in world.ledger.unjoined and _deferred(e, stands, final))

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Collection
 from typing import TYPE_CHECKING
 
 from blake3 import blake3
 
-from l2sync.modtree import Entry, Kind, Observation, TreePath, as_written, cleared
+from l2sync.modtree import Entry, Kind, Observation, TreePath, ancestors, as_written, cleared
 from l2sync.modtree.merge import is_conflict_copy
 from l2sync.modtree.replicas import lineage
 from l2sync.node import api
@@ -58,6 +59,8 @@ class Ledger:
         """Small conflict copies that nodes have removed by themselves, whatever came to their paths afterwards."""
         self.unjoined: set[tuple[int, int]] = set()
         """The dots of the versions that hosts found before their first merge was over."""
+        self.carried_aside: dict[tuple[int, int], set[TreePath]] = {}
+        """By the dot of a found version: the directories above it with which its host has moved it aside."""
         self.apart: set[tuple[int, TreePath, Thing]] = set()
         """What users left standing where nothing is told; what the agent moves is set aside."""
         self.secured: dict[int, dict[TreePath, Thing]] = {}
@@ -154,6 +157,12 @@ class Ledger:
             self.say(f"{host.name}: {effect.event} {told}")
         if effect.event == "session_outworn" and "snapshot of its memory" in str(effect.fields):
             raise Violation(f"false alarm: {host.name} ends its session, though no memory is ever rolled back here")
+
+    def moved_aside(self, host: Host, paths: Collection[TreePath]) -> None:
+        """A joining host is about to move these paths out of its tree."""
+        for entry in filter(None, map(host.store.index.get, paths)):
+            if entry.dot in self.unjoined:
+                self.carried_aside[entry.dot] = {above for above in ancestors(entry.path) if above in paths}
 
     def stepped(self, host: Host) -> None:
         """A step of disk work is done: look at what came to the index, and at what users can see."""
