@@ -13,6 +13,7 @@ from l2sync.node.batches.closed_ancestors import is_marked
 from .busy import no_batch_given_up
 from .host import Host
 from .ledger import Instance, Thing, Violation, thing_of
+from .plan import EPOCH, MS, SECOND, wall_offset
 from .store import look_of
 from .world import World
 
@@ -130,8 +131,22 @@ def _found_before_a_deletion(world: World, path: TreePath) -> bool:
     found = [one for one in world.ledger.versions.get(path, ()) if one.kind is Kind.DIR]
     if stands is None or not stands.deleted or not found:
         return False
-    deleted_at = max(stands.mtime_ns, (stands.deleted_at or 0) * 10**9)
-    return all(one.dot in world.ledger.unjoined and one.mtime_ns <= deleted_at for one in found)
+    return all(_is_stale(world, one, stands) for one in found)
+
+
+def _is_stale(world: World, found: Entry, deletion: Entry) -> bool:
+    """Whether a joining host found a version, and a deletion came after its last change, but before it was shared."""
+    deleted_at, shared_at = (deletion.deleted_at or 0) * SECOND, world.ledger.shared_at.get(found.dot)
+    if shared_at is not None and deleted_at > EPOCH + shared_at + _clock_lead(world, found.host):
+        return False
+    return found.dot in world.ledger.unjoined and found.mtime_ns <= max(deletion.mtime_ns, deleted_at)
+
+
+def _clock_lead(world: World, host_name: str) -> int:
+    """The most (ns) that a host's idea of the time of day is ever ahead of the world's."""
+    own = [op for op in world.scenario.operations if world.hosts[op.host].name == host_name]
+    dates = (wall_offset(op) for op in own if op.do == "date")
+    return max([0, *dates]) + sum(op.size * MS for op in own if op.do == "jump")
 
 
 def _holds(entry: Entry, thing: Thing) -> bool:
@@ -192,12 +207,12 @@ def _outlived(stands: Entry, wanted: Entry, latest: list[Entry]) -> bool:
     return both and any(_saw(one, stands) and _rank(one) < _rank(wanted) for one in latest)
 
 
-def _deferred(found: Entry, stands: Entry, final: dict[TreePath, Entry]) -> bool:
+def _deferred(world: World, found: Entry, stands: Entry, final: dict[TreePath, Entry]) -> bool:
     """Whether a version that a joining host found may have given way to what stands, whatever their ranks."""
     if found.dot == stands.dot or not stands.deleted:
         return found.dot != stands.dot
     emptied = found.kind is Kind.DIR and any(path != ROOT and parent(path) == found.path for path in final)
-    return emptied or found.mtime_ns <= max(stands.mtime_ns, (stands.deleted_at or 0) * 10**9)
+    return emptied or _is_stale(world, found, stands)
 
 
 def _went_aside_with_its_directory(world: World, found: Entry) -> bool:
@@ -240,7 +255,7 @@ def _as_the_rules_say(world: World) -> None:
             latest, wanted = in_tree, max(in_tree, key=_rank)
         if stands is not None and wanted.dot in world.ledger.unjoined:
             latest = [
-                e for e in latest if not (e.dot in world.ledger.unjoined and _deferred(e, stands, final))
+                e for e in latest if not (e.dot in world.ledger.unjoined and _deferred(world, e, stands, final))
             ] or latest
             wanted = max(latest, key=_rank)
         if stands is not None and stands.deleted and wanted.deleted:

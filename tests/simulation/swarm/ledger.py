@@ -59,6 +59,8 @@ class Ledger:
         """Small conflict copies that nodes have removed by themselves, whatever came to their paths afterwards."""
         self.unjoined: set[tuple[int, int]] = set()
         """The dots of the versions that hosts found before their first merge was over."""
+        self.shared_at: dict[tuple[int, int], int] = {}
+        """By the dot of a found version: the world's time (ns) at which another host first had it."""
         self.carried_aside: dict[tuple[int, int], set[TreePath]] = {}
         """By the dot of a found version: the directories above it with which its host has moved it aside."""
         self.apart: set[tuple[int, TreePath, Thing]] = set()
@@ -185,6 +187,8 @@ class Ledger:
             raise Violation(f"not written: {entry.path!r} is told as by {host.name}, whose users never touched it")
         if own and entry.found and host.store.index.join is not None:
             self.unjoined.add(entry.dot)
+        if entry.dot in self.unjoined and entry.host != host.name:
+            self.shared_at.setdefault(entry.dot, self.world.now)
         inode = host.store.volume.live.get(entry.path)
         if entry.deleted and is_conflict_copy(entry.path):
             small = (one for one in self.versions.get(entry.path, ()) if not one.deleted and one.size <= SMALL)

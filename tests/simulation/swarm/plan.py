@@ -34,6 +34,11 @@ class Operation(msgspec.Struct, frozen=True, omit_defaults=True):
         return f"{self.at:7} ms  {self.do:12} " + " ".join(part for part in given if part)
 
 
+def wall_offset(date: Operation) -> int:
+    """How far ahead (ns) a ``date`` operation sets its host's time of day."""
+    return (date.size - 20_000) * SECOND
+
+
 class Wide(msgspec.Struct, frozen=True, omit_defaults=True):
     """Links between segments. Delay, jitter: µs, one way; rate: bit/s (0: any).
 

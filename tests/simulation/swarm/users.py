@@ -17,7 +17,7 @@ from . import builders, busy, wide
 from .host import TREE, Host
 from .index import Index
 from .ledger import Thing, thing_of
-from .plan import EPOCH, MS, SECOND, Operation
+from .plan import EPOCH, MS, SECOND, Operation, wall_offset
 from .store import look_of
 from .stranger import DEEDS, Stranger
 from .volume import Change, Inode
@@ -304,7 +304,7 @@ class Users:
 
     def do_date(self, host: Host, op: Operation) -> str | None:
         """Somebody sets the time of day: seconds from the true one, ahead or behind."""
-        host.wall = (op.size - 20_000) * SECOND
+        host.wall = wall_offset(op)
         return None
 
     def do_slow(self, host: Host, op: Operation) -> str | None:
