@@ -126,12 +126,12 @@ def _nothing_lost(world: World) -> None:
 
 
 def _found_before_a_deletion(world: World, path: TreePath) -> bool:
-    """Whether only joining hosts had a directory at a path, and none was newer than the deletion that stands there."""
-    stands = world.hosts[0].store.index.get(path)
+    """Whether only joining hosts had a directory at a path, and each has lost to a deletion that made it stale."""
     found = [one for one in world.ledger.versions.get(path, ()) if one.kind is Kind.DIR]
-    if stands is None or not stands.deleted or not found:
-        return False
-    return all(_is_stale(world, one, stands) for one in found)
+    deletions = [one for one in world.ledger.version_log.indexed.get(path, ()) if one.deleted]
+    return bool(found) and all(
+        any(_saw(gone, one) and _is_stale(world, one, gone) for gone in deletions) for one in found
+    )
 
 
 def _is_stale(world: World, found: Entry, deletion: Entry) -> bool:

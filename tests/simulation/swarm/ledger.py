@@ -182,8 +182,8 @@ class Ledger:
     def _indexed(self, host: Host, entry: Entry) -> None:
         if entry.dot[1] and any(entry.author == one.name for one in self.world.hosts if one.receives):
             raise Violation(f"told: {entry.path!r} bears the name of {entry.author}, which only receives")
-        own = lineage(entry.dot[0]) == lineage(host.store.index.replica) and host.number not in self.excused
-        if own and entry.path not in self.farewells.touched[host.number]:
+        own = lineage(entry.dot[0]) == lineage(host.store.index.replica)
+        if own and host.number not in self.excused and entry.path not in self.farewells.touched[host.number]:
             raise Violation(f"not written: {entry.path!r} is told as by {host.name}, whose users never touched it")
         if own and entry.found and host.store.index.join is not None:
             self.unjoined.add(entry.dot)

@@ -22,14 +22,14 @@ class VersionLog:
     def __init__(self) -> None:
         self.written: dict[TreePath, dict[Entry, int]] = {}
         """By path: its versions, each with the number of the host that made it."""
-        self._indexed: dict[TreePath, list[Entry]] = {}
+        self.indexed: dict[TreePath, list[Entry]] = {}
         """By path: all entries that came to any index, in order."""
         self._dropped: dict[TreePath, list[tuple[Entry, int]]] = {}
-        """By path: the dropped versions, each with the length of ``_indexed`` at that time."""
+        """By path: the dropped versions, each with the length of ``indexed`` at that time."""
 
     def record(self, host: int, entry: Entry) -> None:
         """Note that an entry has come to a host's index. It is a new version unless a merge made it of a known one."""
-        self._indexed.setdefault(entry.path, []).append(entry)
+        self.indexed.setdefault(entry.path, []).append(entry)
         versions = self.written.setdefault(entry.path, {})
         if not any(_is_merged_from(entry, version) for version in versions):
             versions[entry] = host
@@ -39,11 +39,11 @@ class VersionLog:
         kept = [entry for index in remaining if (entry := index.get(path)) is not None]
         for version, host in self.written.get(path, {}).items():
             if author in (None, host) and not _includes(kept, version):
-                self._dropped.setdefault(path, []).append((version, len(self._indexed[path])))
+                self._dropped.setdefault(path, []).append((version, len(self.indexed[path])))
 
     def surviving(self, path: TreePath) -> dict[Entry, int]:
         """The part of ``written`` for a path that was not dropped for good."""
-        indexed = self._indexed[path]
+        indexed = self.indexed[path]
         gone = {version for version, at in self._dropped.get(path, ()) if not _includes(indexed[at:], version)}
         return {version: host for version, host in self.written[path].items() if version not in gone}
 
