@@ -6,7 +6,7 @@ import msgspec
 from blake3 import blake3
 
 from l2sync.modtree import ROOT, Entry, Kind, TreePath, ancestors, as_written, name, parent
-from l2sync.modtree.merge import is_conflict_copy
+from l2sync.modtree.merge import copy_of, is_conflict_copy
 from l2sync.modtree.replicas import lineage
 from l2sync.node.batches.closed_ancestors import is_marked
 
@@ -207,6 +207,19 @@ def _outlived(stands: Entry, wanted: Entry, latest: list[Entry]) -> bool:
     return both and any(_saw(one, stands) and _rank(one) < _rank(wanted) for one in latest)
 
 
+def _all_lost(world: World, stands: Entry, latest: list[Entry], written: dict[tuple[int, int], Entry]) -> bool:
+    """Whether a replaced version stands because each of the latest has become a conflict copy on some node.
+
+    Each lost there to a greater version whose replacement that node didn't know. No deletion is undone that way.
+    """
+    if stands.dot not in written or any(one.deleted and _saw(one, stands) for one in latest):
+        return False
+    alive = [one for one in latest if not one.deleted]
+    copied = all(copy_of(one).path in world.ledger.versions for one in alive)
+    beaten = all(any(_lost(one, other) for other in written.values()) for one in alive)
+    return copied and beaten and any(_lost(one, written[stands.dot]) for one in alive)
+
+
 def _deferred(world: World, found: Entry, stands: Entry, final: dict[TreePath, Entry]) -> bool:
     """Whether a version that a joining host found may have given way to what stands, whatever their ranks."""
     if found.dot == stands.dot or not stands.deleted:
@@ -271,7 +284,7 @@ def _as_the_rules_say(world: World) -> None:
             and any(_beat(e, wanted, written) for e in latest if e.dot == stands.dot or _lost(e, stands))
         ):
             continue  # it had lost to what stands, or to what was replaced by what lost to what stands
-        if stands is not None and _outlived(stands, wanted, latest):
+        if stands is not None and (_outlived(stands, wanted, latest) or _all_lost(world, stands, latest, written)):
             continue
         if stands is not None and _was_restricted(world, stands):
             wanted = msgspec.structs.replace(wanted, mode=wanted.mode & ~0o077)
