@@ -207,6 +207,15 @@ def _outlived(stands: Entry, wanted: Entry, latest: list[Entry]) -> bool:
     return both and any(_saw(one, stands) and _rank(one) < _rank(wanted) for one in latest)
 
 
+def _inherited_a_lead(stands: Entry, wanted: Entry, latest: list[Entry]) -> bool:
+    """Whether a directory outranks the wanted one with the generation of a deletion or file that it has beaten."""
+    own = next((one for one in latest if one.dot == stands.dot and one.kind is wanted.kind is Kind.DIR), None)
+    if own is None or own is wanted:
+        return False
+    merged = (own.version.join(one.version) for one in latest if one.kind is not Kind.DIR)
+    return any(_rank(msgspec.structs.replace(own, version=version)) > _rank(wanted) for version in merged)
+
+
 def _all_lost(world: World, stands: Entry, latest: list[Entry], written: dict[tuple[int, int], Entry]) -> bool:
     """Whether a replaced version stands because each of the latest has become a conflict copy on some node.
 
@@ -285,6 +294,8 @@ def _as_the_rules_say(world: World) -> None:
         ):
             continue  # it had lost to what stands, or to what was replaced by what lost to what stands
         if stands is not None and (_outlived(stands, wanted, latest) or _all_lost(world, stands, latest, written)):
+            continue
+        if stands is not None and _inherited_a_lead(stands, wanted, latest):
             continue
         if stands is not None and _was_restricted(world, stands):
             wanted = msgspec.structs.replace(wanted, mode=wanted.mode & ~0o077)
