@@ -196,7 +196,7 @@ class Ledger:
         if entry.dot[1]:  # else it is nobody's write: what a restore undid, or what waited and gave way to a change
             self.version_log.record(host.number, as_written(entry))
             self._note_reissue(host, as_written(entry))
-        elif inode is None and entry.deleted:
+        elif host.receives or (inode is None and entry.deleted):
             self.gave_up(host, entry.path)
         secured = self.secured.setdefault(host.number, {})
         secured.pop(entry.path, None)
