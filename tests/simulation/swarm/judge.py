@@ -6,7 +6,7 @@ import msgspec
 from blake3 import blake3
 
 from l2sync.modtree import ROOT, Entry, Kind, TreePath, ancestors, as_written, name, parent
-from l2sync.modtree.merge import copy_of, is_conflict_copy
+from l2sync.modtree.merge import is_conflict_copy
 from l2sync.modtree.replicas import lineage
 from l2sync.node.batches.closed_ancestors import is_marked
 
@@ -217,16 +217,16 @@ def _inherited_a_lead(stands: Entry, wanted: Entry, latest: list[Entry]) -> bool
 
 
 def _all_lost(world: World, stands: Entry, latest: list[Entry], written: dict[tuple[int, int], Entry]) -> bool:
-    """Whether a replaced version stands because each of the latest has become a conflict copy on some node.
+    """Whether a replaced version stands because each of the latest has lost a merge on some node.
 
     Each lost there to a greater version whose replacement that node didn't know. No deletion is undone that way.
     """
-    if stands.dot not in written or any(one.deleted and _saw(one, stands) for one in latest):
+    successors = [one for one in latest if _saw(one, stands)]
+    if stands.dot not in written or not successors or any(one.deleted for one in successors):
         return False
-    alive = [one for one in latest if not one.deleted]
-    copied = all(copy_of(one).path in world.ledger.versions for one in alive)
-    beaten = all(any(_lost(one, other) for other in written.values()) for one in alive)
-    return copied and beaten and any(_lost(one, written[stands.dot]) for one in alive)
+    merged = [one for one in world.ledger.version_log.indexed[stands.path] if one.dot in written]
+    alive = (one for one in latest if not one.deleted)
+    return all(any(_saw(other, one) and _lost(one, written[other.dot]) for other in merged) for one in alive)
 
 
 def _deferred(world: World, found: Entry, stands: Entry, final: dict[TreePath, Entry]) -> bool:
