@@ -12,9 +12,9 @@ from collections.abc import Callable
 from pathlib import Path
 
 from l2sync.modtree import TreePath
-from tests.rig.world import SECOND, Host, World
+from tests.rig.world import SECOND
 
-from .realdisk import RealDisk
+from .real_world import RealDiskWorld
 
 OLD = 1_000_000_000
 LinkChange = Callable[[Path, str, int], None]
@@ -75,14 +75,11 @@ LINK_CHANGES: dict[str, LinkChange] = {
 }
 
 
-class LinkedWorld(World):
+class LinkedWorld(RealDiskWorld):
     """Three nodes that hold the same on real disks."""
 
     def __init__(self, base: Path) -> None:
-        super().__init__(3)
-        self.disks = [RealDisk(base, host.name, number) for number, host in enumerate(self.hosts, 1)]
-        for host, disk in zip(self.hosts, self.disks, strict=True):
-            host.disk = disk
+        super().__init__(base, 3)
         top = self.disks[0].root / "d"
         top.mkdir()
         (top / "f").write_text("old")
@@ -90,13 +87,6 @@ class LinkedWorld(World):
         os.link(top / "f", top / "g")
         self.start()
         assert self.run(30 * SECOND, self.at_peace)
-
-    def at_peace(self) -> bool:
-        """Whether all say that they are in sync, and are."""
-        return self.in_sync() and self.same()
-
-    def _rescan(self, host: Host, life: int, paths: tuple[TreePath, ...], renamed: TreePath | None) -> None:
-        self.report(host, host.disk.scan(None))
 
 
 def play_linked(first: str, second: str, base: Path) -> str:
@@ -115,8 +105,7 @@ def play_linked(first: str, second: str, base: Path) -> str:
         assert world.at_peace(), "a scan of what was put in place finds news"
         return _words(world.disks[2].tree())
     finally:
-        for disk in world.disks:
-            disk.close()
+        world.close()
 
 
 def _words(tree: dict[bytes, tuple[object, ...]]) -> str:

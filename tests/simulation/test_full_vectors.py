@@ -9,7 +9,7 @@ from l2sync.modtree import VersionVector
 from l2sync.modtree.version import MOST_DOTS
 from tests.rig.world import SECOND, World
 
-from .test_rollback import converged, save
+from .rollbacks import converged, save
 from .test_world import settled
 
 

@@ -28,16 +28,13 @@ from tests.rig.simulated_segment import Rules
 from tests.rig.world import SECOND, Host, World
 
 from .linked import LinkedWorld
-from .realdisk import RealDisk
 from .test_world import contents, settled
 
 
-def comes(world: LinkedWorld, base: Path, tree: dict[str, str]) -> Path:
+def comes(world: LinkedWorld, tree: dict[str, str]) -> Path:
     """One more host, whose tree was made a moment ago, by somebody who took no care of modes and times."""
     host = world.add()
-    disk = RealDisk(base, host.name, len(world.hosts))
-    world.disks.append(disk)
-    host.disk = disk
+    disk = world.disks[host.number]
     disk.store.reconfigure(TreeOptions(privileged=True))  # it takes another owner of its root
     disk.root.chmod(0o755)
     for path, text in tree.items():
@@ -58,7 +55,7 @@ def test_a_newcomer_changes_no_attributes(tmp_path: Path, tree: dict[str, str]) 
     world.touch(world.hosts[0], ROOT)
     assert world.run(60 * SECOND, world.at_peace)
     before = world.disks[0].tree()
-    new = comes(world, tmp_path, tree)
+    new = comes(world, tree)
     for top in (new, world.disks[0].root):
         assert (top.stat().st_uid, top.stat().st_mode & 0o7777) == (33, 0o2770)
     assert world.disks[0].tree() == before
@@ -66,7 +63,7 @@ def test_a_newcomer_changes_no_attributes(tmp_path: Path, tree: dict[str, str]) 
 
 def test_what_a_newcomer_has_besides_is_kept_beside(tmp_path: Path) -> None:
     world = LinkedWorld(tmp_path)
-    new = comes(world, tmp_path, {"d/f": "from an old backup", "d/new": "new"})
+    new = comes(world, {"d/f": "from an old backup", "d/new": "new"})
     assert (new / "d/f").read_text() == "old" and (world.disks[0].root / "d/new").read_text() == "new"
     assert [path.read_text() for path in world.disks[0].root.glob("d/f.conflict-web3-*")] == ["from an old backup"]
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import stat
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 from random import Random
 
@@ -20,10 +21,8 @@ pytestmark = pytest.mark.slow
 
 @pytest.fixture
 def world(tmp_path: Path) -> Iterator[LinkedWorld]:
-    made = LinkedWorld(tmp_path)
-    yield made
-    for disk in made.disks:
-        disk.close()
+    with closing(LinkedWorld(tmp_path)) as made:
+        yield made
 
 
 def test_a_link_follows_a_file_that_arrived_before_its_directory(world: LinkedWorld) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator
+from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
 
@@ -12,29 +13,26 @@ import pytest
 from l2sync.node.api import JoinMark
 from l2sync.store import TreeOptions
 from tests.rig.simulated_segment import Rules
-from tests.rig.world import SECOND, Host, World
+from tests.rig.world import SECOND, Host
 
-from .realdisk import RealDisk
+from .real_world import RealDiskWorld
 
 pytestmark = pytest.mark.root
 WEB, OTHER = 33, 34
 LIVE = {"a": b"live", "b": b"b"}
 
 
-class SiteWorld(World):
+class SiteWorld(RealDiskWorld):
     """Hosts with a directory `site` that only one group can read."""
 
     def __init__(self, base: Path) -> None:
-        super().__init__(0, rules=Rules(rate=100_000_000))
-        self.base = base
-        self.disks: list[RealDisk] = []
+        super().__init__(base, 0, Rules(rate=100_000_000))
 
     def add_site(self, files: dict[str, bytes], gid: int, mtime_s: int = 1000, invited: bool = False) -> Host:
         """One more host. Its agent is not started."""
         host = self.add()
-        disk = RealDisk(self.base, host.name, len(self.hosts))
-        self.disks.append(disk)
-        host.disk, setup = disk, disk.setup
+        disk = self.disks[host.number]
+        setup = disk.setup
         disk.store.reconfigure(TreeOptions(privileged=True))
         disk.root.chmod(0o755)
         disk.setup = lambda: replace(setup(), join=JoinMark.EXPECTED if invited else None)
@@ -52,13 +50,6 @@ class SiteWorld(World):
             path.chmod(0o750 if path == site else 0o640)
             os.utime(path, (mtime_s, mtime_s))
 
-    def converge(self, seconds: int = 60) -> None:
-        for _ in range(seconds):
-            self.run(SECOND)
-            if self.in_sync() and self.same():
-                return
-        pytest.fail("the trees don't converge")
-
     def check(self, files: dict[str, bytes], gid: int) -> None:
         """All hosts have these files and maybe conflict copies, and the group can read the former."""
         for disk in self.disks:
@@ -70,10 +61,8 @@ class SiteWorld(World):
 
 @pytest.fixture
 def world(tmp_path: Path) -> Iterator[SiteWorld]:
-    made = SiteWorld(tmp_path)
-    yield made
-    for disk in made.disks:
-        disk.close()
+    with closing(SiteWorld(tmp_path)) as made:
+        yield made
 
 
 @pytest.mark.parametrize("seed", [LIVE, LIVE | {"a": b"stale"}, {"a": b"live"}], ids=["equal", "stale", "incomplete"])

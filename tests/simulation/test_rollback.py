@@ -5,38 +5,10 @@ from __future__ import annotations
 import pytest
 
 from l2sync.modtree.version import MOST_DOTS
-from tests.rig.world import MS, SECOND, World
+from tests.rig.world import MS, SECOND
 
+from .rollbacks import cluster, converged, roll_back, save
 from .test_world import contents, settled
-
-
-def cluster(hosts=2, seed=0):
-    """Hosts in sync. The first has written since they met, so that its peers have replied to it."""
-    world = World(hosts, seed)
-    world.hosts[0].disk.write(b"index.html", b"original", 1)
-    world.start()
-    settled(world)
-    for number in range(3):
-        save(world, world.hosts[0], b"index.html", b"edit %d" % number)
-    settled(world)
-    return world
-
-
-def save(world, host, path, data):
-    world.write(host, path, data)
-    world.run(100 * MS)
-
-
-def roll_back(world, host, snapshot, memory):
-    """With ``memory``, the agent goes on from the snapshot, and its clocks have not moved. Else the host boots."""
-    world.kill(host)
-    copy = snapshot.snapshot()
-    host.disk, host.registry = copy.disk, copy.registry
-    if memory:
-        host.node, host.ear = copy.node, copy.ear
-    else:
-        host.disk.staged.clear()
-        world.start(host)
 
 
 def cut_off_after_a_rollback(memory):
@@ -49,13 +21,6 @@ def cut_off_after_a_rollback(memory):
     world.segment.partition([host.port])
     roll_back(world, host, snapshot, memory)
     return world, host
-
-
-def converged(world):
-    assert world.run(120 * SECOND, lambda: world.in_sync() and world.same())
-    world.run(5 * SECOND)
-    assert world.in_sync() and world.same()
-    return sorted(contents(world.hosts[-1]).values())
 
 
 @pytest.mark.parametrize("memory", [False, True], ids=["disk", "memory"])

@@ -8,7 +8,7 @@ from l2sync.frames import Ask, Kind, pack_updtree
 from tests.rig.simulated_segment import Rules
 from tests.rig.world import MS, SECOND, Host, World
 
-from .test_rollback import cluster, roll_back, save
+from .rollbacks import cluster, roll_back, save
 from .test_world import contents, settled
 
 
