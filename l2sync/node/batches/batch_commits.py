@@ -173,7 +173,8 @@ class BatchCommits:
                 since.append(mine)
         is_own = shared.write_counter.is_own
         own = [entry.path for entry, mine in taken if is_own(entry.dot[0]) and _is_own_deletion(entry, mine)]
-        if made := tuple(shared.delete_too(path, self.ctx.name) for path in shared.adopt(taken, now)):
+        author = shared.author(self.ctx.name)
+        if made := tuple(shared.delete_too(path, author) for path in shared.adopt(taken, now)):
             self.ctx.emit(Persist(shared.name, made, shared.counter, silent=True))
         shared.offer(own, now)
         if since:

@@ -153,7 +153,7 @@ class LocalChanges(Component):
         if shared.setup.join is JoinMark.EXPECTED:
             author.name = found
         if not shared.first or not shared.found:
-            return found if shared.joining else self.ctx.name
+            return shared.author(self.ctx.name)
         if author.name is None:
             if author.decide_by is None:
                 author.decide_by = now + _PATIENCE

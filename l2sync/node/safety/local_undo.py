@@ -102,7 +102,7 @@ def let_go(
     entries = dropped.entries
     for entry in entries:
         shared.tree.put(entry)
-    entries += shared.observe(dropped.made, ctx.name, now, ctx.day(now))
+    entries += shared.observe(dropped.made, shared.author(ctx.name), now, ctx.day(now))
     if entries:
         ctx.emit(Persist(shared.name, tuple(entries), shared.counter))
     keep_directories(ctx, shared, dropped.replaced)

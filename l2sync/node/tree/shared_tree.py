@@ -21,6 +21,7 @@ from l2sync.modtree import (
     TreePath,
     as_written,
     child_path,
+    finder,
     lingering,
     merge,
     to_entry,
@@ -225,6 +226,10 @@ class SharedTree:
         self.deletion_guard.percent, self.deletion_guard.spares = max_delete_percent, spares
         if self.holds.deletions is not None:
             self.holds.deletions.judge_at = 0  # the new settings may let it pass
+
+    def author(self, host: str) -> str:
+        """The author of a version that this host makes now. While the tree is joining, it is only found."""
+        return finder(host) if self.joining and not self.sends_only else host
 
     def observe(
         self, observations: Sequence[Observation], author: str, now: int, wall: int | None = None
