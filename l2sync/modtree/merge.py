@@ -171,6 +171,11 @@ def _grave(dot: tuple[int, int]) -> tuple[int, int]:
     return int.from_bytes(blake3(b"grave %d" % dot[0]).digest(length=8), "big"), dot[1]
 
 
+def graves(version: VersionVector) -> set[int]:
+    """The ids by which a vector would mark the deletions of its replicas as beaten. No index has them."""
+    return {_grave(dot)[0] for dot in version.dots}
+
+
 def has_beaten(entry: Entry, deletion: Entry) -> bool:
     """Whether a version has won against this deletion in a merge, or was written over one that has."""
     grave, counter = _grave(deletion.dot)
@@ -179,8 +184,7 @@ def has_beaten(entry: Entry, deletion: Entry) -> bool:
 
 def _buried_more(one: Entry, other: Entry) -> bool:
     """Whether a version has beaten a deletion that the other one doesn't include."""
-    graves = (_grave(dot)[0] for dot in one.version.dots)
-    return any(one.version.counter(grave) > other.version.counter(grave) for grave in graves)
+    return any(one.version.counter(grave) > other.version.counter(grave) for grave in graves(one.version))
 
 
 def merge(mine: Entry | None, theirs: Entry) -> Resolution:

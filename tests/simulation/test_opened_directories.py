@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import os
 import shutil
-import stat
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 from random import Random
@@ -15,91 +14,11 @@ import pytest
 from l2sync.base.time_units import MS
 from l2sync.modtree import ROOT, TreePath
 from l2sync.node import api
-from tests.rig.simulated_segment import Rules
-from tests.rig.world import SECOND, Host, World
+from tests.rig.world import SECOND
 
-from .realdisk import RealDisk
+from .opened import FORMER_OWNER, SECRET, USER, WatchedWorld, mode, world, write
 
-USER, FORMER_OWNER = 12345, 12346
-SECRET = b"secret"
-
-
-def can_read(root: Path, file: Path, user: int) -> bool:
-    def allows(path: Path, bit: int) -> bool:
-        status = path.lstat()
-        return status.st_uid == user or bool(status.st_mode & bit)
-
-    above = (path for path in file.parents if path.is_relative_to(root))
-    return allows(file, stat.S_IROTH) and all(allows(path, stat.S_IXOTH) for path in above)
-
-
-def mode(path: Path) -> int:
-    return stat.S_IMODE(path.stat().st_mode)
-
-
-def write(path: Path, data: bytes, mtime_s: int | None = None) -> None:
-    path.write_bytes(data)
-    path.chmod(0o644)
-    if mtime_s is not None:
-        os.utime(path, (mtime_s, mtime_s))
-
-
-class WatchedWorld(World):
-    """Three nodes with `closed/sub/key`. After each commit, no user may be able to read what is ``hidden`` from him."""
-
-    def __init__(self, base: Path) -> None:
-        super().__init__(3, rules=Rules(rate=100_000_000))
-        self.disks = [RealDisk(base, host.name, number) for number, host in enumerate(self.hosts, 1)]
-        for host, disk in zip(self.hosts, self.disks, strict=True):
-            host.disk = disk
-            disk.root.chmod(0o755)
-        self.closed = [disk.root / "closed" for disk in self.disks]
-        for path, bits in ((self.closed[0], 0o700), (self.closed[0] / "sub", 0o755)):
-            path.mkdir()
-            path.chmod(bits)
-        write(self.closed[0] / "sub/key", SECRET)
-        write(self.closed[0] / "page", b"page")
-        self.hidden = {USER: SECRET}
-        self.observer = self._check
-        self.start()
-        self.converge()
-
-    def _check(self, host: Host, event: object) -> None:
-        root = self.disks[host.number].root
-        for file in root.glob("closed/**/*") if isinstance(event, api.Committed) else ():
-            for user, secret in self.hidden.items() if file.is_file() else ():
-                shown = can_read(root, file, user) and file.read_bytes().startswith(secret)
-                assert not shown, f"user {user} can read {file.relative_to(root)} on {host.name}"
-
-    def _rescan(self, host: Host, life: int, paths: tuple[TreePath, ...], renamed: TreePath | None) -> None:
-        self.report(host, host.disk.scan(None))
-
-    def scan(self, number: int) -> None:
-        self.touch(self.hosts[number], ROOT)
-        self.run(10 * MS)
-
-    def converge(self) -> None:
-        for _ in range(120):
-            self.run(500 * MS)
-            if self.in_sync() and self.same():
-                return
-        pytest.fail("the trees don't converge")
-
-    def away(self, *numbers: int) -> None:
-        for number in numbers:
-            self.kill(self.hosts[number])
-        assert self.run(60 * SECOND, self.joined)
-
-    def contents(self) -> set[bytes]:
-        return {file.read_bytes() for file in self.closed[2].rglob("*") if file.is_file()}
-
-
-@pytest.fixture
-def world(tmp_path: Path) -> Iterator[WatchedWorld]:
-    made = WatchedWorld(tmp_path)
-    yield made
-    for disk in made.disks:
-        disk.close()
+__all__ = ["world"]
 
 
 def _make_anew(closed: Path) -> None:

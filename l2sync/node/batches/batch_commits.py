@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, MutableMapping
+from functools import partial
 
 from l2sync.base.display_path import display_path
 from l2sync.base.wakeups import Wake
@@ -45,7 +46,7 @@ class BatchCommits:
     ) -> None:
         self.ctx = context
         self.commit_queue = CommitQueue(batches)
-        self.opening_gate = OpeningGate(context)
+        self.opening_gate = OpeningGate(context, self._next_commit)
         self._batches = batches
         self._staging = staging
         self._receive_budget = receive_budget
@@ -77,12 +78,15 @@ class BatchCommits:
     def _next_commit(self, shared: SharedTree, now: int) -> None:
         if shared.paused is not None:
             self._paused.add(shared.name)
-        while shared.paused is None and (batch := self.commit_queue.first(shared)) is not None:
+        inquiries = self.opening_gate.inquiries
+        is_held = partial(inquiries.holds, now=now)
+        while shared.paused is None and (batch := self.commit_queue.first(shared, is_held)) is not None:
             if batch.committing:
                 return
             entries = [entry for entry in batch.relevant if entry.path not in batch.failed]
             # Another batch may have brought more meanwhile. No local change gives way to what was replaced since.
             entries = [entry for entry in entries if is_news(shared.tree.get(entry.path), entry)]
+            entries, unconfirmed = inquiries.admit(batch, entries, now)
             release_orphans(shared, entries, now)
             entries = without_orphans(batch, without_early_pointers(self.ctx, batch, entries), now)
             entries = without_dangling_links(batch, entries)
@@ -90,7 +94,7 @@ class BatchCommits:
             entries += make_way(self.ctx, shared, entries, now)
             set_obsolete_aside(self.ctx, shared, entries, now)
             plan = make_plan(shared.tree, entries, shared.receives_only, merge_rule(shared, self.ctx.day(now)))
-            protect_survivors(plan, entries, batch.entries)
+            protect_survivors(plan, entries, batch.closed, unconfirmed)
             if shared.stale_rejoin is not None:
                 shared.stale_rejoin.made.update(*plan.conflict_copies.values())
             batch.advance(CommitState.COMMITTING)
@@ -124,6 +128,7 @@ class BatchCommits:
             shared.peers_in_sync &= set() if batch is None else {batch.peer}
         if batch is not None and batch.rounds is not None:
             shared.offer([entry.path for entry in event.applied if entry.path in batch.rounds.gave_way], now)
+            self.opening_gate.committed(batch, batch.rounds.doing, now)
             if batch.maybe_missed:
                 shared.unsent.pointers.maybe_missed.update(entry.path for entry in event.applied if not entry.deleted)
             if batch.rounds.conflict_copies:
@@ -242,6 +247,7 @@ class BatchCommits:
         """Forget a batch, which has come to this end."""
         batch.advance(end)
         self._batches.pop(batch.key, None)
+        self.opening_gate.inquiries.forget(batch.key)
         self._receive_budget.forget(batch.key)
         self.commit_queue.remove(batch.shared.name, batch.key)
 

@@ -6,13 +6,28 @@ changed the file, gives the sender's version to its owner only. Pure.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Sequence, Set
 
 import msgspec
 from blake3 import blake3
 
-from l2sync.modtree import Entry, Kind, Order, TreePath, ancestors, as_written, copy_of, directories_above
-from l2sync.modtree.merge import has_beaten, is_copy, supersedes
+from l2sync.modtree import (
+    Entry,
+    Kind,
+    Order,
+    TreePath,
+    VersionVector,
+    ancestors,
+    as_written,
+    copy_of,
+    directories_above,
+    lingering,
+    merge,
+)
+from l2sync.modtree.generations import writes
+from l2sync.modtree.merge import graves, has_beaten, is_copy, supersedes
+from l2sync.modtree.replicas import lineage
+from l2sync.node.tree.late_deletions import stamps
 from l2sync.node.tree.opened_directory import ACCESS_ACL, is_closed, opens
 from l2sync.node.tree.shared_tree import SharedTree
 
@@ -24,12 +39,42 @@ _FILE, _DIR = Kind.FILE, Kind.DIR
 
 
 def closed_ancestors(shared: SharedTree, entries: Sequence[Entry]) -> list[Entry]:
-    """The closed directories above a batch's files that are not in the batch, and may be sent out of turn."""
+    """The closed directories above a batch's files that are not in the batch, and may be sent out of turn.
+
+    One that a joining tree withholds goes without its version, so that it replaces nothing.
+    """
     above = directories_above({entry.path for entry in entries if entry.kind is _FILE})
     above = above.difference(entry.path for entry in entries if entry.kind is _DIR)
     found = (shared.tree.get(path) for path in sorted(above))
     closed = (one for one in found if one is not None and is_closed(one) and one.version.dots)
-    return [one for one in closed if not shared.withholds(one.path) and not shared.unsent.pointers.has(one.path)]
+    free = (one for one in closed if shared.withholds(one.path) or not shared.unsent.pointers.has(one.path))
+    return [_without_version(one) if shared.withholds(one.path) else one for one in free]
+
+
+def _without_version(entry: Entry) -> Entry:
+    return msgspec.structs.replace(entry, version=VersionVector(), dot=(0, 0))
+
+
+def opened_here(shared: SharedTree, closed: Entry) -> Entry | None:
+    """This node's entry for another node's closed directory, if it is more open and stays so in a merge."""
+    mine = shared.tree.get(closed.path)
+    if mine is None or not opens(closed, lingering(mine) if mine.deleted else mine):
+        return None
+    if supersedes(mine, closed):
+        return mine
+    return None if merge(as_written(mine), as_written(closed)).winner.dot == closed.dot else mine
+
+
+def possible_openers(shared: SharedTree, closed: Entry, opened: Entry) -> set[int]:
+    """The lineages of the other nodes that have written a directory since it was closed."""
+    derived = graves(opened.version) | stamps(opened.version)
+    later = (replica for replica, counter in writes(opened.version) if counter > closed.version.counter(replica))
+    return {lineage(one) for one in later if one not in derived and not shared.write_counter.is_own(one)}
+
+
+def is_other_file(mine: Entry | None, theirs: Entry) -> bool:
+    """Whether their entry is a file whose content is not at its path here."""
+    return theirs.kind is _FILE and (mine is None or not mine.same_content(theirs))
 
 
 def owner_only(file: Entry) -> Entry:
@@ -37,7 +82,7 @@ def owner_only(file: Entry) -> Entry:
 
     It supersedes ``file``. It keeps the dot, so whatever a user writes over ``file`` replaces it without a conflict.
     """
-    mark = _mark(file)
+    mark = mark_of(file)
     return msgspec.structs.replace(
         file,
         mode=file.mode & ~NOT_OWNER,
@@ -49,20 +94,23 @@ def owner_only(file: Entry) -> Entry:
 
 def is_marked(file: Entry) -> bool:
     """Whether a node has derived `owner_only` from this write."""
-    return file.version.counter(_mark(file)) > 0
+    return file.version.counter(mark_of(file)) > 0
 
 
-def _mark(file: Entry) -> int:
+def mark_of(file: Entry) -> int:
     """The replica id by which a vector shows `owner_only`."""
     return int.from_bytes(blake3(b"owner only %d %d" % file.dot).digest(length=8), "big")
 
 
-def protect_survivors(plan: MergePlan, merged: Iterable[Entry], listed: Iterable[Entry]) -> None:
+def protect_survivors(
+    plan: MergePlan, merged: Iterable[Entry], closed: Iterable[Entry], unconfirmed: Set[TreePath]
+) -> None:
     """Restrict the plan's files that their sender has in a closed directory, and that were not opened here with it.
 
-    ``merged``: the entries that the plan was made of. ``listed``: all entries of their batch.
+    ``merged``: the entries that the plan was made of. ``closed``: the closed directories of their batch.
+    ``unconfirmed``: the files that an absent opener may have removed.
     """
-    opened = {one.path for one in listed if one.kind is _DIR and is_closed(one) and _is_opened(plan, one)}
+    opened = {one.path for one in closed if _is_opened(plan, one)}
     for theirs in merged:
         if theirs.kind is not _FILE:
             continue
@@ -75,7 +123,7 @@ def protect_survivors(plan: MergePlan, merged: Iterable[Entry], listed: Iterable
         winner = plan.view(theirs.path)
         if winner is None or winner.dot != theirs.dot:
             _restrict(plan, copy_of(theirs).path)
-        elif is_copy(theirs) or (mine is not None and _undoes(plan, mine, theirs)):
+        elif is_copy(theirs) or theirs.path in unconfirmed or (mine is not None and _undoes(plan, mine, theirs)):
             _restrict(plan, theirs.path)
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 
 from l2sync.modtree import ROOT, Entry, Kind, parent
 from l2sync.node.api import BatchKey
@@ -35,11 +35,11 @@ class CommitQueue:
         if key in queue:
             queue.remove(key)
 
-    def first(self, shared: SharedTree) -> IncomingBatch | None:
-        """The batch that is being committed, or the next that can be."""
+    def first(self, shared: SharedTree, is_held: Callable[[IncomingBatch], bool]) -> IncomingBatch | None:
+        """The batch that is being committed, or the next that can be and is not held."""
         waiting = [self._batches[key] for key in self._queues.get(shared.name, []) if key in self._batches]
         under_way = next((batch for batch in waiting if batch.committing), None)
-        return under_way or next((batch for batch in waiting if self._may_commit(batch)), None)
+        return under_way or next((batch for batch in waiting if self._may_commit(batch) and not is_held(batch)), None)
 
     def _may_commit(self, batch: IncomingBatch) -> bool:
         # One that lacks directories may wait for this very batch. If it doesn't, their batch is followed as well.

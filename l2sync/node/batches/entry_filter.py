@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from l2sync.modtree import Entry, Order, looks_new
+from l2sync.modtree import Entry, Kind, Order, looks_new
 from l2sync.node.api import Persist
 from l2sync.node.base.context import Context
 from l2sync.node.safety.rollback import check_incoming
+from l2sync.node.tree.opened_directory import is_closed
 from l2sync.node.tree.path_failures import version_digest
 from l2sync.node.tree.shared_tree import SharedTree
 
@@ -28,6 +29,7 @@ def choose_relevant(ctx: Context, batch: IncomingBatch, now: int) -> None:
     if batch.passed_over:
         shared.caught_up.missed(now)
         return
+    batch.closed = tuple(entry for entry in batch.entries if entry.kind is Kind.DIR and is_closed(entry))
     news = [entry for entry in batch.entries if _news(shared, entry)]
     if shared.first_merge is not None:
         shared.first_merge.listed(batch.entries, news)

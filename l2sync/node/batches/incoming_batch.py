@@ -57,6 +57,8 @@ class IncomingBatch:
     commit: CommitState = CommitState.LOCKED
     entries: list[Entry] = field(default_factory=list)
     relevant: tuple[Entry, ...] = ()
+    closed: tuple[Entry, ...] = ()
+    """The closed directories among ``entries``."""
     table: ChunkTable | None = None
     batch_receiver: BatchReceiver | None = None
     early: list[SymbolSpan] = field(default_factory=list)

@@ -12,6 +12,8 @@ from l2sync.node.tree.first_merge import is_obsolete, merge_deferring
 from l2sync.node.tree.late_deletions import is_revoked, merge_stamped, stamped
 from l2sync.node.tree.shared_tree import SharedTree
 
+from .closed_ancestors import mark_of
+
 
 def set_obsolete_aside(ctx: Context, shared: SharedTree, entries: Iterable[Entry], now: int) -> None:
     """Move to `.l2sync/aside` what these entries, which are about to be committed, make obsolete.
@@ -51,7 +53,7 @@ def merge_rule(shared: SharedTree, wall: int | None = None) -> Callable[[Entry |
     """How an entry of this tree, if there is one, is merged with another node's. ``wall``: seconds since 1970."""
 
     def first_merge(mine: Entry | None, theirs: Entry) -> Resolution:
-        if mine is None or not _defers(shared, mine):
+        if mine is None or mine.dot == theirs.dot or not _defers(shared, mine):
             return merge_stamped(mine, theirs)
         winner, copies = merge_deferring(mine, theirs, shared.tree.has_children(mine.path))
         return Resolution(stamped(winner, wall) if is_found_here(shared, winner) else winner, copies)
@@ -67,4 +69,5 @@ def _defers(shared: SharedTree, mine: Entry) -> bool:
     if shared.first_merge is None or not shared.withholds(mine.path):
         return False
     is_own, inherited = shared.write_counter.is_own, shared.first_merge.inherited
-    return all(is_own(replica) or counter <= inherited.get(replica, 0) for replica, counter in writes(mine.version))
+    others = (replica for replica, counter in writes(mine.version) if counter > inherited.get(replica, 0))
+    return all(is_own(replica) or replica == mark_of(mine) for replica in others)

@@ -1,19 +1,12 @@
-"""Finds the entries that a peer has changed below directories that it opens (decision 135). Pure.
-
-The peer's side is read by *probes*: pieces whose digests are all zeros. Every release replies to them with its own
-pieces, and sends nothing else.
-"""
+"""Finds the entries that a peer has changed below directories that it opens (decision 135). Pure."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
-from typing import TypeAlias
-
-from blake3 import blake3
 
 from l2sync.base.time_units import SECOND
-from l2sync.frames import Digests, Piece
+from l2sync.frames import Piece
 from l2sync.modtree import (
     ROOT,
     Entry,
@@ -23,7 +16,6 @@ from l2sync.modtree import (
     VersionVector,
     ancestors,
     child_path,
-    pack_entry,
     parent,
     tree_path,
 )
@@ -32,22 +24,10 @@ from l2sync.node.tree.shared_tree import SharedTree
 
 from .closed_ancestors import NOT_OWNER, is_marked
 from .merge_plan import MergePlan
+from .probe import Probe, digest_in_pieces, parts, place_of
 
-_Place: TypeAlias = tuple[TreePath, bytes]
-"""A directory, and a prefix of the hashes of its children's names."""
-_DIGEST = 16
-_ZEROS = tuple((nibble, bytes(_DIGEST)) for nibble in range(16))
-_PLACES_PER_MESSAGE = 15
-"""Each may be answered by 16 pieces, and a reply has at most 256."""
-_MAX_AWAITED = 4 * _PLACES_PER_MESSAGE
-_MAX_PARTS = 16 * _MAX_AWAITED
 _MAX_PREFIX = 16
 _DEADLOCK_TIMEOUT = 10 * SECOND
-
-
-def is_probe(message: Digests) -> bool:
-    """Whether a peer only wants this node's pieces of these places."""
-    return 0 < len(message.pieces) <= _PLACES_PER_MESSAGE + 1 and all(one.buckets == _ZEROS for one in message.pieces)
 
 
 @dataclass(slots=True)
@@ -69,17 +49,18 @@ class _Difference:
 class OpeningCheck:
     """Compares all that is below the directories which one batch opens with the tree of its sender.
 
-    ``number`` tells it from the node's other checks. Times are in ns.
+    Times are in ns.
     """
 
     shared: SharedTree
-    session: int
-    number: int
+    probe: Probe
     openings: dict[TreePath, Entry]
     """The widest permissions for which the result holds."""
     began: int
     sends_only: bool
     """Whether the peer merges nothing."""
+    is_relayed: bool
+    """Whether a third node may be the opener. Then the peer may have missed a file as well as its removal."""
     due: int = 0
     """When the next request may be sent."""
     deferred: dict[TreePath, Entry] = field(default_factory=dict)
@@ -87,62 +68,41 @@ class OpeningCheck:
     withheld: set[TreePath] = field(default_factory=set)
     """New content for those of them that also keep somebody out."""
     _differences: dict[TreePath, _Difference] = field(default_factory=dict)
-    _places: list[_Place] = field(default_factory=list)
-    _awaited: set[_Place] = field(default_factory=set)
-    _echoed: bool = False
-    """Whether the peer has replied. Its pieces before that may be older than the opening."""
+    _added: set[TreePath] = field(default_factory=set)
 
     def __post_init__(self) -> None:
         for path in self.openings:
             if path == ROOT:  # a piece of the whole root would begin a round of anti-entropy
-                self._places += _parts((ROOT, b""))
+                self.probe.places += parts((ROOT, b""))
             elif self.openings.keys().isdisjoint(ancestors(path)):
-                self._places.append((path, b""))
+                self.probe.places.append((path, b""))
+
+    @property
+    def session(self) -> int:
+        """That of the peer."""
+        return self.probe.session
 
     @property
     def is_listed(self) -> bool:
         """Whether all differences are known."""
-        return not self._places and not self._awaited
-
-    @property
-    def _echo(self) -> _Place:
-        return ROOT, b"%016x" % self.number
-
-    def probes(self, again: bool) -> list[Digests]:
-        """The messages to send now. ``again``: also if replies are missing."""
-        if self._awaited and not again:
-            return []
-        while self._places and len(self._awaited) < _MAX_AWAITED:
-            self._awaited.add(self._places.pop())
-        places = sorted(self._awaited)
-        runs = (places[at : at + _PLACES_PER_MESSAGE] for at in range(0, len(places), _PLACES_PER_MESSAGE))
-        return [Digests(tuple(Piece(*place, 0, _ZEROS, ()) for place in (self._echo, *run))) for run in runs]
+        return self.probe.is_complete
 
     def compare(self, piece: Piece) -> bool:
-        """Take a piece from the peer. Returns whether it replies to a probe. Raises InvalidPath."""
-        place = tree_path(piece.path), piece.prefix
-        if place == self._echo:
-            self._echoed = True
-            return True
-        whole = place[0], place[1][:-1]
-        if self._echoed and place not in self._awaited and whole in self._awaited and len(self._awaited) < _MAX_PARTS:
-            self._awaited.remove(whole)
-            self._awaited.update(_parts(whole))
-        if not self._echoed or place not in self._awaited:
+        """Take a piece from the peer. Returns whether it replies to the probe. Raises InvalidPath."""
+        if not self.probe.take(piece):
             return False
-        self._awaited.remove(place)
-        tree = self.shared.tree
+        tree, place = self.shared.tree, (tree_path(piece.path), piece.prefix)
         digests = {tree_path(child_path(place[0], child)): digest for child, digest, _ in piece.names}
         found = tree.differences(TreePiece(*place, piece.total, piece.buckets, piece.names), listed=False)
-        self._places += (one for one in found.deeper if len(one[1]) < _MAX_PREFIX and tree.has_children(one[0]))
+        self.probe.places += (one for one in found.deeper if len(one[1]) < _MAX_PREFIX and tree.has_children(one[0]))
         for path in found.offer:
             if any(digests.get(path, b"")):
                 self._add(tree.get(path), digests[path])
-        is_stale = self.shared.stale_rejoin is not None
-        for top in found.lacking if is_stale or tree.conflicts else ():
-            # The peer has never seen these, unless it has forgotten their deletion. But a copy may be of what it has.
+        all_count = self.is_relayed or self.shared.stale_rejoin is not None
+        for top in found.lacking if all_count or tree.conflicts else ():
+            # An opener has never seen these, unless it has forgotten their deletion. But a copy may be of what it has.
             for path in tree.paths(top):
-                if is_stale or path in tree.conflicts:
+                if all_count or path in tree.conflicts:
                     self._add(tree.get(path))
         return True
 
@@ -160,6 +120,15 @@ class OpeningCheck:
             may_restrict = mine is not None and mine.kind is Kind.FILE and (entry.deleted or not self.sends_only)
             if not may_restrict or entry.version.covers(one.mine):
                 one.theirs = entry.version
+
+    def note_added(self, paths: Iterable[TreePath]) -> None:
+        """A commit has given these files new content, maybe after their places were compared.
+
+        Each is compared once more. That suffices, since a removal of a later version also replaces this one.
+        """
+        below = {path for path in paths if not self.openings.keys().isdisjoint(ancestors(path))}
+        self.probe.places += map(place_of, sorted(below - self._added))
+        self._added |= below
 
     def note_conflicts(self, entries: Iterable[Entry], plan: MergePlan) -> None:
         """These entries are merged by this plan. The peer has to see the results of its conflicts, too."""
@@ -196,7 +165,7 @@ class OpeningCheck:
                 return True
         if difference.theirs is not None and entry.version.covers(difference.theirs):
             return True
-        return blake3(pack_entry(entry)).digest()[:_DIGEST] == difference.digest
+        return digest_in_pieces(entry) == difference.digest
 
     def unheard(self) -> list[TreePath]:
         """The differing paths of which the peer has yet to send a version that includes this node's."""
@@ -206,15 +175,12 @@ class OpeningCheck:
         """The files that block an opening and can't be settled before it, because new content is withheld.
 
         First those whose replacements are withheld here. In the end all: the peer may withhold this node's content.
+        No member does so while this node joins.
         """
-        is_overdue = self.withheld and now - self.began >= _DEADLOCK_TIMEOUT
+        is_overdue = self.withheld and not self.shared.joining and now - self.began >= _DEADLOCK_TIMEOUT
         for path in sorted(self._differences if is_overdue else self.withheld.intersection(self._differences)):
             mine = self.shared.tree.get(path)
             if mine is None or mine.kind is not Kind.FILE or self.deferred.keys().isdisjoint(ancestors(path)):
                 continue
             if not self._is_settled(mine, self._differences[path]):
                 yield mine
-
-
-def _parts(place: _Place) -> list[_Place]:
-    return [(place[0], place[1] + b"%x" % nibble) for nibble in range(16)]

@@ -2,26 +2,31 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Sequence
+from itertools import count
 
+from l2sync.base.deadlines import earliest
 from l2sync.base.display_path import display_path
 from l2sync.base.time_units import SECOND
 from l2sync.cluster import Event, Peer, PeerOffline
 from l2sync.frames import Ask, Digests, Kind, pack_updtree
-from l2sync.modtree import Entry, TreePath, ancestors, as_written, directories_above, lingering, merge
+from l2sync.modtree import Entry, Target, TreePath, ancestors, as_written, directories_above, lingering, merge
 from l2sync.modtree import Kind as EntryKind
 from l2sync.modtree.merge import supersedes
+from l2sync.modtree.replicas import lineage
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context, TreeFlag
 from l2sync.node.base.size_limited import portions
 from l2sync.node.tree.opened_directory import opens
 from l2sync.node.tree.shared_tree import SharedTree
 
-from .closed_ancestors import owner_only
+from .closed_ancestors import is_other_file, owner_only, possible_openers
 from .incoming_batch import IncomingBatch
 from .merge_plan import MergePlan, is_news, make_plan
+from .opener_inquiries import OpenerInquiries
 from .opening_check import OpeningCheck
 from .pointer_filter import CATCHING_UP, without_early_pointers
+from .probe import Probe
 
 _DIRECTORY_OR_GONE = (EntryKind.DIR, EntryKind.TOMBSTONE)
 _RETRY = SECOND
@@ -40,10 +45,12 @@ class OpeningGate(Component):
     which a sender puts its changes. Invariant: a path is among the openings of at most one check.
     """
 
-    def __init__(self, context: Context) -> None:
+    def __init__(self, context: Context, resume: Callable[[SharedTree, int], None]) -> None:
+        """``resume``: see `OpenerInquiries`."""
         self.ctx = context
+        self._numbers = count(1)
+        self.inquiries = OpenerInquiries(context, self._numbers, resume)
         self._checks: list[OpeningCheck] = []
-        self._begun = 0
 
     def listed(self, batch: IncomingBatch, now: int) -> None:
         """All entries of a batch are known."""
@@ -71,10 +78,13 @@ class OpeningGate(Component):
                 else:  # closed again or opened further, maybe after more was removed
                     _end(check, path)
         if unchecked:
-            self._begun += 1
-            flags = (state.state for peer, state in self.ctx.sharing(shared) if peer.id == batch.peer)
-            sends_only = any(flag & TreeFlag.SENDS for flag in flags)
-            self._checks.append(OpeningCheck(shared, batch.key[0], self._begun, unchecked, now, sends_only))
+            states = [state for peer, state in self.ctx.sharing(shared) if peer.id == batch.peer]
+            sends_only = any(state.state & TreeFlag.SENDS for state in states)
+            pairs = ((shared.tree.get(path), entry) for path, entry in unchecked.items())
+            openers = set[int]().union(*(possible_openers(shared, mine, entry) for mine, entry in pairs if mine))
+            is_relayed = not sends_only and bool(openers.difference(lineage(state.replica) for state in states))
+            probe = Probe(batch.key[0], next(self._numbers), [])
+            self._checks.append(OpeningCheck(shared, probe, unchecked, now, sends_only, is_relayed))
             self._probe(self._checks[-1], False, now)
         return found
 
@@ -92,10 +102,11 @@ class OpeningGate(Component):
             for path in sorted(check.openings.keys() & openings.keys()):
                 if is_news(check.deferred.get(path), openings[path]):
                     check.deferred[path] = openings[path]
-            admitted += (one for one in check.deferred.values() if is_news(shared.tree.get(one.path), one))
-        count = None
-        while count != len(admitted):  # an opening may have counted on what another one holds back
-            count, plan = len(admitted), make_plan(shared.tree, admitted, shared.receives_only)
+            if not _is_behind(batch, check):
+                admitted += (one for one in check.deferred.values() if is_news(shared.tree.get(one.path), one))
+        before = None
+        while before != len(admitted):  # an opening may have counted on what another one holds back
+            before, plan = len(admitted), make_plan(shared.tree, admitted, shared.receives_only)
             for check in checks:
                 check.note_conflicts(admitted, plan)
                 admitted = _without_blocked(check, batch, admitted, plan, now)
@@ -109,6 +120,13 @@ class OpeningGate(Component):
         self._drop_ended(now)
         return admitted
 
+    def committed(self, batch: IncomingBatch, targets: Sequence[Target], now: int) -> None:
+        """A stage of a batch's commit has ended. Its new files may be older than an opening that is being checked."""
+        for check in self._checks_of(batch.shared):
+            if _is_behind(batch, check):
+                check.note_added(one.entry.path for one in targets if is_other_file(one.expected, one.entry))
+                self._probe(check, False, now)
+
     def without_replies(self, session: int, shared: SharedTree, message: Digests, now: int) -> Digests:
         """Take the pieces that reply to probes, and return the others. Raises InvalidPath."""
         replies = set[int]()
@@ -118,10 +136,11 @@ class OpeningGate(Component):
                 replies |= taken
                 self._probe(check, False, now)
                 check.due = now if check.is_listed else now + _RETRY
+        replies |= self.inquiries.take_replies(session, shared, message, now)
         return Digests(tuple(piece for at, piece in enumerate(message.pieces) if at not in replies))
 
     def _probe(self, check: OpeningCheck, again: bool, now: int) -> None:
-        for message in check.probes(again):
+        for message in check.probe.requests(again):
             self._send(check, message, now)
             check.due = now + _RETRY
 
@@ -142,6 +161,7 @@ class OpeningGate(Component):
 
     def handle_timer(self, now: int) -> None:
         """Repeat probes, and ask for what deferred openings wait for."""
+        self.inquiries.handle_timer(now)
         self._drop_ended(now)
         for check in self._checks:
             if now < check.due:
@@ -163,8 +183,8 @@ class OpeningGate(Component):
             shared.path_failures.cannot_apply(path, reason, b"", now)
 
     def next_deadline(self) -> int | None:
-        """When a check has to send something (ns); None if there is none."""
-        return min(check.due for check in self._checks) if self._checks else None
+        """When a check or an inquiry has to send something (ns); None if there is none."""
+        return earliest((self.inquiries.next_deadline(), *(check.due for check in self._checks)))
 
     def cluster_reported(self, event: Event, now: int) -> None:
         """Drop the checks with a peer that is offline."""
@@ -199,6 +219,12 @@ def _without_blocked(
     return [one for one in entries if one.path not in left_out]
 
 
+def _is_behind(batch: IncomingBatch, check: OpeningCheck) -> bool:
+    """Whether a batch's origin lacked one of a check's openings. Its files must be compared before they are shown."""
+    openings = ((closed, check.openings.get(closed.path)) for closed in batch.closed)
+    return any(opening is not None and opens(closed, _as_directory(opening)) for closed, opening in openings)
+
+
 def _end(check: OpeningCheck, path: TreePath) -> None:
     del check.openings[path]
     check.deferred.pop(path, None)
@@ -214,8 +240,6 @@ def _opens(shared: SharedTree, entry: Entry) -> bool:
     mine = shared.tree.get(entry.path)
     if mine is None or not opens(mine, _as_directory(entry)) or not any(shared.tree.undeleted_children(entry.path)):
         return False
-    if shared.joining and opens(_as_directory(entry), mine):
-        return False  # waiting would restrict found files, and then they would no longer defer to the cluster's
     may_yield = shared.withholds(entry.path) or entry.path in shared.local_only.known
     return may_yield or opens(mine, _as_directory(merge(as_written(mine), as_written(entry)).winner))
 

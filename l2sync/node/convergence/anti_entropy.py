@@ -22,8 +22,8 @@ from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context, TreeFlag, TreeReadiness, readiness
 from l2sync.node.base.size_limited import portions
 from l2sync.node.batches.incoming_batches import IncomingBatches
-from l2sync.node.batches.opening_check import is_probe
 from l2sync.node.batches.outgoing_batches import OutgoingBatches
+from l2sync.node.batches.probe import is_probe
 from l2sync.node.safety.tombstone_gc import TombstoneGc
 from l2sync.node.tree.shared_tree import SharedTree
 

@@ -16,6 +16,7 @@ from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context, TreeReadiness, exclusion, readiness
 from l2sync.node.base.per_tree import PerTree
 from l2sync.node.base.size_limited import portions
+from l2sync.node.batches.closed_ancestors import is_marked
 from l2sync.node.batches.obsolete_entries import is_found_here
 from l2sync.node.tree.first_merge import FirstMerge
 from l2sync.node.tree.late_deletions import stamped
@@ -79,9 +80,11 @@ class TreeJoin(Component):
         if shared.first_merge is None:
             return
         if isinstance(event, Committed):
-            alive = (entry for entry in event.applied if not entry.deleted)
+            # A found file that this node has only restricted has not met the cluster's yet.
+            applied = [one for one in event.applied if not (is_found_here(shared, one) and is_marked(one))]
+            alive = (entry for entry in applied if not entry.deleted)
             merged = [entry.path for entry in alive if shared.withholds(entry.path) or entry.host == self.ctx.name]
-            shared.first_merge.compared(entry.path for entry in event.applied)
+            shared.first_merge.compared(entry.path for entry in applied)
             shared.offer(merged, now)  # the members lack these versions and conflict copies
         elif isinstance(event, Observed) and shared.setup.join is not None:
             self._mark(shared, shared.setup.join)

@@ -32,7 +32,7 @@ class FirstMerge:
     _lacked_by: dict[TreePath, frozenset[int]] = field(default_factory=dict)
     """For uncompared paths, the sessions of the members that lack them."""
     _directories: set[TreePath] = field(default_factory=set)
-    """Uncompared paths at which a member has a directory. Its merge may wait for the content (decision 135)."""
+    """Uncompared paths with a member's directory or deletion, whose merge may wait for content (decision 135)."""
 
     @classmethod
     def of(cls, setup: TreeSetup, is_empty: bool) -> FirstMerge | None:
@@ -71,7 +71,7 @@ class FirstMerge:
         """A member has sent these entries. Those among ``news`` are compared when they are committed."""
         waiting = {entry.path: entry for entry in news}
         self.compared(entry.path for entry in entries if entry.path not in waiting)
-        directories = (path for path, entry in waiting.items() if entry.kind is Kind.DIR)
+        directories = (path for path, entry in waiting.items() if entry.kind is Kind.DIR or entry.deleted)
         self._directories.update(filter(self.withholds, directories))
 
     def compared(self, paths: Iterable[TreePath]) -> None:

@@ -11,7 +11,7 @@ from __future__ import annotations
 from blake3 import blake3
 from msgspec.structs import replace
 
-from l2sync.modtree import Entry, Resolution, as_written, merge
+from l2sync.modtree import Entry, Resolution, VersionVector, as_written, merge
 from l2sync.modtree.replicas import lineage
 from l2sync.modtree.version import MOST_COUNT
 
@@ -50,6 +50,15 @@ def is_revoked(mine: Entry, theirs: Entry) -> bool:
     return winner.deleted and mine.version.counter(stamp) < count and count % 2 == 0
 
 
+def stamps(version: VersionVector) -> set[int]:
+    """The ids under which a vector's replicas would stamp it. No index has them."""
+    return {_stamp_of(replica) for replica, _ in version.dots}
+
+
 def _stamp_id(found: Entry) -> int:
+    return _stamp_of(found.dot[0])
+
+
+def _stamp_of(finder: int) -> int:
     """The replica id of a stamp. It follows from the finder's lineage, because a dot may be reissued."""
-    return int.from_bytes(blake3(b"found %d" % lineage(found.dot[0])).digest(length=8), "big")
+    return int.from_bytes(blake3(b"found %d" % lineage(finder)).digest(length=8), "big")

@@ -1,0 +1,255 @@
+"""A node that has missed a file's removal doesn't show it in a directory that was opened later. Real stores."""
+
+from __future__ import annotations
+
+import os
+import shutil
+from dataclasses import replace
+from random import Random
+
+import pytest
+
+from l2sync.base.time_units import MS
+from l2sync.modtree import TreePath
+from l2sync.node import api
+from l2sync.node.batches import entry_filter
+from tests.rig.world import SECOND
+
+from .opened import FORMER_OWNER, SECRET, USER, WatchedWorld, mode, world, write
+from .realdisk import RealDisk
+
+__all__ = ["world"]
+
+OPENER, BEHIND, THIRD = range(3)
+
+
+def spread_a_secret(world, directory):
+    """All but the third node get a secret, and the node that is behind goes away. Returns the opener's file."""
+    secret = world.closed[OPENER] / ("inner/key 2" if directory == "new" else "key 2")
+    if directory == "open before":
+        write(secret, b"old")
+        secret.parent.chmod(0o755)
+        world.hidden.clear()
+        world.scan(OPENER)
+        world.converge()
+        secret.parent.chmod(0o700)
+    world.away(THIRD)
+    if directory == "new":
+        secret.parent.mkdir(0o700)
+    write(secret, b"2" + SECRET)
+    world.hidden = {USER: b"2" + SECRET}
+    if directory == "new":
+        world.scan(OPENER)
+        world.closed[OPENER].chmod(0o755)
+    world.scan(OPENER)
+    world.converge()
+    world.away(BEHIND)
+    return secret
+
+
+def remove(secret, how):
+    if how == "delete":
+        secret.unlink()
+    elif how == "chmod":
+        secret.chmod(0o600)
+    else:
+        write(secret, b"public")
+    secret.parent.chmod(0o755)
+
+
+@pytest.fixture
+def missed(monkeypatch):
+    """Names of which no node takes the opener's later versions, as if they were still in its queue."""
+    names, news = set(), entry_filter._news  # noqa: SLF001
+
+    def is_missed(entry):
+        is_secret = entry.size == len(SECRET) + 1 and entry.mode == 0o644 and not entry.deleted
+        return entry.path.rpartition(b"/")[2] in names and not is_secret
+
+    monkeypatch.setattr(entry_filter, "_news", lambda shared, entry: not is_missed(entry) and news(shared, entry))
+    return names
+
+
+@pytest.mark.parametrize("how", ["delete", "overwrite", "chmod"])
+@pytest.mark.parametrize("directory", ["known", "new", "open before"])
+@pytest.mark.parametrize("opener", ["online", "away"])
+def test_a_node_that_is_behind_meets_one_that_has_only_the_opening(world, missed, how, directory, opener):
+    secret = spread_a_secret(world, directory)
+    remove(secret, how)
+    world.scan(OPENER)
+    missed.add(b"key 2")
+    world.start(world.hosts[THIRD])
+    opened = world.disks[THIRD].root / secret.parent.relative_to(world.disks[OPENER].root)
+    assert world.run(30 * SECOND, lambda: opened.exists() and mode(opened) == 0o755)
+    world.run(5 * SECOND)
+    if opener == "away":
+        world.away(OPENER)
+        missed.clear()
+    world.start(world.hosts[BEHIND])
+    world.run(20 * SECOND)
+    if opener == "away":
+        assert world.in_sync() and mode(opened / "key 2") == 0o600
+        world.start(world.hosts[OPENER])
+    missed.clear()
+    world.converge()
+    assert (opened / "key 2").exists() == (how != "delete")
+    assert how != "overwrite" or ((opened / "key 2").read_bytes(), mode(opened / "key 2")) == (b"public", 0o644)
+    assert not list(opened.glob("*conflict*"))
+
+
+def test_the_file_arrives_while_the_opening_waits(world, missed):
+    secret = spread_a_secret(world, "known")
+    remove(secret, "delete")
+    (world.closed[OPENER] / "page").unlink()
+    world.scan(OPENER)
+    missed.update((b"key 2", b"page"))
+    world.start(world.hosts[THIRD])
+    world.run(5 * SECOND)
+    world.start(world.hosts[BEHIND])
+    assert world.run(30 * SECOND, (world.closed[THIRD] / "key 2").exists)
+    missed.remove(b"page")
+    assert world.run(60 * SECOND, lambda: not (world.closed[THIRD] / "page").exists())
+    world.run(5 * SECOND)
+    missed.clear()
+    world.converge()
+    assert mode(world.closed[THIRD]) == 0o755 and world.contents() == {SECRET}
+
+
+def test_an_overtaken_file_keeps_its_mode_and_is_sent_once(world):
+    world.hidden.clear()
+    world.away(BEHIND)
+    write(world.closed[OPENER] / "film", world.rng.randbytes(4 << 20))
+    world.scan(OPENER)
+    world.closed[OPENER].chmod(0o755)
+    world.scan(OPENER)
+    assert world.run(100 * MS, lambda: mode(world.closed[THIRD]) == 0o755)
+    assert world.run(SECOND, (world.closed[THIRD] / "film").exists)
+    world.converge()
+    assert mode(world.closed[THIRD] / "film") == 0o644
+    assert world.hosts[THIRD].node.components.incoming_batches.received["www"] < 5 << 20
+
+
+@pytest.mark.parametrize("when", ["away", "at once"])
+def test_a_file_that_the_opener_never_had_is_opened_with_the_directory(world, when):
+    world.hidden.clear()
+    if when == "away":
+        world.away(BEHIND)
+    for number in range(100):
+        write(world.closed[BEHIND] / f"upload {number}", b"upload")
+    world.closed[OPENER].chmod(0o755)
+    world.touch(world.hosts[BEHIND], TreePath(b""))
+    world.scan(OPENER)
+    if when == "away":
+        write(world.closed[THIRD] / "third", b"")
+        world.scan(THIRD)
+        world.converge()
+        world.start(world.hosts[BEHIND])
+    world.converge()
+    assert {mode(one) for closed in world.closed for one in closed.glob("upload*")} == {0o644}
+    assert {mode(one) for one in world.closed} == {0o755}
+
+
+def seed_a_host(world):
+    """One more host, invited, with a copy of the tree. Its agent is not started."""
+    host = world.add()
+    disk = host.disk = RealDisk(world.base, host.name, len(world.hosts))
+    setup = disk.setup
+    disk.setup = lambda: replace(setup(), join=api.JoinMark.EXPECTED)
+    disk.root.chmod(0o755)
+    shutil.copytree(world.closed[OPENER], disk.root / "closed")
+    world.disks.append(disk)
+    world.closed.append(disk.root / "closed")
+    return host
+
+
+@pytest.mark.parametrize("how", ["delete", "overwrite", "chmod"])
+@pytest.mark.parametrize("owner", ["same", pytest.param("other", marks=pytest.mark.root)])
+@pytest.mark.parametrize("disk_s", [0, 2])
+def test_a_stale_seed(world, how, owner, disk_s):
+    key = world.closed[OPENER] / "sub/key"
+    os.utime(key, (1000, 1000))
+    world.scan(OPENER)
+    world.converge()
+    host = seed_a_host(world)
+    host.slow = disk_s * SECOND
+    remove(key, how)
+    write(world.closed[OPENER] / "new", b"public")
+    if owner == "other":
+        os.chown(world.closed[-1], FORMER_OWNER, 0)
+        world.hidden[FORMER_OWNER] = b"public"
+        os.chown(world.closed[OPENER], USER, 0)
+    else:
+        world.closed[OPENER].chmod(0o755)
+    world.scan(OPENER)
+    world.converge()
+    world.submit(world.hosts[BEHIND], api.LockRequest(1, "www", (TreePath(b"closed/sub/key"),)))
+    world.start(host)
+    world.run(8 * SECOND)
+    world.submit(world.hosts[BEHIND], api.UnlockRequest(2, 1))
+    world.converge()
+    for closed in world.closed:
+        assert mode(closed / "page") == mode(closed / "new") == 0o644
+        assert (closed / "sub/key").exists() == (how != "delete")
+        assert how != "overwrite" or ((closed / "sub/key").read_bytes(), mode(closed / "sub/key")) == (b"public", 0o644)
+
+
+def keep_secrets(world, rng):
+    """The opener's user closes the directory, writes secrets, removes them and opens it, again and again."""
+    closed = world.closed[OPENER]
+    while True:
+        closed.chmod(0o700)
+        yield
+        secrets = {closed / rng.choice(["key", "sub/key", f"key {rng.randrange(99)}"]) for _ in range(3)}
+        for secret in sorted(secrets):
+            write(secret, SECRET + rng.randbytes(rng.choice([8, 8, 8, 1_200_000])))
+            yield
+        for secret in sorted(secrets | {closed / "sub/key"}):
+            how = rng.choice(["delete", "overwrite", "chmod"])
+            if how == "overwrite":
+                write(secret, rng.randbytes(rng.choice([8, 1_200_000])))
+            elif how == "delete":
+                secret.unlink(missing_ok=True)
+            elif secret.exists():
+                secret.chmod(0o600)
+            yield
+        closed.chmod(0o755)
+        yield
+
+
+def disturb(world, rng):
+    number = rng.randrange(3)
+    host, what = world.hosts[number], rng.choice(["restart", "partition", "heal", "upload", "disk"])
+    if what == "restart":
+        (world.start if host.node is None else world.kill)(host)
+    elif what == "partition":
+        world.segment.heal()
+        world.segment.partition([host.port], [one.port for one in world.hosts if one is not host])
+    elif what == "heal":
+        world.segment.heal()
+    elif what == "disk":
+        host.slow = rng.choice([0, 50 * MS, SECOND])
+    else:
+        write(world.closed[number] / f"upload {number} {rng.randrange(99)}", b"upload")
+        world.scan(number)
+
+
+@pytest.mark.seeds(quick=1, deep=40)
+def test_no_secret_is_shown_whoever_meets_whom(tmp_path, seed):
+    world, rng = WatchedWorld(tmp_path, seed), Random(seed)
+    try:
+        for _ in zip(range(30), keep_secrets(world, rng), strict=False):
+            if rng.random() < 0.7:
+                world.scan(OPENER)
+            for _ in range(rng.choice([0, 0, 1, 2])):
+                disturb(world, rng)
+                world.run(rng.choice([0, 20 * MS, 300 * MS, 2 * SECOND, 8 * SECOND]))
+        world.scan(OPENER)
+        world.segment.heal()
+        for host in world.hosts:
+            host.slow = 0
+            if host.node is None:
+                world.start(host)
+        world.converge()
+    finally:
+        for disk in world.disks:
+            disk.close()
