@@ -193,6 +193,47 @@ def test_a_stale_seed(world, how, owner, disk_s):
         assert how != "overwrite" or ((closed / "sub/key").read_bytes(), mode(closed / "sub/key")) == (b"public", 0o644)
 
 
+@pytest.mark.parametrize("when", ["at once", "partitioned", "send-only"])
+def test_two_nodes_create_one_directory(world, when):
+    world.hidden = {USER: b"2" + SECRET}
+    world.closed[OPENER].chmod(0o755)
+    world.scan(OPENER)
+    world.converge()
+    if when != "at once":
+        world.away(OPENER)
+    if when == "send-only":
+        setup = world.disks[OPENER].setup
+        world.disks[OPENER].setup = lambda: replace(setup(), direction="send")
+    for number, bits, name, data in ((BEHIND, 0o700, "key", b"2" + SECRET), (OPENER, 0o755, "page", b"page")):
+        directory = world.closed[number] / "both"
+        directory.mkdir()
+        directory.chmod(bits)
+        write(directory / name, data)
+        os.utime(directory, (4_000_000_000 + bits,) * 2)
+        world.touch(world.hosts[number], TreePath(b""))
+    if when != "at once":
+        world.converge()
+        world.start(world.hosts[OPENER])
+    both = [closed / "both" for closed in world.closed[BEHIND:]]
+    assert world.run(60 * SECOND, lambda: all((one / "page").exists() and mode(one) == 0o755 for one in both))
+    world.run(5 * SECOND)
+    assert {(mode(one / "key"), mode(one / "page")) for one in both} == {(0o600, 0o644)}
+    warnings = [note.fields for host in world.hosts for note in host.notes if note.event == "files_restricted"]
+    assert {"tree": "www", "count": 1, "path": "closed/both/key"} in warnings
+
+
+def test_a_joining_host_keeps_its_own_files_private(world):
+    world.hidden = {USER: b"2" + SECRET}
+    host = seed_a_host(world)
+    write(world.closed[-1] / "own", b"2" + SECRET)
+    world.closed[OPENER].chmod(0o755)
+    world.scan(OPENER)
+    world.converge()
+    world.start(host)
+    world.converge()
+    assert {(mode(one), mode(one / "own"), mode(one / "page")) for one in world.closed} == {(0o755, 0o600, 0o644)}
+
+
 def keep_secrets(world, rng):
     """The opener's user closes the directory, writes secrets, removes them and opens it, again and again."""
     closed = world.closed[OPENER]

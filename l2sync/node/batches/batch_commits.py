@@ -15,7 +15,7 @@ from l2sync.node.safety.local_undo import make_way
 from l2sync.node.tree.path_failures import version_digest
 from l2sync.node.tree.shared_tree import SharedTree
 
-from .closed_ancestors import protect_survivors
+from .closed_ancestors import protect_survivors, report_restricted
 from .commit_queue import CommitQueue
 from .commit_stages import CommitStages
 from .incoming_batch import IncomingBatch
@@ -95,6 +95,7 @@ class BatchCommits:
             set_obsolete_aside(self.ctx, shared, entries, now)
             plan = make_plan(shared.tree, entries, shared.receives_only, merge_rule(shared, self.ctx.day(now)))
             protect_survivors(plan, entries, batch.closed, unconfirmed)
+            report_restricted(self.ctx, shared, plan)
             if shared.stale_rejoin is not None:
                 shared.stale_rejoin.made.update(*plan.conflict_copies.values())
             batch.advance(CommitState.COMMITTING)

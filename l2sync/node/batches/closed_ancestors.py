@@ -11,6 +11,7 @@ from collections.abc import Iterable, Sequence, Set
 import msgspec
 from blake3 import blake3
 
+from l2sync.base.display_path import display_path
 from l2sync.modtree import (
     Entry,
     Kind,
@@ -24,9 +25,10 @@ from l2sync.modtree import (
     lingering,
     merge,
 )
-from l2sync.modtree.generations import writes
+from l2sync.modtree.generations import generation, writes
 from l2sync.modtree.merge import graves, has_beaten, is_copy, supersedes
 from l2sync.modtree.replicas import lineage
+from l2sync.node.base.context import Context
 from l2sync.node.tree.late_deletions import stamps
 from l2sync.node.tree.opened_directory import ACCESS_ACL, is_closed, opens
 from l2sync.node.tree.shared_tree import SharedTree
@@ -55,10 +57,15 @@ def _without_version(entry: Entry) -> Entry:
     return msgspec.structs.replace(entry, version=VersionVector(), dot=(0, 0))
 
 
+def as_directory(entry: Entry) -> Entry:
+    """A tombstone counts, too: a deleted directory gets its permissions while something in it is alive."""
+    return lingering(entry) if entry.deleted else entry
+
+
 def opened_here(shared: SharedTree, closed: Entry) -> Entry | None:
     """This node's entry for another node's closed directory, if it is more open and stays so in a merge."""
     mine = shared.tree.get(closed.path)
-    if mine is None or not opens(closed, lingering(mine) if mine.deleted else mine):
+    if mine is None or not opens(closed, mine := as_directory(mine)):
         return None
     if supersedes(mine, closed):
         return mine
@@ -70,6 +77,11 @@ def possible_openers(shared: SharedTree, closed: Entry, opened: Entry) -> set[in
     derived = graves(opened.version) | stamps(opened.version)
     later = (replica for replica, counter in writes(opened.version) if counter > closed.version.counter(replica))
     return {lineage(one) for one in later if one not in derived and not shared.write_counter.is_own(one)}
+
+
+def is_deliberate(closed: Entry, opened: Entry) -> bool:
+    """Whether a user has changed a directory's attributes since it was closed. Else it has only lost a conflict."""
+    return bool(closed.version.dots) and generation(opened) > generation(closed)
 
 
 def is_other_file(mine: Entry | None, theirs: Entry) -> bool:
@@ -108,7 +120,7 @@ def protect_survivors(
     """Restrict the plan's files that their sender has in a closed directory, and that were not opened here with it.
 
     ``merged``: the entries that the plan was made of. ``closed``: the closed directories of their batch.
-    ``unconfirmed``: the files that an absent opener may have removed.
+    ``unconfirmed``: the files that an absent opener may have removed, or that no user has opened.
     """
     opened = {one.path for one in closed if _is_opened(plan, one)}
     for theirs in merged:
@@ -125,6 +137,13 @@ def protect_survivors(
             _restrict(plan, copy_of(theirs).path)
         elif is_copy(theirs) or theirs.path in unconfirmed or (mine is not None and _undoes(plan, mine, theirs)):
             _restrict(plan, theirs.path)
+
+
+def report_restricted(ctx: Context, shared: SharedTree, plan: MergePlan) -> None:
+    """Warn of the restricted files in a commit."""
+    private = (one for one in plan.targets.values() if not one.mode & NOT_OWNER and one.kind is _FILE)
+    if files := [one for one in private if is_marked(one)]:
+        ctx.notify("files_restricted", "warning", tree=shared.name, count=len(files), path=display_path(files[0].path))
 
 
 def _is_opened(plan: MergePlan, theirs: Entry) -> bool:

@@ -16,7 +16,7 @@ from l2sync.node.api import BatchKey
 from l2sync.node.base.context import Context
 from l2sync.node.tree.shared_tree import SharedTree
 
-from .closed_ancestors import is_other_file, opened_here, possible_openers
+from .closed_ancestors import is_deliberate, is_other_file, opened_here, possible_openers
 from .incoming_batch import IncomingBatch
 from .merge_plan import is_news
 from .pointer_filter import CATCHING_UP
@@ -28,12 +28,25 @@ _TIMEOUT = 5 * SECOND
 
 
 @dataclass(slots=True)
+class _Doubt:
+    """The new content of a batch in directories that are closed at its origin, and open here."""
+
+    files: dict[TreePath, Entry] = field(default_factory=dict)
+    openers: set[int] = field(default_factory=set)
+    """The lineages of the other nodes that may have opened the directories."""
+    unopened: set[TreePath] = field(default_factory=set)
+    """The files whose directory no user has opened. It has only lost a conflict."""
+
+    def covers(self, other: _Doubt) -> bool:
+        return other.openers <= self.openers and other.files.keys() <= self.files.keys()
+
+
+@dataclass(slots=True)
 class _Inquiry:
-    """The question about one batch's files. ``openers``: lineages. Times are in ns."""
+    """The question about one batch's files. Times are in ns."""
 
     shared: SharedTree
-    files: dict[TreePath, Entry]
-    openers: set[int]
+    doubt: _Doubt
     probes: list[Probe]
     """One for each opener that is online."""
     replied_at: int
@@ -41,6 +54,8 @@ class _Inquiry:
     """When requests are repeated."""
     outdated: set[TreePath] = field(default_factory=set)
     """The files of which an opener has another entry."""
+    shown: set[TreePath] = field(default_factory=set)
+    """The files that an opener has, too."""
 
     @property
     def is_answered(self) -> bool:
@@ -62,31 +77,33 @@ class OpenerInquiries:
 
     def holds(self, batch: IncomingBatch, now: int) -> bool:
         """Whether a batch must wait for replies. This begins its inquiry, if it needs one."""
-        files, openers = _in_doubt(batch)
-        if not files:
+        doubt = _doubt_about(batch)
+        if not doubt.files:
             self.forget(batch.key)
             return False
         inquiry = self._inquiries.get(batch.key)
-        if inquiry is None or not openers <= inquiry.openers or not files.keys() <= inquiry.files.keys():
+        if inquiry is None or not inquiry.doubt.covers(doubt):
             online = {lineage(state.replica): peer.session for peer, state in self.ctx.sharing(batch.shared)}
-            sessions = (online[one] for one in sorted(openers & online.keys()))
-            probes = [Probe(session, next(self._numbers), list(map(place_of, files))) for session in sessions]
-            inquiry = self._inquiries[batch.key] = _Inquiry(batch.shared, files, openers, probes, now)
+            sessions = (online[one] for one in sorted(doubt.openers & online.keys()))
+            probes = [Probe(session, next(self._numbers), list(map(place_of, doubt.files))) for session in sessions]
+            inquiry = self._inquiries[batch.key] = _Inquiry(batch.shared, doubt, probes, now)
             self._request(inquiry, False, now)
         return not inquiry.is_over(now)
 
     def admit(self, batch: IncomingBatch, entries: list[Entry], now: int) -> tuple[list[Entry], set[TreePath]]:
-        """End a batch's inquiry. Returns the entries to commit, and the files of which an absent opener may know more.
+        """End a batch's inquiry. Returns the entries to commit, and the files among them that must be restricted.
 
         What is left out is added to ``batch.put_off``.
         """
         if (inquiry := self._inquiries.pop(batch.key, None)) is None:
             return entries, set()
-        files = _in_doubt(batch)[0].keys()
+        doubt = _doubt_about(batch)
+        files = doubt.files.keys()
         left_out = files & inquiry.outdated if inquiry.is_answered else set(files)
         batch.put_off.update(dict.fromkeys(sorted(left_out), CATCHING_UP))
         batch.shared.caught_up.skip(sorted(left_out), now)
-        unconfirmed = files - left_out if len(inquiry.probes) < len(inquiry.openers) else set()
+        is_one_away = len(inquiry.probes) < len(inquiry.doubt.openers)
+        unconfirmed = set(files if is_one_away else doubt.unopened) - inquiry.shown
         return [entry for entry in entries if entry.path not in left_out], unconfirmed
 
     def take_replies(self, session: int, shared: SharedTree, message: Digests, now: int) -> set[int]:
@@ -130,27 +147,26 @@ class OpenerInquiries:
         self._inquiries.pop(key, None)
 
 
-def _in_doubt(batch: IncomingBatch) -> tuple[dict[TreePath, Entry], set[int]]:
-    """The new content of a batch in directories that other nodes have opened, and those nodes' lineages."""
-    shared = batch.shared
-    opened = {
-        closed.path: lineages
-        for closed in batch.closed
-        if (mine := opened_here(shared, closed)) and (lineages := possible_openers(shared, closed, mine))
-    }
-    files, openers = dict[TreePath, Entry](), set[int]()
-    for entry in batch.relevant if opened else ():
-        above = opened.keys() & ancestors(entry.path)
+def _doubt_about(batch: IncomingBatch) -> _Doubt:
+    shared, doubt = batch.shared, _Doubt()
+    pairs = [(closed, mine) for closed in batch.closed if (mine := opened_here(shared, closed))]
+    openers = {closed.path: possible_openers(shared, closed, mine) for closed, mine in pairs}
+    lost = {closed.path for closed, mine in pairs if not is_deliberate(closed, mine)}
+    for entry in batch.relevant if pairs else ():
+        above = openers.keys() & ancestors(entry.path)
         if above and is_other_file(mine := shared.tree.get(entry.path), entry) and is_news(mine, entry):
-            files[entry.path] = entry
-            openers.update(*(opened[path] for path in above))
-    return files, openers
+            doubt.files[entry.path] = entry
+            doubt.openers.update(*(openers[path] for path in above))
+            if above & lost:
+                doubt.unopened.add(entry.path)
+    return doubt
 
 
 def _compare(inquiry: _Inquiry, path: TreePath, digest: bytes) -> None:
     """An opener has an entry with this digest. One that this node has as well says nothing new."""
-    if (file := inquiry.files.get(path)) is None:
+    if (file := inquiry.doubt.files.get(path)) is None or not any(digest):
         return
-    known = (digest_in_pieces(one) for one in (file, inquiry.shared.tree.get(path)) if one is not None)
-    if any(digest) and digest not in known:
+    if digest == digest_in_pieces(file):
+        inquiry.shown.add(path)
+    elif (mine := inquiry.shared.tree.get(path)) is None or digest != digest_in_pieces(mine):
         inquiry.outdated.add(path)

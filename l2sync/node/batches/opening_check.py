@@ -61,6 +61,8 @@ class OpeningCheck:
     """Whether the peer merges nothing."""
     is_relayed: bool
     """Whether a third node may be the opener. Then the peer may have missed a file as well as its removal."""
+    lost: set[TreePath]
+    """The openings that no user has made: this node's directory has only lost a conflict."""
     due: int = 0
     """When the next request may be sent."""
     deferred: dict[TreePath, Entry] = field(default_factory=dict)
@@ -99,12 +101,16 @@ class OpeningCheck:
             if any(digests.get(path, b"")):
                 self._add(tree.get(path), digests[path])
         all_count = self.is_relayed or self.shared.stale_rejoin is not None
-        for top in found.lacking if all_count or tree.conflicts else ():
+        for top in found.lacking if all_count or self.lost or tree.conflicts else ():
             # An opener has never seen these, unless it has forgotten their deletion. But a copy may be of what it has.
             for path in tree.paths(top):
-                if all_count or path in tree.conflicts:
+                if all_count or path in tree.conflicts or self._is_unopened(tree.get(path)):
                     self._add(tree.get(path))
         return True
+
+    def _is_unopened(self, entry: Entry | None) -> bool:
+        """Whether this is a file in a directory that has only lost a conflict."""
+        return entry is not None and entry.kind is Kind.FILE and not self.lost.isdisjoint(ancestors(entry.path))
 
     def _add(self, mine: Entry | None, digest: bytes = b"") -> None:
         if mine is not None and not mine.deleted:
@@ -172,13 +178,15 @@ class OpeningCheck:
         return [path for path, one in self._differences.items() if one.theirs is None]
 
     def to_restrict(self, now: int) -> Iterator[Entry]:
-        """The files that block an opening and can't be settled before it, because new content is withheld.
+        """The files that block an opening and can't be settled before it.
 
         First those whose replacements are withheld here. In the end all: the peer may withhold this node's content.
-        No member does so while this node joins.
+        No member does so while this node joins. A send-only peer restricts nothing, so this node does it in its place.
         """
         is_overdue = self.withheld and not self.shared.joining and now - self.began >= _DEADLOCK_TIMEOUT
-        for path in sorted(self._differences if is_overdue else self.withheld.intersection(self._differences)):
+        paths = set(self._differences) if is_overdue else self.withheld.intersection(self._differences)
+        lacked = (path for path, one in self._differences.items() if not one.digest) if self.sends_only else ()
+        for path in sorted(paths.union(lacked)):
             mine = self.shared.tree.get(path)
             if mine is None or mine.kind is not Kind.FILE or self.deferred.keys().isdisjoint(ancestors(path)):
                 continue

@@ -10,7 +10,7 @@ from l2sync.base.display_path import display_path
 from l2sync.base.time_units import SECOND
 from l2sync.cluster import Event, Peer, PeerOffline
 from l2sync.frames import Ask, Digests, Kind, pack_updtree
-from l2sync.modtree import Entry, Target, TreePath, ancestors, as_written, directories_above, lingering, merge
+from l2sync.modtree import Entry, Target, TreePath, ancestors, as_written, directories_above, merge
 from l2sync.modtree import Kind as EntryKind
 from l2sync.modtree.merge import supersedes
 from l2sync.modtree.replicas import lineage
@@ -20,7 +20,7 @@ from l2sync.node.base.size_limited import portions
 from l2sync.node.tree.opened_directory import opens
 from l2sync.node.tree.shared_tree import SharedTree
 
-from .closed_ancestors import is_other_file, owner_only, possible_openers
+from .closed_ancestors import as_directory, is_deliberate, is_other_file, owner_only, possible_openers
 from .incoming_batch import IncomingBatch
 from .merge_plan import MergePlan, is_news, make_plan
 from .opener_inquiries import OpenerInquiries
@@ -73,20 +73,25 @@ class OpeningGate(Component):
                 known, entry = check.openings[path], by_path[path]
                 if supersedes(known, entry):
                     unchecked.pop(path, None)
-                elif path in found and not opens(_as_directory(known), _as_directory(entry)):
+                elif path in found and not opens(as_directory(known), as_directory(entry)):
                     check.openings[path] = unchecked.pop(path)
                 else:  # closed again or opened further, maybe after more was removed
                     _end(check, path)
         if unchecked:
-            states = [state for peer, state in self.ctx.sharing(shared) if peer.id == batch.peer]
-            sends_only = any(state.state & TreeFlag.SENDS for state in states)
-            pairs = ((shared.tree.get(path), entry) for path, entry in unchecked.items())
-            openers = set[int]().union(*(possible_openers(shared, mine, entry) for mine, entry in pairs if mine))
-            is_relayed = not sends_only and bool(openers.difference(lineage(state.replica) for state in states))
-            probe = Probe(batch.key[0], next(self._numbers), [])
-            self._checks.append(OpeningCheck(shared, probe, unchecked, now, sends_only, is_relayed))
+            self._checks.append(self._new_check(batch, unchecked, now))
             self._probe(self._checks[-1], False, now)
         return found
+
+    def _new_check(self, batch: IncomingBatch, openings: dict[TreePath, Entry], now: int) -> OpeningCheck:
+        shared = batch.shared
+        states = [state for peer, state in self.ctx.sharing(shared) if peer.id == batch.peer]
+        sends_only = any(state.state & TreeFlag.SENDS for state in states)
+        pairs = [(mine, as_directory(one)) for one in openings.values() if (mine := shared.tree.get(one.path))]
+        openers = set[int]().union(*(possible_openers(shared, *pair) for pair in pairs))
+        is_relayed = not sends_only and bool(openers.difference(lineage(state.replica) for state in states))
+        lost = {mine.path for mine, one in pairs if shared.withholds(mine.path) or not is_deliberate(mine, one)}
+        probe = Probe(batch.key[0], next(self._numbers), [])
+        return OpeningCheck(shared, probe, openings, now, sends_only, is_relayed, lost)
 
     def admit(self, batch: IncomingBatch, entries: list[Entry], now: int) -> list[Entry]:
         """The entries to commit: without the openings that must wait, and with the deferred ones that need no longer.
@@ -202,7 +207,7 @@ def _without_blocked(
     """Leave out a check's openings that must wait. If one also keeps somebody out, so must its new content."""
     shared = batch.shared
     blocked = {path for path in check.deferred if not (plan.view(path) or check.deferred[path]).deleted}
-    closing = {path for path in blocked if opens(_as_directory(check.deferred[path]), shared.tree.get(path))}
+    closing = {path for path in blocked if opens(as_directory(check.deferred[path]), shared.tree.get(path))}
     below = (one for one in entries if closing and not closing.isdisjoint(ancestors(one.path)))
     new = {one.path for one in below if _is_new_content(shared.tree.get(one.path), one)}
     if check.is_listed and blocked:
@@ -222,7 +227,7 @@ def _without_blocked(
 def _is_behind(batch: IncomingBatch, check: OpeningCheck) -> bool:
     """Whether a batch's origin lacked one of a check's openings. Its files must be compared before they are shown."""
     openings = ((closed, check.openings.get(closed.path)) for closed in batch.closed)
-    return any(opening is not None and opens(closed, _as_directory(opening)) for closed, opening in openings)
+    return any(opening is not None and opens(closed, as_directory(opening)) for closed, opening in openings)
 
 
 def _end(check: OpeningCheck, path: TreePath) -> None:
@@ -230,18 +235,13 @@ def _end(check: OpeningCheck, path: TreePath) -> None:
     check.deferred.pop(path, None)
 
 
-def _as_directory(entry: Entry) -> Entry:
-    """A tombstone counts, too: a deleted directory gets its permissions while something in it is alive."""
-    return lingering(entry) if entry.deleted else entry
-
-
 def _opens(shared: SharedTree, entry: Entry) -> bool:
     """Whether an entry may open a directory that isn't empty."""
     mine = shared.tree.get(entry.path)
-    if mine is None or not opens(mine, _as_directory(entry)) or not any(shared.tree.undeleted_children(entry.path)):
+    if mine is None or not opens(mine, as_directory(entry)) or not any(shared.tree.undeleted_children(entry.path)):
         return False
     may_yield = shared.withholds(entry.path) or entry.path in shared.local_only.known
-    return may_yield or opens(mine, _as_directory(merge(as_written(mine), as_written(entry)).winner))
+    return may_yield or opens(mine, as_directory(merge(as_written(mine), as_written(entry)).winner))
 
 
 def _is_new_content(mine: Entry | None, theirs: Entry) -> bool:
