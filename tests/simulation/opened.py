@@ -5,17 +5,18 @@ from __future__ import annotations
 import os
 import stat
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
 from l2sync.base.time_units import MS
-from l2sync.modtree import ROOT, TreePath
+from l2sync.modtree import ROOT
 from l2sync.node import api
 from tests.rig.simulated_segment import Rules
-from tests.rig.world import SECOND, Host, World
+from tests.rig.world import SECOND, Host
 
-from .realdisk import RealDisk
+from .real_world import RealDiskWorld
 
 USER, FORMER_OWNER = 12345, 12346
 SECRET = b"secret"
@@ -41,15 +42,12 @@ def write(path: Path, data: bytes, mtime_s: int | None = None) -> None:
         os.utime(path, (mtime_s, mtime_s))
 
 
-class WatchedWorld(World):
+class WatchedWorld(RealDiskWorld):
     """Three nodes with `closed/sub/key`. After each commit, no user may be able to read what is ``hidden`` from him."""
 
     def __init__(self, base: Path, seed: int = 0) -> None:
-        super().__init__(3, seed, rules=Rules(rate=100_000_000))
-        self.base = base
-        self.disks = [RealDisk(base, host.name, number) for number, host in enumerate(self.hosts, 1)]
-        for host, disk in zip(self.hosts, self.disks, strict=True):
-            host.disk = disk
+        super().__init__(base, 3, Rules(rate=100_000_000), seed)
+        for disk in self.disks:
             disk.root.chmod(0o755)
         self.closed = [disk.root / "closed" for disk in self.disks]
         for path, bits in ((self.closed[0], 0o700), (self.closed[0] / "sub", 0o755)):
@@ -69,19 +67,9 @@ class WatchedWorld(World):
                 shown = can_read(root, file, user) and file.read_bytes().startswith(secret)
                 assert not shown, f"user {user} can read {file.relative_to(root)} on {host.name}"
 
-    def _rescan(self, host: Host, life: int, paths: tuple[TreePath, ...], renamed: TreePath | None) -> None:
-        self.report(host, host.disk.scan(None))
-
     def scan(self, number: int) -> None:
         self.touch(self.hosts[number], ROOT)
         self.run(10 * MS)
-
-    def converge(self) -> None:
-        for _ in range(120):
-            self.run(500 * MS)
-            if self.in_sync() and self.same():
-                return
-        pytest.fail("the trees don't converge")
 
     def away(self, *numbers: int) -> None:
         for number in numbers:
@@ -94,7 +82,5 @@ class WatchedWorld(World):
 
 @pytest.fixture
 def world(tmp_path: Path) -> Iterator[WatchedWorld]:
-    made = WatchedWorld(tmp_path)
-    yield made
-    for disk in made.disks:
-        disk.close()
+    with closing(WatchedWorld(tmp_path)) as made:
+        yield made

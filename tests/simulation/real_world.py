@@ -16,10 +16,10 @@ from .realdisk import RealDisk
 class RealDiskWorld(World):
     """Each host has a `RealDisk` below ``base``, and ``disks`` has them by host number. Call `close` at the end."""
 
-    def __init__(self, base: Path, hosts: int, rules: Rules | None = None) -> None:
+    def __init__(self, base: Path, hosts: int, rules: Rules | None = None, seed: int = 0) -> None:
         self.base = base
         self.disks: list[RealDisk] = []
-        super().__init__(hosts, rules=rules)
+        super().__init__(hosts, seed, rules)
 
     def add(self) -> Host:
         """Add a host with an empty tree, without starting its agent."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import shutil
+from contextlib import closing
 from dataclasses import replace
 from random import Random
 
@@ -16,7 +17,6 @@ from l2sync.node.batches import entry_filter
 from tests.rig.world import SECOND
 
 from .opened import FORMER_OWNER, SECRET, USER, WatchedWorld, mode, world, write
-from .realdisk import RealDisk
 
 __all__ = ["world"]
 
@@ -152,12 +152,10 @@ def test_a_file_that_the_opener_never_had_is_opened_with_the_directory(world, wh
 def seed_a_host(world):
     """One more host, invited, with a copy of the tree. Its agent is not started."""
     host = world.add()
-    disk = host.disk = RealDisk(world.base, host.name, len(world.hosts))
-    setup = disk.setup
+    disk, setup = host.disk, host.disk.setup
     disk.setup = lambda: replace(setup(), join=api.JoinMark.EXPECTED)
     disk.root.chmod(0o755)
     shutil.copytree(world.closed[OPENER], disk.root / "closed")
-    world.disks.append(disk)
     world.closed.append(disk.root / "closed")
     return host
 
@@ -276,8 +274,8 @@ def disturb(world, rng):
 
 @pytest.mark.seeds(quick=1, deep=40)
 def test_no_secret_is_shown_whoever_meets_whom(tmp_path, seed):
-    world, rng = WatchedWorld(tmp_path, seed), Random(seed)
-    try:
+    rng = Random(seed)
+    with closing(WatchedWorld(tmp_path, seed)) as world:
         for _ in zip(range(30), keep_secrets(world, rng), strict=False):
             if rng.random() < 0.7:
                 world.scan(OPENER)
@@ -291,6 +289,3 @@ def test_no_secret_is_shown_whoever_meets_whom(tmp_path, seed):
             if host.node is None:
                 world.start(host)
         world.converge()
-    finally:
-        for disk in world.disks:
-            disk.close()

@@ -7,13 +7,15 @@ from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
+from random import Random
 
 import pytest
 
+from l2sync.modtree import ROOT
 from l2sync.node.api import JoinMark
 from l2sync.store import TreeOptions
 from tests.rig.simulated_segment import Rules
-from tests.rig.world import SECOND, Host
+from tests.rig.world import MS, SECOND, Host
 
 from .real_world import RealDiskWorld
 
@@ -86,3 +88,58 @@ def test_two_first_hosts_with_the_same_files_in_other_groups(world: SiteWorld) -
     world.start(world.add_site(LIVE, OTHER), world.add_site(LIVE, WEB, mtime_s=2000))
     world.converge()
     world.check(LIVE, WEB)
+
+
+@pytest.mark.slow
+def test_a_long_change_of_the_group_on_one_host_restricts_nothing(world: SiteWorld) -> None:
+    files = {f"f{number}": b"old" for number in range(1200)}
+    world.start(origin := world.add_site(files, WEB))
+    world.converge()
+    world.start(other := world.add_site({}, WEB, invited=True))
+    world.converge()
+    other.slow = 6 * SECOND
+    files |= {"f0": b"new", "a new one": b"new"}
+    world.deploy(origin, files, OTHER, 3000)
+    world.touch(origin, ROOT)
+    world.run(SECOND)
+    world.converge(300)
+    world.check(files, OTHER)
+
+
+@pytest.mark.seeds(quick=1, deep=30)
+def test_a_single_writer_loses_no_rights(world: SiteWorld, seed: int) -> None:
+    rng = Random(seed)
+    world.start(origin := world.add_site(LIVE, WEB))
+    world.converge()
+    world.start(*(others := [world.add_site({}, WEB, invited=True) for _ in range(2)]))
+    world.converge()
+    site = world.disks[0].root / "site"
+    for _ in range(30):
+        what, directory = rng.choice(["write"] * 3 + ["delete", "chmod", "chgrp"]), site / rng.choice(["", "x", "y"])
+        directory.mkdir(0o700, exist_ok=True)
+        file = directory / f"f{rng.randrange(6)}"
+        if what == "write":
+            file.write_bytes(rng.randbytes(rng.choice([8, 8, 1_200_000])))
+            file.chmod(0o644)
+        elif what == "delete":
+            file.unlink(missing_ok=True)
+        elif what == "chmod":
+            directory.chmod(rng.choice([0o700, 0o750, 0o755]))
+        else:
+            gid = rng.choice([WEB, OTHER])
+            for path in (directory, *directory.rglob("*")):
+                os.chown(path, 0, gid)
+        world.touch(origin, ROOT)
+        if rng.random() < 0.3:
+            host = rng.choice(others)
+            host.slow = rng.choice([0, 50 * MS, 3 * SECOND])
+            if rng.random() < 0.5:
+                (world.start if host.node is None else world.kill)(host)
+        world.run(rng.choice([MS, 20 * MS, 300 * MS, 3 * SECOND]))
+    for host in others:
+        host.slow = 0
+        if host.node is None:
+            world.start(host)
+    world.converge(180)
+    assert {path.stat().st_mode & 0o777 for path in site.rglob("f*")} <= {0o644}
+    assert not list(site.rglob("*.conflict-*"))

@@ -43,6 +43,14 @@ class _Difference:
     """That of the peer's entry; empty if it had none."""
     theirs: VersionVector | None = None
     """The first version from the peer that includes ``mine``."""
+    last: Entry | None = None
+    """The last entry from the peer."""
+
+    def is_lacked(self, entry: Entry) -> bool:
+        """Whether the peer is known to lack the write that this node has at the path."""
+        if self.last is None:
+            return not self.digest
+        return self.last.version.counter(entry.dot[0]) < entry.dot[1]
 
 
 @dataclass(slots=True)
@@ -119,8 +127,10 @@ class OpeningCheck:
     def note_listed(self, entries: Iterable[Entry]) -> None:
         """The peer has sent these entries."""
         for entry in entries if self._differences else ():
-            one = self._differences.get(entry.path)
-            if one is None or one.theirs is not None:
+            if (one := self._differences.get(entry.path)) is None:
+                continue
+            one.last = entry
+            if one.theirs is not None:
                 continue
             mine = self.shared.tree.get(entry.path)
             may_restrict = mine is not None and mine.kind is Kind.FILE and (entry.deleted or not self.sends_only)
@@ -180,15 +190,16 @@ class OpeningCheck:
     def to_restrict(self, now: int) -> Iterator[Entry]:
         """The files that block an opening and can't be settled before it.
 
-        First those whose replacements are withheld here. In the end all: the peer may withhold this node's content.
-        No member does so while this node joins. A send-only peer restricts nothing, so this node does it in its place.
+        Those are the ones whose replacements are withheld here, and those that the peer lacks, if it takes none: it is
+        send-only, or may withhold them in turn. No member does the latter while this node joins.
         """
         is_overdue = self.withheld and not self.shared.joining and now - self.began >= _DEADLOCK_TIMEOUT
-        paths = set(self._differences) if is_overdue else self.withheld.intersection(self._differences)
-        lacked = (path for path, one in self._differences.items() if not one.digest) if self.sends_only else ()
-        for path in sorted(paths.union(lacked)):
-            mine = self.shared.tree.get(path)
+        is_refused = is_overdue or self.sends_only
+        for path in sorted(self._differences if is_refused else self.withheld.intersection(self._differences)):
+            mine, one = self.shared.tree.get(path), self._differences[path]
             if mine is None or mine.kind is not Kind.FILE or self.deferred.keys().isdisjoint(ancestors(path)):
                 continue
-            if not self._is_settled(mine, self._differences[path]):
+            is_replaced = path in self.withheld and (one.last is None or one.last.dot != mine.dot)
+            is_stuck = (is_overdue and one.is_lacked(mine)) or (self.sends_only and not one.digest)
+            if (is_replaced or is_stuck) and not self._is_settled(mine, one):
                 yield mine
