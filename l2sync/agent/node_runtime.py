@@ -38,6 +38,7 @@ from l2sync.store import (
     open_watcher,
     put_aside,
 )
+from l2sync.store.index.index import was_written_by_earlier_release
 from l2sync.store.index.positions import read_positions
 
 from .config.errors import ConfigError, Fault
@@ -425,8 +426,16 @@ def _setup(tree: TreeSection, store: TreeStore, suspicion: str | None) -> TreeSe
         kept=kept_back(store),
         options=shared_options(tree),
         positions=read_positions(store.index),
-        last_final=LastFinalFile(store.index.path.parent, tree.name).read(),
+        last_final=_last_final(store, tree.name),
     )
+
+
+def _last_final(store: TreeStore, tree: str) -> tuple[int, int] | None:
+    """The dot after which the last run has left provisional writes, if any. Raises OSError."""
+    file = LastFinalFile(store.index.path.parent, tree)
+    if was_written_by_earlier_release(store.index):
+        file.discard()  # it has gone on under the same replica id, and has sent its writes as they are
+    return file.read()
 
 
 def _has_unsent_changes(node: Node, tree: str) -> bool:

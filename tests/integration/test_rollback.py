@@ -83,3 +83,27 @@ def test_after_a_kill_only_the_writes_that_no_peer_has_confirmed_get_a_new_dot(c
     # On a slow machine the first run may have lost its witness, and reissued the write itself.
     assert indexed(peer, b"provisional").version.counter(confirmed.dot[0]) < provisional.dot[1]
     assert indexed(peer, b"provisional").same_state(provisional)
+
+
+def test_what_0_2_0_has_written_after_a_kill_is_not_reissued(cluster, tmp_path):
+    made = cluster(2)
+    host, peer = made.agents
+    made.start()
+    for name in ("first", "second", "third"):
+        (host.tree / name).write_text(name)
+        made.flush()
+    host.end(signal.SIGKILL)
+    host.code = unpack("dc18690b", tmp_path / "released")
+    host.start()
+    (host.tree / "deleted").write_text("deleted")
+    (host.tree / "edited").write_text("old")
+    made.flush()
+    host.end()
+    (peer.tree / "deleted").unlink()
+    (peer.tree / "edited").write_text("new")
+    made.flush()
+    host.code = None
+    host.start()
+    made.flush()
+    made.judge()
+    assert sorted(path.name for path in peer.tree.glob("[!.]*")) == ["edited", "first", "second", "third"]

@@ -35,6 +35,12 @@ class LastFinalFile:
             return None
         return (int(match[1], 16), int(match[2])) if match and int(match[1], 16) else None
 
+    def discard(self) -> None:
+        """Remove the file durably, if there is one. Raises OSError."""
+        with suppress(FileNotFoundError):
+            self._path.unlink()
+            self._sync_directory()
+
     def record(self, dot: tuple[int, int] | None, worker: Worker) -> None:
         """Write a dot, and have a worker sync it. After an error, the next run merely reissues more than it has to."""
         self._unwritten = b"%016x %020d\n" % (dot or (0, 0))
@@ -49,8 +55,7 @@ class LastFinalFile:
         self._write()
         if self._dirty:
             self._sync_written()
-            with _opened(self._path.parent, os.O_RDONLY | os.O_DIRECTORY) as fd:
-                os.fsync(fd)  # the file may be new
+            self._sync_directory()  # the file may be new
             self._dirty = False
 
     def _write(self) -> None:
@@ -66,6 +71,10 @@ class LastFinalFile:
         self._sync_queued = False
         with _opened(self._path, os.O_WRONLY) as fd:
             os.fdatasync(fd)
+
+    def _sync_directory(self) -> None:
+        with _opened(self._path.parent, os.O_RDONLY | os.O_DIRECTORY) as fd:
+            os.fsync(fd)
 
 
 @contextmanager

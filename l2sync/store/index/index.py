@@ -42,6 +42,13 @@ _BAD_OF = 100
 """One entry in this many may be unreadable, and one in any case. More mean that the whole index is damaged."""
 _CANDIDATES = 4
 """Number of local places that are tried for one chunk."""
+_COUNTER_COPY = "counter_copy"
+"""A key in the table ``meta``. Releases up to 0.2.0 advance the counter without it."""
+
+
+def was_written_by_earlier_release(index: Index) -> bool:
+    """Whether a release up to 0.2.0 has made the index's last write. Raises sqlite3.Error."""
+    return index.meta("counter") != index.meta(_COUNTER_COPY)
 
 
 class _Columns(NamedTuple):
@@ -131,8 +138,15 @@ class Index(Database):
         chosen = replica or secrets.randbits(63) + 1
         with self.transaction():
             self.set_meta("replica", str(chosen))
-            self.set_meta("counter", str(counter))
+            self._set_counter(counter)
         return chosen
+
+    def _set_counter(self, counter: int) -> None:
+        """Store the counter and its copy in one statement, since each one releases the interpreter lock."""
+        value = str(counter)
+        self.execute("INSERT OR REPLACE INTO meta VALUES('counter', ?), (?, ?)", (value, _COUNTER_COPY, value))
+        if self._meta is not None:
+            self._meta["counter"] = self._meta[_COUNTER_COPY] = value
 
     # --- reading ----------------------------------------------------------------------------------
 
@@ -347,7 +361,7 @@ class Index(Database):
                 self._db.executemany("DELETE FROM link WHERE label=? AND entry=?", change.parted)
             self.insert("INSERT OR IGNORE INTO link", change.linked)
             if counter is not None and counter > self.counter:
-                self.set_meta("counter", str(counter))
+                self._set_counter(counter)
             if batch is not None:
                 self._db.execute("DELETE FROM journal WHERE batch=?", (batch,))
             told = self.outbox.write(changed) if changed else None

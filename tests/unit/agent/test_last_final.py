@@ -41,3 +41,11 @@ async def test_a_write_that_has_failed_is_repeated_by_the_sync(tmp_path, worker)
     (tmp_path / "missing").mkdir()
     file.sync()
     assert file.read() == (7, 9)
+
+
+async def test_a_discarded_file_names_no_dot(tmp_path, worker):
+    file = LastFinalFile(tmp_path, "www")
+    file.discard()
+    file.record((7, 9), worker)
+    file.discard()
+    assert file.read() is None
