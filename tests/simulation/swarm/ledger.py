@@ -27,6 +27,8 @@ Thing = tuple[Kind, bytes]
 Instance = tuple[TreePath, Thing]
 SMALL = 256
 """Bytes up to which a conflict copy goes after its file was deleted."""
+LONG_VECTOR = 16
+"""From so many dots on, a write may take the place of its author's unsent one in the vector."""
 
 
 class Violation(AssertionError):
@@ -212,15 +214,19 @@ class Ledger:
             raise Violation(f"one dot, two versions: {entry.dot} names {said[0]!r} and {entry.path!r}, or two contents")
 
     def _note_reissue(self, host: Host, entry: Entry) -> None:
-        """A host may take back its provisional versions, but only if no other host has them. Raises Violation."""
+        """A host may take back provisional versions, and unsent ones in long vectors. Violation if a peer has them."""
         before, self._last_indexed[host.number, entry.path] = self._last_indexed.get((host.number, entry.path)), entry
         own = lineage(host.store.index.replica)
         is_silent = entry in self.silent
         self.silent.discard(entry)
-        if before is None or not is_silent or before.look() != entry.look():
+        if before is None:
             return
-        if entry.dot != before.dot and lineage(entry.dot[0]) == lineage(before.dot[0]) == own:
-            self.reissued.add(entry)
+        is_own_write = entry.dot != before.dot and lineage(entry.dot[0]) == own
+        if is_silent and before.look() == entry.look():
+            if is_own_write and lineage(before.dot[0]) == own:
+                self.reissued.add(entry)
+        elif not (is_own_write and len(before.version.dots) >= LONG_VECTOR):
+            return
         for replica, count in before.version.dots:
             if lineage(replica) == own and entry.version.counter(replica) < count:
                 others = [one for index in self._other_indexes(host) if (one := index.get(entry.path)) is not None]
