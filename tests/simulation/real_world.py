@@ -48,3 +48,5 @@ class RealDiskWorld(World):
     def _rescan(self, host: Host, life: int, paths: tuple[TreePath, ...], renamed: TreePath | None) -> None:
         """Report a scan of the whole tree, whichever paths were touched."""
         self.report(host, host.disk.scan(None))
+        if host.disk.store.unsettled:  # an agent scans these again, too
+            self.at(self.now + SECOND // 10, lambda: host.life == life and self._rescan(host, life, paths, renamed))

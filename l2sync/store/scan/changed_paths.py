@@ -47,18 +47,17 @@ class ChangedPaths:
         self._options = options
         self._conclusions = conclusions
         self._reader = FileReader(beneath, index, options.hasher)
+        if options.hasher is not None:
+            options.hasher.opened = conclusions.opened
         self._small_files = SmallFiles(beneath, options)
         self._links = LinkedNames(index, beneath)
         self._list_bytes = 0
         """Bytes of the chunk lists that were collected."""
 
-    def read(
-        self, path: TreePath, kind: Kind, status: os.stat_result, directory: int, row: Row | None, known: bytes
-    ) -> None:
+    def read(self, path: TreePath, kind: Kind, status: os.stat_result, directory: int, row: Row | None) -> None:
         """Read a path, unless it has to wait. Errors at the path are concluded, too. Raises sqlite3.Error.
 
-        ``directory``: descriptor of its directory, if open. ``row``: the path's row in the index. ``known``: its
-        signature when the scan began; empty if nothing should stand there.
+        ``directory``: descriptor of its directory, if open. ``row``: the path's row in the index.
         """
         if row is None and kind is Kind.FILE and self._read_small(path, status, directory):
             return
@@ -67,27 +66,25 @@ class ChangedPaths:
             self._conclusions.leave_out(path, reason)
             return
         told = self._told(path, kind, status, row)
-        open_files = self._options.open_files if told is None else None
+        is_overdue = before is not None and self._conclusions.is_overdue(path)
+        open_files = self._options.open_files if told is None and not is_overdue else None
         if kind is Kind.FILE and open_files is not None and open_files.must_wait(path, status, directory, row):
             self._conclusions.await_close(path, replaces=before is not None)
             return
-        if kind is Kind.FILE and self._list_bytes > MOST_LISTS and status.st_size > _LARGE:
+        if kind is Kind.FILE and self._list_bytes > MOST_LISTS and status.st_size > _LARGE and not is_overdue:
             self._conclusions.put_off(path)
             return
         try:
             if told is not None:
                 sig, seen = told
             else:
-                may = May.CHANGE if path in self._options.restless else May.GROW
+                may = May.CHANGE if is_overdue or path in self._options.restless else May.GROW
                 if may is May.GROW and being_copied(before, status, self._options.settle_ns):
-                    self._conclusions.conceal(path)  # even on the same inode: its old content is gone
                     raise Unsettled
                 seen, sig = self._reader.read(path, kind, status, directory, before, may)
                 if before is not None and kind is Kind.DIR and _is_opened(before, seen):
                     self._conclusions.opened.add(path)
         except Unsettled:
-            if kind is Kind.DIR or signed_inode(known) != status.st_ino:
-                self._conclusions.conceal(path)
             self._conclusions.put_off(path)
             return
         except OSError as error:

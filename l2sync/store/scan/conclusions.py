@@ -100,8 +100,9 @@ class Conclusions:
             self.found.blind.add(path)
 
     def put_off(self, path: TreePath) -> None:
-        """Leave a path to a scan that follows soon."""
+        """Leave a path to a scan that follows soon. Until then, other hosts have its old content and mode."""
         self.found.unsettled.add(path)
+        self._concealed.add(path)
         self._skipped.add(path)
 
     def await_close(self, path: TreePath, replaces: bool) -> None:
@@ -130,6 +131,10 @@ class Conclusions:
         """
         if self.found.signatures.pop(directory, None) is not None:
             self.found.observations[:] = [seen for seen in self.found.observations if seen.path != directory]
+
+    def is_overdue(self, path: TreePath) -> bool:
+        """Whether a path is below an opened directory that waits no longer. Then it has to be read as it is."""
+        return bool(self.opened) and any(above in self.opened and above in self._overdue for above in ancestors(path))
 
     def cannot_tell(self, path: TreePath) -> bool:
         """Whether the path, or a directory above it, was skipped."""

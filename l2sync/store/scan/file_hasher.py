@@ -5,11 +5,12 @@ from __future__ import annotations
 import os
 import threading
 import time
+from collections.abc import Set
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 
-from l2sync.modtree import Entry, TreePath, name
+from l2sync.modtree import Entry, TreePath, ancestors, name
 from l2sync.store.fs.chunker import Keep, May, Read, Unsettled, hash_file
 from l2sync.store.fs.stat import owner_of, same_signature
 from l2sync.store.fs.tree_root import System
@@ -60,6 +61,11 @@ class FileHasher:
         self._shared, self._busy, self._background = shared, shared.busy, shared.background
         self._at_once, self._partial_scan, self._sends = at_once, partial_scan, sends
         self._wait_s = _WAIT_S
+        self.opened: Set[TreePath] = frozenset()
+        """The opened directories of the scan. They are reported only with their files, so those are not put off."""
+
+    def _is_urgent(self, path: TreePath) -> bool:
+        return self._at_once or (bool(self.opened) and not self.opened.isdisjoint(ancestors(path)))
 
     def tracks(self, path: TreePath) -> bool:
         """Whether a file is busy, or is being read in the background. Then only `hash` may read it."""
@@ -78,7 +84,7 @@ class FileHasher:
         return read
 
     def _is_too_soon(self, path: TreePath, status: os.stat_result) -> bool:
-        if self._at_once or (status.st_size < rewrite_limit.LARGE and not self._busy.keeps(path, status)):
+        if self._is_urgent(path) or (status.st_size < rewrite_limit.LARGE and not self._busy.keeps(path, status)):
             return False
         row = self._index.row(path)
         return row is not None and rewrite_limit.too_soon(row.signature, status, bool(self._busy.being_sent(path)))
@@ -105,7 +111,7 @@ class FileHasher:
 
     def _goes_to_background(self, path: TreePath, status: os.stat_result) -> bool:
         """A renamed file must be reported together with its old path, and a hard link with the other names."""
-        if self._at_once or self._background.on_done is None or status.st_blocks * 512 < BACKGROUND:
+        if self._is_urgent(path) or self._background.on_done is None or status.st_blocks * 512 < BACKGROUND:
             return False
         if status.st_nlink > 1 or not (self._partial_scan or self._busy.keeps(path, status)):
             return False
@@ -117,7 +123,7 @@ class FileHasher:
 
     def _take(self, path: TreePath, status: os.stat_result, may: May) -> Read | None:
         """The result of a path's background reading; None if it is of no use. Raises Unsettled until there is one."""
-        outcome = self._background.take(path, None if self._at_once else self._wait_s)
+        outcome = self._background.take(path, None if self._is_urgent(path) else self._wait_s)
         if outcome is None:
             self._wait_s = 0
             raise Unsettled
@@ -125,7 +131,7 @@ class FileHasher:
             read = outcome.result()
         except Unsettled:
             self._note_rewritten(path, status)
-            if self._at_once or may is May.CHANGE:
+            if self._is_urgent(path) or may is May.CHANGE:
                 return None
             raise
         if not os.path.samestat(read.status, status):
@@ -134,7 +140,7 @@ class FileHasher:
             return read
         longer = status.st_size - read.status.st_size
         stays = longer > 0 or (longer == 0 and (may is May.CHANGE or self._busy.keeps(path, status)))
-        if self._at_once or not stays or owner_of(read.status) != owner_of(status):
+        if self._is_urgent(path) or not stays or owner_of(read.status) != owner_of(status):
             return None
         self._shared.outdated.add(path)
         return read

@@ -389,7 +389,7 @@ class Scanner:
         row = None if self._index_empty_here else self._row(path)
         if row is not None and row.alive and row.kind is not kind:
             self._kind_changed.add(path)
-        self._changes.read(path, kind, status, directory, row, self._known.get(path, b""))
+        self._changes.read(path, kind, status, directory, row)
 
     def _row(self, path: TreePath) -> Row | None:
         """The index's row of a path. Those of the next paths are read at once, which takes far less time."""

@@ -16,7 +16,8 @@ import pytest
 
 from l2sync.modtree import Entry, TreePath
 from l2sync.store.fs.chunker import Unsettled
-from l2sync.store.scan import file_hasher, scanner
+from l2sync.store.scan import changed_paths, file_hasher, rewrite_limit, scanner
+from l2sync.store.scan.background_reads import BackgroundReads
 from tests.rig.replica import Replica, differences
 
 USER = 12345
@@ -174,17 +175,51 @@ def test_who_exchanges_a_file_without_a_pause_does_not_hold_up_a_tree_for_long(
     assert TreePath(b"other/both") in a.store.unsettled
 
 
-def test_a_file_that_stays_and_changes_holds_up_no_directory(a: Replica, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Given a database that is written to all the time, when its directory is opened, then that is told at once."""
+def test_a_file_that_changes_in_place_holds_up_its_directory_until_it_is_read(a, monkeypatch):
+    """Other hosts still have its old content and mode."""
 
-    def changing(*_: object, **__: object) -> object:
+    def changing(*_, **__):
         raise Unsettled
 
-    with open(a.root / "d/both", "a") as file:
-        file.write("more")
+    (a.root / "d/both").write_text("public")
     (a.root / "d").chmod(0o755)
-    monkeypatch.setattr(file_hasher, "hash_file", changing)
-    assert [entry.path for entry in a.scan(b"d/both")] == [b"d"]
+    with monkeypatch.context() as patch:
+        patch.setattr(file_hasher, "hash_file", changing)
+        assert not a.scan(b"d/both")
+    assert [entry.path for entry in a.scan(*a.store.unsettled)] == [b"d", b"d/both"]
+
+
+@pytest.mark.parametrize("delay", ["background", "rate limit", "chunk lists"])
+def test_a_large_file_is_reported_with_its_directory(a, monkeypatch, delay):
+    (a.root / "d/both").write_bytes(b"secret" * 200_000)
+    a.scan()
+    if delay == "background":
+        monkeypatch.setattr(file_hasher, "BACKGROUND", 1)
+        monkeypatch.setattr(BackgroundReads, "full", True)
+        a.store.hashing.background.subscribe(lambda path: None)
+    elif delay == "rate limit":
+        monkeypatch.setattr(rewrite_limit, "LARGE", 1)
+        monkeypatch.setattr(rewrite_limit, "too_soon", lambda *_: True)
+    else:
+        monkeypatch.setattr(changed_paths, "MOST_LISTS", -1)
+        monkeypatch.setattr(changed_paths, "_LARGE", 1 << 20)
+    (a.root / "d/both").chmod(0o600)
+    (a.root / "d").chmod(0o755)
+    expected = [] if delay == "chunk lists" else [b"d", b"d/both"]
+    assert [entry.path for entry in looked_at(a, b"d")] == expected
+
+
+def test_a_replacement_that_stays_open_is_reported_with_its_overdue_directory(a, monkeypatch):
+    now, reported = time.monotonic_ns(), []
+    a.store.open_files.limit_ns = 60_000_000_000
+    with (a.root / "d/both").open("w") as file:
+        file.write("half")
+        file.flush()
+        (a.root / "d").chmod(0o755)
+        for seconds in (0, 9, 11):
+            monkeypatch.setattr(time, "monotonic_ns", lambda late=seconds: now + late * 1_000_000_000)
+            reported.append([entry.path for entry in looked_at(a, b"d")])
+    assert reported == [[], [], [b"d", b"d/both"]]
 
 
 def test_a_directory_that_nobody_is_let_into_is_not_looked_through(a: Replica, monkeypatch: pytest.MonkeyPatch) -> None:
