@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from functools import partial
 from pathlib import Path
 
 import pytest
 
 from l2sync.modtree import TreePath
+from l2sync.node.api import DiskEvent, Observed
 from tests.rig.simulated_segment import Rules
 from tests.rig.world import SECOND, Host, World
 
@@ -19,6 +21,7 @@ class RealDiskWorld(World):
     def __init__(self, base: Path, hosts: int, rules: Rules | None = None, seed: int = 0) -> None:
         self.base = base
         self.disks: list[RealDisk] = []
+        self._retrying: set[int] = set()
         super().__init__(hosts, seed, rules)
 
     def add(self) -> Host:
@@ -48,5 +51,15 @@ class RealDiskWorld(World):
     def _rescan(self, host: Host, life: int, paths: tuple[TreePath, ...], renamed: TreePath | None) -> None:
         """Report a scan of the whole tree, whichever paths were touched."""
         self.report(host, host.disk.scan(None))
-        if host.disk.store.unsettled:  # an agent scans these again, too
-            self.at(self.now + SECOND // 10, lambda: host.life == life and self._rescan(host, life, paths, renamed))
+
+    def report(self, host: Host, event: DiskEvent) -> None:
+        """Also scan again what a scan has postponed, as an agent does."""
+        super().report(host, event)
+        if isinstance(event, Observed) and host.disk.store.unsettled and host.number not in self._retrying:
+            self._retrying.add(host.number)
+            self.at(self.now + SECOND // 10, partial(self._retry, host))
+
+    def _retry(self, host: Host) -> None:
+        self._retrying.remove(host.number)
+        if host.node is not None:
+            self.report(host, host.disk.scan(None))
