@@ -58,5 +58,5 @@ def main(seconds: str, user: str, paths: str, lock: str, *command: str) -> int:
 
 
 if __name__ == "__main__":
-    # How e8db0998 starts it, whose service runs on until it is restarted. Else its runs would pass for successes.
+    # How 0.1.1 starts it, whose service runs on until it is restarted. Else its runs would pass for successes.
     sys.exit(main(*sys.argv[1:]))

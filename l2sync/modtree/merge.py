@@ -333,7 +333,7 @@ def in_conflict(entry: Entry) -> bool:
 
 
 def _is_first_release_copy(entry: Entry) -> bool:
-    """Whether an entry is a conflict copy as 70f57991 named them: with its modification time, but without a hash."""
+    """Whether an entry is a conflict copy as 0.1.0 named them: with its modification time, but without a hash."""
     stamps = _COPY_WITHOUT_HASH.findall(name(entry.path))
     return entry.kind is not Kind.DIR and _stamp(entry.mtime_ns).encode() in stamps
 

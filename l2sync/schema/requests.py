@@ -186,8 +186,8 @@ class LogQuery(msgspec.Struct, frozen=True, tag="log", tag_field="request"):
     """The answer is a :class:`ChangesTold`: the changes of a tree (None: of all trees).
 
     ``since``: the earliest time (seconds since 1970). ``after``: the number of the last change that is known already.
-    ``where``: a tree, or a path in one. It replaces ``tree``, which agents of e8db0998 go by.
-    ``fold``: only the latest change of each path. Agents of e8db0998 ignore it.
+    ``where``: a tree, or a path in one. It replaces ``tree``, which agents of 0.1.1 go by.
+    ``fold``: only the latest change of each path. Agents of 0.1.1 ignore it.
     """
 
     tree: str | None = None

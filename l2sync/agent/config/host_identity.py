@@ -1,6 +1,6 @@
 """Refuses trees with files of the host's identity: all hosts would get the same name, users and keys.
 
-70f57991 synced such trees. One of those runs on with a warning, but without the agent's own files.
+0.1.0 synced such trees. One of those runs on with a warning, but without the agent's own files.
 """
 
 from __future__ import annotations

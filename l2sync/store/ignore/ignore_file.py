@@ -2,7 +2,7 @@
 
 The last text that counted is stored in the index. It stays in force, also after a restart, until a valid file says
 otherwise or the configuration changes. Else somebody who damages the file could have ignored files sent to all nodes.
-For the same reason, the file that 70f57991 obeyed, whoever owns it, is the first such text of an index that it made.
+For the same reason, the file that 0.1.0 obeyed, whoever owns it, is the first such text of an index that it made.
 """
 
 from __future__ import annotations
@@ -32,9 +32,9 @@ Obeyed = Literal["root", "any", "none"]
 """Which files count: those that only root or the agent's user may write to; all; none."""
 _KEY = "ignore_file"
 _FIRST_RELEASE_LONGEST = 1 << 20
-"""The bytes of the file that 70f57991 read."""
+"""The bytes of the file that 0.1.0 read."""
 _HOLD_ALL = b"# unknown patterns\n*\n"
-"""Stands for stored patterns that are damaged, or are of 70f57991 and beyond the limits: they may name any file."""
+"""Stands for stored patterns that are damaged, or are of 0.1.0 and beyond the limits: they may name any file."""
 
 
 class Memory(Protocol):
@@ -63,7 +63,7 @@ class IgnoreFile:
     def refresh(self, directory: int) -> bool:
         """Read the file again from its open directory. Returns whether other patterns are in force than before.
 
-        Raises what the memory raises, and OSError if the file of 70f57991 can't be read now.
+        Raises what the memory raises, and OSError if the file of 0.1.0 can't be read now.
         """
         if self._fresh and self._memory is not None and self._memory.meta(FIRST_RELEASE):
             self._inherit(directory, self._memory)
@@ -87,7 +87,7 @@ class IgnoreFile:
         return not first
 
     def _inherit(self, directory: int, memory: Memory) -> None:
-        """Store the patterns that 70f57991 obeyed as the last valid ones, unless some are stored."""
+        """Store the patterns that 0.1.0 obeyed as the last valid ones, unless some are stored."""
         if memory.meta(_KEY) is not None:
             return
         text = b""

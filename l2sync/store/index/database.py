@@ -13,7 +13,7 @@ from typing import Literal
 from .database_format import DatabaseFormat
 
 FIRST_RELEASE = "first_release"
-"""The key in the table ``meta`` that is set if the index was made in format 1, by the release 70f57991."""
+"""The key in the table ``meta`` that is set if the index was made in format 1, by release 0.1.0."""
 _TO_1 = """
 CREATE TABLE IF NOT EXISTS meta(key TEXT PRIMARY KEY, value TEXT NOT NULL) WITHOUT ROWID;
 CREATE TABLE IF NOT EXISTS entry(id INTEGER PRIMARY KEY, path BLOB NOT NULL UNIQUE, kind INTEGER NOT NULL,

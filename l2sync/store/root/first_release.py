@@ -1,4 +1,4 @@
-"""Recognises a tree that the release 70f57991 has synced, without writing anything."""
+"""Recognises a tree that release 0.1.0 has synced, without writing anything."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from .marker import read_mark
 
 
 def synced_by_first_release(root: Path, index: Path) -> bool:
-    """Whether 70f57991 made this index, and ``root`` is still its tree. False if that can't be read."""
+    """Whether 0.1.0 made this index, and ``root`` is still its tree. False if that can't be read."""
     try:
         with read_only(index) as db:
             meta = dict(db.execute("SELECT key, value FROM meta"))
