@@ -220,6 +220,22 @@ def test_two_nodes_create_one_directory(world, when):
     assert {"tree": "www", "count": 1, "path": "closed/both/key"} in warnings
 
 
+def test_a_chmod_loses_to_changes_that_opened_nothing(world):
+    world.hidden = {USER: b"2" + SECRET}
+    world.closed[OPENER].chmod(0o755)
+    world.scan(OPENER)
+    world.converge()
+    world.away(BEHIND)
+    world.closed[BEHIND].chmod(0o700)
+    write(world.closed[BEHIND] / "own", b"2" + SECRET)
+    for bits in (0o775, 0o2775):
+        world.closed[OPENER].chmod(bits)
+        world.scan(OPENER)
+    world.start(world.hosts[BEHIND])
+    world.converge()
+    assert {(mode(one), mode(one / "own"), mode(one / "page")) for one in world.closed} == {(0o2775, 0o600, 0o644)}
+
+
 def test_a_joining_host_keeps_its_own_files_private(world):
     world.hidden = {USER: b"2" + SECRET}
     host = seed_a_host(world)

@@ -25,12 +25,12 @@ from l2sync.modtree import (
     lingering,
     merge,
 )
-from l2sync.modtree.generations import generation, writes
+from l2sync.modtree.generations import generation, opened_in, writes
 from l2sync.modtree.merge import graves, has_beaten, is_copy, supersedes
+from l2sync.modtree.opened_directory import ACCESS_ACL, is_closed, opens
 from l2sync.modtree.replicas import lineage
 from l2sync.node.base.context import Context
 from l2sync.node.tree.late_deletions import stamps
-from l2sync.node.tree.opened_directory import ACCESS_ACL, is_closed, opens
 from l2sync.node.tree.shared_tree import SharedTree
 
 from .merge_plan import MergePlan
@@ -80,8 +80,8 @@ def possible_openers(shared: SharedTree, closed: Entry, opened: Entry) -> set[in
 
 
 def is_deliberate(closed: Entry, opened: Entry) -> bool:
-    """Whether a user has changed a directory's attributes since it was closed. Else it has only lost a conflict."""
-    return bool(closed.version.dots) and generation(opened) > generation(closed)
+    """Whether a user has opened a directory since it was closed. Else it has only lost a conflict."""
+    return bool(closed.version.dots) and opened_in(opened) > generation(closed)
 
 
 def is_other_file(mine: Entry | None, theirs: Entry) -> bool:

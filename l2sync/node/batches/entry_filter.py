@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from l2sync.modtree import Entry, Kind, Order, looks_new
+from l2sync.modtree.opened_directory import is_closed
 from l2sync.node.api import Persist
 from l2sync.node.base.context import Context
 from l2sync.node.safety.rollback import check_incoming
-from l2sync.node.tree.opened_directory import is_closed
 from l2sync.node.tree.path_failures import version_digest
 from l2sync.node.tree.shared_tree import SharedTree
 

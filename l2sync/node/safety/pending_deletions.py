@@ -15,12 +15,12 @@ from collections.abc import Callable, Collection, Sequence
 from l2sync.base.deadlines import earliest
 from l2sync.base.time_units import SECOND
 from l2sync.modtree import MOVED, Entry, Kind, Observation, Target, TreePath, ancestors, covers, only_time
+from l2sync.modtree.opened_directory import opens
 from l2sync.node.api import AwaitScans, Commit, Committed, KeptBack, Persist, RememberKept, ScanParts
 from l2sync.node.base.context import Context
 from l2sync.node.base.per_tree import PerTree
 from l2sync.node.tree.deletion_guard import QUIET, Loss, Losses
 from l2sync.node.tree.holds import Withheld
-from l2sync.node.tree.opened_directory import opens
 from l2sync.node.tree.shared_tree import SharedTree
 
 _PATIENCE = 2_000_000_000

@@ -10,10 +10,10 @@ import msgspec
 
 from l2sync.base.display_path import display_path
 from l2sync.modtree import ROOT, Entry, Kind, ModTree, Observation, TreePath, VersionVector, parent, tombstone_xattrs
+from l2sync.modtree.opened_directory import opens
 
 from .deletion_window import WINDOW, LossWindow
 from .moves import Moves
-from .opened_directory import opens
 from .repacks import Repacks
 
 LEAST = 20

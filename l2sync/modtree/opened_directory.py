@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from l2sync.modtree import Kind, Observation
+from .entry import Kind, Observation
 
 ACCESS_ACL = b"system.posix_acl_access"
 _GROUP_AND_OTHERS = 0o055
