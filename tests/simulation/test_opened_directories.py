@@ -347,3 +347,29 @@ def test_a_busy_file_does_not_keep_the_directory_closed(world: WatchedWorld, wri
     assert {mode(one) for one in world.closed} == {0o755}
     world.converge()
     assert mode(world.closed[1] / "page") == 0o644
+
+
+@pytest.mark.root
+def test_a_busy_file_that_was_once_restricted_does_not_keep_the_directory_closed(world: WatchedWorld) -> None:
+    """Its writer lacks the mark that the restriction has left in the others' vectors."""
+    world.hidden.clear()
+    closed = world.closed[0]
+
+    def log_until_others_follow() -> None:
+        for _ in range(20):
+            with (closed / "page").open("ab") as log:
+                log.write(b"line")
+            world.scan(0)
+            if len({(mode(one), one.stat().st_uid) for one in world.closed}) == 1:
+                return
+            world.run(100 * MS)
+        pytest.fail("the directory stays closed")
+
+    for owner in (FORMER_OWNER, USER):
+        os.chown(closed, owner, 0)
+        log_until_others_follow()
+    assert any(note.event == "files_restricted" for note in world.hosts[1].notes)
+    closed.chmod(0o755)
+    log_until_others_follow()
+    world.converge()
+    assert {mode(one / "page") for one in world.closed} == {0o644}

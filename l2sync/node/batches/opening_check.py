@@ -30,6 +30,10 @@ _MAX_PREFIX = 16
 _DEADLOCK_TIMEOUT = 10 * SECOND
 
 
+def _includes(entry: Entry, dot: tuple[int, int]) -> bool:
+    return entry.version.counter(dot[0]) >= dot[1]
+
+
 @dataclass(slots=True)
 class _Difference:
     """A path that exists here, and that the peer has in another version.
@@ -38,7 +42,9 @@ class _Difference:
     which the peer may restrict. Later writes of either node don't count, so that a busy file holds up nothing.
     """
 
-    mine: VersionVector
+    mine: tuple[int, int]
+    """The dot of this node's write. Its vector may have more, such as the mark of a restriction that has ended, which
+    the writer of a busy file has no occasion to merge."""
     digest: bytes = b""
     """That of the peer's entry; empty if it had none."""
     theirs: VersionVector | None = None
@@ -50,7 +56,7 @@ class _Difference:
         """Whether the peer is known to lack the write that this node has at the path."""
         if self.last is None:
             return not self.digest
-        return self.last.version.counter(entry.dot[0]) < entry.dot[1]
+        return not _includes(self.last, entry.dot)
 
 
 @dataclass(slots=True)
@@ -122,7 +128,7 @@ class OpeningCheck:
 
     def _add(self, mine: Entry | None, digest: bytes = b"") -> None:
         if mine is not None and not mine.deleted:
-            self._differences.setdefault(mine.path, _Difference(mine.version, digest))
+            self._differences.setdefault(mine.path, _Difference(mine.dot, digest))
 
     def note_listed(self, entries: Iterable[Entry]) -> None:
         """The peer has sent these entries."""
@@ -134,7 +140,7 @@ class OpeningCheck:
                 continue
             mine = self.shared.tree.get(entry.path)
             may_restrict = mine is not None and mine.kind is Kind.FILE and (entry.deleted or not self.sends_only)
-            if not may_restrict or entry.version.covers(one.mine):
+            if not may_restrict or _includes(entry, one.mine):
                 one.theirs = entry.version
 
     def note_added(self, paths: Iterable[TreePath]) -> None:
@@ -151,8 +157,10 @@ class OpeningCheck:
         for entry in entries if self._differences else ():
             one = self._differences.get(entry.path)
             mine = None if one is None else plan.standing(entry.path)
-            if one is not None and mine is not None and mine.version.compare(entry.version) is Order.CONCURRENT:
-                one.mine, one.theirs = mine.version, None
+            if one is None or mine is None or _includes(entry, mine.dot):
+                continue
+            if mine.version.compare(entry.version) is Order.CONCURRENT:
+                one.mine, one.theirs = mine.dot, None
         for copies in plan.conflict_copies.values():
             for path in sorted(copies):
                 if not self.openings.keys().isdisjoint(ancestors(path)):
