@@ -13,6 +13,7 @@ import pytest
 
 from l2sync.modtree import ROOT
 from l2sync.node.api import JoinMark
+from l2sync.node.batches import entry_filter
 from l2sync.store import TreeOptions
 from tests.rig.simulated_segment import Rules
 from tests.rig.world import MS, SECOND, Host
@@ -103,6 +104,29 @@ def test_a_long_change_of_the_group_on_one_host_restricts_nothing(world: SiteWor
     world.touch(origin, ROOT)
     world.run(SECOND)
     world.converge(300)
+    world.check(files, OTHER)
+
+
+@pytest.mark.parametrize("padding", [0, 40])
+def test_a_send_only_host_gets_in_sync_after_refusing_a_restricted_file(
+    world: SiteWorld, monkeypatch: pytest.MonkeyPatch, padding: int
+) -> None:
+    """The number of files decides which node finds the difference, and so whether it is asked for or offered."""
+    files = LIVE | {f"f{number}": b"" for number in range(padding)}
+    origin = world.add_site(files, WEB)
+    setup = origin.disk.setup
+    origin.disk.setup = lambda: replace(setup(), direction="send")
+    world.start(origin)
+    world.converge()
+    world.start(other := world.add_site({}, WEB, invited=True))
+    world.converge()
+    world.deploy(origin, files := files | {"a": b"new"}, OTHER, 2000)
+    with monkeypatch.context() as patch:  # the directory waits for `b`, and the new `a` for the directory
+        news = entry_filter._news  # noqa: SLF001
+        patch.setattr(entry_filter, "_news", lambda shared, entry: entry.path != b"site/b" and news(shared, entry))
+        world.touch(origin, ROOT)
+        assert world.run(30 * SECOND, lambda: any("not taken" in str(note.fields) for note in other.notes))
+    world.converge()
     world.check(files, OTHER)
 
 

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from typing import NamedTuple
 
 from l2sync.frames import Done, Stage
-from l2sync.modtree import TreePath
+from l2sync.modtree import TreePath, VersionVector
 from l2sync.node.tree.shared_tree import SharedTree
 
 from .outgoing_batch import OutgoingBatch
@@ -14,11 +15,16 @@ _MOST_REFUSED = 1000
 """Limit of the paths that are kept of one peer."""
 
 
+class _Refusal(NamedTuple):
+    reason: str
+    version: VersionVector
+
+
 class RefusedPaths:
     """Keeps of each online peer the paths that it could not put in place, with the reason that it gave last."""
 
     def __init__(self) -> None:
-        self._by_peer: dict[int, dict[tuple[str, TreePath], str]] = {}
+        self._by_peer: dict[int, dict[tuple[str, TreePath], _Refusal]] = {}
         self._withdrawn: dict[tuple[str, TreePath], None] = {}
         """Paths whose last version was withdrawn from its batch, oldest first."""
 
@@ -41,15 +47,20 @@ class RefusedPaths:
                 known.pop((batch.shared.name, entry.path), None)
                 if self._withdrawn and entry.path not in batch.withdrawn:
                     self._withdrawn.pop((batch.shared.name, entry.path), None)
-        sent = {bytes(entry.path): entry.path for entry in batch.entries} if message.failed else {}
+        sent = {bytes(entry.path): entry for entry in batch.entries} if message.failed else {}
         for raw, reason in message.failed:
-            if raw in sent and len(known) < _MOST_REFUSED:
-                known[batch.shared.name, sent[raw]] = reason
+            if (one := sent.get(raw)) is not None and len(known) < _MOST_REFUSED:
+                known[batch.shared.name, one.path] = _Refusal(reason, one.version)
 
     def of(self, shared: SharedTree, peer: int) -> dict[TreePath, str]:
         """The paths of a tree that a peer could not put in place, with its reasons. There may be more than these."""
         known = self._by_peer.get(peer, {}).items()
-        return {path: reason for (tree, path), reason in known if tree == shared.name}
+        return {path: refusal.reason for (tree, path), refusal in known if tree == shared.name}
+
+    def is_current(self, shared: SharedTree, peer: int, path: TreePath) -> bool:
+        """Whether a peer has refused the version that the path has now."""
+        refusal = self._by_peer.get(peer, {}).get((shared.name, path))
+        return refusal is not None and (entry := shared.tree.get(path)) is not None and entry.version == refusal.version
 
     def has(self, shared: SharedTree, path: TreePath) -> bool:
         """Whether any peer could not put this path in place, or did not get its content."""

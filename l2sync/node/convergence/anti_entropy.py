@@ -273,12 +273,12 @@ class AntiEntropy(Component):
                 shared.offer(self.tombstone_gc.offerable(shared, [path], set()), now)
 
     def _takes(self, shared: SharedTree, peer: int, paths: list[TreePath]) -> list[TreePath]:
-        """The paths without those that a send-only peer has refused."""
+        """The paths without those whose present version a send-only peer has refused."""
         flags = (state.state for other, state in self.ctx.sharing(shared) if other.id == peer)
         if not any(flag & TreeFlag.SENDS for flag in flags):
             return paths
-        declined = self._outgoing_batches.refused_paths.of(shared, peer)
-        return [path for path in paths if path not in declined]
+        refused = self._outgoing_batches.refused_paths
+        return [path for path in paths if not refused.is_current(shared, peer, path)]
 
     def _speaks_for_group(self, peer: int, shared: SharedTree) -> bool:
         mine, own = shared.digest, self._own_rank(shared)
