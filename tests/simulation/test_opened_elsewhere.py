@@ -60,13 +60,13 @@ def remove(secret, how):
 @pytest.fixture
 def missed(monkeypatch):
     """Names of which no node takes the opener's later versions, as if they were still in its queue."""
-    names, news = set(), entry_filter._news  # noqa: SLF001
+    names, news = set(), entry_filter.is_news
 
     def is_missed(entry):
         is_secret = entry.size == len(SECRET) + 1 and entry.mode == 0o644 and not entry.deleted
         return entry.path.rpartition(b"/")[2] in names and not is_secret
 
-    monkeypatch.setattr(entry_filter, "_news", lambda shared, entry: not is_missed(entry) and news(shared, entry))
+    monkeypatch.setattr(entry_filter, "is_news", lambda mine, entry: not is_missed(entry) and news(mine, entry))
     return names
 
 

@@ -202,7 +202,7 @@ def test_a_large_file_is_reported_with_its_directory(a, monkeypatch, delay):
         monkeypatch.setattr(rewrite_limit, "too_soon", lambda *_: True)
     else:
         monkeypatch.setattr(changed_paths, "MOST_LISTS", -1)
-        monkeypatch.setattr(changed_paths, "_LARGE", 1 << 20)
+        os.truncate(a.root / "d/both", 17 << 20)
     (a.root / "d/both").chmod(0o600)
     (a.root / "d").chmod(0o755)
     expected = [] if delay == "chunk lists" else [b"d", b"d/both"]
