@@ -122,8 +122,8 @@ def test_a_send_only_host_gets_in_sync_after_refusing_a_restricted_file(
     world.converge()
     world.deploy(origin, files := files | {"a": b"new"}, OTHER, 2000)
     with monkeypatch.context() as patch:  # the directory waits for `b`, and the new `a` for the directory
-        news = entry_filter._news  # noqa: SLF001
-        patch.setattr(entry_filter, "_news", lambda shared, entry: entry.path != b"site/b" and news(shared, entry))
+        news = entry_filter.is_news
+        patch.setattr(entry_filter, "is_news", lambda mine, entry: entry.path != b"site/b" and news(mine, entry))
         world.touch(origin, ROOT)
         assert world.run(30 * SECOND, lambda: any("not taken" in str(note.fields) for note in other.notes))
     world.converge()
