@@ -3,6 +3,9 @@
 Each new or deleted file gives its directory a new version with a later time. The generation keeps that version from
 undoing a concurrent ``chmod``, ``chown`` or ``setfacl``. It is a counter in the version vector, under a reserved
 replica id, so agents that know nothing of it pass it on.
+
+The vector also tells whether an opening has seen a closing (decision 135). Each lineage that closes the directory has a
+reserved id, whose counter is odd until a user opens it.
 """
 
 from __future__ import annotations
@@ -10,11 +13,16 @@ from __future__ import annotations
 import msgspec
 
 from .entry import Entry, Kind
-from .opened_directory import opens
+from .opened_directory import is_closed, opens
+from .replicas import lineage
 from .version import MOST_COUNT, MOST_DOTS, VersionVector
 
-_GENERATION, _OPENED = (1 << 64) - 1, (1 << 64) - 2
-"""No index has these ids: theirs are below 2^63 + 2^36."""
+_GENERATION = (1 << 64) - 1
+"""No index has this id, or those below: theirs are less than 2^63 + 2^36."""
+_OPENED = _GENERATION - 1
+"""Its counter is the generation in which a user last opened the directory."""
+_CLOSINGS = range((1 << 64) - (1 << 29), _OPENED)
+"""The ids of closings, by lineage."""
 
 
 def generation(entry: Entry) -> int:
@@ -22,27 +30,40 @@ def generation(entry: Entry) -> int:
     return entry.version.counter(_GENERATION) if entry.kind is Kind.DIR else 0
 
 
-def opened_in(entry: Entry) -> int:
-    """The generation in which a user last opened a directory to more users; 0 if none has (decision 135)."""
-    return entry.version.counter(_OPENED)
+def is_deliberate(closed: Entry, opened: Entry) -> bool:
+    """Whether a user has opened a directory after all its closings. Else the closed one has only lost a conflict."""
+    if not closed.version.dots or opened.version.counter(_OPENED) <= generation(closed):
+        return False
+    return all(opened.version.counter(replica) > counter for replica, counter in _closings(closed.version))
 
 
 def with_generation(new: Entry, old: Entry | None) -> Entry:
     """A write over ``old``, in the next generation if it gives a directory other attributes."""
-    if new.kind is not Kind.DIR or old is None or _attributes(new) == _attributes(old):
+    if new.kind is not Kind.DIR or (old is not None and _attributes(new) == _attributes(old) and not old.deleted):
         return new
-    count = min(old.version.counter(_GENERATION) + 1, MOST_COUNT)
-    if len(old.version.dots) >= MOST_DOTS // 2:
-        count = max(count, new.dot[1])  # a full vector drops its lowest counters
-    version = new.version.advance(_GENERATION, count)
-    if opens(msgspec.structs.replace(old, kind=Kind.DIR) if old.deleted else old, new):
-        version = version.advance(_OPENED, count)
-    return msgspec.structs.replace(new, version=version)
+    version = new.version
+    if old is not None and _attributes(new) != _attributes(old):
+        count = min(old.version.counter(_GENERATION) + 1, MOST_COUNT)
+        if len(old.version.dots) >= MOST_DOTS // 2:
+            count = max(count, new.dot[1])  # a full vector drops its lowest counters
+        version = version.advance(_GENERATION, count)
+        if opens(msgspec.structs.replace(old, kind=Kind.DIR) if old.deleted else old, new):
+            ended = ((replica, min(counter + 1, MOST_COUNT)) for replica, counter in _closings(version))
+            version = version.join(VersionVector((*ended, (_OPENED, count))))
+    if is_closed(new):
+        own = _CLOSINGS[lineage(new.dot[0])]
+        version = version.advance(own, min((version.counter(own) + 1) | 1, MOST_COUNT))
+    return new if version is new.version else msgspec.structs.replace(new, version=version)
+
+
+def _closings(version: VersionVector) -> list[tuple[int, int]]:
+    """The dots of the closings that no opening has ended."""
+    return [(replica, counter) for replica, counter in version.dots if replica in _CLOSINGS and counter % 2]
 
 
 def writes(version: VersionVector) -> list[tuple[int, int]]:
-    """The dots of a vector, without the generations."""
-    return [dot for dot in version.dots if dot[0] not in (_GENERATION, _OPENED)]
+    """The dots of a vector, without those of reserved ids."""
+    return [dot for dot in version.dots if dot[0] < _CLOSINGS.start]
 
 
 def _attributes(entry: Entry) -> tuple[object, ...]:

@@ -236,6 +236,26 @@ def test_a_chmod_loses_to_changes_that_opened_nothing(world):
     assert {(mode(one), mode(one / "own"), mode(one / "page")) for one in world.closed} == {(0o2775, 0o600, 0o644)}
 
 
+@pytest.mark.parametrize("directory", ["new", "known"])
+def test_an_opening_does_not_cover_a_closing_that_it_has_not_seen(world, directory):
+    world.hidden = {USER: b"2" + SECRET}
+    world.closed[OPENER].chmod(0o755)
+    world.scan(OPENER)
+    world.converge()
+    world.away(BEHIND)
+    both = [closed / ("both" if directory == "new" else "sub") for closed in world.closed]
+    for number in (BEHIND, OPENER):
+        both[number].mkdir(exist_ok=True)
+        both[number].chmod(0o700)
+    write(both[BEHIND] / "own", b"2" + SECRET)
+    world.scan(OPENER)
+    both[OPENER].chmod(0o755)
+    world.scan(OPENER)
+    world.start(world.hosts[BEHIND])
+    world.converge()
+    assert {(mode(one), mode(one / "own")) for one in both} == {(0o755, 0o600)}
+
+
 def test_a_joining_host_keeps_its_own_files_private(world):
     world.hidden = {USER: b"2" + SECRET}
     host = seed_a_host(world)

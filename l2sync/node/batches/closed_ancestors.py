@@ -25,7 +25,7 @@ from l2sync.modtree import (
     lingering,
     merge,
 )
-from l2sync.modtree.generations import generation, opened_in, writes
+from l2sync.modtree.generations import writes
 from l2sync.modtree.merge import graves, has_beaten, is_copy, supersedes
 from l2sync.modtree.opened_directory import ACCESS_ACL, is_closed, opens
 from l2sync.modtree.replicas import lineage
@@ -77,11 +77,6 @@ def possible_openers(shared: SharedTree, closed: Entry, opened: Entry) -> set[in
     derived = graves(opened.version) | stamps(opened.version)
     later = (replica for replica, counter in writes(opened.version) if counter > closed.version.counter(replica))
     return {lineage(one) for one in later if one not in derived and not shared.write_counter.is_own(one)}
-
-
-def is_deliberate(closed: Entry, opened: Entry) -> bool:
-    """Whether a user has opened a directory since it was closed. Else it has only lost a conflict."""
-    return bool(closed.version.dots) and opened_in(opened) > generation(closed)
 
 
 def is_other_file(mine: Entry | None, theirs: Entry) -> bool:

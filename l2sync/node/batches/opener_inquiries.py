@@ -11,12 +11,13 @@ from dataclasses import dataclass, field
 from l2sync.base.time_units import SECOND
 from l2sync.frames import Digests, Kind, pack_updtree
 from l2sync.modtree import Entry, TreePath, ancestors, child_path, tree_path
+from l2sync.modtree.generations import is_deliberate
 from l2sync.modtree.replicas import lineage
 from l2sync.node.api import BatchKey
 from l2sync.node.base.context import Context
 from l2sync.node.tree.shared_tree import SharedTree
 
-from .closed_ancestors import is_deliberate, is_other_file, opened_here, possible_openers
+from .closed_ancestors import is_other_file, opened_here, possible_openers
 from .incoming_batch import IncomingBatch
 from .merge_plan import is_news
 from .pointer_filter import CATCHING_UP

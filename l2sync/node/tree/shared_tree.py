@@ -250,8 +250,9 @@ class SharedTree:
             entry = to_entry(seen, self.write_counter.without_unsent_dot(old), replica, count, author)
             if (overtaken := self.local_only.overtaken.pop(seen.path, None)) is not None:
                 entry = msgspec.structs.replace(entry, version=entry.version.join(overtaken.version))
-            if old is not None:
+            if entry.kind is Kind.DIR:
                 entry = with_generation(entry, old)
+            if old is not None:
                 self.delta_bases.note(old)
             self._written(entry)
             made.append(entry)
