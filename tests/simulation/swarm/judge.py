@@ -208,11 +208,12 @@ def _outlived(stands: Entry, wanted: Entry, latest: list[Entry]) -> bool:
 
 
 def _inherited_a_lead(stands: Entry, wanted: Entry, latest: list[Entry]) -> bool:
-    """Whether a directory outranks the wanted one with the generation of a deletion or file that it has beaten."""
+    """Whether a directory outranks the wanted one with the generation of a version that it beats regardless of that."""
     own = next((one for one in latest if one.dot == stands.dot and one.kind is wanted.kind is Kind.DIR), None)
     if own is None or own is wanted:
         return False
-    merged = (own.version.join(one.version) for one in latest if one.kind is not Kind.DIR)
+    beaten = (one for one in latest if one.kind is not Kind.DIR or (one.found and not own.found))
+    merged = (own.version.join(one.version) for one in beaten)
     return any(_rank(msgspec.structs.replace(own, version=version)) > _rank(wanted) for version in merged)
 
 
