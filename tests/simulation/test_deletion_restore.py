@@ -28,6 +28,20 @@ def test_restored_it_is_fetched_from_the_others_before_that_is_said() -> None:
     assert contents(a) == contents(b)
 
 
+def test_a_restore_during_a_commit_leaves_the_committed_version_in_the_index() -> None:
+    world, path = held(), TreePath(b"a/f0")
+    a, b, _ = world.hosts
+    before, a.slow = a.disk.index[path], SECOND
+    world.delete(b, path)
+    # The disk has committed the other node's version, and the node has yet to hear of that.
+    assert world.run(10 * SECOND, lambda: a.disk.index[path] != before)
+    a.slow = 0
+    assert decide(world, a, Verdict.RESTORE).ok
+    settled(world)
+    assert a.disk.index[path] == b.disk.index[path]
+    assert contents(a) == contents(b)
+
+
 def test_restored_it_gives_back_no_right_that_was_taken_from_a_directory_meanwhile() -> None:
     world = filled(2)
     a, b = world.hosts

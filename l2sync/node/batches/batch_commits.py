@@ -168,7 +168,8 @@ class BatchCommits:
         """Adopt what the disk has put in place, except for paths that a scan has changed since the plan was made.
 
         The scan's version rests on what the scan saw, not on the commit (decision 28). It is written to the index
-        again, so that index and tree have the same version.
+        again, so that index and tree have the same version. So is an adopted entry that replaces one without a version:
+        a restore may have written that to the index after the commit.
         """
         taken, since = list[tuple[Entry, Entry | None]](), list[Entry]()
         for entry in applied:
@@ -180,6 +181,8 @@ class BatchCommits:
         is_own = shared.write_counter.is_own
         own = [entry.path for entry, mine in taken if is_own(entry.dot[0]) and _is_own_deletion(entry, mine)]
         author = shared.author(self.ctx.name)
+        if again := tuple(entry for entry, mine in taken if mine is not None and not mine.version.dots):
+            self.ctx.emit(Persist(shared.name, again, shared.counter, silent=True))
         if made := tuple(shared.delete_too(path, author) for path in shared.adopt(taken, now)):
             self.ctx.emit(Persist(shared.name, made, shared.counter, silent=True))
         shared.offer(own, now)
