@@ -70,6 +70,8 @@ and node concerned:
 | `behind` | changes are being synced, or the trees of a node differ |
 | `scanning` | a tree is being scanned |
 | `paused` | a tree cannot be used |
+| `maintenance` | a user has paused a tree on some host |
+| `options` | a host has other options for a tree, or is too old for them |
 | `held` | something is held until a user decides |
 | `waiting` | a mass deletion is in its grace period |
 | `unreadable` | paths cannot be read here |
