@@ -34,12 +34,14 @@ def is_deliberate(closed: Entry, opened: Entry) -> bool:
     """Whether a user has opened a directory after all its closings. Else the closed one has only lost a conflict."""
     if not closed.version.dots or opened.version.counter(_OPENED) <= generation(closed):
         return False
+    if not is_closed(opened) and _closings(opened.version):  # it has beaten what the user opened to fewer
+        return False
     return all(opened.version.counter(replica) > counter for replica, counter in _closings(closed.version))
 
 
 def with_generation(new: Entry, old: Entry | None) -> Entry:
     """A write over ``old``, in the next generation if it gives a directory other attributes."""
-    if new.kind is not Kind.DIR or (old is not None and _attributes(new) == _attributes(old) and not old.deleted):
+    if new.kind is not Kind.DIR or (old is not None and old.kind is Kind.DIR and _attributes(new) == _attributes(old)):
         return new
     version = new.version
     if old is not None and _attributes(new) != _attributes(old):
@@ -52,7 +54,8 @@ def with_generation(new: Entry, old: Entry | None) -> Entry:
             version = version.join(VersionVector((*ended, (_OPENED, count))))
     if is_closed(new):
         own = _CLOSINGS[lineage(new.dot[0])]
-        version = version.advance(own, min((version.counter(own) + 1) | 1, MOST_COUNT))
+        # At least the write's number: a full vector would drop a low counter, and a new vector would repeat one.
+        version = version.advance(own, min(max(version.counter(own) + 1, new.dot[1]) | 1, MOST_COUNT))
     return new if version is new.version else msgspec.structs.replace(new, version=version)
 
 
