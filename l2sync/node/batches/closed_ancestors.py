@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence, Set
 
 import msgspec
-from blake3 import blake3
 
 from l2sync.base.display_path import display_path
 from l2sync.modtree import (
@@ -27,7 +26,7 @@ from l2sync.modtree import (
 )
 from l2sync.modtree.generations import writes
 from l2sync.modtree.merge import graves, has_beaten, is_copy, supersedes
-from l2sync.modtree.opened_directory import ACCESS_ACL, is_closed, opens
+from l2sync.modtree.opened_directory import ACCESS_ACL, NOT_OWNER, is_closed, is_marked, opens, owner_only
 from l2sync.modtree.replicas import lineage
 from l2sync.node.base.context import Context
 from l2sync.node.tree.late_deletions import stamps
@@ -35,8 +34,6 @@ from l2sync.node.tree.shared_tree import SharedTree
 
 from .merge_plan import MergePlan
 
-NOT_OWNER = 0o077
-"""The mode bits of group and others."""
 _FILE, _DIR = Kind.FILE, Kind.DIR
 
 
@@ -82,31 +79,6 @@ def possible_openers(shared: SharedTree, closed: Entry, opened: Entry) -> set[in
 def is_other_file(mine: Entry | None, theirs: Entry) -> bool:
     """Whether their entry is a file whose content is not at its path here."""
     return theirs.kind is _FILE and (mine is None or not mine.same_content(theirs))
-
-
-def owner_only(file: Entry) -> Entry:
-    """The same write without rights for group and others. All nodes derive the same entry.
-
-    It supersedes ``file``. It keeps the dot, so whatever a user writes over ``file`` replaces it without a conflict.
-    """
-    mark = mark_of(file)
-    return msgspec.structs.replace(
-        file,
-        mode=file.mode & ~NOT_OWNER,
-        xattrs=tuple(one for one in file.xattrs if one[0] != ACCESS_ACL),
-        link_group=b"",
-        version=file.version.advance(mark, file.version.counter(mark) + 1),
-    )
-
-
-def is_marked(file: Entry) -> bool:
-    """Whether a node has derived `owner_only` from this write."""
-    return file.version.counter(mark_of(file)) > 0
-
-
-def mark_of(file: Entry) -> int:
-    """The replica id by which a vector shows `owner_only`."""
-    return int.from_bytes(blake3(b"owner only %d %d" % file.dot).digest(length=8), "big")
 
 
 def protect_survivors(

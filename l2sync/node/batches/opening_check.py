@@ -20,9 +20,9 @@ from l2sync.modtree import (
     tree_path,
 )
 from l2sync.modtree import Piece as TreePiece
+from l2sync.modtree.opened_directory import NOT_OWNER, is_marked
 from l2sync.node.tree.shared_tree import SharedTree
 
-from .closed_ancestors import NOT_OWNER, is_marked
 from .merge_plan import MergePlan
 from .probe import Probe, digest_in_pieces, parts, place_of
 

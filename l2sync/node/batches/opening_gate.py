@@ -14,14 +14,14 @@ from l2sync.modtree import Entry, Target, TreePath, ancestors, as_written, direc
 from l2sync.modtree import Kind as EntryKind
 from l2sync.modtree.generations import is_deliberate
 from l2sync.modtree.merge import supersedes
-from l2sync.modtree.opened_directory import opens
+from l2sync.modtree.opened_directory import opens, owner_only
 from l2sync.modtree.replicas import lineage
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context, TreeFlag
 from l2sync.node.base.size_limited import portions
 from l2sync.node.tree.shared_tree import SharedTree
 
-from .closed_ancestors import as_directory, is_other_file, owner_only, possible_openers
+from .closed_ancestors import as_directory, is_other_file, possible_openers
 from .incoming_batch import IncomingBatch
 from .merge_plan import MergePlan, is_news, make_plan
 from .opener_inquiries import OpenerInquiries

@@ -11,12 +11,12 @@ from l2sync.cluster import Peer
 from l2sync.frames import Ask, Kind, TreeState, pack_updtree
 from l2sync.frames.ping_extensions import is_joining
 from l2sync.modtree import TreePath, ancestors
+from l2sync.modtree.opened_directory import is_marked
 from l2sync.node.api import Committed, DiskEvent, JoinMark, Observed, Persist, RememberJoin
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context, TreeReadiness, exclusion, readiness
 from l2sync.node.base.per_tree import PerTree
 from l2sync.node.base.size_limited import portions
-from l2sync.node.batches.closed_ancestors import is_marked
 from l2sync.node.batches.obsolete_entries import is_found_here
 from l2sync.node.tree.first_merge import FirstMerge
 from l2sync.node.tree.late_deletions import stamped
