@@ -170,7 +170,7 @@ class BatchComposer:
         for entry in entries:
             unsent.named.pop(entry.path, None)
         entries = [one for one in entries if one.kind is Kind.DIR or not unsent.pointers.intercept(one, True)]
-        return [one for one in entries if not (one.chunks and shared.path_failures.without_content(one.path))], True
+        return [one for one in entries if not shared.path_failures.withholds(one)], True
 
     # --- pointers ---------------------------------------------------------------------------------
 

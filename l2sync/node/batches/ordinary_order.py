@@ -20,7 +20,7 @@ def choose(shared: SharedTree, most_entries: int, most_bytes: int) -> tuple[list
     """Take the next entries to send out of ``shared.unsent``. The second value: are all of them new changes made here?
 
     Parents come first, so that receivers can make directories before their content. An entry that is no directory any
-    more comes after everything that was in it. Files whose content can't be read here are left out, and sent when
+    more comes after everything that was in it. Files that `PathFailures.withholds` are left out, and sent when
     they can be read again. Changes for which pointers wait go before all newer ones.
     """
     taken, own, size, lists, last = dict[TreePath, Entry](), dict[TreePath, bool](), 0, 0, ROOT
@@ -29,7 +29,7 @@ def choose(shared: SharedTree, most_entries: int, most_bytes: int) -> tuple[list
         if path not in shared.unsent.named:
             continue
         entry = shared.tree.get(path)
-        if entry is not None and not (entry.chunks and shared.path_failures.without_content(path)):
+        if entry is not None and not shared.path_failures.withholds(entry):
             before = shared.delta_bases.came_from(entry)
             needed = entry.size if entry.kind is Kind.FILE and before is None else 0
             lists += len(entry.chunks)

@@ -41,7 +41,7 @@ def choose_pointers(
     size = lists = 0
     renames = False
     for path, entry in _with_prerequisites(shared):
-        if entry is None or (entry.chunks and shared.path_failures.without_content(path)):
+        if entry is None or shared.path_failures.withholds(entry):
             skipped.append(path)
             continue
         if entry.kind is not Kind.DIR:

@@ -87,6 +87,7 @@ class LocalChanges(Component):
 
     def observed(self, shared: SharedTree, event: Observed, now: int) -> None:
         """A scan has ended, or has reported a part of its results."""
+        healed = shared.path_failures.cannot_read(event.unreadable, now)  # before an opening gets its version
         held = shared.holds.whole_tree is not None
         if event.unwitnessed and not held and not shared.receives_only:
             event = self._come_back(shared, event, now)
@@ -103,7 +104,6 @@ class LocalChanges(Component):
         elif shared.scan_parts is ScanParts.SCANNING:
             shared.scan_parts = SCAN_PARTS.enter(shared.scan_parts, ScanParts.NONE)
         self.go_on(shared, now)
-        healed = shared.path_failures.cannot_read(event.unreadable, now)
         shared.offer([path for path in healed if path in shared.tree], now)
         if event.whole:
             shared.path_failures.retry_now(now)

@@ -17,6 +17,7 @@ from blake3 import blake3
 from l2sync.base.display_path import display_path
 from l2sync.base.in_use import IN_USE
 from l2sync.modtree import Entry, TreePath, pack_entry
+from l2sync.modtree.opened_directory import is_marked
 from l2sync.node.api import NodeSettings
 
 _UNTELLABLE = b"untellable"
@@ -169,6 +170,10 @@ class PathFailures:
     def without_content(self, path: TreePath) -> bool:
         """Whether the path can't be read, so that other nodes can't get its content."""
         return path in self.unreadable and not self.unreadable[path].version
+
+    def withholds(self, entry: Entry) -> bool:
+        """Whether an entry isn't sent for want of its content. A restriction is: peers have that, and wait for it."""
+        return bool(entry.chunks) and self.without_content(entry.path) and not is_marked(entry)
 
     # --- time -------------------------------------------------------------------------------------
 

@@ -19,6 +19,7 @@ from l2sync.modtree import (
     Observation,
     Target,
     TreePath,
+    ancestors,
     as_written,
     child_path,
     finder,
@@ -27,6 +28,7 @@ from l2sync.modtree import (
     to_entry,
 )
 from l2sync.modtree.generations import with_generation
+from l2sync.modtree.opened_directory import NOT_OWNER, opens, owner_only
 from l2sync.node.api import NodeSettings, ScanParts, TreeSetup
 
 from .caught_up import CaughtUp
@@ -272,7 +274,27 @@ class SharedTree:
                 # The first scan of an unknown tree finds old files. Nobody has changed them, so they are not logged.
                 self.on_change(list(zip(made, before, strict=True)), True)
         self.deletion_guard.born(born, now)
+        if self.path_failures.unreadable:
+            opened = {new.path for new, old in zip(made, before, strict=True) if opens(old, new)}
+            made += self._restrict_unreadable(opened)
         return made
+
+    def _restrict_unreadable(self, opened: set[TreePath]) -> list[Entry]:
+        """Restrict the unreadable files below opened directories to their owners. Returns the new entries.
+
+        The user may have replaced their last versions, or taken rights away. The first scan that reads one ends that.
+        """
+        restricted = list[Entry]()
+        for path in sorted(self.path_failures.unreadable) if opened else ():
+            last = self.tree.get(path)
+            if last is None or last.kind is not Kind.FILE or not last.mode & NOT_OWNER or not last.version.dots:
+                continue
+            if self.path_failures.without_content(path) and not opened.isdisjoint(ancestors(path)):
+                restricted.append(owner_only(last))
+                self._written(restricted[-1])
+        if self.replication_log is not None:
+            self.replication_log.append(restricted)
+        return restricted
 
     def _moved_content(self, observations: Sequence[Observation]) -> set[bytes]:
         """The chunk lists of the files that have vanished by a move."""

@@ -1,0 +1,146 @@
+"""No node shows the last version of a file that its host can't read when it opens the directory. Real stores."""
+
+from __future__ import annotations
+
+import errno
+import os
+
+import pytest
+
+from l2sync.modtree import TreePath
+from l2sync.node import api
+from l2sync.store.scan import file_hasher
+from tests.rig.world import SECOND
+
+from .opened import SECRET, USER, mode, world, write
+
+__all__ = ["world"]
+
+
+@pytest.fixture
+def broken(monkeypatch):
+    """The files whose reads fail with an I/O error."""
+    files, hash_file = set(), file_hasher.hash_file
+
+    def failing(child, directory, *args, **more):
+        if any(os.path.samestat(os.stat(child, dir_fd=directory), file.stat()) for file in files):
+            raise OSError(errno.EIO, os.strerror(errno.EIO))
+        return hash_file(child, directory, *args, **more)
+
+    monkeypatch.setattr(file_hasher, "hash_file", failing)
+    return files
+
+
+def modes(world, name):
+    return [mode(closed / name) for closed in world.closed]
+
+
+@pytest.mark.parametrize("how", ["overwrite", "chmod"])
+@pytest.mark.parametrize("when", ["one scan", "two scans", "restart"])
+def test_an_unreadable_file_is_restricted_until_it_is_read(world, broken, how, when):
+    key = world.closed[0] / "sub/key"
+    data, bits = (b"public", 0o644) if how == "overwrite" else (SECRET, 0o600)
+    if when == "restart":
+        world.away(0)
+    broken.add(key)
+    key.write_bytes(data)
+    key.chmod(bits)
+    if when == "two scans":
+        world.scan(0)
+        world.run(SECOND)
+        assert modes(world, "sub/key") == [bits, 0o644, 0o644]
+    world.closed[0].chmod(0o755)
+    if when == "restart":
+        world.start(world.hosts[0])
+    else:
+        world.scan(0)
+    world.run(10 * SECOND)
+    write(world.closed[1] / "sub/new", b"new")
+    world.scan(1)
+    world.run(10 * SECOND)
+    assert modes(world, ".") == [0o755] * 3
+    assert modes(world, "sub/key") == [bits, 0o600, 0o600]
+    assert modes(world, "page") == modes(world, "sub/new") == [0o644] * 3
+    assert world.disks[0].store.unreadable == {TreePath(b"closed/sub/key"): os.strerror(errno.EIO)}
+    assert any(note.event == "files_restricted" for note in world.hosts[1].notes)
+    broken.clear()
+    world.converge()
+    assert modes(world, "sub/key") == [bits] * 3
+    assert world.contents() == {data, b"page", b"new"}
+
+
+def test_a_restriction_does_not_undo_a_concurrent_deletion(world, broken):
+    world.hidden.clear()
+    key = world.closed[0] / "sub/key"
+    world.away(0)
+    (world.closed[1] / "sub/key").unlink()
+    world.scan(1)
+    world.converge()
+    broken.add(key)
+    key.chmod(0o644)
+    world.closed[0].chmod(0o755)
+    world.start(world.hosts[0])
+    world.run(20 * SECOND)
+    broken.clear()
+    assert not any((closed / "sub/key").exists() for closed in world.closed[1:])
+    world.converge()
+
+
+def test_an_unchanged_file_gets_its_mode_back(world, broken):
+    world.hidden.clear()
+    key = world.closed[0] / "sub/key"
+    broken.add(key)
+    key.chmod(0o644)
+    world.closed[0].chmod(0o755)
+    world.scan(0)
+    assert world.run(10 * SECOND, lambda: modes(world, "sub/key") == [0o644, 0o600, 0o600])
+    broken.clear()
+    world.converge()
+    assert modes(world, "sub/key") == [0o644] * 3
+
+
+def test_a_host_that_lacks_the_content_gets_all_else(world, broken):
+    world.away(2)
+    late = world.closed[0] / "late"
+    write(late, SECRET + b" 2")
+    world.scan(0)
+    world.converge()
+    world.away(1)
+    broken.add(late)
+    write(late, b"public")
+    (world.closed[0] / "sub/key").unlink()
+    write(world.closed[0] / "new", b"new")
+    world.closed[0].chmod(0o755)
+    world.scan(0)
+    requests, handle = [], world.disks[0].handle
+    world.disks[0].handle = lambda request: requests.append(request) or handle(request)
+    world.start(world.hosts[2])
+    world.run(120 * SECOND)
+    assert (mode(world.closed[2]), world.contents()) == (0o755, {b"page", b"new"})
+    assert sum(isinstance(one, api.ReadChunks) for one in requests) < 20
+    world.start(world.hosts[1])
+    world.run(60 * SECOND)
+    assert modes(world, ".") == [0o755] * 3
+    broken.clear()
+    world.scan(0)
+    world.converge()
+    assert modes(world, "late") == [0o644] * 3
+
+
+@pytest.mark.root
+def test_a_large_renamed_file_holds_up_no_new_owner(world, broken):
+    key = world.closed[0] / "sub/key"
+    write(key.with_name("saved"), SECRET + world.rng.randbytes(2 << 20))
+    world.scan(0)
+    world.converge()
+    key.with_name("saved").rename(key)
+    world.scan(0)
+    world.converge()
+    broken.add(key)
+    write(key, b"public")
+    write(world.closed[0] / "new", b"new")
+    os.chown(world.closed[0], USER, 0)
+    world.scan(0)
+    world.run(10 * SECOND)
+    assert [closed.stat().st_uid for closed in world.closed] == [USER] * 3
+    assert modes(world, "sub/key") == [0o644, 0o600, 0o600] and modes(world, "new") == [0o644] * 3
