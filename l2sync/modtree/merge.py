@@ -12,6 +12,7 @@ from blake3 import blake3
 
 from .entry import MOVED, Entry, Kind, owner_xattrs
 from .generations import generation
+from .opened_directory import is_marked, owner_only
 from .paths import MAX_NAME, TreePath, child_path, name, parent
 from .version import MOST_COUNT, MOST_DOTS, Order, VersionVector
 
@@ -202,12 +203,14 @@ def copy_of(loser: Entry) -> Entry:
     """Make the conflict copy of a version that has lost.
 
     Its version is a single write by a replica of its own, whose number follows from the losing version. So all nodes
-    make the same copy. If another file has its name, neither replaces the other.
+    make the same copy. If another file has its name, neither replaces the other. The copy of a restricted file is
+    restricted, too, and so supersedes the copy that other nodes have made without knowing of that.
     """
     dot = (int.from_bytes(_label(loser)), 1)
-    return msgspec.structs.replace(
+    copy = msgspec.structs.replace(
         loser, path=conflict_path(loser), version=VersionVector((dot,)), dot=dot, link_group=b""
     )
+    return owner_only(copy) if is_marked(loser) else copy
 
 
 def _label(loser: Entry) -> bytes:
