@@ -4,17 +4,17 @@ Each new or deleted file gives its directory a new version with a later time. Th
 undoing a concurrent ``chmod``, ``chown`` or ``setfacl``. It is a counter in the version vector, under a reserved
 replica id, so agents that know nothing of it pass it on.
 
-The vector also tells whether an opening has seen a closing (decision 135). Each lineage that closes the directory has a
-reserved id, whose counter is odd until a user opens it.
+The vector also tells whether an opening has seen a closing (decision 135). A closing is marked under a reserved id that
+follows from its dot, so a rollback repeats no mark. The mark's counter is odd until a user opens the directory.
 """
 
 from __future__ import annotations
 
 import msgspec
+from blake3 import blake3
 
 from .entry import Entry, Kind
 from .opened_directory import is_closed, opens
-from .replicas import lineage
 from .version import MOST_COUNT, MOST_DOTS, VersionVector
 
 _GENERATION = (1 << 64) - 1
@@ -22,7 +22,7 @@ _GENERATION = (1 << 64) - 1
 _OPENED = _GENERATION - 1
 """Its counter is the generation in which a user last opened the directory."""
 _CLOSINGS = range((1 << 64) - (1 << 29), _OPENED)
-"""The ids of closings, by lineage."""
+"""The ids of closings."""
 
 
 def generation(entry: Entry) -> int:
@@ -53,10 +53,31 @@ def with_generation(new: Entry, old: Entry | None) -> Entry:
             ended = ((replica, min(counter + 1, MOST_COUNT)) for replica, counter in _closings(version))
             version = version.join(VersionVector((*ended, (_OPENED, count))))
     if is_closed(new):
-        own = _CLOSINGS[lineage(new.dot[0])]
-        # At least the write's number: a full vector would drop a low counter, and a new vector would repeat one.
-        version = version.advance(own, min(max(version.counter(own) + 1, new.dot[1]) | 1, MOST_COUNT))
+        version = _with_closing(version, new.dot)
     return new if version is new.version else msgspec.structs.replace(new, version=version)
+
+
+def with_reissued_closings(version: VersionVector, replica: int, final: int, dot: tuple[int, int]) -> VersionVector:
+    """A vector without the closings by a replica's writes after number ``final``. One in force is made by ``dot``."""
+    for first in (final + 1, final + 2):
+        mark, counter = _closing((replica, first))
+        if (last := version.counter(mark)) >= counter:
+            version = version.cut(mark, counter - 1)
+            version = _with_closing(version, dot) if last % 2 else version
+    return version
+
+
+def _closing(dot: tuple[int, int]) -> tuple[int, int]:
+    """The mark of a closing by this write. Even and odd writes have an id each, so that no two have the same mark."""
+    replica, number = dot
+    digest = blake3(b"closing %d %d" % (replica, number % 2)).digest(length=8)
+    # The write's number, because a full vector drops its lowest counters.
+    return _CLOSINGS[int.from_bytes(digest) % len(_CLOSINGS)], number | 1
+
+
+def _with_closing(version: VersionVector, dot: tuple[int, int]) -> VersionVector:
+    mark, counter = _closing(dot)
+    return version.advance(mark, min(max(version.counter(mark) + 1, counter) | 1, MOST_COUNT))
 
 
 def _closings(version: VersionVector) -> list[tuple[int, int]]:

@@ -104,7 +104,8 @@ class OpenerInquiries:
         batch.put_off.update(dict.fromkeys(sorted(left_out), CATCHING_UP))
         batch.shared.caught_up.skip(sorted(left_out), now)
         is_one_away = len(inquiry.probes) < len(inquiry.doubt.openers)
-        unconfirmed = set(files if is_one_away else doubt.unopened) - inquiry.shown
+        # An opener that was rolled back may have a file in the closed directory. So its reply opens none of those.
+        unconfirmed = doubt.unopened | (files - inquiry.shown if is_one_away else set())
         return [entry for entry in entries if entry.path not in left_out], unconfirmed
 
     def take_replies(self, session: int, shared: SharedTree, message: Digests, now: int) -> set[int]:
