@@ -1,4 +1,4 @@
-"""No node shows the last version of a file that its host can't read when it opens the directory. Real stores."""
+"""No node shows the last version of what its host can't read when it opens the directory above. Real stores."""
 
 from __future__ import annotations
 
@@ -9,7 +9,8 @@ import pytest
 
 from l2sync.modtree import TreePath
 from l2sync.node import api
-from l2sync.store.scan import file_hasher
+from l2sync.store.scan import file_hasher, listing
+from l2sync.store.scan.file_reader import FileReader
 from tests.rig.world import SECOND
 
 from .opened import SECRET, USER, mode, world, write
@@ -144,3 +145,80 @@ def test_a_large_renamed_file_holds_up_no_new_owner(world, broken):
     world.run(10 * SECOND)
     assert [closed.stat().st_uid for closed in world.closed] == [USER] * 3
     assert modes(world, "sub/key") == [0o644, 0o600, 0o600] and modes(world, "new") == [0o644] * 3
+
+
+@pytest.fixture
+def unlistable(monkeypatch):
+    """The directories whose listings fail with an I/O error."""
+    directories, names_in = set(), listing.names_in
+
+    def failing(fd):
+        if any(os.path.samestat(os.fstat(fd), directory.stat()) for directory in directories):
+            raise OSError(errno.EIO, os.strerror(errno.EIO))
+        return names_in(fd)
+
+    monkeypatch.setattr(listing, "names_in", failing)
+    return directories
+
+
+@pytest.fixture
+def without_attributes(monkeypatch):
+    """The directories whose extended attributes can't be read."""
+    directories, examine = set(), FileReader.examine
+
+    def failing(self, path, kind, status, *args):
+        if any(os.path.samestat(status, directory.stat()) for directory in directories):
+            raise OSError(errno.EIO, os.strerror(errno.EIO))
+        return examine(self, path, kind, status, *args)
+
+    monkeypatch.setattr(FileReader, "examine", failing)
+    return directories
+
+
+@pytest.mark.parametrize("directory", [".", "sub"])
+def test_a_deletion_in_a_directory_that_cannot_be_listed_shows_no_file(world, unlistable, directory):
+    unlistable.add(world.closed[0] / directory)
+    (world.closed[0] / "sub/key").unlink()
+    world.closed[0].chmod(0o755)
+    world.scan(0)
+    world.run(10 * SECOND)
+    assert modes(world, ".") == [0o755] * 3
+    unlistable.clear()
+    world.converge()
+    assert modes(world, "page") == [0o644] * 3
+    assert modes(world, "sub/key") == [0o600] * 3  # nobody saw its deletion (decision 73)
+
+
+def test_the_files_of_a_directory_whose_closing_is_unsent_are_not_shown(world, without_attributes):
+    sub = world.closed[0] / "sub"
+    without_attributes.add(sub)
+    sub.chmod(0o700)
+    world.closed[0].chmod(0o755)
+    world.scan(0)
+    world.run(30 * SECOND)
+    assert modes(world, ".") == [0o755] * 3
+    assert modes(world, "sub/key") == [0o644, 0o600, 0o600]
+    without_attributes.clear()
+    world.converge()
+    assert modes(world, "sub") == [0o700] * 3 and modes(world, "sub/key") == [0o644] * 3
+
+
+@pytest.mark.parametrize("named", [False, True], ids=["whole tree", "named path"])
+@pytest.mark.parametrize("bits", [0o700, 0o755], ids=["closed", "still public"])
+def test_a_new_file_waits_for_the_closing_of_its_directory(world, without_attributes, named, bits):
+    sub = world.closed[0] / "sub"
+    (sub / "key").unlink()
+    world.closed[0].chmod(0o755)
+    world.scan(0)
+    world.converge()
+    without_attributes.add(sub)
+    sub.chmod(bits)
+    data = SECRET if bits == 0o700 else b"public"
+    write(sub / "new", data)
+    world.report(world.hosts[0], world.disks[0].scan((TreePath(b"closed/sub/new"),) if named else None))
+    world.run(10 * SECOND)
+    assert (data in world.contents()) == (bits == 0o755)
+    assert TreePath(b"closed/sub") in world.disks[0].store.unreadable
+    without_attributes.clear()
+    world.converge()
+    assert modes(world, "sub") == [bits] * 3 and data in world.contents()

@@ -125,7 +125,7 @@ def _undoes(plan: MergePlan, mine: Entry, theirs: Entry) -> bool:
     """Whether their file undoes a deletion, a replacement or a restriction. Their node may have merged both already."""
     concurrent = mine.version.compare(theirs.version) is Order.CONCURRENT
     if mine.deleted:
-        return concurrent or has_beaten(theirs, mine)
+        return concurrent or has_beaten(theirs, mine) or not mine.version.dots
     if theirs.mode & ~mine.mode & NOT_OWNER or _users(theirs) != _users(mine):
         return True
     return not mine.same_content(theirs) and (concurrent or plan.view(copy_of(mine).path) is not None)

@@ -7,7 +7,8 @@ from dataclasses import dataclass, replace
 
 from l2sync.base.deadlines import earliest
 from l2sync.base.time_units import SECOND
-from l2sync.modtree import ROOT, Observation, finder, looks_new
+from l2sync.modtree import ROOT, Entry, Observation, finder, looks_new
+from l2sync.modtree.opened_directory import is_marked
 from l2sync.node.api import ContinueScan, DiskEvent, JoinMark, Observed, Persist, Rescan, ScanParts
 from l2sync.node.api.scan_parts import SCAN_PARTS
 from l2sync.node.base.component import Component
@@ -178,6 +179,7 @@ class LocalChanges(Component):
                 changed = any((old := known.get(one.path)) is not None and looks_new(old, one) for one in made)
                 silent = shared.first and not changed
                 self.ctx.emit(Persist(shared.name, tuple(made), shared.counter, silent))
+                self._scan_restricted(shared, made)
         if shared.found:
             return
         shared.renamed.clear()
@@ -186,3 +188,9 @@ class LocalChanges(Component):
         if shared.scan_parts is ScanParts.REPORTED:
             shared.scan_parts = SCAN_PARTS.enter(shared.scan_parts, ScanParts.SCANNING)
             self.ctx.emit(ContinueScan(shared.name))
+
+    def _scan_restricted(self, shared: SharedTree, made: list[Entry]) -> None:
+        """Scan the restricted files of unreadable directories by name. Those that fail are retried like any other."""
+        unreadable = shared.path_failures.unreadable
+        if unreadable and (paths := tuple(one.path for one in made if one.path not in unreadable and is_marked(one))):
+            self.ctx.emit(Rescan(shared.name, paths))

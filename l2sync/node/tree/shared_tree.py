@@ -280,18 +280,18 @@ class SharedTree:
         return made
 
     def _restrict_unreadable(self, opened: set[TreePath]) -> list[Entry]:
-        """Restrict the unreadable files below opened directories to their owners. Returns the new entries.
+        """Restrict the files at and below unreadable paths in opened directories. Returns the new entries.
 
         The user may have replaced their last versions, or taken rights away. The first scan that reads one ends that.
         """
         restricted = list[Entry]()
-        for path in sorted(self.path_failures.unreadable) if opened else ():
-            last = self.tree.get(path)
-            if last is None or last.kind is not Kind.FILE or not last.mode & NOT_OWNER or not last.version.dots:
+        for top in sorted(self.path_failures.unreadable) if opened else ():
+            if not self.path_failures.without_content(top) or opened.isdisjoint((top, *ancestors(top))):
                 continue
-            if self.path_failures.without_content(path) and not opened.isdisjoint(ancestors(path)):
-                restricted.append(owner_only(last))
-                self._written(restricted[-1])
+            for last in self.tree.entries(top):
+                if last.kind is Kind.FILE and last.mode & NOT_OWNER and last.version.dots:
+                    restricted.append(owner_only(last))
+                    self._written(restricted[-1])
         if self.replication_log is not None:
             self.replication_log.append(restricted)
         return restricted

@@ -368,7 +368,8 @@ class Index(Database):
         if told is not None:
             self.outbox.committed(told)
         if self.blind:
-            self.set_blind(self.blind.difference(entry.path for entry, _ in records))
+            seen = (entry.path for entry, sig in records if sig or entry.kind is not Kind.FILE)
+            self.set_blind(self.blind.difference(seen))
 
     def changed(self, digests: Mapping[TreePath, bytes]) -> set[TreePath]:
         """The paths whose entries have other digests than these. That of a path without an entry is all zeros."""

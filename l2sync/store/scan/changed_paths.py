@@ -6,8 +6,9 @@ import os
 import sqlite3
 
 from l2sync.modtree import Kind, Observation, TreePath, excess_of_size, unfit
+from l2sync.modtree.opened_directory import opens
 from l2sync.store.fs.chunker import May, Unsettled
-from l2sync.store.fs.stat import lets_in_others, signature, signed_inode
+from l2sync.store.fs.stat import lets_in_others, observation, signature, signed_inode
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.fs.xattrs import access_list
 from l2sync.store.index.index import Index, Row
@@ -89,15 +90,18 @@ class ChangedPaths:
             return
         except OSError as error:
             self._conclusions.note_error(path, error)
+            self._note_closing(observation(path, status), before)
             return
         except sqlite3.Error:
             raise
         except Exception as error:
             # An error at one path must not end the scan of the others (decision 52).
             self._conclusions.leave_out(path, f"an error in l2sync: {str(error) or type(error).__name__}")
+            self._note_closing(observation(path, status), before)
             return
         if (reason := unfit(seen)) is not None:
             self._conclusions.leave_out(path, reason)
+            self._note_closing(seen, before)
             return
         self._list_bytes += len(seen.chunks)
         sighting = Sighting(seen, sig, row if before is not None else None, before)
@@ -105,6 +109,11 @@ class ChangedPaths:
             self._links.meet(path, sighting)
         else:
             self._conclusions.conclude(sighting)
+
+    def _note_closing(self, seen: Observation, before: Observation | None) -> None:
+        """Note if what can't be reported is a directory that other hosts have with more rights."""
+        if seen.path in self._conclusions.found.unreadable and opens(seen, before):
+            self._conclusions.closed_unreadable.add(seen.path)
 
     def _read_small(self, path: TreePath, status: os.stat_result, directory: int) -> bool:
         """Read and conclude a new file the short way. Returns False if it has to go the general one."""

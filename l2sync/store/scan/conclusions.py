@@ -38,6 +38,8 @@ class Conclusions:
         """Paths that were compared with the index."""
         self.opened: set[TreePath] = set()
         """Opened directories: the index knows them, and they may let in more people than before."""
+        self.closed_unreadable: set[TreePath] = set()
+        """Unreadable directories that keep out somebody whom the index's version lets in."""
         self._skipped: set[TreePath] = set()
         """Paths that are ignored, unreadable or on another file system.
 

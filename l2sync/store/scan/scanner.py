@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 from collections.abc import Callable, Container, Iterable, Iterator
 from itertools import islice
@@ -208,6 +209,8 @@ class Scanner:
                 self.compare(above, status)
             if self._directories.get(above) != owned(status) or above in self._conclusions.found.unsettled:
                 raise Swapped(os.fsdecode(above))
+            if above in self._conclusions.closed_unreadable:
+                raise OSError(errno.EIO, "a directory above it has new permissions, and can't be read")
             self._reached.add(above)
 
     def _vanished(self, path: TreePath, directories: Directories) -> None:
@@ -352,7 +355,7 @@ class Scanner:
 
         Then what is in it can't be either: other hosts would have no place for it, or one that is open to others.
         """
-        if directory in self._conclusions.found.unsettled:
+        if directory in self._conclusions.found.unsettled or directory in self._conclusions.closed_unreadable:
             return True
         return directory in self._conclusions.found.unreadable and directory not in self._known and directory != ROOT
 
