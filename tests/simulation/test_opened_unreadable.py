@@ -100,6 +100,19 @@ def test_an_unchanged_file_gets_its_mode_back(world, broken):
     assert modes(world, "sub/key") == [0o644] * 3
 
 
+def test_a_file_that_the_scan_of_the_opening_reads_is_not_restricted(world, broken):
+    key = world.closed[0] / "sub/key"
+    broken.add(key)
+    write(key, b"public")
+    world.scan(0)
+    broken.clear()
+    world.closed[0].chmod(0o755)
+    world.report(world.hosts[0], world.disks[0].scan((TreePath(b"closed"),)))
+    world.run(SECOND)
+    assert modes(world, ".") == [0o755] * 3 and modes(world, "sub/key") == [0o644] * 3
+    assert not world.disks[0].store.unreadable
+
+
 def test_a_host_that_lacks_the_content_gets_all_else(world, broken):
     world.away(2)
     late = world.closed[0] / "late"

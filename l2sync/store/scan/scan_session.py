@@ -251,7 +251,10 @@ class ScanSession:
 
     def _note_errors(self, paths: set[TreePath], found: ScanResult) -> None:
         self.unsettled = (self.unsettled - paths) | found.unsettled
-        kept = {path: why for path, why in self.unreadable.items() if path not in paths}
+        # A file may also be read with its directory. Else an opening of that would restrict what has just been read.
+        signed = (found.signatures[path][1] for path in self.unreadable if path in found.signatures)
+        read = {seen.path for seen in signed if seen.kind is Kind.FILE}
+        kept = {path: why for path, why in self.unreadable.items() if path not in paths and path not in read}
         self.unreadable = kept | found.unreadable
 
     def _unwitnessed(self, found: ScanResult) -> frozenset[TreePath]:
