@@ -62,7 +62,7 @@ def with_reissued_closings(version: VersionVector, replica: int, final: int, dot
     for first in (final + 1, final + 2):
         mark, counter = _closing((replica, first))
         if (last := version.counter(mark)) >= counter:
-            version = version.cut(mark, counter - 1)
+            version = version.cut(mark, counter - 1 if final else 0)
             version = _with_closing(version, dot) if last % 2 else version
     return version
 
@@ -77,7 +77,7 @@ def _closing(dot: tuple[int, int]) -> tuple[int, int]:
 
 def _with_closing(version: VersionVector, dot: tuple[int, int]) -> VersionVector:
     mark, counter = _closing(dot)
-    return version.advance(mark, min(max(version.counter(mark) + 1, counter) | 1, MOST_COUNT))
+    return version.advance(mark, min(max(version.counter(mark), counter) | 1, MOST_COUNT))
 
 
 def _closings(version: VersionVector) -> list[tuple[int, int]]:

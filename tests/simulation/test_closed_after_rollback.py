@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from l2sync.modtree.version import MOST_DOTS
 from tests.rig.world import MS, SECOND
 
 from .rollbacks import cluster, converged, roll_back, save
@@ -70,3 +71,34 @@ def test_a_reissued_opening_still_counts_for_the_last_final_closing(writes):
     world.segment.heal()
     converged(world)
     assert [host.disk.files[path].mode for path in (b"d", b"d/page", b"d/new")] == [0o755, 0o644, 0o644]
+
+
+@pytest.mark.parametrize("last", [0o700, 0o755], ids=["closed", "open"])
+def test_closings_that_no_peer_has_do_not_fill_the_vector(last):
+    world, host = public_directory()
+    chmod(world, host, 0o700)
+    settled(world)
+    world.segment.partition([host.port])
+    world.run(10 * SECOND)
+    save(world, world.hosts[1], b"d/new", b"new")
+    for number in range(MOST_DOTS):
+        chmod(world, host, 0o755, 0o750, 0o700)
+        save(world, host, b"d/page", b"%d" % number)
+    chmod(world, host, last)
+    world.segment.heal()
+    converged(world)
+    assert [host.disk.files[path].mode for path in (b"d", b"d/page", b"d/new")] == [last, 0o644, 0o644]
+
+
+def test_a_closing_that_no_peer_has_outlasts_the_dot_of_its_write():
+    world, host = public_directory()
+    world.segment.partition([host.port])
+    world.run(10 * SECOND)
+    for _ in range(20):
+        close_and_open(world, host)
+    close_with_a_secret(world, host)
+    for _ in range(50):
+        close_and_open(world, world.hosts[1])
+    world.segment.heal()
+    assert b"secret" in converged(world)
+    assert [host.disk.files[path].mode for path in (b"d", b"d/key")] == [0o755, 0o600]

@@ -102,11 +102,17 @@ class WriteCounter:
         self._drawn.add(self.replica)
 
     def without_unsent_dot(self, old: Entry | None) -> Entry | None:
-        """The version on which to base the write that has just got its dot: ``old``, less a dot that no peer has."""
+        """The version on which to base the write that has just got its dot: ``old``, less a dot that no peer has.
+
+        The mark of a closing by that dot goes with it, or passes to the new write if it is in force.
+        """
         if not self._fresh or old is None or len(old.version.dots) < _LONG_VECTOR:
             return old
         unsent, self._unsent[old.path] = self._unsent.get(old.path), self.replica
-        return old if unsent is None else msgspec.structs.replace(old, version=old.version.cut(unsent, 0))
+        if unsent is None:
+            return old
+        version = with_reissued_closings(old.version.cut(unsent, 0), unsent, 0, (self.replica, self.counter))
+        return msgspec.structs.replace(old, version=version)
 
     def begin_batch(self) -> tuple[int, int]:
         """Peers may get any write made so far. Returns the dot of the last."""
