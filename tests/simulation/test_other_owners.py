@@ -132,6 +132,14 @@ def test_a_send_only_host_gets_in_sync_after_refusing_a_restricted_file(
 
 @pytest.mark.seeds(quick=1, deep=30)
 def test_a_single_writer_loses_no_rights(world: SiteWorld, seed: int) -> None:
+    single_writer(world, seed)
+
+
+def test_a_file_that_a_joining_host_relays_from_its_closed_directory_keeps_its_rights(world: SiteWorld) -> None:
+    single_writer(world, 977366674)
+
+
+def single_writer(world: SiteWorld, seed: int) -> None:
     rng = Random(seed)
     world.start(origin := world.add_site(LIVE, WEB))
     world.converge()

@@ -37,6 +37,8 @@ class _Doubt:
     """The lineages of the other nodes that may have opened the directories."""
     unopened: set[TreePath] = field(default_factory=set)
     """The files whose directory no user has opened. It has only lost a conflict."""
+    closed_anew: set[TreePath] = field(default_factory=set)
+    """Those of them whose closed directory has a version. An opener may have that, too, as after its rollback."""
 
     def covers(self, other: _Doubt) -> bool:
         return other.openers <= self.openers and other.files.keys() <= self.files.keys()
@@ -104,8 +106,7 @@ class OpenerInquiries:
         batch.put_off.update(dict.fromkeys(sorted(left_out), CATCHING_UP))
         batch.shared.caught_up.skip(sorted(left_out), now)
         is_one_away = len(inquiry.probes) < len(inquiry.doubt.openers)
-        # An opener that was rolled back may have a file in the closed directory. So its reply opens none of those.
-        unconfirmed = doubt.unopened | (files - inquiry.shown if is_one_away else set())
+        unconfirmed = (set(files if is_one_away else doubt.unopened) - inquiry.shown) | doubt.closed_anew
         return [entry for entry in entries if entry.path not in left_out], unconfirmed
 
     def take_replies(self, session: int, shared: SharedTree, message: Digests, now: int) -> set[int]:
@@ -154,6 +155,7 @@ def _doubt_about(batch: IncomingBatch) -> _Doubt:
     pairs = [(closed, mine) for closed in batch.closed if (mine := opened_here(shared, closed))]
     openers = {closed.path: possible_openers(shared, closed, mine) for closed, mine in pairs}
     lost = {closed.path for closed, mine in pairs if not is_deliberate(closed, mine)}
+    written = {closed.path for closed, _ in pairs if closed.version.dots}
     for entry in batch.relevant if pairs else ():
         above = openers.keys() & ancestors(entry.path)
         if above and is_other_file(mine := shared.tree.get(entry.path), entry) and is_news(mine, entry):
@@ -161,6 +163,8 @@ def _doubt_about(batch: IncomingBatch) -> _Doubt:
             doubt.openers.update(*(openers[path] for path in above))
             if above & lost:
                 doubt.unopened.add(entry.path)
+            if above & lost & written:
+                doubt.closed_anew.add(entry.path)
     return doubt
 
 
