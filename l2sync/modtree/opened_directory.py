@@ -6,12 +6,14 @@ import msgspec
 from blake3 import blake3
 
 from .entry import Entry, Kind, Observation
+from .version import MOST_COUNT
 
 ACCESS_ACL = b"system.posix_acl_access"
 NOT_OWNER = 0o077
 """The mode bits of group and others."""
 _GROUP_AND_OTHERS = 0o055
 """The mode bits that let them list and search a directory."""
+_FINGERPRINTS = 1 << 24
 
 
 def is_closed(seen: Observation) -> bool:
@@ -36,21 +38,55 @@ def owner_only(file: Entry) -> Entry:
 
     It supersedes ``file``. It keeps the dot, so whatever a user writes over ``file`` replaces it without a conflict.
     """
-    mark = mark_of(file)
+    return _restricted(file, (file.version.counter(mark_of(file)) + 1) | 1)
+
+
+def while_unreadable(file: Entry) -> Entry:
+    """As `owner_only`, but `lifted` can undo it: the mark's counter ends in a fingerprint of the former rights."""
+    rounds = file.version.counter(mark_of(file)) // _FINGERPRINTS + 1
+    return _restricted(file, rounds * _FINGERPRINTS + _fingerprint(file))
+
+
+def lifted(restricted: Entry, seen: Observation) -> Entry | None:
+    """The write that `while_unreadable` has restricted, with its former rights; None unless `seen` is that.
+
+    It keeps the dot. As a new write, it would undo a concurrent deletion, and conflict with a concurrent edit.
+    """
+    if restricted.kind is not Kind.FILE or restricted.mode & NOT_OWNER or not seen.mode & NOT_OWNER:
+        return None
+    mark = mark_of(restricted)
+    counter = restricted.version.counter(mark)
+    file = msgspec.structs.replace(restricted, mode=seen.mode, xattrs=seen.xattrs, link_group=seen.link_group)
+    if not _FINGERPRINTS < counter < MOST_COUNT or counter % _FINGERPRINTS != _fingerprint(file):
+        return None
+    return (
+        msgspec.structs.replace(file, version=file.version.advance(mark, counter + 1))
+        if file.same_state(seen)
+        else None
+    )
+
+
+def _fingerprint(file: Entry) -> int:
+    """An odd number below `_FINGERPRINTS` for all that a restriction changes."""
+    rights = msgspec.msgpack.encode((file.mode, file.xattrs, file.link_group))
+    return int.from_bytes(blake3(rights).digest(length=8), "big") % _FINGERPRINTS | 1
+
+
+def _restricted(file: Entry, counter: int) -> Entry:
     return msgspec.structs.replace(
         file,
         mode=file.mode & ~NOT_OWNER,
         xattrs=tuple(one for one in file.xattrs if one[0] != ACCESS_ACL),
         link_group=b"",
-        version=file.version.advance(mark, file.version.counter(mark) + 1),
+        version=file.version.advance(mark_of(file), min(counter, MOST_COUNT)),
     )
 
 
 def is_marked(file: Entry) -> bool:
-    """Whether a node has derived `owner_only` from this write."""
-    return file.version.counter(mark_of(file)) > 0
+    """Whether a node has derived `owner_only` from this write, and it is not `lifted`."""
+    return file.version.counter(mark_of(file)) % 2 == 1
 
 
 def mark_of(file: Entry) -> int:
-    """The replica id by which a vector shows `owner_only`."""
+    """The replica id by which a vector shows `owner_only`. Its counter is odd while that is in force."""
     return int.from_bytes(blake3(b"owner only %d %d" % file.dot).digest(length=8), "big")

@@ -235,3 +235,30 @@ def test_a_new_file_waits_for_the_closing_of_its_directory(world, without_attrib
     without_attributes.clear()
     world.converge()
     assert modes(world, "sub") == [bits] * 3 and data in world.contents()
+
+
+@pytest.mark.parametrize("restart", [False, True], ids=["running", "restarted"])
+@pytest.mark.parametrize("change", ["delete", "edit"])
+def test_the_end_of_a_restriction_is_no_write(world, broken, change, restart):
+    world.hidden.clear()
+    key = world.closed[0] / "sub/key"
+    broken.add(key)
+    key.chmod(0o644)
+    world.closed[0].chmod(0o755)
+    world.scan(0)
+    assert world.run(10 * SECOND, lambda: modes(world, "sub/key") == [0o644, 0o600, 0o600])
+    world.segment.partition([world.hosts[0].port])
+    if change == "delete":
+        (world.closed[1] / "sub/key").unlink()
+    else:
+        write(world.closed[1] / "sub/key", b"edited")
+    world.scan(1)
+    broken.clear()
+    if restart:
+        world.kill(world.hosts[0])
+        world.start(world.hosts[0])
+    world.scan(0)
+    world.run(10 * SECOND)
+    world.segment.heal()
+    world.converge()
+    assert world.contents() == ({b"page"} if change == "delete" else {b"page", b"edited"})

@@ -28,7 +28,7 @@ from l2sync.modtree import (
     to_entry,
 )
 from l2sync.modtree.generations import with_generation
-from l2sync.modtree.opened_directory import NOT_OWNER, opens, owner_only
+from l2sync.modtree.opened_directory import NOT_OWNER, lifted, opens, while_unreadable
 from l2sync.node.api import NodeSettings, ScanParts, TreeSetup
 
 from .caught_up import CaughtUp
@@ -248,8 +248,9 @@ class SharedTree:
                 continue
             if seen.kind is _TOMBSTONE and wall is not None:
                 seen = msgspec.structs.replace(seen, size=wall | seen.size & MOVED)
-            replica, count = self.write_counter.next_dot(seen.path, old, self._must_follow(seen, moved))
-            entry = to_entry(seen, self.write_counter.without_unsent_dot(old), replica, count, author)
+            if old is None or (entry := lifted(old, seen)) is None:
+                replica, count = self.write_counter.next_dot(seen.path, old, self._must_follow(seen, moved))
+                entry = to_entry(seen, self.write_counter.without_unsent_dot(old), replica, count, author)
             if (overtaken := self.local_only.overtaken.pop(seen.path, None)) is not None:
                 entry = msgspec.structs.replace(entry, version=entry.version.join(overtaken.version))
             if entry.kind is Kind.DIR:
@@ -290,7 +291,7 @@ class SharedTree:
                 continue
             for last in self.tree.entries(top):
                 if last.kind is Kind.FILE and last.mode & NOT_OWNER and last.version.dots:
-                    restricted.append(owner_only(last))
+                    restricted.append(while_unreadable(last))
                     self._written(restricted[-1])
         if self.replication_log is not None:
             self.replication_log.append(restricted)
