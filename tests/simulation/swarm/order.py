@@ -29,6 +29,8 @@ class OrderJudge:
         """By the dot of a pointer: its origin, and the files that were there before."""
         self._refused: set[tuple[int, TreePath]] = set()
         """The paths that unprivileged hosts have got, and have not put in place, each with the host's number."""
+        self._reported: set[tuple[int, TreePath, tuple[int, int]]] = set()
+        """The versions that stood after a scan had reported their paths, each with the host's number."""
         self._faults = any(op.do in ("full", "refuse", "blind") for op in world.scenario.operations)
 
     def made(self, host: Host, entries: tuple[Entry, ...]) -> None:
@@ -42,15 +44,19 @@ class OrderJudge:
 
     def scanned(self, host: Host, event: api.Observed) -> None:
         """A node has got a scan's results. Its small changes must be in a batch now. Raises Violation."""
+        ctx, (shared,) = host.node.ctx, host.node.trees.values()
+        known = (shared.tree.get(one.path) for one in event.observations)
+        new = {(host.number, one.path, one.dot) for one in known if one is not None} - self._reported
+        self._reported |= new
         if event.whole or len(event.observations) > 20:
             return
-        ctx, (shared,) = host.node.ctx, host.node.trees.values()
         flying = [one for one in host.node.outgoing_batches.batches.values() if not one.released]
         lane_is_full = sum(one.lane is Lane.EXPRESS for one in flying) >= ctx.settings.batches_in_flight
         can_send = ctx.acquainted() and shared.scanned and shared.paused is None and any(ctx.sharing(shared))
         if lane_is_full or not can_send or ctx.cluster.id == NOID or ctx.cluster.lock_manager.users(shared.name_tag):
             return
-        for entry in event.observations:
+        changed = {path for _, path, _ in new}
+        for entry in (one for one in event.observations if one.path in changed):
             small = entry.kind is Kind.FILE and entry.size <= SMALL and not shared.tree.has_children(entry.path)
             if small and shared.unsent.named.get(entry.path):
                 raise Violation(f"held up: {entry.path!r} waits at {host.name} behind {len(flying)} batches")
