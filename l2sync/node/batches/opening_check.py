@@ -195,19 +195,33 @@ class OpeningCheck:
         """The differing paths of which the peer has yet to send a version that includes this node's."""
         return [path for path, one in self._differences.items() if one.theirs is None]
 
+    def _is_overdue(self, now: int) -> bool:
+        """Whether new content has waited so long for an opening that both nodes may be waiting for each other."""
+        return bool(self.withheld) and now - self.began >= _DEADLOCK_TIMEOUT
+
+    def give_up_links(self, now: int) -> None:
+        """In a deadlock, stop waiting for the symbolic links that the peer has never had. They can't be restricted."""
+        for path, one in list(self._differences.items()) if self._is_overdue(now) else ():
+            mine = self.shared.tree.get(path)
+            if mine is not None and mine.kind is Kind.LINK and one.last is None and not one.digest:
+                del self._differences[path]
+
     def to_restrict(self, now: int) -> Iterator[Entry]:
         """The files that block an opening and can't be settled before it.
 
         Those are the ones whose replacements are withheld here, and those that the peer lacks, if it takes none: it is
-        send-only, or may withhold them in turn. No member does the latter while this node joins.
+        send-only, or may withhold them in turn. While this node joins, members withhold only pointers. A deletion may
+        be deferred here until the withheld content is in place.
         """
-        is_overdue = self.withheld and not self.shared.joining and now - self.began >= _DEADLOCK_TIMEOUT
+        is_overdue = self._is_overdue(now)
         is_refused = is_overdue or self.sends_only
         for path in sorted(self._differences if is_refused else self.withheld.intersection(self._differences)):
             mine, one = self.shared.tree.get(path), self._differences[path]
             if mine is None or mine.kind is not Kind.FILE or self.deferred.keys().isdisjoint(ancestors(path)):
                 continue
             is_replaced = path in self.withheld and (one.last is None or one.last.dot != mine.dot)
-            is_stuck = (is_overdue and one.is_lacked(mine)) or (self.sends_only and not one.digest)
+            is_deleted = one.last is not None and one.last.deleted
+            may_deadlock = is_deleted or (one.is_lacked(mine) and (mine.is_pointer or not self.shared.joining))
+            is_stuck = (is_overdue and may_deadlock) or (self.sends_only and not one.digest)
             if (is_replaced or is_stuck) and not self._is_settled(mine, one):
                 yield mine

@@ -105,6 +105,7 @@ class OpeningGate(Component):
             return entries
         admitted = [entry for entry in entries if entry.path not in openings]
         for check in checks:
+            check.give_up_links(now)
             for path in sorted(check.openings.keys() & openings.keys()):
                 if is_news(check.deferred.get(path), openings[path]):
                     check.deferred[path] = openings[path]
