@@ -87,7 +87,7 @@ def test_a_restriction_does_not_undo_a_concurrent_deletion(world, broken):
     world.converge()
 
 
-def test_an_unchanged_file_gets_its_mode_back(world, broken):
+def restrict_the_unchanged_key(world, broken):
     world.hidden.clear()
     key = world.closed[0] / "sub/key"
     broken.add(key)
@@ -95,6 +95,10 @@ def test_an_unchanged_file_gets_its_mode_back(world, broken):
     world.closed[0].chmod(0o755)
     world.scan(0)
     assert world.run(10 * SECOND, lambda: modes(world, "sub/key") == [0o644, 0o600, 0o600])
+
+
+def test_an_unchanged_file_gets_its_mode_back(world, broken):
+    restrict_the_unchanged_key(world, broken)
     broken.clear()
     world.converge()
     assert modes(world, "sub/key") == [0o644] * 3
@@ -240,13 +244,7 @@ def test_a_new_file_waits_for_the_closing_of_its_directory(world, without_attrib
 @pytest.mark.parametrize("restart", [False, True], ids=["running", "restarted"])
 @pytest.mark.parametrize("change", ["delete", "edit"])
 def test_the_end_of_a_restriction_is_no_write(world, broken, change, restart):
-    world.hidden.clear()
-    key = world.closed[0] / "sub/key"
-    broken.add(key)
-    key.chmod(0o644)
-    world.closed[0].chmod(0o755)
-    world.scan(0)
-    assert world.run(10 * SECOND, lambda: modes(world, "sub/key") == [0o644, 0o600, 0o600])
+    restrict_the_unchanged_key(world, broken)
     world.segment.partition([world.hosts[0].port])
     if change == "delete":
         (world.closed[1] / "sub/key").unlink()
