@@ -102,3 +102,20 @@ def test_a_branch_that_is_left_leaves_nothing_behind(cluster: Cluster) -> None:
         assert git(agent, "status", "--porcelain") == ""
         cluster.flush()
         assert all(names(other.tree) == seen[branch] for other in cluster.agents)
+
+
+def test_identical_files_that_two_hosts_rename_onto_each_other_are_kept(cluster: Cluster) -> None:
+    first, second, _ = cluster.agents
+    (first.tree / "one").write_text("the only content")
+    shutil.copy2(first.tree / "one", first.tree / "two")
+    cluster.flush()
+    for agent in (first, second):
+        agent.end()
+    (first.tree / "one").rename(first.tree / "two")
+    (second.tree / "two").rename(second.tree / "one")
+    for agent in (first, second):
+        agent.start()
+    cluster.settle()
+    cluster.flush()
+    cluster.judge()
+    assert {(first.tree / name).read_text() for name in names(first.tree)} == {"the only content"}

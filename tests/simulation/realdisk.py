@@ -50,8 +50,9 @@ class RealDisk:
         return self._told(found, self._whole and not more, more)
 
     def _told(self, found: list[Observation], whole: bool, more: bool) -> api.Observed:
-        unwitnessed = self.store.unwitnessed
-        return api.Observed(_NAME, tuple(found), whole, dict(self.store.unreadable), more, unwitnessed=unwitnessed)
+        told = api.Observed(_NAME, tuple(found), whole, dict(self.store.unreadable), more)
+        rewritten = frozenset(self.store.take_scan_result().rewritten)
+        return replace(told, unwitnessed=self.store.unwitnessed, rewritten=rewritten)
 
     def handle(self, request: object) -> object | None:
         """Carry out one request; returns the event that answers it."""

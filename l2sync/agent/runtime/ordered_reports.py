@@ -66,6 +66,8 @@ class _Held:
     """The events that they came in, without their observations."""
     opened: set[TreePath] = field(default_factory=set)
     """Directories that let in more people than before. They are reported together with what was deleted in them."""
+    rewritten: set[TreePath] = field(default_factory=set)
+    """See `api.Observed`."""
     barrier: int | None = None
     """Changes that were reported up to this time go first (ns). It is set once, so that the wait has an end."""
     superseded: dict[TreePath, Change] = field(default_factory=dict)
@@ -185,6 +187,7 @@ class OrderedReports:
             waits = [held.must_take(change) or change.seen.path in opened for change in changes]
             held.add(change for change, wait in zip(changes, waits, strict=True) if wait)
             held.opened |= opened
+            held.rewritten |= event.rewritten
             free = tuple(change.seen for change, wait in zip(changes, waits, strict=True) if not wait)
             self._jobs.report(replace(event, observations=free))
             return
@@ -193,6 +196,7 @@ class OrderedReports:
             held.add(changes)
             held.events.append(replace(event, observations=()))
             held.opened |= opened
+            held.rewritten |= event.rewritten
         else:
             held.events[:] = [replace(one, unreadable=event.unreadable) for one in held.events]
             self._jobs.report(event)
@@ -272,5 +276,6 @@ def _merged(held: _Held, deferred: set[TreePath]) -> list[api.Observed]:
         number=numbers[0],
         unwitnessed=frozenset().union(*(event.unwitnessed for event in held.events)),
         renamed=frozenset(change.seen.path for change in changes if change.renamed),
+        rewritten=frozenset(held.rewritten & held.changes.keys()),
     )
     return [merged, *(api.Observed(last.tree, (), unreadable=last.unreadable, number=one) for one in numbers[1:])]

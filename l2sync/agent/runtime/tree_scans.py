@@ -269,7 +269,8 @@ class TreeScans:
             if looked is not None:
                 looked = tuple(path for path in looked if path not in look.unsettled and path not in look.waiting)
             told = (look.unreadable, look.more, looked, number, look.unwitnessed)
-            event = api.Observed(self._jobs.name, tuple(look.found), whole, *told)
+            rewritten = frozenset(look.details.rewritten)
+            event = api.Observed(self._jobs.name, tuple(look.found), whole, *told, rewritten=rewritten)
             self.reports.add(event, look.details, settled=not look.unsettled)
         if whole:
             self._tell_carried()

@@ -32,6 +32,8 @@ class Observed:
     """Paths that vanished while no agent watched them. They don't count as deleted by a user (decision 73)."""
     renamed: frozenset[TreePath] = frozenset()
     """The observed paths that got their name by a rename within the tree, and those below a renamed directory."""
+    rewritten: frozenset[TreePath] = frozenset()
+    """The observed paths that get a new version even if their state is unchanged: a file was renamed onto each."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -95,6 +95,7 @@ class LocalChanges(Component):
         if not held and (shared.receives_only or shared.local_only.known):
             self._looked(shared, event)
         shared.renamed |= event.renamed
+        shared.rewritten |= event.rewritten
         unguarded = self._is_private(shared, event)
         admitted = event.observations if unguarded else self._hold_manager.admit(shared, event, now)
         shared.found.extend(_in_order(shared, admitted))
@@ -183,6 +184,7 @@ class LocalChanges(Component):
         if shared.found:
             return
         shared.renamed.clear()
+        shared.rewritten.clear()
         if shared.initial_scan is InitialScan.REPORTED:
             shared.initial_scan = INITIAL_SCAN.enter(shared.initial_scan, InitialScan.DONE)
         if shared.scan_parts is ScanParts.REPORTED:

@@ -110,6 +110,8 @@ class SharedTree:
     """Observations that have no version yet. They get theirs in portions: a million at once would block the node."""
     renamed: set[TreePath] = field(default_factory=set)
     """Those of ``found`` that have got their names by a rename."""
+    rewritten: set[TreePath] = field(default_factory=set)
+    """Those of ``found`` that are writes even if their state is unchanged."""
     changed_at: int = 0
     delta_bases: DeltaBases = field(default_factory=DeltaBases)
     tree: ModTree = field(init=False)
@@ -244,11 +246,12 @@ class SharedTree:
         self.write_counter.end_scan()
         for seen in observations:
             old = self.tree.get(seen.path)
-            if _says_nothing_new(seen, old):
+            rewritten = seen.path in self.rewritten and not seen.deleted
+            if not rewritten and _says_nothing_new(seen, old):
                 continue
             if seen.kind is _TOMBSTONE and wall is not None:
                 seen = msgspec.structs.replace(seen, size=wall | seen.size & MOVED)
-            if old is None or (entry := lifted(old, seen)) is None:
+            if old is None or rewritten or (entry := lifted(old, seen)) is None:
                 replica, count = self.write_counter.next_dot(seen.path, old, self._must_follow(seen, moved))
                 entry = to_entry(seen, self.write_counter.without_unsent_dot(old), replica, count, author)
             if (overtaken := self.local_only.overtaken.pop(seen.path, None)) is not None:

@@ -6,6 +6,7 @@ import errno
 from itertools import chain
 
 from l2sync.modtree import Kind, Observation, TreePath, ancestors
+from l2sync.modtree.opened_directory import is_marked
 from l2sync.store.fs.openat import NOT_THERE, Swapped
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.index.index import Index
@@ -30,6 +31,7 @@ class Conclusions:
         self._index = index
         self._ahead = options.ahead
         self._overdue = options.overdue
+        self._rename_targets = options.rename_targets
         self.found = ScanResult()
         """The result so far."""
         self.gone: set[TreePath] = set()
@@ -50,14 +52,23 @@ class Conclusions:
 
     def conclude(self, sighting: Sighting) -> None:
         """Report what stands at a path, if it isn't what the index has."""
-        seen, sig = sighting.seen, sighting.signature
+        seen, sig, before = sighting.seen, sighting.signature, sighting.before
         self.concluded.add(seen.path)
-        same = sighting.before is not None and sighting.before.same_state(seen)
-        if same and not self.reported_otherwise(seen.path):
+        same = before is not None and before.same_state(seen)
+        # The end of a restriction is no write either.
+        if before is not None and (same or is_marked(before)) and self._is_rename_target(sighting):
+            self.found.rewritten.add(seen.path)
+        elif same and not self.reported_otherwise(seen.path):
             self.found.refreshed.append((seen.path, sig))
             return
         self.found.observations.append(seen)
         self.found.signatures[seen.path] = (sig, seen)
+
+    def _is_rename_target(self, sighting: Sighting) -> bool:
+        # A hard link shares its inode with a deleted path without any rename.
+        if self._rename_targets is None or sighting.seen.kind is Kind.DIR or sighting.seen.link_group:
+            return False
+        return self._rename_targets.is_target(sighting.signature, self._beneath)
 
     def conclude_new(self, seen: Observation, sig: bytes) -> None:
         """Report what stands at a path that the index lacks."""

@@ -1,12 +1,17 @@
-"""Recognises renames that no watcher has reported, by the inodes in a scan's result."""
+"""Recognises renames by the inodes in a scan's result."""
 
 from __future__ import annotations
 
 from l2sync.modtree import ROOT, TreePath, name, parent
-from l2sync.store.fs.stat import signed_inode, signed_mtime, signed_size
+from l2sync.store.fs.open_directories import Directories
+from l2sync.store.fs.stat import signature, signed_inode, signed_mtime, signed_size
+from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.index.index import Index
 
 from .scan_result import ScanResult
+
+MAX_DEPARTED = 1 << 16
+"""Limit of the deleted files that `RenameTargets` remembers."""
 
 
 def moved_paths(found: ScanResult, index: Index) -> set[TreePath]:
@@ -29,6 +34,48 @@ def moved_paths(found: ScanResult, index: Index) -> set[TreePath]:
                 break
         moved.add(new)
     return moved & found.signatures.keys()
+
+
+class RenameTargets:
+    """Recognises a rename onto a file of equal state.
+
+    It changes nothing at its target, but has to be a write there. Else it would be a mere deletion of its source, and
+    two hosts that rename in opposite directions would delete both names.
+    """
+
+    def __init__(self, index: Index) -> None:
+        self._index = index
+        self._departed: set[tuple[int, int, int | None]] = set()
+        """Identities of the files that were deleted while other paths could not be scanned."""
+
+    def is_target(self, sig: bytes, beneath: Beneath) -> bool:
+        """Whether the file with this new signature has come from another path. Raises sqlite3.Error."""
+        identity = _identity(sig)
+        if identity in self._departed:
+            return True
+        sharing = self._index.sharing(signed_inode(sig))
+        return any(
+            _identity(row.signature) == identity and _has_left(path, sig, beneath) for path, row in sharing.items()
+        )
+
+    def scanned(self, found: ScanResult, complete: bool) -> None:
+        """A scan has ended. ``complete``: no path is left to a later one. Raises sqlite3.Error."""
+        if complete:
+            self._departed.clear()
+        elif gone := [seen.path for seen in found.observations if seen.deleted]:
+            if len(self._departed) + len(gone) > MAX_DEPARTED:
+                self._departed.clear()
+            self._departed.update(_identity(sig) for _, _, sig in self._index.signatures(gone[:MAX_DEPARTED]))
+
+
+def _has_left(path: TreePath, sig: bytes, beneath: Beneath) -> bool:
+    """Whether a file may be gone from a path. Its inode doesn't tell: a restore from a backup shuffles inodes."""
+    try:
+        with Directories(beneath) as directories:
+            status = directories.stat(path)
+    except OSError:
+        return True
+    return status is None or _identity(signature(status))[1:] != _identity(sig)[1:]
 
 
 def _identity(signature: bytes) -> tuple[int, int, int | None]:

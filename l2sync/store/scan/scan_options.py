@@ -9,6 +9,7 @@ from typing import TypeAlias
 from l2sync.modtree import Observation, TreePath
 
 from .file_hasher import FileHasher
+from .moves import RenameTargets
 from .open_files import OpenFiles
 
 Told: TypeAlias = Mapping[TreePath, tuple[bytes, Observation]]
@@ -37,3 +38,5 @@ class ScanOptions:
     """For how long a large file with new content must not have been written."""
     open_files: OpenFiles | None = None
     """Decides which files wait until they are closed; None: none do."""
+    rename_targets: RenameTargets | None = None
+    """Recognises renames onto files of equal state; None: they are not reported."""

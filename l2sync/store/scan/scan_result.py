@@ -34,6 +34,8 @@ class ScanResult:
     """Whether this portion has the next symbolic links by ctime, and the scan has reported everything else."""
     moved: set[TreePath] = field(default_factory=set)
     """Observed paths that were renamed, by their inodes. Of a renamed directory, only the directory is named."""
+    rewritten: set[TreePath] = field(default_factory=set)
+    """Observed paths that were written, though their state doesn't show it: an identical file was renamed onto each."""
     transits: set[TreePath] = field(default_factory=set)
     """Transit directories that a crash has left, or that a snapshot has caught. They are to be removed."""
     unmatched_links: set[int] = field(default_factory=set)
@@ -50,3 +52,4 @@ class ScanResult:
         self.observations = [seen for seen in self.observations if tops.isdisjoint((seen.path, *ancestors(seen.path)))]
         told = {seen.path for seen in self.observations}
         self.signatures = {path: seen for path, seen in self.signatures.items() if path in told}
+        self.rewritten &= told

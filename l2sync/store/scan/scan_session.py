@@ -25,7 +25,7 @@ from .conclusions import PASSING
 from .file_hasher import FileHasher, Hashing
 from .incremental_scan import IncrementalScan, InitialScan, PathScan
 from .inode_spaces import recheck_old_links
-from .moves import moved_paths
+from .moves import RenameTargets, moved_paths
 from .open_files import OpenFiles
 from .recent_commits import RecentCommits
 from .rewrite_limit import WITHHELD, RewriteLimit
@@ -75,6 +75,7 @@ class ScanSession:
         Then what is found never gets into the index: each scan finds it again, but doesn't read it again.
         """
         self._rewrite_limit = RewriteLimit()
+        self._rename_targets = RenameTargets(index)
         self._look: IncrementalScan | None = None
         """A scan in portions that isn't finished."""
         self._fresh = False
@@ -247,6 +248,7 @@ class ScanSession:
             at_once=at_once,
             settle_ns=0 if at_once else settle_ns,
             open_files=None if self.receive else self.open_files,
+            rename_targets=None if self.receive else self._rename_targets,
         )
 
     def _note_errors(self, paths: set[TreePath], found: ScanResult) -> None:
@@ -335,6 +337,7 @@ class ScanSession:
         self.seen.update(found.signatures)
         self._index.set_signatures(found.refreshed)
         found.moved = moved_paths(found, self._index)
+        self._rename_targets.scanned(found, complete=not (self.unreadable or self.unsettled))
         self._result = found
         return portable
 

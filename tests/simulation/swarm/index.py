@@ -10,6 +10,8 @@ from l2sync.modtree import Entry, TreePath
 from l2sync.node.api import JoinMark, KeptBack
 from l2sync.node.api.settings import JoinRecord
 
+from .volume import Inode
+
 Journal = list[tuple[str, Entry]]
 
 
@@ -28,6 +30,8 @@ class Index:
     join: JoinMark | None = None
     join_record: JoinRecord | None = None
     last_final: tuple[int, int] | None = None
+    paths: dict[Inode, TreePath] = field(default_factory=dict)
+    """The path of each inode when it was last recorded, as signatures tell it."""
     _lazy: list[tuple[Journal, Journal]] = field(default_factory=list)
     """The states that a power loss may fall back to, the durable one first."""
 
@@ -96,4 +100,5 @@ class Index:
             self.join,
             self.join_record,
             self.last_final,
+            dict(self.paths),
         )

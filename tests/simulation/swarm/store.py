@@ -137,9 +137,17 @@ class Store:
             if any(covers(bad, path) for bad in self.unreadable):
                 continue
             seen = self.observe(path)
-            if seen.look() != look_of(self.index.get(path)) or seen.look() != self.reported.get(path, seen).look():
+            changed = seen.look() != look_of(self.index.get(path)) or self.is_rename_target(path)
+            if changed or seen.look() != self.reported.get(path, seen).look():
                 found.append(seen)
         return found
+
+    def is_rename_target(self, path: TreePath) -> bool:
+        """Whether the inode at a path has come from another one."""
+        inode = self.volume.live.get(path)
+        if self.receives or inode is None or inode.kind is Kind.DIR:
+            return False
+        return self.index.paths.get(inode, path) != path
 
     # --- verbs ------------------------------------------------------------------------------------
 
@@ -155,10 +163,11 @@ class Store:
             self.reported.update((seen.path, seen) for seen in found)
         self.keep_bytes(found)
         bad = dict(self.unreadable)
+        rewritten = frozenset(seen.path for seen in found if self.is_rename_target(seen.path))
         yield
         self.make_durable(found)
         yield
-        return api.Observed(self.name, tuple(found), paths is None, bad, looked=paths)
+        return api.Observed(self.name, tuple(found), paths is None, bad, looked=paths, rewritten=rewritten)
 
     def keep_bytes(self, found: list[Observation]) -> None:
         for seen in found:
@@ -193,6 +202,9 @@ class Store:
         entries = list(entries)
         self.index.put(entries, counter, batch)
         self.noted += entries
+        for entry in entries:
+            if not entry.deleted and entry.path in self.volume.live:
+                self.index.paths[self.volume.live[entry.path]] = entry.path
 
     def prepare(self, key: api.BatchKey, entries: tuple[Entry, ...], chunks: list[Chunk]) -> Steps:
         self._end(key, keep=False)

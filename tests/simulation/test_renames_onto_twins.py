@@ -1,0 +1,129 @@
+"""A rename onto an identical file changes no state at its target. It is a write all the same, with the real store."""
+
+from __future__ import annotations
+
+import errno
+import os
+import shutil
+from contextlib import closing, contextmanager
+
+import pytest
+
+from l2sync.modtree import ROOT
+from tests.rig.world import SECOND
+
+from .real_world import RealDiskWorld
+
+pytestmark = pytest.mark.slow
+TEXT = b"the only content"
+
+
+@pytest.fixture
+def world(tmp_path):
+    """Two hosts with the identical files `a/one` and `b/two`. Their agents are stopped."""
+    with closing(RealDiskWorld(tmp_path, 2)) as world:
+        root = world.disks[0].root
+        (root / "a").mkdir()
+        (root / "b").mkdir()
+        (root / "a/one").write_bytes(TEXT)
+        shutil.copy2(root / "a/one", root / "b/two")
+        for host in world.hosts:
+            world.start(host)
+        world.converge()
+        for host in world.hosts:
+            world.kill(host)
+        yield world
+
+
+def contents(world):
+    for host in world.hosts:
+        if host.node is None:
+            world.start(host)
+    world.converge()
+    return {path: found[1] for path, found in world.disks[0].tree().items() if found[1]}
+
+
+@contextmanager
+def failing_lookup(path):
+    """stat(2) of one path fails, as on a damaged disk."""
+    real, directory = os.stat, path.parent.stat()
+
+    def stat(name, *, dir_fd=None, follow_symlinks=True):
+        if dir_fd is not None and name == os.fsencode(path.name) and os.path.samestat(os.fstat(dir_fd), directory):
+            raise OSError(errno.EIO, os.strerror(errno.EIO))
+        return real(name, dir_fd=dir_fd, follow_symlinks=follow_symlinks)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(os, "stat", stat)
+        yield
+
+
+def test_opposite_renames_keep_the_file(world):
+    first, second = (disk.root for disk in world.disks)
+    (first / "a/one").rename(first / "b/two")
+    (second / "b/two").rename(second / "a/one")
+    assert contents(world) == {b"a/one": TEXT, b"b/two": TEXT}
+
+
+def test_opposite_renames_keep_the_file_when_their_sources_are_written_anew(world):
+    for disk, source, target in zip(world.disks, ("a/one", "b/two"), ("b/two", "a/one"), strict=True):
+        (disk.root / source).rename(disk.root / target)
+        (disk.root / source).write_text(source)
+    assert set(contents(world).values()) == {TEXT, b"a/one", b"b/two"}
+
+
+@pytest.mark.parametrize("hidden", ["a", "b"])
+def test_a_rename_beats_a_deletion_of_its_target_when_its_names_are_scanned_apart(world, hidden):
+    first, second = (disk.root for disk in world.disks)
+    (first / "a/one").rename(first / "b/two")
+    (second / "b/two").unlink()
+    with failing_lookup(first / hidden):
+        world.start(world.hosts[0])
+        world.run(SECOND)
+        assert list(world.disks[0].store.unreadable) == [hidden.encode()]
+    world.touch(world.hosts[0], ROOT)
+    world.run(SECOND)
+    assert contents(world)[b"b/two"] == TEXT
+
+
+def test_a_file_that_returns_from_a_reported_name_to_its_own_is_written(world):
+    (host, _), (first, second) = world.hosts, (disk.root for disk in world.disks)
+    (first / "a/one").rename(first / "b/three")
+    with failing_lookup(first / "a"):
+        world.start(host)
+        world.run(SECOND)
+    (first / "b/three").rename(first / "a/one")
+    world.touch(host, ROOT)
+    world.run(SECOND)
+    (second / "a/one").unlink()
+    assert contents(world) == {b"a/one": TEXT, b"b/two": TEXT}
+
+
+def test_the_removal_of_a_hard_link_writes_no_other_name(world):
+    first, second = (disk.root for disk in world.disks)
+    for name in ("a/second", "a/third"):
+        (first / name).hardlink_to(first / "a/one")
+    assert len(contents(world)) == 4
+    for host in world.hosts:
+        world.kill(host)
+    (first / "a/third").unlink()
+    (second / "a/second").unlink()
+    assert contents(world).keys() == {b"a/one", b"b/two"}
+
+
+def test_a_rename_is_written_once(world):
+    root, host = world.disks[0].root, world.hosts[0]
+    (root / "a/one").rename(root / "b/two")
+    assert contents(world) == {b"b/two": TEXT}
+    counter = world.disks[0].store.counter
+    world.touch(host, ROOT)
+    world.run(SECOND)
+    assert world.disks[0].store.counter == counter
+
+
+def test_files_that_come_back_with_each_other_s_inodes_are_no_writes(world):
+    first, second = (disk.root for disk in world.disks)
+    for source, target in (("a/one", "spare"), ("b/two", "a/one"), ("spare", "b/two")):  # as a restore may reuse inodes
+        (first / source).rename(first / target)
+    (second / "b/two").unlink()
+    assert contents(world) == {b"a/one": TEXT}
