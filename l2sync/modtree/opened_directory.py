@@ -87,6 +87,13 @@ def is_marked(file: Entry) -> bool:
     return file.version.counter(mark_of(file)) % 2 == 1
 
 
+def is_lifted(file: Entry | None, restricted: Entry) -> bool:
+    """Whether ``file`` is the write of a restricted entry, and supersedes the restriction by `lifted`."""
+    if file is None or file.dot != restricted.dot or not is_marked(restricted) or is_marked(file):
+        return False
+    return file.version.counter(mark_of(file)) > restricted.version.counter(mark_of(file))
+
+
 def mark_of(file: Entry) -> int:
     """The replica id by which a vector shows `owner_only`. Its counter is odd while that is in force."""
     return int.from_bytes(blake3(b"owner only %d %d" % file.dot).digest(length=8), "big")

@@ -373,3 +373,26 @@ def test_a_busy_file_that_was_once_restricted_does_not_keep_the_directory_closed
     log_until_others_follow()
     world.converge()
     assert {mode(one / "page") for one in world.closed} == {0o644}
+
+
+@pytest.mark.root
+@pytest.mark.parametrize("locked", [b"closed/sub/key", b"closed/page"])
+def test_a_new_owner_never_sees_his_own_file_whose_deletion_is_late(world, locked):
+    closed = world.closed[0]
+    os.chown(closed, FORMER_OWNER, 0)
+    os.chown(closed / "sub/key", USER, 0)
+    world.scan(0)
+    world.converge()
+    world.hidden[FORMER_OWNER] = b"public"
+    world.submit(world.hosts[2], api.LockRequest(1, "www", (TreePath(locked),)))
+    world.run(SECOND)
+    (closed / "page").unlink()
+    (closed / "sub/key").unlink()
+    os.chown(closed, USER, 0)
+    write(closed / "new", b"public")
+    (closed / "link").symlink_to("new")
+    world.scan(0)
+    world.run(25 * SECOND)
+    world.submit(world.hosts[2], api.UnlockRequest(2, 1))
+    world.converge()
+    assert not (world.closed[2] / "sub/key").exists()

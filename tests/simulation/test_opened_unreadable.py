@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import os
+from dataclasses import replace
 
 import pytest
 
@@ -260,3 +261,66 @@ def test_the_end_of_a_restriction_is_no_write(world, broken, change, restart):
     world.segment.heal()
     world.converge()
     assert world.contents() == ({b"page"} if change == "delete" else {b"page", b"edited"})
+
+
+def close_sub_and_cut_off_the_first_host(world):
+    (world.closed[0] / "sub").chmod(0o700)
+    world.scan(0)
+    world.converge()
+    world.segment.partition([world.hosts[0].port])
+
+
+def restrict_and_lift(world, broken, number):
+    """A host opens `closed` while it can't read the key. `sub` stays closed, so nobody can read the key there."""
+    key = world.closed[number] / "sub/key"
+    broken.add(key)
+    key.chmod(0o644)
+    world.closed[number].chmod(0o755)
+    world.scan(number)
+    world.run(2 * SECOND)
+    broken.clear()
+    world.scan(number)
+    world.run(2 * SECOND)
+
+
+def test_a_lift_ends_no_restriction_of_a_survivor(world, broken):
+    (world.closed[0] / "sub").chmod(0o700)
+    world.scan(0)
+    world.converge()
+    world.away(1)
+    write(world.closed[0] / "sub/key", SECRET + b" edited")
+    world.scan(0)
+    world.converge()
+    world.segment.partition([world.hosts[0].port])
+    (world.closed[1] / "sub/key").unlink()
+    (world.closed[1] / "sub").chmod(0o755)
+    world.closed[1].chmod(0o755)
+    world.start(world.hosts[1])
+    world.run(40 * SECOND)
+    assert modes(world, "sub/key") == [0o644, 0o600, 0o600]
+    restrict_and_lift(world, broken, 0)
+    world.hosts[1].slow = world.hosts[2].slow = SECOND
+    world.segment.heal()
+    world.converge()
+    assert modes(world, "sub/key") == [0o600] * 3
+
+
+@pytest.mark.parametrize("direction", ["both", "send"])
+def test_a_lift_ends_no_restriction_of_another_host_that_can_t_read_the_file(world, broken, direction):
+    close_sub_and_cut_off_the_first_host(world)
+    restrict_and_lift(world, broken, 1)
+    world.kill(world.hosts[0])
+    setup = world.disks[0].setup
+    world.disks[0].setup = lambda: replace(setup(), direction=direction)
+    key = world.closed[0] / "sub/key"
+    broken.add(key)
+    key.write_bytes(b"public")
+    key.parent.chmod(0o755)
+    world.closed[0].chmod(0o755)
+    world.start(world.hosts[0])
+    world.run(10 * SECOND)
+    world.hosts[0].slow = 4 * SECOND
+    world.segment.heal()
+    world.run(40 * SECOND)
+    broken.clear()
+    assert world.run(120 * SECOND, lambda: modes(world, "sub") == [0o755] * 3 and b"public" in world.contents())

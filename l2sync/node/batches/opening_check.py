@@ -20,7 +20,7 @@ from l2sync.modtree import (
     tree_path,
 )
 from l2sync.modtree import Piece as TreePiece
-from l2sync.modtree.opened_directory import NOT_OWNER, is_marked
+from l2sync.modtree.opened_directory import NOT_OWNER, is_lifted, is_marked
 from l2sync.node.tree.shared_tree import SharedTree
 
 from .merge_plan import MergePlan
@@ -139,6 +139,8 @@ class OpeningCheck:
             if one.theirs is not None:
                 continue
             mine = self.shared.tree.get(entry.path)
+            if is_lifted(mine, entry):
+                continue  # the lift covers the peer's restriction, which may have another reason: it has to merge that
             may_restrict = mine is not None and mine.kind is Kind.FILE and (entry.deleted or not self.sends_only)
             if not may_restrict or _includes(entry, one.mine):
                 one.theirs = entry.version
@@ -210,8 +212,8 @@ class OpeningCheck:
         """The files that block an opening and can't be settled before it.
 
         Those are the ones whose replacements are withheld here, and those that the peer lacks, if it takes none: it is
-        send-only, or may withhold them in turn. While this node joins, members withhold only pointers. A deletion may
-        be deferred here until the withheld content is in place.
+        send-only, or may withhold them in turn. While this node joins, members withhold only pointers, and files
+        that beat their deletions. A file whose deletion is merely late is not restricted: its owner may be let in.
         """
         is_overdue = self._is_overdue(now)
         is_refused = is_overdue or self.sends_only
@@ -221,7 +223,8 @@ class OpeningCheck:
                 continue
             is_replaced = path in self.withheld and (one.last is None or one.last.dot != mine.dot)
             is_deleted = one.last is not None and one.last.deleted
-            may_deadlock = is_deleted or (one.is_lacked(mine) and (mine.is_pointer or not self.shared.joining))
-            is_stuck = (is_overdue and may_deadlock) or (self.sends_only and not one.digest)
+            may_deadlock = one.is_lacked(mine) and (is_deleted or mine.is_pointer or not self.shared.joining)
+            is_declined = not one.digest or (one.last is not None and is_lifted(mine, one.last))
+            is_stuck = (is_overdue and may_deadlock) or (self.sends_only and is_declined)
             if (is_replaced or is_stuck) and not self._is_settled(mine, one):
                 yield mine
