@@ -325,3 +325,28 @@ def test_no_secret_is_shown_whoever_meets_whom(tmp_path, seed):
             if host.node is None:
                 world.start(host)
         world.converge()
+
+
+def test_a_joining_host_s_file_is_not_opened_by_a_member_whose_closing_has_lost(tmp_path):
+    with closing(WatchedWorld(tmp_path, 34)) as world:
+        world.hidden = {USER: b"2" + SECRET}
+        host = seed_a_host(world)
+        write(world.closed[host.number] / "own", b"2" + SECRET)
+        world.away(THIRD)
+        world.closed[0].chmod(0o755)
+        world.scan(0)
+        world.converge()
+        world.segment.partition([world.hosts[0].port])
+        world.closed[0].chmod(0o700)
+        world.scan(0)
+        for bits in (0o775, 0o2775):
+            world.closed[1].chmod(bits)
+            world.scan(1)
+        world.run(10 * SECOND)
+        world.hosts[0].slow = 300 * MS
+        world.start(host)
+        world.run(500 * MS)
+        world.segment.heal()
+        world.run(25 * SECOND)
+        world.converge()
+        assert mode(world.closed[1] / "own") == 0o600

@@ -37,8 +37,8 @@ class _Doubt:
     """The lineages of the other nodes that may have opened the directories."""
     unopened: set[TreePath] = field(default_factory=set)
     """The files whose directory no user has opened. It has only lost a conflict."""
-    closed_anew: set[TreePath] = field(default_factory=set)
-    """Those of them whose closed directory has a version. An opener may have that, too, as after its rollback."""
+    relayed: set[TreePath] = field(default_factory=set)
+    """Those of them that a joining host has from a member, and keeps in a closed directory of its own."""
 
     def covers(self, other: _Doubt) -> bool:
         return other.openers <= self.openers and other.files.keys() <= self.files.keys()
@@ -102,11 +102,13 @@ class OpenerInquiries:
             return entries, set()
         doubt = _doubt_about(batch)
         files = doubt.files.keys()
-        left_out = files & inquiry.outdated if inquiry.is_answered else set(files)
+        # A reply doesn't tell whether the opener's directory is still open. Its own batch will.
+        from_opener = inquiry.outdated | (inquiry.shown & doubt.relayed)
+        left_out = files & from_opener if inquiry.is_answered else set(files)
         batch.put_off.update(dict.fromkeys(sorted(left_out), CATCHING_UP))
         batch.shared.caught_up.skip(sorted(left_out), now)
         is_one_away = len(inquiry.probes) < len(inquiry.doubt.openers)
-        unconfirmed = (set(files if is_one_away else doubt.unopened) - inquiry.shown) | doubt.closed_anew
+        unconfirmed = doubt.unopened | (files - inquiry.shown if is_one_away else set())
         return [entry for entry in entries if entry.path not in left_out], unconfirmed
 
     def take_replies(self, session: int, shared: SharedTree, message: Digests, now: int) -> set[int]:
@@ -163,8 +165,8 @@ def _doubt_about(batch: IncomingBatch) -> _Doubt:
             doubt.openers.update(*(openers[path] for path in above))
             if above & lost:
                 doubt.unopened.add(entry.path)
-            if above & lost & written:
-                doubt.closed_anew.add(entry.path)
+                if not entry.found and written.isdisjoint(above & lost):
+                    doubt.relayed.add(entry.path)
     return doubt
 
 
