@@ -48,6 +48,12 @@ def test_a_seed_breaks_no_promise(seed: int) -> None:
 
 @pytest.mark.system
 @pytest.mark.slow
+def test_a_deletion_that_is_reissued_after_it_has_lost_still_replaces_its_file() -> None:
+    assert told(make(716954522)) is None
+
+
+@pytest.mark.system
+@pytest.mark.slow
 @pytest.mark.parametrize(("seed", "segments"), [(0, 2), (2, 2), (8, 2), (508, 3), (523, 3)])
 def test_hosts_on_several_segments_break_no_promise(seed: int, segments: int) -> None:
     assert told(widen(make(seed, 2 * segments), segments)) is None

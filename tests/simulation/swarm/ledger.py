@@ -6,9 +6,10 @@ from collections import Counter
 from collections.abc import Collection
 from typing import TYPE_CHECKING
 
+import msgspec
 from blake3 import blake3
 
-from l2sync.modtree import Entry, Kind, Observation, TreePath, ancestors, as_written, cleared
+from l2sync.modtree import Entry, Kind, Observation, TreePath, VersionVector, ancestors, as_written, cleared
 from l2sync.modtree.merge import is_conflict_copy
 from l2sync.modtree.replicas import lineage
 from l2sync.node import api
@@ -232,7 +233,20 @@ class Ledger:
                 others = [one for index in self._other_indexes(host) if (one := index.get(entry.path)) is not None]
                 if any(one.version.counter(replica) > entry.version.counter(replica) for one in others):
                     raise Violation(f"taken back: {host.name} has reissued {entry.path!r}, which a peer had committed")
+                if is_silent and entry.dot == before.dot:
+                    self._reissue_loser(host, (replica, count), before, entry)
                 self.version_log.drop(entry.path, [one.store.index for one in self.world.hosts], host.number)
+
+    def _reissue_loser(self, host: Host, dot: tuple[int, int], before: Entry, entry: Entry) -> None:
+        """A write that has lost a merge got a new dot in the winner's vector. No index has it as an entry."""
+        own = (one for one in entry.version.dots if lineage(one[0]) == lineage(dot[0]))
+        new = max((one for one in own if one[1] > before.version.counter(one[0])), default=None)
+        loser = next((one for one in self.versions[entry.path] if one.dot == dot), None)
+        if new is not None and loser is not None:
+            seen = ((replica, min(count, entry.version.counter(replica))) for replica, count in loser.version.dots)
+            version = VersionVector(tuple(one for one in seen if one[1])).advance(*new)
+            self.reissued.add(again := msgspec.structs.replace(loser, dot=new, version=version))
+            self.versions[entry.path][again] = host.number
 
     def forget(self, host: Host) -> None:
         """A host's index was put back: it has dropped those of its versions that nobody else has."""
