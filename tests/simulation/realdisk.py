@@ -9,6 +9,7 @@ from l2sync.modtree import ModTree, Observation, TreePath
 from l2sync.node import api
 from l2sync.node.api.effects import RecordLastFinal
 from l2sync.store import TreeOptions, TreeStore
+from l2sync.store.scan.scan_result import rewritten_paths
 
 _NAME = "www"
 
@@ -51,7 +52,7 @@ class RealDisk:
 
     def _told(self, found: list[Observation], whole: bool, more: bool) -> api.Observed:
         told = api.Observed(_NAME, tuple(found), whole, dict(self.store.unreadable), more)
-        rewritten = frozenset(self.store.take_scan_result().rewritten)
+        rewritten = frozenset(rewritten_paths(self.store.take_scan_result()))
         return replace(told, unwitnessed=self.store.unwitnessed, rewritten=rewritten)
 
     def handle(self, request: object) -> object | None:

@@ -14,6 +14,7 @@ from l2sync.modtree import Entry, Observation, TreePath
 from l2sync.node import api
 from l2sync.node.api.scan_parts import SCAN_PARTS
 from l2sync.store import ScanResult
+from l2sync.store.scan.scan_result import rewritten_paths
 
 from .crash_marker import Work
 from .disk_jobs import DiskJobs
@@ -269,7 +270,7 @@ class TreeScans:
             if looked is not None:
                 looked = tuple(path for path in looked if path not in look.unsettled and path not in look.waiting)
             told = (look.unreadable, look.more, looked, number, look.unwitnessed)
-            rewritten = frozenset(look.details.rewritten)
+            rewritten = frozenset(rewritten_paths(look.details))
             event = api.Observed(self._jobs.name, tuple(look.found), whole, *told, rewritten=rewritten)
             self.reports.add(event, look.details, settled=not look.unsettled)
         if whole:

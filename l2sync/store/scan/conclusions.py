@@ -13,7 +13,7 @@ from l2sync.store.index.index import Index
 
 from .hard_links import Sighting
 from .scan_options import ScanOptions
-from .scan_result import ScanResult
+from .scan_result import ScanResult, rewritten_paths
 
 PASSING = (*NOT_THERE, errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.EAGAIN, errno.EINTR)
 """Errors that are likely to pass soon."""
@@ -57,7 +57,7 @@ class Conclusions:
         same = before is not None and before.same_state(seen)
         # The end of a restriction is no write either.
         if before is not None and (same or is_marked(before)) and self._is_rename_target(sighting):
-            self.found.rewritten.add(seen.path)
+            rewritten_paths(self.found).add(seen.path)
         elif same and not self.reported_otherwise(seen.path):
             self.found.refreshed.append((seen.path, sig))
             return

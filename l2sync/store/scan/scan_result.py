@@ -34,12 +34,12 @@ class ScanResult:
     """Whether this portion has the next symbolic links by ctime, and the scan has reported everything else."""
     moved: set[TreePath] = field(default_factory=set)
     """Observed paths that were renamed, by their inodes. Of a renamed directory, only the directory is named."""
-    rewritten: set[TreePath] = field(default_factory=set)
-    """Observed paths that were written, though their state doesn't show it: an identical file was renamed onto each."""
     transits: set[TreePath] = field(default_factory=set)
     """Transit directories that a crash has left, or that a snapshot has caught. They are to be removed."""
     unmatched_links: set[int] = field(default_factory=set)
     """Inode numbers of hard links whose other names are neither in this scan nor in the index."""
+    _rewritten: set[TreePath] = field(default_factory=set, init=False)
+    """See `rewritten_paths`. It is private because the class is exported."""
 
     def ctime(self, path: TreePath) -> int | None:
         """The ctime of an observed path, in ns since 1970; None for any other."""
@@ -52,4 +52,9 @@ class ScanResult:
         self.observations = [seen for seen in self.observations if tops.isdisjoint((seen.path, *ancestors(seen.path)))]
         told = {seen.path for seen in self.observations}
         self.signatures = {path: seen for path, seen in self.signatures.items() if path in told}
-        self.rewritten &= told
+        self._rewritten &= told
+
+
+def rewritten_paths(found: ScanResult) -> set[TreePath]:
+    """The observed paths that an identical file was renamed onto, as the result's own mutable set."""
+    return found._rewritten  # noqa: SLF001
