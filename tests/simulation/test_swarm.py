@@ -54,6 +54,12 @@ def test_a_deletion_that_is_reissued_after_it_has_lost_still_replaces_its_file()
 
 @pytest.mark.system
 @pytest.mark.slow
+def test_a_directory_that_is_found_again_after_a_rollback_still_yields_to_a_later_deletion() -> None:
+    assert told(make_wide(244287743)) is None
+
+
+@pytest.mark.system
+@pytest.mark.slow
 @pytest.mark.parametrize(("seed", "segments"), [(0, 2), (2, 2), (8, 2), (508, 3), (523, 3)])
 def test_hosts_on_several_segments_break_no_promise(seed: int, segments: int) -> None:
     assert told(widen(make(seed, 2 * segments), segments)) is None

@@ -127,8 +127,9 @@ def _nothing_lost(world: World) -> None:
 
 def _found_before_a_deletion(world: World, path: TreePath) -> bool:
     """Whether only joining hosts had a directory at a path, and each has lost to a deletion that made it stale."""
-    found = [one for one in world.ledger.versions.get(path, ()) if one.kind is Kind.DIR]
-    deletions = [one for one in world.ledger.version_log.indexed.get(path, ()) if one.deleted]
+    log = world.ledger.version_log
+    found = [one for one in log.surviving(path) if one.kind is Kind.DIR] if path in log.written else []
+    deletions = [one for one in log.indexed.get(path, ()) if one.deleted]
     return bool(found) and all(
         any(_saw(gone, one) and _is_stale(world, one, gone) for gone in deletions) for one in found
     )
