@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import stat
+
 import msgspec
 from blake3 import blake3
 
-from .entry import Entry, Kind, Observation
+from .entry import OWNER_NAMES, Entry, Kind, Observation
 from .version import MOST_COUNT
 
 ACCESS_ACL = b"system.posix_acl_access"
@@ -39,6 +41,13 @@ def owner_only(file: Entry) -> Entry:
     It supersedes ``file``. It keeps the dot, so whatever a user writes over ``file`` replaces it without a conflict.
     """
     return _restricted(file, (file.version.counter(mark_of(file)) + 1) | 1)
+
+
+def root_only(file: Entry) -> Entry:
+    """As `owner_only`, which it supersedes, but it keeps out the owner too. Only for a write that is known replaced."""
+    restricted = _restricted(file, ((file.version.counter(mark_of(file)) + 1) | 1) + 2)
+    xattrs = tuple(one for one in restricted.xattrs if one[0] != OWNER_NAMES)
+    return msgspec.structs.replace(restricted, mode=file.mode & stat.S_IRWXU, uid=0, gid=0, xattrs=xattrs)
 
 
 def while_unreadable(file: Entry) -> Entry:

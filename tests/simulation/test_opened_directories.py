@@ -396,3 +396,22 @@ def test_a_new_owner_never_sees_his_own_file_whose_deletion_is_late(world, locke
     world.submit(world.hosts[2], api.UnlockRequest(2, 1))
     world.converge()
     assert not (world.closed[2] / "sub/key").exists()
+
+
+@pytest.mark.root
+@pytest.mark.parametrize("bits", [0o644, 0o600, 0o4755])
+def test_a_new_owner_never_sees_the_former_content_of_his_own_file(world, bits):
+    closed, key = world.closed[0], world.closed[0] / "sub/key"
+    os.chown(closed, FORMER_OWNER, 0)
+    os.chown(key, USER, 0)
+    key.chmod(bits)
+    world.scan(0)
+    world.converge()
+    world.hidden[FORMER_OWNER] = b"public"
+    key.write_bytes(b"public")
+    os.chown(closed, USER, 0)
+    write(closed / "new", b"public")
+    (closed / "link").symlink_to("new")
+    world.scan(0)
+    world.converge()
+    assert {((one / "sub/key").stat().st_uid, mode(one / "sub/key")) for one in world.closed} == {(USER, bits)}

@@ -20,7 +20,7 @@ from l2sync.modtree import (
     tree_path,
 )
 from l2sync.modtree import Piece as TreePiece
-from l2sync.modtree.opened_directory import NOT_OWNER, is_lifted, is_marked
+from l2sync.modtree.opened_directory import NOT_OWNER, is_lifted, is_marked, owner_only, root_only
 from l2sync.node.tree.shared_tree import SharedTree
 
 from .merge_plan import MergePlan
@@ -81,7 +81,7 @@ class OpeningCheck:
     """When the next request may be sent."""
     deferred: dict[TreePath, Entry] = field(default_factory=dict)
     """The openings that their sender has committed, and this node has not."""
-    withheld: set[TreePath] = field(default_factory=set)
+    withheld: dict[TreePath, Entry] = field(default_factory=dict)
     """New content for those of them that also keep somebody out."""
     _differences: dict[TreePath, _Difference] = field(default_factory=dict)
     _added: set[TreePath] = field(default_factory=set)
@@ -208,8 +208,8 @@ class OpeningCheck:
             if mine is not None and mine.kind is Kind.LINK and one.last is None and not one.digest:
                 del self._differences[path]
 
-    def to_restrict(self, now: int) -> Iterator[Entry]:
-        """The files that block an opening and can't be settled before it.
+    def restrictions(self, now: int) -> Iterator[Entry]:
+        """The restricted entries of the files that block an opening and can't be settled before it.
 
         Those are the ones whose replacements are withheld here, and those that the peer lacks, if it takes none: it is
         send-only, or may withhold them in turn. While this node joins, members withhold only pointers, and files
@@ -217,7 +217,7 @@ class OpeningCheck:
         """
         is_overdue = self._is_overdue(now)
         is_refused = is_overdue or self.sends_only
-        for path in sorted(self._differences if is_refused else self.withheld.intersection(self._differences)):
+        for path in sorted(self._differences if is_refused else self.withheld.keys() & self._differences.keys()):
             mine, one = self.shared.tree.get(path), self._differences[path]
             if mine is None or mine.kind is not Kind.FILE or self.deferred.keys().isdisjoint(ancestors(path)):
                 continue
@@ -227,4 +227,12 @@ class OpeningCheck:
             is_declined = not one.digest or (one.last is not None and is_lifted(mine, one.last))
             is_stuck = (is_overdue and may_deadlock) or (self.sends_only and is_declined)
             if (is_replaced or is_stuck) and not self._is_settled(mine, one):
-                yield mine
+                yield root_only(mine) if self._must_keep_out_owner(mine) else owner_only(mine)
+
+    def _must_keep_out_owner(self, file: Entry) -> bool:
+        """Whether a withheld write replaces a file, and the opening may show the old content to the file's owner."""
+        new = self.withheld.get(file.path)
+        if file.uid == 0 or new is None or new.dot == file.dot or not _includes(new, file.dot):
+            return False
+        closed = (self.shared.tree.get(path) for path in ancestors(file.path) if path in self.deferred)
+        return any(one is not None and one.uid != file.uid for one in closed)

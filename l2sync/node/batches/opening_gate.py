@@ -14,7 +14,7 @@ from l2sync.modtree import Entry, Target, TreePath, ancestors, as_written, direc
 from l2sync.modtree import Kind as EntryKind
 from l2sync.modtree.generations import is_deliberate
 from l2sync.modtree.merge import supersedes
-from l2sync.modtree.opened_directory import opens, owner_only
+from l2sync.modtree.opened_directory import opens
 from l2sync.modtree.replicas import lineage
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context, TreeFlag
@@ -120,7 +120,7 @@ class OpeningGate(Component):
             admitted = without_early_pointers(self.ctx, batch, admitted)
         paths = {entry.path for entry in admitted}
         for check in checks:
-            admitted += (owner_only(one) for one in check.to_restrict(now) if one.path not in paths)
+            admitted += (one for one in check.restrictions(now) if one.path not in paths)
             for path, entry in list(check.deferred.items()):
                 if path in paths or not is_news(shared.tree.get(path), entry):
                     _end(check, path)
@@ -182,7 +182,7 @@ class OpeningGate(Component):
         """Ask for the differing paths, and for the openings that are free or wait for new content, to get a commit."""
         shared = check.shared
         blockers = check.blockers(MergePlan(shared.tree))
-        wanted = check.withheld.union(check.unheard(), check.deferred.keys() - blockers.keys())
+        wanted = {*check.withheld, *check.unheard(), *(check.deferred.keys() - blockers.keys())}
         for run in portions(sorted(wanted), len, _ASKS_PER_MESSAGE, _ASK_BYTES):
             self._send(check, Ask(tuple((bytes(path), False) for path in run)), now)
         for path in sorted(check.deferred.keys() & blockers.keys()) if now - check.began >= _REPORT_AFTER else ():
@@ -218,7 +218,7 @@ def _without_blocked(
         blocked &= check.blockers(plan).keys() | risky
     closing &= blocked
     withheld = {path for path in new if not closing.isdisjoint(ancestors(path))}
-    check.withheld |= withheld
+    check.withheld.update((one.path, one) for one in entries if one.path in withheld)
     # Links may rely on these. They don't wait for an opening that is blocked, which may itself wait for a rename.
     shared.caught_up.skip(sorted(withheld if check.is_listed else withheld | blocked), now)
     left_out = blocked | withheld
