@@ -10,7 +10,7 @@ from enum import Enum, auto
 
 from l2sync.modtree import ROOT, Kind, name
 from l2sync.store.fs.open_directories import Directories
-from l2sync.store.fs.stat import as_racy, kind_of, same_attributes, signature, without_ctime
+from l2sync.store.fs.stat import as_racy, kind_of, same_attributes, signature, signed_inode, without_ctime
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.ignore.matcher import IgnoreMatcher
 from l2sync.store.staging.swap import Raced
@@ -68,7 +68,9 @@ class PreconditionCheck:
                 return Precondition.FREE
         if not entry.deleted and is_already(entry, status, self._directories):
             return Precondition.DONE
-        if job.before is not None and is_already(job.before, status, self._directories):
+        # Another inode may be the last copy of a file that was renamed onto its twin. Only a scan can tell.
+        is_replaced = row is not None and signed_inode(row.signature) not in (0, signed_inode(signature(status)))
+        if job.before is not None and not is_replaced and is_already(job.before, status, self._directories):
             return Precondition.FREE
         return Precondition.CHANGED
 

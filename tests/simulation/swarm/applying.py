@@ -63,7 +63,8 @@ class Applying:
 
     def undisturbed(self, entry: Entry, there: tuple[object, ...]) -> bool:
         """Nothing was done here that the index does not know of."""
-        return there in (look_of(self.before(entry.path)), look_of(entry))
+        is_indexed = there == look_of(self.before(entry.path)) and not self.store.is_rename_target(entry.path)
+        return is_indexed or there == look_of(entry)
 
     def give_up(self, entry: Entry) -> None:
         self.changed.append(entry.path)
