@@ -55,7 +55,7 @@ class Conclusions:
         seen, sig, before = sighting.seen, sighting.signature, sighting.before
         self.concluded.add(seen.path)
         same = before is not None and before.same_state(seen)
-        # The end of a restriction is no write either.
+        # A restricted file differs from its twin only in its rights, which the node would give back without a write.
         if before is not None and (same or is_marked(before)) and self._is_rename_target(sighting):
             rewritten_paths(self.found).add(seen.path)
         elif same and not self.reported_otherwise(seen.path):

@@ -6,6 +6,7 @@ from l2sync.modtree import ROOT, TreePath, name, parent
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.stat import signature, signed_inode, signed_mtime, signed_size
 from l2sync.store.fs.tree_root import Beneath
+from l2sync.store.ignore.matcher import IgnoreMatcher
 from l2sync.store.index.index import Index
 
 from .scan_result import ScanResult
@@ -43,10 +44,11 @@ class RenameTargets:
     two hosts that rename in opposite directions would delete both names.
     """
 
-    def __init__(self, index: Index) -> None:
+    def __init__(self, index: Index, ignore: IgnoreMatcher) -> None:
         self._index = index
+        self._ignore = ignore
         self._departed: set[tuple[int, int, int | None]] = set()
-        """Identities of the files that were deleted while other paths could not be scanned."""
+        """Identities of the files that were deleted while other paths could not be scanned, until they turn up."""
 
     def is_target(self, sig: bytes, beneath: Beneath) -> bool:
         """Whether the file with this new signature has come from another path. Raises sqlite3.Error."""
@@ -54,9 +56,12 @@ class RenameTargets:
         if identity in self._departed:
             return True
         sharing = self._index.sharing(signed_inode(sig))
-        return any(
-            _identity(row.signature) == identity and _has_left(path, sig, beneath) for path, row in sharing.items()
-        )
+        sources = (path for path, row in sharing.items() if _identity(row.signature) == identity)
+        return any(not self._is_ignored(path) and _has_left(path, sig, beneath) for path in sources)
+
+    def _is_ignored(self, path: TreePath) -> bool:
+        """Such a source is never reported as deleted, so its row would make a target of the file for ever."""
+        return self._ignore(path, False) or self._ignore.any_above(path)
 
     def scanned(self, found: ScanResult, complete: bool) -> None:
         """A scan has ended. ``complete``: no path is left to a later one. Raises sqlite3.Error."""
@@ -66,6 +71,8 @@ class RenameTargets:
             if len(self._departed) + len(gone) > MAX_DEPARTED:
                 self._departed.clear()
             self._departed.update(_identity(sig) for _, _, sig in self._index.signatures(gone[:MAX_DEPARTED]))
+        if self._departed:
+            self._departed.difference_update(_identity(sig) for sig, _ in found.signatures.values() if sig)
 
 
 def _has_left(path: TreePath, sig: bytes, beneath: Beneath) -> bool:

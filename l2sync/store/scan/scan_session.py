@@ -75,7 +75,7 @@ class ScanSession:
         Then what is found never gets into the index: each scan finds it again, but doesn't read it again.
         """
         self._rewrite_limit = RewriteLimit()
-        self._rename_targets = RenameTargets(index)
+        self._rename_targets = RenameTargets(index, ignore)
         self._look: IncrementalScan | None = None
         """A scan in portions that isn't finished."""
         self._fresh = False
