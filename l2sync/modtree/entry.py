@@ -198,7 +198,8 @@ class Entry(Observation, frozen=True, dict=True):
     def found(self) -> bool:
         """Whether the version was only found, and its writer is unknown (decision 72).
 
-        A node finds files when it joins a tree in which other nodes already have content.
+        A node finds files when it joins a tree in which other nodes already have content. A rename onto an identical
+        file is marked so too, to rank below all other writes.
         """
         return self.author.startswith(_FOUND)
 
@@ -291,7 +292,7 @@ def looks_new(old: Entry | None, entry: Entry) -> bool:
 
 def finder(name: str) -> str:
     """The ``author`` of versions that this node has found, and whose writer is unknown."""
-    return (_FOUND + name).encode()[:_MOST_AUTHOR].decode(errors="ignore")
+    return (_FOUND + name.removeprefix(_FOUND)).encode()[:_MOST_AUTHOR].decode(errors="ignore")
 
 
 def lingering(tombstone: Entry) -> Entry:

@@ -127,3 +127,62 @@ def test_files_that_come_back_with_each_other_s_inodes_are_no_writes(world):
         (first / source).rename(first / target)
     (second / "b/two").unlink()
     assert contents(world) == {b"a/one": TEXT}
+
+
+@pytest.mark.parametrize("anew", [False, True])
+def test_a_rename_that_is_not_yet_scanned_survives_a_change_of_its_target(world, anew):
+    contents(world)
+    for disk, source, target in zip(world.disks, ("a/one", "b/two"), ("b/two", "a/one"), strict=True):
+        (disk.root / source).rename(disk.root / target)
+        if anew:
+            (disk.root / source).write_text(source)
+    world.touch(world.hosts[0], ROOT)
+    world.run(SECOND)
+    world.touch(world.hosts[1], ROOT)
+    assert TEXT in contents(world).values()
+
+
+@pytest.mark.parametrize("renamer", [0, 1])
+@pytest.mark.parametrize("change", ["chmod", "backdated edit"])
+def test_a_rename_onto_an_identical_file_yields_to_a_concurrent_change(world, renamer, change):
+    root, changed = world.disks[renamer].root, world.disks[1 - renamer].root / "b/two"
+    (root / "a/one").rename(root / "b/two")
+    if change == "chmod":
+        changed.chmod(0o600)
+    else:
+        changed.write_bytes(b"edited")
+        os.utime(changed, (1, 1))
+    expected = world.disks[1 - renamer].tree()[b"b/two"]
+    contents(world)
+    assert world.disks[renamer].tree()[b"b/two"] == expected
+
+
+def test_a_file_from_an_ignored_directory_is_no_rename_target(world):
+    host, (first, second) = world.hosts[0], (disk.root for disk in world.disks)
+    (first / ".l2syncignore").write_text("/a\n")
+    contents(world)
+    (first / "a/one").rename(first / "b/three")
+    world.touch(host, ROOT)
+    world.run(SECOND)
+    touch_ctime_and_delete(world, first / "b/three", second / "b/three")
+    assert not (first / "b/three").exists()
+
+
+def test_a_renamed_file_is_not_written_again_while_another_path_is_unreadable(world):
+    host, (first, second) = world.hosts[0], (disk.root for disk in world.disks)
+    contents(world)
+    with failing_lookup(first / "a"):
+        (first / "b/two").rename(first / "b/three")
+        world.touch(host, ROOT)
+        world.run(SECOND)
+        touch_ctime_and_delete(world, first / "b/three", second / "b/three")
+        assert not (first / "b/three").exists()
+
+
+def touch_ctime_and_delete(world, touched, deleted):
+    """The first host sets a file's mode to what it is, while the second deletes the file."""
+    touched.chmod(touched.stat().st_mode)
+    deleted.unlink()
+    for host in world.hosts:
+        world.touch(host, ROOT)
+    world.run(5 * SECOND)

@@ -247,13 +247,17 @@ class SharedTree:
         for seen in observations:
             old = self.tree.get(seen.path)
             rewritten = seen.path in self.rewritten and not seen.deleted
-            if not rewritten and _says_nothing_new(seen, old):
+            is_unchanged = _says_nothing_new(seen, old)
+            if is_unchanged and not rewritten:
                 continue
             if seen.kind is _TOMBSTONE and wall is not None:
                 seen = msgspec.structs.replace(seen, size=wall | seen.size & MOVED)
-            if old is None or rewritten or (entry := lifted(old, seen)) is None:
+            entry = None if old is None else lifted(old, seen)
+            if entry is None or rewritten:
+                # A write that changes nothing ranks as found: it beats a deletion, and yields to any other change.
+                by = finder(author) if is_unchanged or entry is not None else author
                 replica, count = self.write_counter.next_dot(seen.path, old, self._must_follow(seen, moved))
-                entry = to_entry(seen, self.write_counter.without_unsent_dot(old), replica, count, author)
+                entry = to_entry(seen, self.write_counter.without_unsent_dot(old), replica, count, by)
             if (overtaken := self.local_only.overtaken.pop(seen.path, None)) is not None:
                 entry = msgspec.structs.replace(entry, version=entry.version.join(overtaken.version))
             if entry.kind is Kind.DIR:
