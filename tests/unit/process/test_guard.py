@@ -170,8 +170,10 @@ def test_a_command_yields_to_its_guard_under_a_cpu_quota(has_quota: bool) -> Non
 def test_it_says_why_a_command_cannot_run(monkeypatch: pytest.MonkeyPatch, place: str, told: str) -> None:
     monkeypatch.setenv("PATH", os.defpath)  # a directory in PATH that the user may not search gives EACCES
     words = command_line(guard.__name__, "0", "0", place, "no-such-program")
-    done = subprocess.run(words, input=END_TIMES.pack(2**62, 2**62), capture_output=True, check=False)
-    assert done.returncode == 127 and told in done.stderr.decode()
+    with subprocess.Popen(words, 0, stdin=subprocess.PIPE, stderr=subprocess.PIPE) as process:
+        tell(process, 600, 600)  # stdin stays open: at its end, the guard would stop the command first
+        assert told in process.stderr.read().decode()
+        assert process.wait(60) == 127
 
 
 def test_nothing_begins_when_the_lock_has_ended_already(tmp_path: Path) -> None:
