@@ -60,6 +60,12 @@ def test_a_directory_that_is_found_again_after_a_rollback_still_yields_to_a_late
 
 @pytest.mark.system
 @pytest.mark.slow
+def test_a_host_that_cannot_catch_up_yet_does_not_ask_without_a_pause() -> None:
+    assert told(make(513832622)) is None
+
+
+@pytest.mark.system
+@pytest.mark.slow
 @pytest.mark.parametrize(("seed", "segments"), [(0, 2), (2, 2), (8, 2), (508, 3), (523, 3)])
 def test_hosts_on_several_segments_break_no_promise(seed: int, segments: int) -> None:
     assert told(widen(make(seed, 2 * segments), segments)) is None

@@ -25,6 +25,8 @@ _MAX_PLACES = 200_000
 _TIMEOUT = 20 * SECOND
 """Without a reply for so long (ns), the comparison begins again."""
 _RETRY = SECOND
+_MAX_BURST = 3
+"""So many comparisons may follow each other at once while the tree doesn't change. Further ones wait `_RETRY`."""
 _STALE_PING = 2 * SECOND
 """A ping may be read this long (ns) after it has arrived."""
 
@@ -43,6 +45,15 @@ class _Comparison:
     """When the next request may go; while one is awaited, when it times out."""
 
 
+@dataclass(slots=True)
+class _Attempts:
+    """The comparisons with one peer that have begun since the tree last changed."""
+
+    digest: bytes
+    count: int = 0
+    last_at: int = 0
+
+
 class CatchUp(Component):
     """Asks peers whose pointers were deferred to send all that this node lacks, and then the pointers in order.
 
@@ -56,6 +67,7 @@ class CatchUp(Component):
         self._incoming_batches = incoming_batches
         self._under_way = under_way
         self._comparisons = PerTree[dict[int, _Comparison]](lambda _: {})
+        self._attempts = PerTree[dict[int, _Attempts]](lambda _: {})
         self._requests = 0
 
     def cluster_reported(self, event: Event, now: int) -> None:
@@ -64,6 +76,7 @@ class CatchUp(Component):
             for shared in self.ctx.trees.values():
                 shared.caught_up.forget(event.session)
                 self._comparisons[shared].pop(event.session, None)
+                self._attempts[shared].pop(event.session, None)
         elif isinstance(event, PeerOnline):
             for shared in self.ctx.trees.values():
                 shared.caught_up.met_peer(now)
@@ -116,6 +129,8 @@ class CatchUp(Component):
         if comparison is not None and now < comparison.not_before:
             return
         if comparison is None or comparison.awaited is not None or comparison.misses != _misses(shared, peer):
+            if not self._begin_attempt(shared, peer, now):
+                return
             comparison = comparisons[peer.session] = _Comparison(_misses(shared, peer))
         places = comparison.places[-PIECES_PER_REQUEST:]
         del comparison.places[-PIECES_PER_REQUEST:]
@@ -124,6 +139,16 @@ class CatchUp(Component):
         request = Compare(self._requests, not comparison.begun, not comparison.places, pieces)
         comparison.begun, comparison.awaited, comparison.not_before = True, self._requests, now + _TIMEOUT
         self.ctx.cluster.send(Kind.UPDTREE, pack_updtree(shared.tag, 0, request), now, peer.id)
+
+    def _begin_attempt(self, shared: SharedTree, peer: Peer, now: int) -> bool:
+        """Count a new comparison; False if it must wait. One that has changed nothing would bring the same again."""
+        attempts = self._attempts[shared].get(peer.session)
+        if attempts is None or attempts.digest != shared.digest:
+            attempts = self._attempts[shared][peer.session] = _Attempts(shared.digest)
+        if attempts.count >= _MAX_BURST and now < attempts.last_at + _RETRY:
+            return False
+        attempts.count, attempts.last_at = attempts.count + 1, now
+        return True
 
     def compared(self, session: int, shared: SharedTree, reply: Compared, now: int) -> None:
         """A peer has replied. Raises InvalidPath."""
