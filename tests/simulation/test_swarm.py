@@ -66,6 +66,12 @@ def test_a_host_that_cannot_catch_up_yet_does_not_ask_without_a_pause() -> None:
 
 @pytest.mark.system
 @pytest.mark.slow
+def test_a_receive_only_host_adopts_no_provisional_write_that_equals_its_file() -> None:
+    assert told(make(513832665)) is None
+
+
+@pytest.mark.system
+@pytest.mark.slow
 @pytest.mark.parametrize(("seed", "segments"), [(0, 2), (2, 2), (8, 2), (508, 3), (523, 3)])
 def test_hosts_on_several_segments_break_no_promise(seed: int, segments: int) -> None:
     assert told(widen(make(seed, 2 * segments), segments)) is None

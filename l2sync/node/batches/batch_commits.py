@@ -18,6 +18,7 @@ from l2sync.node.tree.shared_tree import SharedTree
 from .closed_ancestors import protect_survivors, report_restricted
 from .commit_queue import CommitQueue
 from .commit_stages import CommitStages
+from .entry_filter import adopt_standing
 from .incoming_batch import IncomingBatch
 from .incoming_state import ONCE_COMPLETE, CommitState, ContentState
 from .merge_plan import is_news, make_plan
@@ -83,6 +84,7 @@ class BatchCommits:
         while shared.paused is None and (batch := self.commit_queue.first(shared, is_held)) is not None:
             if batch.committing:
                 return
+            adopt_standing(self.ctx, batch, now)
             entries = [entry for entry in batch.relevant if entry.path not in batch.failed]
             # Another batch may have brought more meanwhile. No local change gives way to what was replaced since.
             entries = [entry for entry in entries if is_news(shared.tree.get(entry.path), entry)]
@@ -234,7 +236,7 @@ class BatchCommits:
         if batch.committing or self._batches.get(batch.key) is not batch:
             return
         self._staging.discard(batch)
-        if batch.relevant or batch.passed_over or batch.content is ContentState.LISTING:
+        if batch.relevant or batch.standing or batch.passed_over or batch.content is ContentState.LISTING:
             batch.shared.caught_up.missed(self.ctx.now)
         self._remove(batch, CommitState.DROPPED)
         self.ctx.emit(Discard(batch.shared.name, batch.key))

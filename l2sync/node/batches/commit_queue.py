@@ -58,7 +58,8 @@ class CommitQueue:
         above = {parent(entry.path) for entry in batch.relevant if entry.path != ROOT and not entry.deleted}
         above.difference_update(entry.path for entry in batch.relevant if entry.kind is Kind.DIR)
         lacking = {path for path in above if not _is_directory(batch.shared.tree.get(path))}
-        return any(entry.path in lacking and not entry.deleted for other in earlier for entry in other.relevant)
+        coming = (entry for other in earlier for entry in (*other.relevant, *other.standing))
+        return any(entry.path in lacking and not entry.deleted for entry in coming)
 
 
 def _is_directory(entry: Entry | None) -> bool:

@@ -13,7 +13,7 @@ from l2sync.node.tree.shared_tree import SharedTree
 from .incoming_batch import IncomingBatch
 from .merge_plan import is_news
 from .orphans import release_orphans
-from .pointer_filter import without_early_pointers
+from .pointer_filter import CATCHING_UP, without_early_pointers
 
 _SENDS_ONLY = 'changes of other hosts are not taken here: direction = "send"'
 
@@ -34,7 +34,9 @@ def choose_relevant(ctx: Context, batch: IncomingBatch, now: int) -> None:
     if shared.first_merge is not None:
         shared.first_merge.listed(batch.entries, news)
     if shared.receives_only:
-        news = _adopt_standing(ctx, shared, news, now)
+        batch.standing = tuple(entry for entry in news if _is_standing(shared, entry))
+        standing = {entry.path for entry in batch.standing}
+        news = [entry for entry in news if entry.path not in standing]
     if shared.sends_only:
         _decline(shared, news, now)
     release_orphans(shared, news, now)
@@ -45,17 +47,21 @@ def choose_relevant(ctx: Context, batch: IncomingBatch, now: int) -> None:
     batch.relevant = tuple(without_early_pointers(ctx, batch, news))
 
 
-def _adopt_standing(ctx: Context, shared: SharedTree, news: list[Entry], now: int) -> list[Entry]:
-    """Adopt the entries that equal what is on disk here already as a local change. Returns the rest."""
-    adopted = [
-        (one, mine) for one in news if shared.local_only.equals(one) and _older(mine := shared.tree.get(one.path), one)
-    ]
+def adopt_standing(ctx: Context, batch: IncomingBatch, now: int) -> None:
+    """Adopt ``batch.standing``. This is part of the commit: until then, the origin may reissue its versions."""
+    shared = batch.shared
+    adopted = [(entry, shared.tree.get(entry.path)) for entry in batch.standing if _is_standing(shared, entry)]
     if adopted:
         shared.peers_in_sync.clear()
         shared.adopt(adopted, now)
         ctx.emit(Persist(shared.name, tuple(entry for entry, _ in adopted), shared.counter))
-    done = {entry.path for entry, _ in adopted}
-    return [entry for entry in news if entry.path not in done]
+    if changed := [entry.path for entry in batch.standing if is_news(shared.tree.get(entry.path), entry)]:
+        batch.put_off.update(dict.fromkeys(changed, CATCHING_UP))
+        shared.caught_up.skip(changed, now)
+
+
+def _is_standing(shared: SharedTree, entry: Entry) -> bool:
+    return shared.local_only.equals(entry) and _older(shared.tree.get(entry.path), entry)
 
 
 def _decline(shared: SharedTree, news: list[Entry], now: int) -> None:

@@ -57,6 +57,8 @@ class IncomingBatch:
     commit: CommitState = CommitState.LOCKED
     entries: list[Entry] = field(default_factory=list)
     relevant: tuple[Entry, ...] = ()
+    standing: tuple[Entry, ...] = ()
+    """The new entries that equal a local change of a receive-only tree. They need no content, and are not relevant."""
     closed: tuple[Entry, ...] = ()
     """The closed directories among ``entries``."""
     table: ChunkTable | None = None
