@@ -24,9 +24,8 @@ from l2sync.modtree.opened_directory import NOT_OWNER, is_lifted, is_marked, own
 from l2sync.node.tree.shared_tree import SharedTree
 
 from .merge_plan import MergePlan
-from .probe import Probe, digest_in_pieces, parts, place_of
+from .probe import MAX_PREFIX, Probe, digest_in_pieces, parts, place_of
 
-_MAX_PREFIX = 16
 _DEADLOCK_TIMEOUT = 10 * SECOND
 
 
@@ -110,7 +109,7 @@ class OpeningCheck:
         tree, place = self.shared.tree, (tree_path(piece.path), piece.prefix)
         digests = {tree_path(child_path(place[0], child)): digest for child, digest, _ in piece.names}
         found = tree.differences(TreePiece(*place, piece.total, piece.buckets, piece.names), listed=False)
-        self.probe.places += (one for one in found.deeper if len(one[1]) < _MAX_PREFIX and tree.has_children(one[0]))
+        self.probe.places += (one for one in found.deeper if len(one[1]) < MAX_PREFIX and tree.has_children(one[0]))
         for path in found.offer:
             if any(digests.get(path, b"")):
                 self._add(tree.get(path), digests[path])

@@ -6,17 +6,18 @@ list of open places, and gets a reply to each request.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Container, Iterable
 from dataclasses import dataclass, field
 
 from l2sync.base.time_units import SECOND
 from l2sync.cluster import Event, Peer, PeerOffline, PeerOnline, PeerPinged
 from l2sync.frames import Compare, Compared, Feature, Kind, Outcome, Piece, Purpose, pack_updtree
-from l2sync.modtree import ROOT, TreePath, tree_path
+from l2sync.modtree import ROOT, tree_path
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context, TreeReadiness, readiness
 from l2sync.node.base.per_tree import PerTree
 from l2sync.node.batches.incoming_batches import IncomingBatches
+from l2sync.node.batches.probe import MAX_PREFIX, Place, parts
 from l2sync.node.tree.caught_up import stream_gaps
 from l2sync.node.tree.shared_tree import SharedTree
 
@@ -36,8 +37,10 @@ class _Comparison:
     """A comparison with one peer. ``misses``: the tree's and the stream's, when it began. Times in ns."""
 
     misses: tuple[int, int]
-    places: list[tuple[TreePath, bytes]] = field(default_factory=lambda: [(ROOT, b"")])
+    places: list[Place] = field(default_factory=lambda: [(ROOT, b"")])
     """Directories and prefixes that are still to be compared, depth first."""
+    asked: list[Place] = field(default_factory=list)
+    """The places of the last request."""
     begun: bool = False
     awaited: int | None = None
     """The number of the request whose reply is missing."""
@@ -132,7 +135,7 @@ class CatchUp(Component):
             if not self._begin_attempt(shared, peer, now):
                 return
             comparison = comparisons[peer.session] = _Comparison(_misses(shared, peer))
-        places = comparison.places[-PIECES_PER_REQUEST:]
+        places = comparison.asked = comparison.places[-PIECES_PER_REQUEST:]
         del comparison.places[-PIECES_PER_REQUEST:]
         self._requests = (self._requests + 1) & 0xFFFFFFFF
         pieces = tuple(Piece(*shared.tree.piece(*place)) for place in places)
@@ -156,7 +159,7 @@ class CatchUp(Component):
         comparison = comparisons.get(session)
         if peer is None or comparison is None or comparison.awaited != reply.number:
             return
-        comparison.places += [(tree_path(path), prefix) for path, prefix in reply.deeper]
+        comparison.places += narrowed(((tree_path(path), prefix) for path, prefix in reply.deeper), comparison.asked)
         comparison.awaited, comparison.not_before = None, now
         if reply.outcome is Outcome.REFUSED or len(comparison.places) > _MAX_PLACES:
             comparisons[session] = _Comparison(_misses(shared, peer), not_before=now + _RETRY)
@@ -167,6 +170,17 @@ class CatchUp(Component):
             if not overtaken and comparison.misses == _misses(shared, peer):
                 shared.caught_up.reached(peer, reply.last_batch)
                 self.ctx.counters["catch_ups"] += 1
+
+
+def narrowed(deeper: Iterable[Place], compared: Container[Place]) -> list[Place]:
+    """The places to compare next. One that has just been compared is divided, so that each request makes progress.
+
+    A tree returns the same place if it has too few names there to compare them with buckets.
+    """
+    places = list[Place]()
+    for place in deeper:
+        places += parts(place) if place in compared and len(place[1]) < MAX_PREFIX else (place,)
+    return places
 
 
 def _misses(shared: SharedTree, peer: Peer) -> tuple[int, int]:

@@ -19,7 +19,7 @@ from l2sync.node.safety.tombstone_gc import TombstoneGc
 from l2sync.node.tree.shared_tree import SharedTree
 
 from .anti_entropy import MANY, to_tree_piece
-from .catch_up import PIECES_PER_REQUEST
+from .catch_up import PIECES_PER_REQUEST, narrowed
 
 _PATHS_AT_ONCE = 2000
 _MAX_NAMES = 64
@@ -66,8 +66,10 @@ class CatchUpResponder(Component):
             self._reply(peer, shared, Compared(request.number, Outcome.REFUSED, 0, ()), now)
             return
         self._mark_batches(shared)
-        found = [shared.tree.differences(to_tree_piece(piece), listed=False) for piece in request.pieces]
-        deeper = [place for one in found for place in one.deeper]
+        pieces = [to_tree_piece(piece) for piece in request.pieces]
+        found = [shared.tree.differences(piece, listed=False) for piece in pieces]
+        # Not left to the peer: one of 0.2.0 would ask for the same place again.
+        deeper = narrowed((place for one in found for place in one.deeper), {(one.path, one.prefix) for one in pieces})
         comparison = comparisons[peer] = _Comparison(now, request, deeper, _below(shared.tree, found))
         if shared.unsent.pointers.replay is None:
             shared.unsent.pointers.replay = set()

@@ -1,0 +1,31 @@
+"""A comparison for a catch-up ends, whatever the sizes of the two hosts' directories."""
+
+from __future__ import annotations
+
+from random import Random
+
+import pytest
+
+from l2sync.modtree import tree_path
+from tests.rig.world import SECOND
+
+from .test_world import settled, started
+
+
+@pytest.mark.parametrize(("at_origin", "behind"), [(1, 40), (40, 600)])
+def test_a_host_catches_up_with_a_peer_whose_directory_is_smaller(at_origin, behind):
+    world = started(2)
+    origin, other = world.hosts
+    for i in range(at_origin):
+        world.write(origin, b"dir/shared%d" % i, b"small")
+    assert world.run(5 * SECOND, world.same)
+    settled(world)
+    other.node.outgoing_batches.pacing.limit(10_000)
+    for i in range(behind):
+        other.disk.write(b"dir/local%d" % i, Random(i).randbytes(20_000), world.now)
+    world.touch(other, tree_path(b"dir"))
+    world.run(SECOND // 10)
+    other.node.ctx.trees["www"].caught_up.missed(world.now)
+    world.symlink(origin, b"link", b"dir")
+    assert world.run(SECOND // 2, lambda: b"link" in other.disk.files)
+    assert b"dir/local0" not in origin.disk.files
