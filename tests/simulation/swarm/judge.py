@@ -236,7 +236,16 @@ def _deferred(world: World, found: Entry, stands: Entry, final: dict[TreePath, E
     if found.dot == stands.dot or not stands.deleted:
         return found.dot != stands.dot
     emptied = found.kind is Kind.DIR and any(path != ROOT and parent(path) == found.path for path in final)
-    return emptied or _is_stale(world, found, stands)
+    return emptied or _is_stale(world, found, stands) or _gave_way(world, found)
+
+
+def _gave_way(world: World, found: Entry) -> bool:
+    """Whether a file or link that a joining host found has lost a merge to a concurrent one, whatever their ranks."""
+    if found.dot not in world.ledger.unjoined or found.kind not in (Kind.FILE, Kind.LINK):
+        return False
+    log = world.ledger.version_log
+    winners = {one.dot for one in log.indexed[found.path] if not one.deleted and _saw(one, found)}
+    return any(one.dot in winners and not _saw(one, found) and not _saw(found, one) for one in log.written[found.path])
 
 
 def _went_aside_with_its_directory(world: World, found: Entry) -> bool:

@@ -1,0 +1,14 @@
+"""Legal histories with versions that a joining host has found, which the swarm's judge must accept."""
+
+from __future__ import annotations
+
+import pytest
+
+from .swarm.maker import make
+from .swarm.run import run
+
+
+@pytest.mark.system
+@pytest.mark.slow
+def test_a_found_file_that_gave_way_to_a_link_stays_a_copy_when_the_link_is_deleted() -> None:
+    assert run(make(513832631)).fault is None
