@@ -221,20 +221,21 @@ def _inherited_a_lead(stands: Entry, wanted: Entry, latest: list[Entry]) -> bool
 def _all_lost(world: World, stands: Entry, latest: list[Entry], written: dict[tuple[int, int], Entry]) -> bool:
     """Whether a replaced version stands because each of the latest has lost a merge on some node.
 
-    Each lost there to a greater version whose replacement that node didn't know. No deletion is undone that way.
+    Each lost there to a version whose replacement that node didn't know: to a greater one, unless it was found itself.
+    No deletion is undone that way.
     """
     successors = [one for one in latest if _saw(one, stands)]
     if stands.dot not in written or not successors or any(one.deleted for one in successors):
         return False
     merged = [one for one in world.ledger.version_log.indexed[stands.path] if one.dot in written]
-    alive = (one for one in latest if not one.deleted)
+    alive = (one for one in latest if not one.deleted and not _gave_way(world, one))
     return all(any(_saw(other, one) and _lost(one, written[other.dot]) for other in merged) for one in alive)
 
 
 def _deferred(world: World, found: Entry, stands: Entry, final: dict[TreePath, Entry]) -> bool:
     """Whether a version that a joining host found may have given way to what stands, whatever their ranks."""
     if found.dot == stands.dot or not stands.deleted:
-        return found.dot != stands.dot
+        return found.dot != stands.dot and not _saw(found, stands)
     emptied = found.kind is Kind.DIR and any(path != ROOT and parent(path) == found.path for path in final)
     return emptied or _is_stale(world, found, stands) or _gave_way(world, found)
 
