@@ -17,7 +17,7 @@ from l2sync.modtree.compact.block import name_hash
 Place: TypeAlias = tuple[TreePath, bytes]
 """A directory, and a prefix of the hashes of its children's names."""
 MAX_PREFIX = 16
-"""The most hexadecimal digits of a prefix in a frame."""
+"""The hexadecimal digits of a name's hash. A place with so long a prefix is not divided."""
 _DIGEST_BYTES = 16
 _ZEROS = tuple((nibble, bytes(_DIGEST_BYTES)) for nibble in range(16))
 _PLACES_PER_MESSAGE = 15
