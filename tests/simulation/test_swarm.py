@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from pathlib import Path
 
 import pytest
 
 from l2sync.cluster.paths.relay_routes import hearers, spread
+from l2sync.node.convergence.catch_up_responder import CatchUpResponder
 
 from .swarm.maker import make
-from .swarm.plan import Scenario
+from .swarm.plan import SECOND, Scenario
 from .swarm.plants import PLANTS, planted
 from .swarm.provocations import PROVOCATIONS
 from .swarm.run import run
@@ -60,8 +62,18 @@ def test_a_directory_that_is_found_again_after_a_rollback_still_yields_to_a_late
 
 @pytest.mark.system
 @pytest.mark.slow
-def test_a_host_that_cannot_catch_up_yet_does_not_ask_without_a_pause() -> None:
+def test_a_host_that_cannot_catch_up_yet_does_not_ask_without_a_pause(monkeypatch: pytest.MonkeyPatch) -> None:
+    compare, begun = CatchUpResponder.compare, Counter()
+
+    def bounded(responder, peer, shared, request, now):
+        key = id(responder), peer, now // SECOND
+        begun[key] += request.first
+        assert begun[key] <= 40, "too many comparisons in one second"  # else the run would hang instead of failing
+        compare(responder, peer, shared, request, now)
+
+    monkeypatch.setattr(CatchUpResponder, "compare", bounded)
     assert told(make(513832622)) is None
+    assert begun
 
 
 @pytest.mark.system
