@@ -5,15 +5,23 @@ from __future__ import annotations
 import gc
 import sys
 from collections.abc import Callable
+from types import FrameType
+
+from l2sync.store.fs.mount_table import mount_points
 
 
 def count_calls(work: Callable[[], object]) -> int:
-    """The calls that ``work`` makes in this thread, of Python and built-in functions. System calls are among them."""
-    calls = 0
+    """The calls that ``work`` makes in this thread, of Python and built-in functions. System calls are among them.
 
-    def count(frame: object, event: str, argument: object) -> None:
-        nonlocal calls
-        calls += event in ("call", "c_call")
+    A read of the mount table counts as one call: a store reads it after a mount by any process, such as another test.
+    """
+    calls, reading = 0, False
+
+    def count(frame: FrameType, event: str, argument: object) -> None:
+        nonlocal calls, reading
+        calls += not reading and event in ("call", "c_call")
+        if frame.f_code is mount_points.__code__:
+            reading = event != "return"
 
     before, collects = sys.getprofile(), gc.isenabled()
     gc.disable()  # a collection would run the finalizers of earlier tests' objects
