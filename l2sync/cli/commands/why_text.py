@@ -19,7 +19,7 @@ _REMARKS = {
     "paused": "The tree is paused: {text}.",
     "options": "The tree is {text}.",
     "scanning": "The tree is being scanned.",
-    "changed": "It has changed on disk since the last scan.",
+    "changed": "It has changed on disk {text}.",
     "unsupported": "It is {text} there, which is not synced.",
 }
 
@@ -51,7 +51,8 @@ def _details(node: NodeAccount) -> Iterator[str]:
         yield f"It is {_described(node.version)}."
     for remark in node.remarks:
         again = "" if remark.again_s is None else f" (next try in {remark.again_s} s)"
-        text = _REMARKS.get(remark.about, "{text}").format(text=printable(remark.text), again=again)
+        detail = remark.text or ("since the last scan" if remark.about == "changed" else "")
+        text = _REMARKS.get(remark.about, "{text}").format(text=printable(detail), again=again)
         yield f"{text[:1].upper()}{text[1:]}"
     for trouble in node.below:
         what = "cannot be read" if trouble.about == "unreadable" else "cannot be updated"

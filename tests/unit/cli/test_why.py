@@ -112,6 +112,19 @@ def test_reasons_troubles_below_and_locks_are_told(agent: FakeAgent, l2sync: Run
     ]
 
 
+@pytest.mark.parametrize(
+    ("text", "sentence"),
+    [
+        ("", "It has changed on disk since the last scan."),
+        ("and is not sent: direction = receive", "It has changed on disk and is not sent: direction = receive."),
+    ],
+)
+def test_a_change_on_disk_has_the_node_s_reason(agent: FakeAgent, l2sync: Run, text: str, sentence: str) -> None:
+    other = node("same", remarks=[{"about": "changed", "text": text}])
+    agent.answer = lambda query: success(told(other))
+    assert l2sync("why", "x")[1].splitlines()[-1].strip() == sentence
+
+
 def test_no_line_is_wider_than_the_terminal_and_nothing_is_cut(agent: FakeAgent, l2sync: Run) -> None:
     path, name = "directory/" * 20 + "end", "host" * 16
     version = {**VERSION, "size": 1 << 50, "author": name, "owner": "u" * 32 + ":" + "g" * 32}
