@@ -101,7 +101,7 @@ class CatchUp(Component):
         return any(lock.tree == shared.name_tag and lock.purpose == Purpose.BATCH for lock in self.ctx.cluster.locks)
 
     def settle(self, now: int) -> None:
-        """Send the requests that are due. A time-out is noticed at the node's next ping."""
+        """Send the requests that are due. A time-out, or the end of a back-off, may wait for the node's next ping."""
         for shared in self.ctx.trees.values():
             if shared.paused is not None:
                 shared.caught_up.missed(now)  # peers may not even send to this node
