@@ -198,8 +198,7 @@ class Entry(Observation, frozen=True, dict=True):
     def found(self) -> bool:
         """Whether the version was only found, and its writer is unknown (decision 72).
 
-        A node finds files when it joins a tree in which other nodes already have content. A rename onto an identical
-        file is marked so too, to rank below all other writes.
+        A node finds files when it joins a tree in which other nodes already have content.
         """
         return self.author.startswith(_FOUND)
 

@@ -143,7 +143,7 @@ def test_a_rename_that_is_not_yet_scanned_survives_a_change_of_its_target(world,
 
 
 @pytest.mark.parametrize("renamer", [0, 1])
-@pytest.mark.parametrize("change", ["chmod", "backdated edit"])
+@pytest.mark.parametrize("change", ["chmod", "edit"])
 def test_a_rename_onto_an_identical_file_yields_to_a_concurrent_change(world, renamer, change):
     root, changed = world.disks[renamer].root, world.disks[1 - renamer].root / "b/two"
     (root / "a/one").rename(root / "b/two")
@@ -151,10 +151,45 @@ def test_a_rename_onto_an_identical_file_yields_to_a_concurrent_change(world, re
         changed.chmod(0o600)
     else:
         changed.write_bytes(b"edited")
-        os.utime(changed, (1, 1))
     expected = world.disks[1 - renamer].tree()[b"b/two"]
     contents(world)
     assert world.disks[renamer].tree()[b"b/two"] == expected
+
+
+@pytest.mark.parametrize("swapper", [0, 1])
+@pytest.mark.parametrize("older", ["chmod", "edit"])
+def test_an_edit_keeps_its_rank_through_a_directory_swap(world, swapper, older):
+    edited, changed = (world.disks[number].root / "b/two" for number in (swapper, 1 - swapper))
+    if older == "chmod":
+        changed.chmod(0o664)
+    else:
+        changed.write_bytes(b"older")
+    edited.write_bytes(b"newer")
+    os.utime(edited, ns=(0, changed.stat().st_mtime_ns + SECOND))
+    swap(world, swapper, "b")
+    assert contents(world)[b"b/two"] == b"newer"
+
+
+@pytest.mark.parametrize("closer", [0, 1])
+def test_of_two_directory_swaps_the_more_private_file_wins(world, closer):
+    (world.disks[closer].root / "b/two").chmod(0o600)
+    swap(world, 0, "b")
+    swap(world, 1, "b")
+    contents(world)
+    assert (world.disks[0].root / "b/two").stat().st_mode & 0o777 == 0o600
+
+
+def swap(world, number, name):
+    """A host that is alone replaces a directory by a copy that it has scanned."""
+    host, root = world.hosts[number], world.disks[number].root
+    shutil.copytree(root / name, root / "new")
+    world.start(host)
+    world.run(5 * SECOND)
+    (root / name).rename(root / f"old{number}")
+    (root / "new").rename(root / name)
+    world.touch(host, ROOT)
+    world.run(SECOND)
+    world.kill(host)
 
 
 def test_a_file_from_an_ignored_directory_is_no_rename_target(world):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 
 from l2sync.modtree import Entry, Kind, ModTree, TreePath, ancestors
-from l2sync.modtree.replicas import lineage
+from l2sync.modtree.repeats import write_order
 from l2sync.node.tree.shared_tree import SharedTree
 
 MAX_RENAMED = 20_000
@@ -22,9 +22,10 @@ def in_order(tree: ModTree, paths: Iterable[TreePath]) -> list[TreePath]:
     by_lineage, with_links = dict[int, list[tuple[int, TreePath]]](), set[int]()
     for path in paths:
         if (entry := tree.get(path)) is not None:
-            by_lineage.setdefault(lineage(entry.dot[0]), []).append((entry.dot[1], path))
+            writer, number = write_order(entry)
+            by_lineage.setdefault(writer, []).append((number, path))
             if entry.kind is Kind.LINK:
-                with_links.add(lineage(entry.dot[0]))
+                with_links.add(writer)
     lineages = sorted(by_lineage, key=lambda one: (one in with_links, one))
     return [path for one in lineages for _, path in sorted(by_lineage[one])]
 

@@ -29,6 +29,7 @@ from l2sync.modtree import (
 )
 from l2sync.modtree.generations import with_generation
 from l2sync.modtree.opened_directory import NOT_OWNER, lifted, opens, while_unreadable
+from l2sync.modtree.repeats import as_repeat
 from l2sync.node.api import NodeSettings, ScanParts, TreeSetup
 
 from .caught_up import CaughtUp
@@ -254,10 +255,11 @@ class SharedTree:
                 seen = msgspec.structs.replace(seen, size=wall | seen.size & MOVED)
             entry = None if old is None else lifted(old, seen)
             if entry is None or rewritten:
-                # A write that changes nothing ranks as found: it beats a deletion, and yields to any other change.
-                by = finder(author) if is_unchanged or entry is not None else author
+                repeats = is_unchanged or entry is not None
+                by = finder(author) if repeats and old is not None and old.found else author
                 replica, count = self.write_counter.next_dot(seen.path, old, self._must_follow(seen, moved))
                 entry = to_entry(seen, self.write_counter.without_unsent_dot(old), replica, count, by)
+                entry = as_repeat(entry) if repeats and not entry.found else entry
             if (overtaken := self.local_only.overtaken.pop(seen.path, None)) is not None:
                 entry = msgspec.structs.replace(entry, version=entry.version.join(overtaken.version))
             if entry.kind is Kind.DIR:

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from l2sync.modtree import ROOT, Entry, Kind, TreePath, ancestors, link_targets, parent
-from l2sync.modtree.replicas import lineage
+from l2sync.modtree.repeats import write_order
 
 from .job import Job
 from .link_plan import LinkPlan
@@ -18,11 +18,6 @@ _LEADER, _BEFORE_REVEAL, _ADD, _REPLACE, _REMOVE, _LAST = range(6)
 class _Turn(NamedTuple):
     dot: tuple[int, int]
     rank: int
-
-
-def _sort_key(entry: Entry) -> tuple[int, int]:
-    """An entry's dot, with the lineage for the replica id: the ids wrap around, but their counter doesn't."""
-    return lineage(entry.dot[0]), entry.dot[1]
 
 
 class Steps(NamedTuple):
@@ -48,7 +43,7 @@ class PointerOrder:
         """For each topmost renamed directory: the lowest dot of the pointers in it."""
         for entry in pointers:
             if (top := self._top(entry.path)) is not None and not entry.deleted:
-                self._dots[top] = min(_sort_key(entry), self._dots.get(top, _sort_key(entry)))
+                self._dots[top] = min(write_order(entry), self._dots.get(top, write_order(entry)))
 
     def concerns(self, entry: Entry) -> bool:
         """Whether an entry is a pointer, or is in a renamed directory."""
@@ -82,13 +77,13 @@ class PointerOrder:
 
         def key(path: TreePath) -> tuple[object, ...]:
             turn = turns[path]
-            return turn, -path.count(b"/") if turn.rank == _REMOVE else 0, _sort_key(jobs[path].entry), path
+            return turn, -path.count(b"/") if turn.rank == _REMOVE else 0, write_order(jobs[path].entry), path
 
         return Steps(early, [jobs[path] for path in sorted(turns, key=key)])
 
     def _dot(self, job: Job) -> tuple[int, int]:
         top = self._top(job.path) if self._renamed and job.path else None
-        return _sort_key(job.entry) if top is None else self._dots[top]
+        return write_order(job.entry) if top is None else self._dots[top]
 
     def _after_new_names(
         self, jobs: Mapping[TreePath, Job], hidden: Mapping[TreePath, TreePath], turns: dict[TreePath, _Turn]
