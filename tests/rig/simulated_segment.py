@@ -316,9 +316,15 @@ class SimulatedLink:
     """
 
     def __init__(
-        self, segment: SimulatedSegment, cluster_tag: bytes, unhurried: bytes = b"", anybody: bytes = b""
+        self,
+        segment: SimulatedSegment,
+        cluster_tag: bytes,
+        unhurried: bytes = b"",
+        anybody: bytes = b"",
+        port: int | None = None,
     ) -> None:
-        self.port = segment.add_port()
+        """``port``: by default a new one."""
+        self.port = segment.add_port() if port is None else port
         self.now = 0
         self._segment = segment
         self._tag = cluster_tag

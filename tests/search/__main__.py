@@ -1,0 +1,181 @@
+"""The command behind tools/search."""
+
+from __future__ import annotations
+
+import argparse
+import re
+import sys
+import tempfile
+import threading
+import time
+from collections import Counter
+from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from random import Random
+
+from .generator import make, mutate
+from .loader import MEASURED
+from .plants import PLANTS
+from .runner import Runner, Unavailable
+from .scenario import Outcome, Scenario
+from .shrink import shrink
+
+_MUTATED = 0.3
+"""The share of scenarios that are mutations of those which reached new code."""
+
+
+def _arguments(given: Sequence[str] | None) -> argparse.Namespace:
+    about = "Real agents on tmpfs, in simulated time: small scenarios from one seed each, judged by the promises."
+    parser = argparse.ArgumentParser(prog="tools/search", description=about)
+    add = parser.add_argument
+    add("--seeds", type=int, metavar="N", help="how many scenarios to run (200, or no limit with --minutes)")
+    add("--from", type=int, default=0, dest="first", metavar="S", help="the first seed (0)")
+    add("--minutes", type=float, metavar="M", help="stop after so many minutes")
+    add("--jobs", type=int, default=1, metavar="J", help="processes to run them in (1)")
+    add("--plant", choices=sorted(PLANTS), metavar="BUG", help="plant a bug, to see that it is found")
+    add("--plants", action="store_true", help="list the bugs that can be planted")
+    add("--replay", type=Path, metavar="FILE", help="run one stored scenario, and print its history")
+    add("--shrink", type=Path, metavar="FILE", help="shrink a stored scenario that fails, in place")
+    add("--keep-going", action="store_true", help="do not stop at the first scenario that fails")
+    add("--no-shrink", action="store_true", help="leave a failing scenario as long as it is")
+    add("--unguided", action="store_true", help="measure no branches, and mutate nothing")
+    add("--coverage", type=Path, metavar="FILE", help="write the branches that were never taken to this file")
+    add("--out", type=Path, default=Path(tempfile.gettempdir()), metavar="DIR", help="where failing scenarios go")
+    arguments = parser.parse_args(given)
+    if arguments.seeds is None:
+        arguments.seeds = 200 if arguments.minutes is None else sys.maxsize
+    return arguments
+
+
+def shrunk(runner: Runner, scenario: Scenario, judge: str) -> Scenario:
+    return shrink(scenario, lambda candidate: runner.run(candidate).judge == judge)
+
+
+class Search:
+    """Runs scenarios, keeps those that reach new branches or transitions, and adds up their outcomes."""
+
+    def __init__(self, arguments: argparse.Namespace) -> None:
+        self._arguments = arguments
+        self._seeds = iter(range(arguments.first, arguments.first + arguments.seeds))
+        self._end = time.monotonic() + 60 * (arguments.minutes or float("inf"))
+        self._lock = threading.Lock()
+        self._corpus: list[Scenario] = []
+        self._branches: list[str] = []
+        self._taken = 0
+        self._transitions: set[str] = set()
+        self._judged, self._exempt = Counter[str](), Counter[str]()
+        self._ran, self._cpu_s = 0, 0.0
+        self.failures = Counter[str]()
+
+    def work(self) -> None:
+        """Run scenarios in one process, until the search is over."""
+        with Runner(self._arguments.plant, measure=not self._arguments.unguided) as runner:
+            self._branches = runner.branches
+            while (scenario := self._next()) is not None:
+                outcome = runner.run(scenario)
+                self._add(scenario, outcome)
+                if outcome.fault:
+                    self._report(runner, scenario, outcome)
+
+    def stop(self) -> None:
+        self._end = 0
+
+    def _next(self) -> Scenario | None:
+        with self._lock:
+            if time.monotonic() > self._end or (seed := next(self._seeds, None)) is None:
+                return None
+            rng = Random(f"mutation {seed}")
+            if self._corpus and rng.random() < _MUTATED:  # later ones have reached rarer code
+                return mutate(self._corpus[int(len(self._corpus) * rng.random() ** 0.5)], seed)
+            return make(seed)
+
+    def _add(self, scenario: Scenario, outcome: Outcome) -> None:
+        with self._lock:
+            self._ran, self._cpu_s = self._ran + 1, self._cpu_s + outcome.cpu_s
+            self._judged.update(outcome.judged)
+            self._exempt.update(outcome.exempt)
+            taken = int.from_bytes(outcome.branches, "little")
+            is_new = taken & ~self._taken or not self._transitions.issuperset(outcome.transitions)
+            self._taken |= taken
+            self._transitions.update(outcome.transitions)
+            if outcome.fault:
+                self.failures[outcome.judge] += 1
+                if not self._arguments.keep_going:
+                    self.stop()
+            elif is_new and not self._arguments.unguided:
+                self._corpus.append(scenario)
+
+    def _report(self, runner: Runner, scenario: Scenario, outcome: Outcome) -> None:
+        found = f"seed {scenario.seed}, after {self._ran} scenarios and {self._cpu_s:.0f} CPU seconds"
+        if not self._arguments.no_shrink:
+            scenario = shrunk(runner, scenario, outcome.judge)
+            outcome = runner.run(scenario)
+        file = self._arguments.out / f"search-{scenario.seed}.json"
+        scenario.save(file)
+        plant = f" --plant {self._arguments.plant}" if self._arguments.plant else ""
+        print(f"{found}: {outcome.judge}: {outcome.fault}\n  tools/search --replay {file}{plant}", flush=True)
+
+    def summarize(self) -> None:
+        rate = 60 * self._ran / max(self._cpu_s, 0.001)
+        failed = "".join(f", {judge} {count}" for judge, count in self.failures.most_common())
+        print(f"{self._ran} scenarios, {rate:.0f} per CPU minute: {self.failures.total()} failed{failed}")
+        for judge, judged in sorted(self._judged.items()):
+            reasons = {key: count for key, count in self._exempt.most_common() if key.startswith(f"{judge}: ")}
+            cases = judged + sum(reasons.values())
+            print(f"  {judge:12} judged {100 * judged / cases:5.1f} % of {cases} cases")
+            for key, count in reasons.items():
+                print(f"  {'':12}   {count} exempt: {key.partition(': ')[2]}")
+        flags = self._taken.to_bytes(len(self._branches), "little")
+        missed = [branch for branch, taken in zip(self._branches, flags, strict=True) if not taken]
+        for package in MEASURED:
+            if total := sum(branch.startswith(package) for branch in self._branches):
+                taken = total - sum(branch.startswith(package) for branch in missed)
+                print(f"  {package:24} {100 * taken / total:5.1f} % of {total} branches")
+        print(f"  {len(self._transitions)} transitions; {len(self._corpus)} scenarios were kept to be mutated")
+        if self._arguments.coverage is not None:
+            missed.sort(key=lambda branch: [int(part) if part.isdigit() else part for part in re.split("[: ]", branch)])
+            self._arguments.coverage.write_text("".join(f"{branch}\n" for branch in missed))
+
+
+def _replay(file: Path, plant: str | None, shrinking: bool) -> int:
+    scenario = Scenario.load(file)
+    with Runner(plant) as runner:
+        if shrinking and (judge := runner.run(scenario).judge):
+            scenario = shrunk(runner, scenario, judge)
+            scenario.save(file)
+        outcome = runner.run(scenario, history=True)
+    print(*outcome.history, f"{outcome.judge}: {outcome.fault}" if outcome.fault else "all promises kept", sep="\n")
+    return int(bool(outcome.fault))
+
+
+def _search(arguments: argparse.Namespace) -> int:
+    search = Search(arguments)
+    with ThreadPoolExecutor(arguments.jobs) as pool:
+        try:
+            for job in [pool.submit(search.work) for _ in range(arguments.jobs)]:
+                job.result()
+        finally:
+            search.stop()
+    search.summarize()
+    return int(bool(search.failures))
+
+
+def main(given: Sequence[str] | None = None) -> int:
+    """Returns 0 if each run kept all promises."""
+    arguments = _arguments(given)
+    if arguments.plants:
+        for name, plant in sorted(PLANTS.items()):
+            print(f"{name:20} {plant.about}")
+        return 0
+    try:
+        if (file := arguments.replay or arguments.shrink) is not None:
+            return _replay(file, arguments.plant, shrinking=arguments.shrink is not None)
+        return _search(arguments)
+    except Unavailable as lack:
+        print(f"tools/search needs {lack}", file=sys.stderr)
+        return 2
+
+
+if __name__ == "__main__":
+    sys.exit(main())

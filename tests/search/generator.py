@@ -1,0 +1,199 @@
+"""Makes small, dense scenarios from a seed, and mutates them.
+
+Each scenario uses a random subset of the operations and of the paths (swarm testing, Groce et al. 2012).
+"""
+
+from __future__ import annotations
+
+from random import Random
+
+from msgspec.structs import replace
+
+from .scenario import Operation, Scenario
+
+FILES = ("a", "b", "d/f", "d/g", "d/s/h", "e/f")
+DIRECTORIES = ("d", "d", "e", "d/s")
+CHANGES = {
+    "write": 6,
+    "save": 4,
+    "append": 2,
+    "log": 2,
+    "remove": 5,
+    "rename": 4,
+    "mkdir": 2,
+    "symlink": 2,
+    "deploy": 3,
+    "hardlink": 1,
+    "chmod": 3,
+    "chown": 1,
+    "chmod_all": 2,
+    "chown_all": 2,
+    "swap": 2,
+    "rsync": 2,
+    "remake": 2,
+}
+COMMANDS = {"status": 3, "flush": 3, "restore": 3, "resolve": 2, "pause": 2, "lock": 3, "rescan": 1, "why": 1}
+FAULTS = {
+    "kill": 4,
+    "restart": 2,
+    "unplug": 2,
+    "cut": 4,
+    "stall": 2,
+    "fill": 3,
+    "replay": 1,
+    "rollback": 4,
+    "rollback_tree": 1,
+    "reinstall": 3,
+    "clone": 2,
+}
+"""The operations, each with its weight."""
+_MODES = (0o700, 0o700, 0o755, 0o755, 0o750)
+_OWNERS = (0, 1001, 1002)
+_GAPS_MS = (0, 0, 1, 5, 20, 45, 52, 55, 60, 100, 130, 300, 300, 1000, 2500)
+"""Most are near the time in which a change is scanned and sent."""
+_OUTAGES_MS = (1, 50, 300, 1000, 2500, 4000, 4000, 6000, 12_000, 25_000)
+_MAX_OPERATIONS = 30
+
+
+def make(seed: int) -> Scenario:
+    rng = Random(seed)
+    hosts = rng.choice((2, 2, 3))
+    chooser = _Chooser(rng, hosts)
+    initial, operations = chooser.initial(), list[Operation]()
+    for _ in range(rng.randint(3, 12)):
+        operations += chooser.next(operations)
+    if chooser.bulk and rng.random() < 0.5:  # the deletion guard counts entries that are older than a minute
+        operations[0] = replace(operations[0], after_ms=61_000)
+    return Scenario(
+        seed,
+        hosts,
+        tuple(initial),
+        tuple(operations),
+        released=(rng.randrange(hosts),) if rng.random() < 0.08 else (),
+        aside=rng.random() < 0.4,
+        loss=rng.choice((0, 0, 0, 0, 0.02, 0.1)),
+        jitter_us=rng.choice((0, 0, 0, 2000)),
+        rate_mbit=rng.choice((0, 0, 10, 100)),
+        slow_jobs=rng.choice((0, 0, 0.05, 0.3)),
+        approve=rng.random() < 0.5,
+    )
+
+
+def mutate(scenario: Scenario, seed: int) -> Scenario:
+    """Insert, remove, move or delay a few operations."""
+    rng, operations = Random(seed), list(scenario.operations)
+    chooser = _Chooser(rng, scenario.hosts, scenario)
+    for _ in range(rng.randint(1, 3)):
+        at, choice = rng.randrange(len(operations)), rng.random()
+        if choice < 0.45 and len(operations) < _MAX_OPERATIONS:
+            before = operations[: at + 1]
+            added = chooser.next(before)
+            operations = before + added + operations[at + 1 :]
+        elif choice < 0.6 and len(operations) > 1:
+            del operations[at]
+        elif choice < 0.75:
+            operations[at] = replace(operations[at], host=rng.randrange(scenario.hosts))
+        else:
+            operations[at] = replace(operations[at], after_ms=rng.choice(_GAPS_MS))
+    return replace(scenario, seed=seed, operations=tuple(operations))
+
+
+def _subset(rng: Random, weights: dict[str, int], count: int) -> list[str]:
+    return rng.choices(list(weights), list(weights.values()), k=count)
+
+
+class _Chooser:
+    """Chooses operations from one subset. ``like``: a scenario whose paths it uses."""
+
+    def __init__(self, rng: Random, hosts: int, like: Scenario | None = None) -> None:
+        self._rng, self._hosts = rng, hosts
+        self.bulk = rng.random() < 0.07 if like is None else any(op.do == "unpack" for op in like.initial)
+        """Whether the tree has enough files for a mass deletion."""
+        used = sorted({op.path for op in (*like.initial, *like.operations)} & set(FILES)) if like else []
+        self._files = used or rng.sample(FILES, rng.randint(1, 4))
+        above = [one for one in DIRECTORIES if any(file.startswith(f"{one}/") for file in self._files)]
+        self._directories = above or ["d"]
+        self._kinds = _subset(rng, CHANGES, rng.randint(2, 5)) * 2
+        self._kinds += _subset(rng, COMMANDS, rng.randint(0, 2)) + _subset(rng, FAULTS, rng.randint(0, 2))
+        if self.bulk:
+            self._directories += ["d", "d"]
+            self._kinds += ["remove", "remake", "rsync", "rename", "swap", "unpack", "decide", "status"]
+
+    def initial(self) -> list[Operation]:
+        rng = self._rng
+        made = [Operation("mkdir", path=path, n=rng.choice(_MODES)) for path in sorted(set(self._directories))]
+        made += [Operation("write", path=path) for path in self._files if rng.random() < 0.75]
+        return made + [Operation("unpack", path="d", n=rng.randint(18, 30))] * self.bulk
+
+    def next(self, before: list[Operation]) -> list[Operation]:
+        """One operation, or a few that belong together. A rollback gets a snapshot among those ``before`` it."""
+        rng = self._rng
+        do, host = rng.choice(self._kinds), rng.randrange(self._hosts)
+        if before and do in FAULTS and rng.random() < 0.5:
+            host = before[-1].host
+        op = self._with_arguments(Operation(do, host, after_ms=rng.choice(_GAPS_MS)))
+        other, soon = (host + rng.randrange(1, self._hosts)) % self._hosts, rng.choice(_GAPS_MS)
+        if do.startswith("rollback") and not any(one.do == "snapshot" and one.host == host for one in before):
+            before.insert(rng.randint(0, len(before) // 2), Operation("snapshot", host, after_ms=soon))
+        if do == "remake":
+            made = Operation("mkdir", rng.choice((host, other)), op.path, n=rng.choice(_MODES), after_ms=soon)
+            return [replace(op, do="remove"), made]
+        if do in ("reinstall", "clone", "rollback") and rng.random() < 0.3:  # its network comes up late
+            return [Operation("cut", host, ms=op.ms + rng.choice(_OUTAGES_MS[3:]), after_ms=soon), op]
+        if do in ("swap", "rsync", "chown_all", "write", "lock") and rng.random() < (0.7 if do == "lock" else 0.25):
+            return [op, replace(op, host=other, after_ms=soon)]
+        return [op]
+
+    def _with_arguments(self, op: Operation) -> Operation:
+        rng = self._rng
+        file, directory = rng.choice(self._files), rng.choice(self._directories)
+        either, pace = rng.choice((file, file, directory)), rng.choice((0, 0, 0, 2, 30, 70))
+        size = rng.choices((0, 5000, 200_000, 1_200_000), (30, 3, 2, 1))[0]
+        outage = rng.choice(_OUTAGES_MS)
+        match op.do:
+            case "write" | "save" | "append":
+                return replace(op, path=file if rng.random() < 0.95 else directory, n=size, ms=pace)
+            case "deploy":
+                return replace(op, path=file, other=rng.choice(("l", "l", "d/l")), n=size, ms=pace)
+            case "log":
+                return replace(op, path=file, n=rng.randint(2, 8), ms=rng.choice((20, 100, 700)))
+            case "remove" | "restore" | "why":
+                return replace(op, path=either, ms=pace)
+            case "remake":
+                return replace(op, path=directory)
+            case "rename" | "hardlink" | "symlink":
+                others = (*self._files, "b") if either == file else (*DIRECTORIES, "x")
+                return replace(op, path=either, other=rng.choice([one for one in (*others, "y") if one != either]))
+            case "mkdir":
+                return replace(op, path=rng.choice((directory, directory, file)), n=rng.choice(_MODES))
+            case "chmod" | "chown":
+                path = rng.choice((file, directory))
+                return replace(op, path=path, n=rng.choice(_MODES if op.do == "chmod" else _OWNERS))
+            case "chmod_all" | "chown_all":
+                path = rng.choice(("", directory))
+                return replace(op, path=path, n=rng.choice(_MODES if op.do == "chmod_all" else _OWNERS), ms=pace)
+            case "swap":
+                return replace(op, path=directory, n=rng.randrange(2), ms=pace)
+            case "rsync":
+                return replace(op, path=directory, n=rng.randrange(512), ms=pace)
+            case "unpack":
+                return replace(op, path=directory, n=rng.randint(10, 30), ms=pace)
+            case "status":
+                return replace(op, n=rng.randrange(6), ms=rng.choice((1, 15, 60, 1000)))
+            case "flush" | "decide":
+                return replace(op, n=rng.randrange(2))
+            case "resolve":
+                return replace(op, n=rng.randrange(4))
+            case "lock":
+                return replace(op, path=file, n=rng.choice((0, size or 300, 200_000)), ms=min(outage, 12_000))
+            case "cut":
+                return replace(op, n=rng.choice((0, 0, 0, 1, 2, 3)), ms=outage)
+            case "fill":
+                return replace(op, n=rng.choice((0, 0, 8192)), other=rng.choice(("", "", "state")), ms=outage)
+            case "reinstall":
+                return replace(op, path=rng.choice((file, file, "")), n=rng.randrange(2), ms=min(outage, 4000))
+            case "rollback" | "rollback_tree" | "clone" | "restart":
+                return replace(op, n=rng.randrange(2), ms=rng.choice(_OUTAGES_MS[:5]))
+            case "rescan":
+                return op
+        return replace(op, ms=outage)

@@ -1,0 +1,284 @@
+"""A host: its disk, its port, and the real agent of either release."""
+
+from __future__ import annotations
+
+import os
+import sqlite3
+from collections.abc import AsyncIterator, Callable, Coroutine
+from contextlib import asynccontextmanager, suppress
+from functools import partial
+from importlib import import_module
+from pathlib import Path
+from random import Random
+from types import ModuleType
+from typing import TYPE_CHECKING, Any, TypeVar, cast
+
+import msgspec
+import outcome
+import trio
+import trio.testing
+
+from l2sync.agent.config.template import configuration_text
+from l2sync.agent.host.join_marks import clear_invited, mark_invited
+from l2sync.schema.named import Named
+from l2sync.schema.requests import Reply, StatusQuery, decode_reply, encode_line
+from l2sync.schema.status import Status
+
+from .disk import Disk
+from .kernel import MS
+from .runner import RELEASED
+from .simulated_io import IN_REQUEST, PROCESS, Link, SimulatedWorker, run_in_no_thread
+
+if TYPE_CHECKING:
+    from .world import World
+
+T = TypeVar("T")
+TREE = "tree"
+CURRENT = "l2sync"
+
+
+def _module(package: str, name: str) -> ModuleType:
+    return import_module(f"{package}.{name}")
+
+
+def replace_io() -> None:
+    """Give the agents of both releases simulated threads and links."""
+    for package in (CURRENT, RELEASED):
+        ending = _module(package, "agent.runtime.worker").Ending
+        _module(package, "agent.node_runtime").Worker = partial(SimulatedWorker, ending)
+        _module(package, "agent.agent").open_link = _open_link
+    trio.to_thread.run_sync = run_in_no_thread
+    sqlite3.connect = partial(_connect, sqlite3.connect)
+
+
+def current_agent() -> AgentProcess | None:
+    """The agent whose code runs."""
+    return cast(AgentProcess | None, PROCESS.get(None))
+
+
+def _open_link(interfaces: object, ethertype: int, keyring: Any, gate: None) -> Link:
+    process = cast(AgentProcess, PROCESS.get())
+    return Link(process.host.world.switch, process.host.port, keyring.tag, _module(process.package, "link").LinkDown)
+
+
+def _connect(connect: Callable[..., sqlite3.Connection], *arguments: object, **options: object) -> sqlite3.Connection:
+    connection = connect(*arguments, **options)
+    if (process := current_agent()) is not None:
+        process.databases.append(connection)
+    return connection
+
+
+class AgentProcess:
+    """One run of an agent, from its start to its end."""
+
+    def __init__(self, host: Host) -> None:
+        self.host, self.package, self.timeline = host, host.package, host.world.timeline
+        self.alive = True
+        self.databases: list[sqlite3.Connection] = []
+        self.clients: set[trio.CancelScope] = set()
+        self._agent: Any = None
+        self._task: trio.lowlevel.Task | None = None
+        self._stopping = False
+        self._ended = trio.Event()
+        self._frozen: list[Coroutine[Any, Any, Any]] = []
+
+    async def run(self, task_status: trio.TaskStatus[None]) -> None:
+        """What `Agent.run` does, without signals and the service manager."""
+        PROCESS.set(self)
+        self._task = trio.lowlevel.current_task()
+        config = _module(self.package, "agent.config.file").load_config(self.host.config)
+        keys = _module(self.package, "agent.host.key_file").read_keys(Path(config.cluster.key_file))
+        self._agent = _module(self.package, "agent.agent").Agent(self.host.config, config, keys)
+        async with trio.open_nursery() as nursery:
+            await nursery.start(self._serve)
+            task_status.started()
+            await self._live()
+            nursery.cancel_scope.cancel()
+        self._end()
+
+    async def _live(self) -> None:
+        """An agent that can't use its state directory ends, and its service manager starts it again."""
+        while not self._stopping:
+            try:
+                await self._agent.live()
+            except Exception as error:
+                if not (self.host.full and _module(self.package, "agent.agent").config_faults(error)):
+                    raise
+                self.host.note(f"the agent can't start: {error}")
+                await trio.sleep(2)
+
+    async def _serve(self, task_status: trio.TaskStatus[None]) -> None:
+        IN_REQUEST.set(True)
+        await self._agent.control.serve(task_status=task_status)
+
+    def job_delay(self) -> int:
+        return self.host.job_delay()
+
+    def do_job(self, job: Callable[[], T], commanded: bool) -> outcome.Outcome[T]:
+        result = outcome.capture(job)
+        self.host.world.agent_worked(self.host, commanded)
+        return result
+
+    async def stop(self) -> None:
+        """As SIGTERM does."""
+        self._stopping = True
+        self._agent.stop()
+        await self._ended.wait()
+
+    async def kill(self) -> None:
+        """As SIGKILL does: none of its code runs again, not even a ``finally``, and its files are closed."""
+        await trio.testing.wait_all_tasks_blocked()
+        assert self._task is not None
+        self._freeze(self._task)
+        if (link := self.host.world.switch.links.get(self.host.port)) is not None:
+            link.close()
+        self.host.socket.unlink(missing_ok=True)
+        self._end()
+
+    def _freeze(self, task: trio.lowlevel.Task) -> None:
+        for nursery in task.child_nurseries:
+            for child in nursery.child_tasks:
+                self._freeze(child)
+        self._frozen.append(task.coro)  # if it were freed, its ``finally`` blocks would run
+        task.coro = _never_again()
+        task.coro.send(None)
+
+    def _end(self) -> None:
+        self.alive = False
+        for database in self.databases:
+            database.close()
+        _close_files_below(self.host.disk.volumes, but=self.host.open_files)
+        for client in self.clients:
+            client.cancel()
+        self.host.world.ended.append(self)
+        self._ended.set()
+
+
+async def _never_again() -> None:
+    while True:
+        with suppress(BaseException):
+            await trio.lowlevel.wait_task_rescheduled(lambda _: trio.lowlevel.Abort.FAILED)
+
+
+def _close_files_below(tops: tuple[Path, ...], but: set[int]) -> None:
+    """The numbers stay in use, because objects that own them may still close them."""
+    prefixes, null = tuple(map(str, tops)), os.open(os.devnull, os.O_RDONLY)
+    for fd in map(int, os.listdir("/proc/self/fd")):
+        with suppress(OSError):
+            if fd not in but and os.readlink(f"/proc/self/fd/{fd}").startswith(prefixes):
+                os.dup2(null, fd)
+    os.close(null)
+
+
+class Client:
+    """A connection to an agent's control socket."""
+
+    def __init__(self, stream: trio.SocketStream) -> None:
+        self._stream = stream
+
+    async def ask(self, query: msgspec.Struct) -> Reply:
+        await self._stream.send_all(encode_line(query))
+        line = b""
+        while not line.endswith(b"\n"):
+            if not (part := await self._stream.receive_some()):
+                raise trio.BrokenResourceError
+            line += part
+        return decode_reply(line)
+
+
+class Host:
+    """One machine of the cluster."""
+
+    def __init__(self, world: World, number: int, home: Path) -> None:
+        self.world, self.number, self.name = world, number, f"h{number}"
+        self.package = RELEASED if number in world.scenario.released else CURRENT
+        self.disk = Disk(home)
+        self.config, self.socket = home / "l2sync.toml", home / "control"
+        self.port = world.switch.add_port()
+        self.agent: AgentProcess | None = None
+        self.power = trio.Lock()
+        """Held by the operation that has stopped the agent, until it has started the next one."""
+        self.open_files: set[int] = set()
+        """The descriptors that users' programs have in the tree."""
+        self.commands = 0
+        """The number of commands under way that change the tree."""
+        self.joining = False
+        """Whether it is new, and has not been in sync yet."""
+        self.in_doubt = False
+        """Whether it has lost its state, or its tree was set back. Then it may ask for a decision."""
+        self.disks_replaced = 0
+        self.full = False
+        self.stalled_until = 0
+        self._rng = Random(f"{world.scenario.seed} {number}")
+        self.configure(invited=False)
+
+    @property
+    def released(self) -> bool:
+        """Whether it has the agent of 0.2.0."""
+        return self.package == RELEASED
+
+    def open_paths(self) -> set[str]:
+        """The paths of the files that users' programs have open."""
+        inodes = {os.fstat(fd).st_ino for fd in self.open_files}
+        return {path for path, inode in self.disk.inodes.items() if inode in inodes}
+
+    def note(self, text: str) -> None:
+        self.world.note(self.name, text)
+
+    def configure(self, invited: bool) -> None:
+        """Write the configuration as `l2sync init` does. With ``privileged``, the root may get any owner."""
+        node = {"state_dir": str(self.disk.state), "control_socket": str(self.socket)}
+        tree = {"privileged": True, "watch": "inotify", "conflicts": "aside" if self.world.scenario.aside else "beside"}
+        key, trees = str(self.world.key_file), [(TREE, str(self.disk.root))]
+        options: dict[str, Any] = {"settings": {"node": node}, "tree_settings": {TREE: tree}}
+        self.config.write_text(configuration_text("search", key, Link.interface, self.name, trees, **options))
+        clear_invited(self.config)
+        if invited:
+            mark_invited(self.config, [TREE])
+
+    def job_delay(self) -> int:
+        slow = self._rng.random() < self.world.scenario.slow_jobs
+        delay = int(100 * MS * self._rng.random() ** 2) if slow else self._rng.randrange(20_000, 400_000)
+        return max(delay, self.stalled_until - self.world.now)
+
+    async def start(self) -> None:
+        self.note(f"the agent starts{' (0.2.0)' * self.released}")
+        agent = AgentProcess(self)
+        await self.world.agents.start(lambda task_status: self.world.guarded(partial(agent.run, task_status)))
+        self.agent = agent
+
+    async def end(self, kill: bool) -> None:
+        assert self.agent is not None
+        await (self.agent.kill() if kill else self.agent.stop())
+        self.note("the agent is killed" if kill else "the agent has stopped")
+        self.agent = None
+
+    @asynccontextmanager
+    async def connect(self) -> AsyncIterator[Client]:
+        """The block ends early if the agent does. It must run."""
+        assert self.agent is not None
+        clients = self.agent.clients
+        with trio.CancelScope() as scope, suppress(trio.BrokenResourceError):
+            clients.add(scope)
+            with (connection := trio.socket.socket(trio.socket.AF_UNIX)):
+                if self.agent.alive:
+                    with trio.CancelScope(shield=True), suppress(OSError):
+                        await connection.connect(str(self.socket))
+                yield Client(trio.SocketStream(connection))
+        clients.discard(scope)
+
+    async def ask(self, query: msgspec.Struct) -> Reply | None:
+        """The reply to a request; None if no agent gives one."""
+        if self.agent is not None:
+            async with self.connect() as client:
+                return await client.ask(query)
+        return None
+
+    async def status(self) -> Status | None:
+        reply = await self.ask(StatusQuery())
+        return msgspec.json.decode(reply.data, type=Status) if reply is not None and reply.ok else None
+
+    def named(self, path: str) -> Named:
+        """A path of the tree, as a command passes it on."""
+        place = bytes(self.disk.root / path)
+        return Named(place, place, place, os.path.lexists(place))

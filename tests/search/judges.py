@@ -1,0 +1,437 @@
+"""The judges: one for each promise of docs/architecture.md that a scenario can break."""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Iterable
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, ClassVar, NoReturn
+
+from l2sync.schema.status import HeldInfo, Status
+
+from .disk import State, View, ancestors, is_copy, is_stashed
+from .kernel import SECOND
+from .record import Act, Change, same_content, same_file
+
+if TYPE_CHECKING:
+    from .host import Host
+    from .world import World
+
+USERS = (1001, 1002, 1003)
+"""Each is alone in the group of his number."""
+MARK = b" plain text "
+"""It is in each file."""
+MASS = 20
+"""Fewer deletions are never a mass deletion."""
+
+
+class Judge:
+    """Is told what happens, and ends the run at a fault. It counts each case as judged or as exempt."""
+
+    name: ClassVar[str]
+
+    def __init__(self, world: World) -> None:
+        self.world, self.record = world, world.record
+
+    def user_acted(self, host: Host, acts: list[Act]) -> None:
+        """A user has changed the tree by one system call, or by a few that nothing interrupts."""
+
+    def agent_changed(self, host: Host, changes: list[Change], arrived: list[Act]) -> None:
+        """One job of an agent has changed the tree."""
+
+    def status_told(self, host: Host, status: Status) -> None:
+        """An agent has just answered."""
+
+    def converged(self) -> None:
+        """All is over, and the trees are equal."""
+
+    def check(self, holds: bool, fault: str, exemption: str | None = None) -> None:
+        """Count one case. An exemption is used, and counted, only if the case would fail without it."""
+        if holds or exemption is None:
+            self.world.judged[self.name] += 1
+        else:
+            self.world.exempt[f"{self.name}: {exemption}"] += 1
+        if not holds and exemption is None:
+            self.fail(fault)
+
+    def fail(self, fault: str) -> NoReturn:
+        self.world.fail(self.name, fault)
+
+    def by_release(self, *hosts: int) -> str | None:
+        """The exemption for a known fault of 0.2.0, if one of these hosts has run it."""
+        return "an agent of 0.2.0" if set(hosts) & set(self.world.scenario.released) else None
+
+
+class Intact(Judge):
+    """Each file that an agent puts in a tree is whole: it has bytes that a user's file once had."""
+
+    name = "intact"
+
+    def __init__(self, world: World) -> None:
+        super().__init__(world)
+        self._written: set[str] = set()
+
+    def user_acted(self, host: Host, acts: list[Act]) -> None:
+        self._written.update(act.after.content for act in acts if act.after is not None)
+
+    def agent_changed(self, host: Host, changes: list[Change], arrived: list[Act]) -> None:
+        for path, _, after in changes:
+            if after is not None and after.kind != "dir":
+                self.check(after.content in self._written, f"{host.name} has {path} = {after}, which nobody wrote")
+
+
+class Loss(Judge):
+    """What a user wrote exists at the end, at its path or as a copy, unless a user removed that very content.
+
+    A removal on another host counts even if it came first: the same content may be written to a path twice, and no
+    scan need fall between. What a new host does before it joins removes nothing from the cluster.
+    """
+
+    name = "loss"
+
+    def converged(self) -> None:
+        removals = [
+            act
+            for act in self.record.acts
+            if act.before is not None and not same_content(act.before, act.after) and act not in self.record.found
+        ]
+        for act in self.record.acts:
+            if act.after is None or act.after.kind == "dir" or same_content(act.before, act.after):
+                continue
+            if not any(self._removes(other, act) for other in removals):
+                survives = any(disk.holds(act) for disk in self.record.disks)
+                self.check(survives, f"{act} is lost", self.record.perished.get(act) or self._swept(act))
+
+    def _removes(self, other: Act, act: Act) -> bool:
+        later = other.number > act.number or other.host != act.host
+        return later and same_content(other.before, act.after) and same_file(other.path, act.path)
+
+    def _swept(self, act: Act) -> str | None:
+        """docs/conflicts.md, "Copies that are removed automatically". The search's files are too large."""
+        assert act.after is not None
+        deleted = any(other.after is None and not act.follows(other) for other in self.record.by_path[act.path])
+        if act.after.kind == "link" and deleted and act.path not in self.record.disks[0].view:
+            return "the copy of a link whose path was deleted"
+        return None
+
+
+class Outcome(Judge):
+    """At the end, each path has what a user put there and no user replaced: nothing old or deleted is back.
+
+    A file may have fewer rights than it was given (docs/attributes.md, "Opened directories"). A directory stays, with
+    any of its attributes, for the sake of a concurrent change in it (docs/conflicts.md). Even a removal in it changes
+    its time, which beats a deletion.
+    """
+
+    name = "outcome"
+
+    def converged(self) -> None:
+        view = self.record.disks[0].view
+        for path, state in view.items():
+            if is_copy(path):
+                continue
+            acts = [act for act in self.record.by_path[path] if act.after is not None and _gives(act.after, state)]
+            replacers = [list(self.record.replacers(act)) for act in acts]
+            if state.kind == "dir" and self._kept_for_content(path):
+                replacers = [[]] * len(acts)
+            doubts = [self._doubt(others) for others in replacers]
+            replaced = f", which {replacers[-1][0]} has replaced" if acts and replacers[-1] else ", which nobody made"
+            self.check(not all(replacers), f"{path or '.'} is {state}{replaced}", next(filter(None, doubts), None))
+
+    def _doubt(self, replacers: list[Act]) -> str | None:
+        reasons = [self.record.void.get(act) for act in replacers]
+        return reasons[0] if reasons and all(reasons) else None
+
+    def _kept_for_content(self, path: str) -> bool:
+        removals = [act for act in self.record.by_path[path] if act.after is None or act.after.kind != "dir"]
+        inside = [act for act in self.record.acts if act.path.startswith(f"{path}/")]
+        return any(removal.is_concurrent(act) for removal in removals for act in inside)
+
+
+def _gives(written: State, state: State) -> bool:
+    """Whether a state is what a user wrote, or that with the rights of its owner only."""
+    return state == written or (state.kind == "file" and state == written._replace(mode=written.mode & 0o700))
+
+
+class Joining(Judge):
+    """What a new host brought along never replaces the cluster's version on a member.
+
+    It may take a path whose version a user has removed, or that no member had when the host was set up.
+    """
+
+    name = "joining"
+
+    def agent_changed(self, host: Host, changes: list[Change], arrived: list[Act]) -> None:
+        before = {path: state for path, state, _ in changes}
+        for act in arrived:
+            if act in self.record.found and act.after is not None:
+                old = before[act.path]
+                others = [other for other in self.record.by_path[act.path] if other.after == old]
+                settled = [one for one in others if one.number < act.number and one not in self.record.found]
+                standing = [one for one in settled if set(self.record.replacers(one)) <= self.record.found]
+                safe = old is None or not any(self.world.was_everywhere(one, act.time) for one in standing)
+                doubt = self.by_release(host.number) or next(filter(None, map(self.record.void.get, standing)), None)
+                self.check(safe, f"{act}, of a new host, has replaced {old} on {host.name}", doubt)
+
+
+class Order(Judge):
+    """A link or a renamed file appears only after all files that were complete on its host when it was made.
+
+    Nothing is promised for a file that is open, or has changed since, nor among pointers of different hosts
+    (docs/limits.md, "Order of changes").
+    """
+
+    name = "order"
+
+    def __init__(self, world: World) -> None:
+        super().__init__(world)
+        self._older: dict[Act, list[Act]] = {}
+
+    def user_acted(self, host: Host, acts: list[Act]) -> None:
+        if pointers := [act for act in acts if act.is_pointer and not is_copy(act.path)]:
+            unclosed = host.open_paths()
+            older = [
+                act
+                for act in self.record.disks[host.number].shown.values()
+                if act.after is not None and act.after.kind == "file" and act not in acts and act.path not in unclosed
+                if not is_copy(act.path) and (act.host == host.number or not act.is_pointer)
+            ]
+            self._older.update(dict.fromkeys(pointers, older))
+
+    def agent_changed(self, host: Host, changes: list[Change], arrived: list[Act]) -> None:
+        for pointer in arrived:
+            origin = self.world.hosts[pointer.host]
+            shown, unclosed = self.record.disks[pointer.host].shown, origin.open_paths()
+            for file in self._older.get(pointer, ()):
+                if shown.get(file.path) is file and file.path not in unclosed:
+                    fault = f"{host.name} has {pointer} before {file}"
+                    self.check(not self.record.is_behind(host.number, file), fault, self._doubt(host, pointer, file))
+
+    def _doubt(self, host: Host, pointer: Act, file: Act) -> str | None:
+        if any(act.after == pointer.after and act is not pointer for act in self.record.by_path[pointer.path]):
+            return "two acts have made the same pointer"
+        if self.world.troubled(host, pointer.time, "full"):
+            return "a file that can't be created holds up only the links to it"
+        return self.record.void.get(file) or self.record.void.get(pointer) or self.by_release(host.number, pointer.host)
+
+
+class Rights(Judge):
+    """No user can read a file by an agent's work that he could not read by a user's.
+
+    A directory's new attributes and a concurrent change in it both take effect (docs/conflicts.md). That doesn't hold
+    for a directory that two hosts have made. To remove one and make it again may look like a chmod to any scan.
+    """
+
+    name = "rights"
+
+    def __init__(self, world: World) -> None:
+        super().__init__(world)
+        self._readers = defaultdict[str, set[int]](set)
+        """By content: who could read it somewhere, after a user's act."""
+
+    def user_acted(self, host: Host, acts: list[Act]) -> None:
+        view = self.record.disks[host.number].view
+        for path in _files_at(view, (act.path for act in acts)):
+            self._readers[view[path].content] |= _readers(view, path)
+
+    def agent_changed(self, host: Host, changes: list[Change], arrived: list[Act]) -> None:
+        view = self.record.disks[host.number].view
+        for path in _files_at(view, (path for path, _, _ in changes)):
+            gained = _readers(view, path) - self._readers[view[path].content]
+            safe = not gained or self._both_take_effect(host, path)
+            doubt = self.by_release(*range(len(self.world.hosts)))
+            self.check(safe, f"users {sorted(gained)} can read {path} = {view[path]} on {host.name}", doubt)
+            self._readers[view[path].content] |= gained
+
+    def _both_take_effect(self, host: Host, path: str) -> bool:
+        disk = self.record.disks[host.number]
+        above = [disk.shown[one] for one in ancestors(path) if one in disk.shown]
+        writes = [disk.shown[path]] if path in disk.shown else []
+        writes = writes or [act for act in self.record.acts if same_content(act.after, disk.view[path])]
+        changed = [act for one in ancestors(path) for act in self.record.by_path[one] if disk.arrived & act.bit]
+        changed = [act for act in changed if any(map(act.follows, self.record.by_path[act.path]))]
+        return any(one.is_concurrent(other) for one in changed for other in (*above, *writes))
+
+
+def _files_at(view: View, paths: Iterable[str]) -> list[str]:
+    """The regular files at and below some paths."""
+    tops = set(paths)
+    files = (path for path, state in view.items() if state.kind == "file" and not is_stashed(path))
+    return [path for path in files if path in tops or not tops.isdisjoint(ancestors(path))]
+
+
+def _readers(view: View, path: str) -> set[int]:
+    needs = [*((view[above], 1) for above in ancestors(path)), (view[path], 4)]
+    return {user for user in USERS if all(_permits(state, user, bit) for state, bit in needs)}
+
+
+def _permits(state: State, user: int, bit: int) -> bool:
+    """An owner can give himself any right."""
+    return state.uid == user or bool(state.mode & (bit << 3 if state.gid == user else bit))
+
+
+class TrueWords(Judge):
+    """When `flush` returns, as many hosts as it says have all that was on this disk when it began.
+
+    When the status says "in sync", each online peer has all that is on this disk.
+    """
+
+    name = "true words"
+
+    def status_told(self, host: Host, status: Status) -> None:
+        if status.in_sync:
+            for peer in status.peers:
+                if peer.trees_in_sync:
+                    other = self.world.hosts[int(peer.name[1:])]
+                    lacking = self._lacking(other, host, self.on_disk(host))
+                    fault = f"{host.name} says {status.verdict!r}, and {other.name} lacks {lacking}"
+                    self.check(lacking is None, fault, self._doubt(other, lacking))
+
+    def on_disk(self, host: Host) -> list[Act]:
+        return [act for act in self.record.disks[host.number].shown.values() if not is_copy(act.path)]
+
+    def flushed(self, host: Host, acts: list[Act], text: str) -> None:
+        """``acts``: what `on_disk` returned when the flush began."""
+        said = re.match(r"(\d+) of \d+ hosts ha(s|ve) all changes", text)
+        lacking = {other: self._lacking(other, host, acts) for other in self.world.hosts if other is not host}
+        behind = {other: act for other, act in lacking.items() if act is not None}
+        doubt = next(filter(None, (self._doubt(other, act) for other, act in behind.items())), None)
+        fault = f"flush on {host.name} says {text!r}, and " + ", ".join(
+            f"{h.name} lacks {a}" for h, a in behind.items()
+        )
+        self.check(said is None or int(said[1]) <= len(self.world.hosts) - len(behind), fault, doubt)
+
+    def _lacking(self, other: Host, host: Host, acts: list[Act]) -> Act | None:
+        shown = self.record.disks[host.number].shown
+        standing = (act for act in acts if shown.get(act.path) is act)
+        return next((act for act in standing if self.record.is_behind(other.number, act)), None)
+
+    def _doubt(self, other: Host, act: Act | None) -> str | None:
+        if self.world.troubled(other, self.world.now - 5 * SECOND, "replaced"):
+            return "the peer's disk was replaced, and it is not missed yet"
+        return None if act is None else self.record.void.get(act)
+
+
+class Holds(Judge):
+    """Only a mass deletion, or a tree in doubt, is held. A hold counts no more than users have deleted.
+
+    Once the deletion has come to rest, it counts all that the other hosts still have of it.
+    """
+
+    name = "holds"
+
+    def status_told(self, host: Host, status: Status) -> None:
+        for held in status.trees[0].held:
+            if held.by == host.name:
+                if held.whole or not held.gone:
+                    self.check(host.in_doubt, f"{host.name} holds an ordinary tree: {held.text}")
+                elif not host.in_doubt:
+                    self._check_deletion(host, held)
+
+    def _check_deletion(self, host: Host, held: HeldInfo) -> None:
+        disk = self.record.disks[host.number]
+        own = [act for act in self.record.acts if act.host == host.number]
+        deletions = [act for act in own if act.after is None and not is_stashed(act.path)]
+        present = set(disk.view.values())
+        real = {act.path for act in deletions if not (act.moved and act.before in present)}
+        told = f"{host.name} holds {held.text!r}, with {held.told} sent"
+        self.check(len(real) >= MASS, f"{told}, but users have deleted {len(real)}", self.by_release(host.number))
+        missing = {act.path for act in deletions}
+        self.check(held.gone <= min(len(missing), held.of), f"{told}, but users have deleted {len(missing)}")
+        if self.world.now - max(act.time for act in self.record.acts) > 5 * SECOND:
+            others = [other.view for other in self.record.disks if other is not disk]
+            kept = {path for path in real if path not in disk.view and all(path in view for view in others)}
+            calm = not any(self.world.troubled(one, self.world.now - 5 * SECOND) for one in self.world.hosts)
+            self.check(not calm or held.gone >= len(kept), f"{told}, but the others have {len(kept)} that it lacks")
+
+
+@dataclass
+class Grant:
+    """A user's lock."""
+
+    host: Host
+    path: str
+    since: int
+    released: bool = False
+    lost_at: int | None = None
+    """When its agent ended."""
+
+
+class Locks(Judge):
+    """Overlapping locks have one holder. If he vanishes, nobody gets the lock for 10 s, as his command may still run.
+
+    That holds among hosts that reached each other when the first lock was granted (docs/limits.md, "By design").
+    """
+
+    name = "locks"
+    GRACE = 10 * SECOND
+
+    def __init__(self, world: World) -> None:
+        super().__init__(world)
+        self._grants: list[Grant] = []
+
+    def granted(self, host: Host, path: str) -> Grant:
+        for old in self._grants:
+            if not old.released and (old.path in (*ancestors(path), path) or path in ancestors(old.path)):
+                self._check(old, host)
+        self._grants.append(Grant(host, path, self.world.now))
+        return self._grants[-1]
+
+    def _check(self, old: Grant, host: Host) -> None:
+        pair, met = (old.host, host), old.since - 5 * SECOND
+        troubles = [one for one in self.world.troubles if one.host in pair and one.kind in ("down", "cut")]
+        if old.host is not host and any(one.start <= old.since and one.lasted_until(met) for one in troubles):
+            return
+        vanished = [one.start for one in troubles if one.start > old.since] + [old.lost_at] * bool(old.lost_at)
+        ago = self.world.now - min(vanished, default=self.world.now)
+        doubt = self.by_release(old.host.number, host.number)
+        if self.world.troubled(host, old.since, "down"):
+            doubt = doubt or "the second holder has restarted"
+        fault = f"{host.name} gets a lock {ago / SECOND:.1f} s after the vanishing of {old.host.name}, which holds it"
+        self.check(ago >= self.GRACE, fault if vanished else f"{host.name} and {old.host.name} hold one lock", doubt)
+
+
+class Progress(Judge):
+    """While one host is in trouble, the others sync with each other."""
+
+    name = "progress"
+    LIMIT = 20 * SECOND
+
+    def trouble_ends(self, host: Host) -> None:
+        since = self.world.now - self.LIMIT
+        others = [one for one in self.world.hosts if one is not host and not self.world.troubled(one, since)]
+        deletions = sum(act.after is None for act in self.record.acts)
+        if len(others) < 2 or deletions >= MASS or any(one.in_doubt or one.joining for one in self.world.hosts):
+            return
+        if any(self.world.troubled(one, since, "lock", "open", "deaf") for one in self.world.hosts):
+            return
+        for origin, other in (others, others[::-1]):
+            for act in self.record.disks[origin.number].shown.values():
+                if act.time < since and act.host == origin.number and not is_copy(act.path):
+                    fault = f"{other.name} still lacks {act}, while only {host.name} is in trouble"
+                    self.check(not self.record.is_behind(other.number, act), fault, self.record.void.get(act))
+
+
+class Wire(Judge):
+    """No frame shows a file's bytes. Without faults, a file is sent once, however many hosts receive it."""
+
+    name = "wire"
+
+    def __init__(self, world: World) -> None:
+        super().__init__(world)
+        self._sent = 0
+
+    def frame_sent(self, payload: bytes) -> None:
+        self._sent += len(payload) if len(payload) > 1000 else 0
+        if MARK in payload:
+            self.fail("a frame has a file's bytes in plain text")
+
+    def converged(self) -> None:
+        scenario, writes = self.world.scenario, [act for act in self.record.acts if act.after is not None]
+        if self.world.troubles or scenario.loss or scenario.jitter_us or scenario.slow_jobs:
+            return
+        # A host that loses a conflict sends its version, and may send it again as the copy.
+        rivals = [act for act in writes if any(other.is_concurrent(act) for other in self.record.rivals(act))]
+        size = sum(int(act.after.content.split("/")[1]) for act in writes + rivals if act.after.kind == "file")
+        self.check(self._sent <= 1.4 * size + 50_000, f"{self._sent} bytes were sent for {size}")

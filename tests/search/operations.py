@@ -1,0 +1,327 @@
+"""Carries out the operations of a scenario: users' changes, administrators' commands, and faults."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, contextmanager
+
+import msgspec
+import trio
+
+from l2sync.schema import requests
+from l2sync.schema.requests import Reply
+
+from . import disk
+from .host import CURRENT, Host
+from .judges import MASS
+from .record import Knowledge
+from .scenario import Operation
+from .users import User
+from .world import Snapshot, World
+
+_KEEP: tuple[requests.Keep, ...] = ("newest", "ours", "theirs", "both")
+_STEP_MS = 0.1
+
+
+async def carry_out(world: World, op: Operation) -> None:
+    host = world.hosts[op.host]
+    host.note(str(op))
+    if hasattr(User, op.do):
+        await _act(host, op)
+    else:
+        await getattr(Commands(host) if hasattr(Commands, op.do) else Faults(host), op.do)(op)
+
+
+def act_at_once(host: Host, op: Operation) -> None:
+    """Carry out a user's operation while no agent runs."""
+    for _ in _recorded_steps(host, op):
+        pass
+
+
+async def _act(host: Host, op: Operation) -> None:
+    """``ms``: the time between two steps. The user's program ends if the disk is replaced."""
+    replaced = host.disks_replaced
+    for _ in _recorded_steps(host, op):
+        await trio.sleep((op.ms or _STEP_MS) / 1000)
+        if host.disks_replaced != replaced:
+            return
+
+
+def _recorded_steps(host: Host, op: Operation) -> Iterator[None]:
+    steps = getattr(User(host), op.do)(op)
+    try:
+        for _ in steps:
+            host.world.user_acted(host)
+            yield
+    except OSError:
+        pass
+    finally:
+        steps.close()
+    host.world.user_acted(host)
+
+
+class Commands:
+    """What an administrator asks of an agent, each named as in `Operation.do`."""
+
+    def __init__(self, host: Host) -> None:
+        self._host, self._world = host, host.world
+
+    async def _ask(self, query: msgspec.Struct) -> Reply | None:
+        if (reply := await self._host.ask(query)) is not None:
+            self._host.note(f"{type(query).__name__}: {reply.code or 'ok'} {reply.text} {bytes(reply.data)[:300]!r}")
+        return reply
+
+    @contextmanager
+    def _changing(self) -> Iterator[None]:
+        self._host.commands += 1
+        yield
+        self._host.commands -= 1
+
+    async def status(self, op: Operation) -> None:
+        """Ask 1 + ``n`` times, ``ms`` apart."""
+        for _ in range(1 + op.n):
+            if (status := await self._world.status(self._host)) is not None:
+                self._host.note(f"status: {status.verdict} {'; '.join(status.reasons)}")
+            await trio.sleep(op.ms / 1000)
+
+    async def flush(self, op: Operation) -> None:
+        """``n``: with `--all`."""
+        acts = self._world.true_words.on_disk(self._host)
+        reply = await self._ask(requests.FlushQuery(timeout_s=8, everybody=bool(op.n)))
+        if reply is not None and reply.ok:
+            self._world.true_words.flushed(self._host, acts, reply.text)
+
+    async def rescan(self, op: Operation) -> None:
+        await self._ask(requests.RescanQuery())
+
+    async def why(self, op: Operation) -> None:
+        await self._ask(requests.WhyQuery(self._host.named(op.path), 1))
+
+    async def restore(self, op: Operation) -> None:
+        """Restore a kept version, or all deleted files of a directory."""
+        with self._changing():
+            await self._ask(requests.RestoreQuery(self._host.named(op.path)))
+
+    async def resolve(self, op: Operation) -> None:
+        """Resolve all conflicts. ``n`` chooses `--keep`."""
+        with self._changing():
+            await self._ask(requests.ResolveQuery(_KEEP[op.n % len(_KEEP)]))
+
+    async def decide(self, op: Operation) -> None:
+        """`l2sync approve TREE` if ``n`` is set, else `l2sync restore TREE`. Nobody tells a new host to give up."""
+        world, tree = self._world, self._host.named("")
+        if op.n and self._host.joining and not self._host.in_doubt:
+            return
+        for host in world.hosts:
+            if host.in_doubt and op.n:
+                world.record.may_count_as_new(host.number, world.now, world.unsettled(host), "approved as it is")
+        with trio.move_on_after(30):
+            await self._ask(requests.DecideQuery(tree) if op.n else requests.RestoreQuery(tree))
+        deletions = [act for act in world.record.acts if act.after is None]
+        if not op.n and len(deletions) >= MASS:
+            undone = deletions + [act for act in world.record.acts if act.after and act.after.kind == "dir"]
+            world.record.void.update({act: "undone by restore" for act in undone if act not in world.record.void})
+
+    async def pause(self, op: Operation) -> None:
+        """Pause the tree, and resume it after ``ms``."""
+        with self._world.trouble(self._host, "pause"):
+            await self._ask(requests.PauseQuery(self._host.named("")))
+            await trio.sleep(op.ms / 1000)
+            await self.resume()
+
+    async def resume(self) -> None:
+        await self._ask(requests.ResumeQuery(self._host.named("")))
+
+    async def lock(self, op: Operation) -> None:
+        """Lock a path, write ``n`` bytes to it if that is set, and unlock it after ``ms``."""
+        host, world, grant = self._host, self._world, None
+        if host.agent is None:
+            return
+        with world.trouble(host, "lock"):
+            async with host.connect() as client:
+                if not (await client.ask(requests.LockQuery((host.named(op.path),), 15))).ok:
+                    return
+                host.note(f"has the lock of {op.path}")
+                grant = world.locks.granted(host, op.path)
+                if op.n:
+                    await _act(host, Operation("write", path=op.path, n=op.n))
+                await trio.sleep(op.ms / 1000)
+                grant.released = True
+                host.note(f"releases the lock of {op.path}")
+                await client.ask(requests.UnlockQuery())
+            if grant is not None:
+                grant.lost_at = world.now
+
+
+class Faults:
+    """What happens to a host, each named as in `Operation.do`. Each lasts for ``ms``."""
+
+    def __init__(self, host: Host) -> None:
+        self._host, self._world, self._disk = host, host.world, host.disk
+        self._segment = host.world.switch.segment
+
+    @asynccontextmanager
+    async def _down(self, op: Operation, kill: bool = True) -> AsyncIterator[None]:
+        async with self._host.power:
+            with self._world.trouble(self._host, "down"):
+                await self._host.end(kill)
+                yield
+                await trio.sleep(op.ms / 1000)
+                await self._host.start()
+
+    async def kill(self, op: Operation) -> None:
+        async with self._down(op):
+            pass
+
+    async def restart(self, op: Operation) -> None:
+        """Stop the agent in order. ``n``: start the current release then."""
+        async with self._down(op, kill=False):
+            if op.n:
+                self._host.package = CURRENT
+
+    async def unplug(self, op: Operation) -> None:
+        """Pull the cable, which the host notices."""
+        with self._world.trouble(self._host, "cut"):
+            self._segment.set_down(self._host.port)
+            if (link := self._world.switch.links.get(self._host.port)) is not None:
+                link.wake()
+            await trio.sleep(op.ms / 1000)
+            self._segment.set_down(self._host.port, False)
+
+    async def cut(self, op: Operation) -> None:
+        """Drop a host's frames silently. ``n``: 0 all, 1 those to it, 2 those from it, 3 those with one peer."""
+        port, hosts = self._host.port, self._world.hosts
+        peers = [hosts[self._host.number - 1].port] if op.n == 3 else [host.port for host in hosts]
+        pairs = [(peer, port) for peer in peers if op.n != 2] + [(port, peer) for peer in peers if op.n != 1]
+        with self._world.trouble(self._host, "cut"), self._world.trouble(self._host, "deaf" if op.n else "cut"):
+            self._world.switch.cuts.update(pairs)
+            await trio.sleep(op.ms / 1000)
+            self._world.switch.cuts.subtract(pairs)
+
+    async def replay(self, op: Operation) -> None:
+        """A stranger sends the last frames again after ``ms``."""
+        frames, switch = list(self._world.frames), self._world.switch
+        with self._world.trouble(self._host, "replay"):
+            await trio.sleep(op.ms / 1000)
+            port = switch.add_port()
+            for frame in frames:
+                self._segment.transmit(port, frame, None, self._world.now)
+            switch.plan()
+
+    async def stall(self, op: Operation) -> None:
+        """The disk doesn't answer the agent."""
+        with self._world.trouble(self._host, "stall"):
+            self._host.stalled_until = self._world.now + op.ms * 1_000_000
+            await trio.sleep(op.ms / 1000)
+
+    async def fill(self, op: Operation) -> None:
+        """Leave ``n`` bytes free for the tree. ``other``: and none in the state directory."""
+        if self._host.full or self._host.power.locked():
+            return
+        with self._world.trouble(self._host, "full"):
+            self._host.full = True
+            self._disk.set_free(0, op.n)
+            self._disk.set_free(1, 0 if op.other else None)
+            await trio.sleep(op.ms / 1000)
+            self._empty()
+
+    def _empty(self) -> None:
+        self._host.full = False
+        self._disk.set_free(0, None)
+        self._disk.set_free(1, None)
+
+    async def snapshot(self, op: Operation) -> None:
+        host, world = self._host, self._world
+        if not host.joining and not host.in_doubt:
+            images = disk.take_image(self._disk.root), disk.take_image(self._disk.state)
+            knowledge = world.record.disks[host.number].copy()
+            world.snapshots[host.number] = Snapshot(*images, knowledge, world.unsettled(host), host.package)
+
+    def _replaced(self, knowledge: Knowledge, reason: str) -> None:
+        """Tell the oracle that the tree is another one now."""
+        with self._world.trouble(self._host, "replaced"):
+            self._host.disks_replaced += 1
+            knowledge.view = self._disk.view()
+            self._world.record.disk_replaced(self._host.number, knowledge, reason)
+
+    async def rollback(self, op: Operation) -> None:
+        """Set the whole host back to its snapshot. ``n``: from a backup of its files, so that all inodes are new.
+
+        What was unsent in the snapshot may count as new (docs/limits.md, "By design").
+        """
+        host, world = self._host, self._world
+        if host.number not in world.snapshots or host.released:
+            return
+        async with self._down(op):
+            if (snapshot := world.snapshots.get(host.number)) is not None:
+                self._empty()
+                disk.put_image(self._disk.root, snapshot.tree, exact=not op.n)
+                disk.put_image(self._disk.state, snapshot.state, exact=not op.n)
+                self._replaced(snapshot.knowledge.copy(), "lost in a rollback")
+                world.record.may_count_as_new(host.number, world.now, snapshot.unsettled, "unsent in a snapshot")
+
+    async def rollback_tree(self, op: Operation) -> None:
+        """Set only the tree back. Within a minute of the snapshot, the agent takes that for a user's changes."""
+        host, world = self._host, self._world
+        if host.number not in world.snapshots:
+            return
+        async with self._down(op):
+            if (snapshot := world.snapshots.get(host.number)) is not None:
+                self._empty()
+                disk.put_image(self._disk.root, snapshot.tree, exact=not op.n)
+                host.disks_replaced += 1
+                host.in_doubt = True
+                with world.trouble(host, "replaced"):
+                    for act in world.user_acted(host):
+                        world.record.void[act] = world.record.perished[act] = "a tree that was set back"
+
+    async def reinstall(self, op: Operation) -> None:
+        """Replace the host by a new one, which is invited. Host 0 stays, so that the cluster goes on.
+
+        ``n``: 1: its tree is seeded from host 0 first. ``path``: it has a file of its own there.
+        """
+        host, world = self._host, self._world
+        if host.number == 0:
+            return
+        async with self._down(op):
+            self._new_host(invited=True)
+            if op.n:
+                self._copy_tree(disk.without_private(disk.take_image(world.hosts[0].disk.root)))
+            else:
+                disk.erase(self._disk.root, 0o755)
+                self._replaced(Knowledge(), "lost with a disk")
+                world.record.may_count_as_new(host.number, world.now, [""], "the root of a new host")
+            first = len(world.record.acts) - (not op.n)
+            if op.path:
+                act_at_once(host, Operation("write", path=op.path))
+            world.record.found.update(world.record.acts[first:])
+
+    async def clone(self, op: Operation) -> None:
+        """Replace the host by a clone of host 0, whose state directory is deleted. ``n``: only lose the state."""
+        host, world = self._host, self._world
+        if host.number == 0:
+            return
+        async with self._down(op):
+            self._new_host(invited=False)
+            host.in_doubt = True
+            if op.n:
+                with world.trouble(host, "replaced"):
+                    world.record.may_count_as_new(host.number, world.now, world.unsettled(host), "the state was lost")
+                    world.record.state_lost(host.number)
+            else:
+                self._copy_tree(disk.take_image(world.hosts[0].disk.root))
+
+    def _new_host(self, invited: bool) -> None:
+        host = self._host
+        self._empty()
+        disk.erase(self._disk.state, 0o700)
+        self._world.snapshots.pop(host.number, None)
+        host.package, host.joining, host.in_doubt = CURRENT, True, False
+        host.configure(invited)
+
+    def _copy_tree(self, image: disk.Image) -> None:
+        host, world = self._host, self._world
+        unsettled = world.unsettled(world.hosts[0])
+        disk.put_image(self._disk.root, image, exact=False)
+        self._replaced(world.record.disks[0].copy(), "lost with a disk")
+        world.record.may_count_as_new(host.number, world.now, unsettled, "copied while it was being synced")

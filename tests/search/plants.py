@@ -1,0 +1,61 @@
+"""Bugs that are planted in the source as it is imported, to show that the search finds them."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+
+class Edit(NamedTuple):
+    """Replaces a text that occurs once in a source file."""
+
+    file: str
+    right: str
+    wrong: str
+
+    def apply(self, source: str) -> str:
+        if source.count(self.right) != 1:
+            raise LookupError(f"{self.file} must contain this once: {self.right}")
+        return source.replace(self.right, self.wrong)
+
+
+class Plant(NamedTuple):
+    """A bug, and the judge that is meant to find it."""
+
+    about: str
+    judge: str
+    edits: tuple[Edit, ...]
+
+
+PLANTS = {
+    "restore-discloses": Plant(
+        "restore ignores the directories that protected a file, as in 0.2.0",
+        "rights",
+        (
+            Edit(
+                "l2sync/store/history/restore.py", "doubt = self._check(kept, levels, Access.of(entry))", "doubt = None"
+            ),
+        ),
+    ),
+    "skipped-grace": Plant(
+        "a user's lock has no grace if its holder vanishes during a batch, as in 0.2.0",
+        "locks",
+        (
+            Edit(
+                "l2sync/cluster/lock/lock_manager.py",
+                "if self.cluster_state.bans.banned(peer.name):\n            self.table.release(peer.session, 0)",
+                "if any(one.session == peer.session and one.purpose == Purpose.BATCH for one in self.table):"
+                "\n            self.table.release(peer.session, 0)",
+            ),
+        ),
+    ),
+    "lost-update": Plant(
+        "a host that was rolled back counts on under its replica id, as in 0.2.0",
+        "loss",
+        (Edit("l2sync/modtree/replicas.py", "return lineage(replica) << _SEQUENCE_BITS | sequence", "return replica"),),
+    ),
+    "invited-overwrites": Plant(
+        "an invited host that starts alone takes itself for the first, as in 0.2.0",
+        "joining",
+        (Edit("l2sync/agent/host/join_marks.py", "_State(token, JoinMark.EXPECTED, last_in_sync_s)", "_State(token)"),),
+    ),
+}

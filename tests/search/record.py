@@ -1,0 +1,186 @@
+"""The oracle's record: what each user did, and what he had seen. It is made from disks alone, and only grows."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field
+
+from .disk import State, View, ancestors, is_copy, is_stashed, original_name
+
+Change = tuple[str, State | None, State | None]
+"""A path, and what stood there before and after."""
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class Act:
+    """A user's change of one path. A set of acts is an integer with one bit for each."""
+
+    number: int
+    time: int
+    host: int
+    path: str
+    before: State | None
+    after: State | None
+    past: int
+    """The acts that had reached this host's disk."""
+    moved: bool
+    """Whether the inode came from another path, or went to one."""
+
+    @property
+    def bit(self) -> int:
+        return 1 << self.number
+
+    @property
+    def is_pointer(self) -> bool:
+        """Whether it made a symbolic link, or renamed a file."""
+        if self.after is None or self.after.kind == "dir":
+            return False
+        return self.moved or (self.after.kind == "link" and not same_content(self.before, self.after))
+
+    def follows(self, other: Act) -> bool:
+        return bool(self.past & other.bit)
+
+    def is_concurrent(self, other: Act) -> bool:
+        return self is not other and not self.follows(other) and not other.follows(self)
+
+    def __str__(self) -> str:
+        return f"h{self.host}'s {self.path or '.'} = {self.after or 'nothing'} (act {self.number})"
+
+
+@dataclass
+class Knowledge:
+    """What is on one disk, and what has been. It goes into a snapshot with the disk."""
+
+    view: View = field(default_factory=dict)
+    shown: dict[str, Act] = field(default_factory=dict)
+    """By path: the act whose result stands there, also if that is a deletion."""
+    arrived: int = 0
+    """The acts that were made here, or whose result or successor has stood here."""
+
+    def copy(self) -> Knowledge:
+        return Knowledge(dict(self.view), dict(self.shown), self.arrived)
+
+    def holds(self, act: Act) -> bool:
+        """Whether the content that an act wrote is here: at its path, or as a conflict copy."""
+        return any(same_content(state, act.after) and same_file(path, act.path) for path, state in self.view.items())
+
+
+def same_content(one: State | None, other: State | None) -> bool:
+    return one is not None and other is not None and one[:2] == other[:2]
+
+
+def same_file(path: str, other: str) -> bool:
+    """Whether two paths are equal, or one may be a copy of the other. Copies follow a renamed directory."""
+    return path == other or ((is_copy(path) or is_copy(other)) and original_name(path) == original_name(other))
+
+
+def changes(before: View, after: View) -> list[Change]:
+    if before == after:
+        return []
+    paths = sorted(before.keys() | after.keys())
+    return [(path, before.get(path), after.get(path)) for path in paths if before.get(path) != after.get(path)]
+
+
+class Record:
+    """All acts, and what has become of them."""
+
+    def __init__(self, hosts: int) -> None:
+        self.acts: list[Act] = []
+        self.by_path = defaultdict[str, list[Act]](list)
+        self.disks = [Knowledge() for _ in range(hosts)]
+        self.void: dict[Act, str] = {}
+        """The acts that may not have replaced what stood there, each with the reason."""
+        self.perished: dict[Act, str] = {}
+        """The acts whose content need not survive, each with the reason."""
+        self.found: set[Act] = set()
+        """The acts that a host made before it first joined."""
+
+    def add(self, host: int, now: int, change: Change, moved: bool = False) -> Act:
+        disk = self.disks[host]
+        act = Act(len(self.acts), now, host, *change, disk.arrived, moved)
+        self.acts.append(act)
+        self.by_path[act.path].append(act)
+        disk.shown[act.path] = act
+        disk.arrived |= act.bit
+        return act
+
+    def user_changed(self, host: int, now: int, view: View, moved: set[str]) -> list[Act]:
+        """``moved``: the old and new paths of renames. A rename onto an equal file is an act, too."""
+        disk = self.disks[host]
+        twins = [(path, view[path], view[path]) for path in sorted(moved) if disk.view.get(path) == view.get(path)]
+        acts = [self.add(host, now, change, change[0] in moved) for change in changes(disk.view, view) + twins]
+        disk.view = view
+        return acts
+
+    def agent_changed(self, host: int, view: View) -> tuple[list[Change], list[Act]]:
+        """Returns the changes, and the acts whose results have appeared for the first time."""
+        disk, news = self.disks[host], []
+        found, disk.view = changes(disk.view, view), view
+        for path, before, after in found:
+            if (act := self._source(disk, path, before, after)) is None:
+                disk.shown.pop(path, None)
+                continue
+            if not disk.arrived & act.bit:
+                news.append(act)
+            disk.shown[path] = act
+            disk.arrived |= act.bit | sum(one.bit for one in self.by_path[path] if act.follows(one))
+        return found, news
+
+    def _source(self, disk: Knowledge, path: str, before: State | None, after: State | None) -> Act | None:
+        """The act that explains an agent's change. Of equal ones it is the earliest that is new: that claims least."""
+        acts = self.by_path.get(path, [])
+        equal = [act for act in acts if act.after == after]
+        if after is None:
+            shown = disk.shown.get(path)
+            equal = [act for act in equal if shown is None or act.follows(shown)]
+        elif not equal and after.kind != "dir":  # the agent has restricted it
+            equal = [act for act in acts if same_content(act.after, after) and act.after[-1] == after[-1]]
+        return next((act for act in equal if not disk.arrived & act.bit), equal[-1] if equal else None)
+
+    def disk_replaced(self, host: int, new: Knowledge, reason: str) -> None:
+        """What only this disk had is gone without anybody's fault."""
+        old, self.disks[host] = self.disks[host], new
+        for act in self.acts:
+            if old.arrived & act.bit and not any(disk.arrived & act.bit for disk in self.disks):
+                self.void.setdefault(act, reason)
+            if old.holds(act) and not any(disk.holds(act) for disk in self.disks):
+                self.perished.setdefault(act, reason)
+
+    def state_lost(self, host: int) -> None:
+        """What only this host has can no longer be told from what the others have replaced."""
+        others = [disk for disk in self.disks if disk is not self.disks[host]]
+        for act in self.acts:
+            if not any(disk.arrived & act.bit for disk in others):
+                self.void.setdefault(act, "the state was lost")
+
+    def may_count_as_new(self, host: int, now: int, paths: Iterable[str], reason: str) -> None:
+        """The agent may take what stands at these paths for a user's change, or may not."""
+        for path in paths:
+            if not is_stashed(path):
+                act = self.add(host, now, (path, None, self.disks[host].view.get(path)))
+                self.void[act] = self.perished[act] = reason
+
+    def replacers(self, act: Act) -> Iterator[Act]:
+        """The later acts at the same path whose users had seen this one."""
+        return (other for other in self.by_path[act.path] if other.follows(act))
+
+    def is_behind(self, host: int, act: Act) -> bool:
+        """Whether a host has neither an act's result, nor anything that could have beaten it."""
+        disk = self.disks[host]
+        standing = disk.view.get(act.path)
+        if disk.arrived & act.bit or standing == act.after:
+            return False
+        if act.after is not None and act.after.kind != "dir" and standing != act.before and disk.holds(act):
+            return False
+        return not any(disk.arrived & rival.bit for rival in self.rivals(act))
+
+    def rivals(self, act: Act) -> Iterator[Act]:
+        """The acts that are concurrent or later, and concern the path, remove a directory above it, or lie below it."""
+        above, inside = ancestors(act.path), act.path + "/"
+        is_dir = act.after is not None and act.after.kind == "dir"
+        for other in self.acts:
+            if other is not act and not act.follows(other):
+                removes = other.path in above and (other.after is None or other.after.kind != "dir")
+                if other.path == act.path or removes or (not is_dir and other.path.startswith(inside)):
+                    yield other

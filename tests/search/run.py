@@ -1,0 +1,177 @@
+"""Runs one scenario. The process is not used for anything else afterwards."""
+
+from __future__ import annotations
+
+import gc
+import logging
+import os
+import signal
+import sys
+import traceback
+from collections.abc import Awaitable, Callable
+from contextlib import ExitStack
+from enum import Enum
+from functools import partial
+from importlib import import_module
+from pathlib import Path
+from typing import Any, NoReturn
+
+import structlog
+import trio
+
+from l2sync.schema.status import Status
+
+from . import kernel
+from .host import CURRENT, Host, current_agent, replace_io
+from .kernel import SECOND
+from .operations import Commands, act_at_once, carry_out
+from .runner import RELEASED
+from .scenario import Operation, Outcome, Scenario
+from .world import World
+
+CONVERGENCE = 90 * SECOND
+"""How long the hosts may take to agree once all faults have ended."""
+_CALM_S = 1.5
+"""For how long they must then stay in sync."""
+_CPU_S = 60
+_HOME = Path("/dev/shm")
+"""A tmpfs of the run's own is mounted there."""
+_WARM_UP = Scenario(
+    0,
+    3,
+    operations=tuple(Operation("save", number % 3, f"d/{number}", after_ms=60) for number in range(12)),
+    released=(2,),
+)
+
+
+def prepare() -> None:
+    """Do once what all runs need. A first run fills the caches of Python and of the libraries."""
+    replace_io()
+    os.umask(0o022)
+    _run(_WARM_UP, lambda outcome: sys.exit(f"{outcome.judge}: {outcome.fault}"), _warm_up)
+
+
+def run(scenario: Scenario, finish: Callable[[Outcome], NoReturn]) -> None:
+    """``finish`` gets the outcome, and must end the process."""
+    signal.setitimer(signal.ITIMER_PROF, _CPU_S)
+    _run(scenario, finish, _judge)
+
+
+def _run(scenario: Scenario, finish: Callable[[Outcome], NoReturn], main: Callable[[World], Awaitable[None]]) -> None:
+    kernel.own_mounts()
+    kernel.mount_tmpfs(_HOME, 1 << 20)
+    world = World(scenario, _HOME, finish)
+    gc.disable()  # when it runs depends on what the process did before it forked
+    scheduling = import_module("trio._core._run")  # as pytest-trio does for Hypothesis
+    scheduling._ALLOW_DETERMINISTIC_SCHEDULING = True  # noqa: SLF001
+    scheduling._r.seed(scenario.seed)  # noqa: SLF001
+    structlog.configure([partial(_log, world)], structlog.make_filtering_bound_logger(logging.INFO))
+    signal.signal(signal.SIGPROF, lambda _, frame: world.fail("errors", "no end: " + _stack(frame)))
+    with ExitStack() as stack:
+        for package in (CURRENT, RELEASED):
+            observed = import_module(f"{package}.base.transitions").observed
+            stack.enter_context(observed(partial(_transition, world, package)))
+        trio.run(_with_agents, main, world, clock=world.timeline, instruments=[world.timeline])
+
+
+def _stack(frame: Any) -> str:
+    return "".join(traceback.format_stack(frame, limit=12))
+
+
+def _log(world: World, logger: object, level: str, fields: dict[str, Any]) -> NoReturn:
+    """Put an agent's log into the history. An unexpected exception is a fault: one file must not stop a tree."""
+    agent, error = current_agent(), fields.pop("exc_info", None)
+    text = " ".join(str(value) if key == "event" else f"{key}={value}" for key, value in fields.items())
+    world.note(agent.host.name if agent else "", f"  {level}: {text}")
+    if error and agent is not None and not agent.host.released:
+        error = error if isinstance(error, BaseException) else sys.exception()
+        world.fail("errors", f"{agent.host.name}: {fields['event']}: " + "".join(traceback.format_exception(error)))
+    raise structlog.DropEvent
+
+
+def _transition(world: World, package: str, table: Any, before: Enum, after: Enum) -> None:
+    if package == CURRENT:
+        world.transitions.add(transition := f"{table.name}: {before.name} to {after.name}")
+        if not table.allows(before, after):
+            world.fail("errors", f"a transition that its table lacks: {transition}")
+
+
+async def _with_agents(main: Callable[[World], Awaitable[None]], world: World) -> None:
+    async with trio.open_nursery() as world.agents:
+        await world.guarded(partial(main, world))
+
+
+async def _warm_up(world: World) -> None:
+    await _play(world)
+    for host in world.hosts:
+        await host.end(kill=False)
+
+
+async def _judge(world: World) -> None:
+    await _play(world)
+    world.judged["convergence"] += 1
+    for judge in world.judges:
+        judge.converged()
+    world.finish()
+
+
+async def _play(world: World) -> None:
+    first, *others = world.hosts
+    world.user_acted(first)
+    for op in world.scenario.initial:
+        act_at_once(first, op)
+    await first.start()
+    for host in others:
+        world.agent_worked(host, commanded=False)
+        host.configure(invited=not host.released)
+        await host.start()
+    await _converge(world, 0)
+    world.note("", "the scenario begins")
+    async with trio.open_nursery() as operations:
+        for op in world.scenario.operations:
+            await trio.sleep(max(op.after_ms, 0.01) / 1000)
+            operations.start_soon(world.guarded, partial(carry_out, world, op))
+    world.note("", "all faults have ended")
+    await _converge(world, _CALM_S)
+
+
+async def _converge(world: World, calm_s: float) -> None:
+    """Return when all trees have been equal for a time, and all agents say so."""
+    began, pause, calm = world.now, 0.4, False
+    while True:
+        for _ in range(8):  # a status is expensive
+            await trio.sleep(calm_s if calm else pause)
+            if calm or world.difference() is None:
+                break
+        statuses = [await _attend(world, host) for host in world.hosts]
+        lacking = world.difference() or next(filter(None, map(_not_in_sync, world.hosts, statuses)), None)
+        if lacking is None and (calm or not calm_s):
+            return
+        if lacking is not None and world.now - began > CONVERGENCE:
+            for host, status in zip(world.hosts, statuses, strict=True):
+                host.note(f"status: {_not_in_sync(host, status) or 'in sync'}")
+            world.fail("convergence", lacking)
+        calm, pause = lacking is None, min(pause * 1.2, 1)
+
+
+async def _attend(world: World, host: Host) -> Status | None:
+    """Ask for the status. End a pause whose `resume` has met no agent, and decide what is held with good reason."""
+    with trio.move_on_after(10):
+        if (status := await world.status(host)) is not None:
+            tree = status.trees[0]
+            if tree.paused_until is not None:
+                await Commands(host).resume()
+            asks = host.in_doubt and any(problem.code == "held" for problem in status.problems)
+            if asks or any(held.by == host.name for held in tree.held):
+                host.note(f"held: {'; '.join(status.reasons)}")
+                await Commands(host).decide(Operation("decide", n=world.scenario.approve))
+        return status
+    return None
+
+
+def _not_in_sync(host: Host, status: Status | None) -> str | None:
+    if status is None:
+        return f"{host.name} does not answer"
+    if status.in_sync and status.attendance.here == len(host.world.hosts) - 1:
+        return None
+    return f"{host.name} says {status.verdict}: {'; '.join(status.reasons)}"

@@ -1,0 +1,75 @@
+"""A scenario, and the outcome of its run. Both are stored and passed on as JSON."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import msgspec
+
+
+class Operation(msgspec.Struct, frozen=True, omit_defaults=True):
+    """What a user or an administrator does on a host, or a fault. `operations` says what the fields mean for each."""
+
+    do: str
+    host: int = 0
+    path: str = ""
+    other: str = ""
+    n: int = 0
+    ms: int = 0
+    """How long it lasts. The next operation doesn't wait for its end."""
+    after_ms: int = 0
+    """The time since the operation before it began."""
+
+    def __str__(self) -> str:
+        numbers = [f"n={self.n}"] * bool(self.n) + [f"for {self.ms} ms"] * bool(self.ms)
+        return " ".join(filter(None, [self.do, self.path, self.other, *numbers]))
+
+
+class Scenario(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A cluster, and what happens to it once it is in sync."""
+
+    seed: int
+    """It decides all that the other fields leave open: delays, lost frames, and the agents' random numbers."""
+    hosts: int = 2
+    initial: tuple[Operation, ...] = ()
+    """What makes the tree on host 0, before any agent starts."""
+    operations: tuple[Operation, ...] = ()
+    released: tuple[int, ...] = ()
+    """The hosts that begin with the agent of 0.2.0."""
+    aside: bool = False
+    """Whether conflict copies are stored aside."""
+    loss: float = 0.0
+    jitter_us: int = 0
+    rate_mbit: int = 0
+    slow_jobs: float = 0.0
+    """The share of disk jobs that take up to 100 ms, instead of less than one."""
+    approve: bool = False
+    """Whether the administrator approves what is rightly held at the end. If not, he restores it."""
+
+    def save(self, file: Path) -> None:
+        """Write it with one line for each operation."""
+        text = msgspec.json.encode(self).decode().replace('{"do"', '\n  {"do"')
+        file.write_text(text + "\n")
+
+    @staticmethod
+    def load(file: Path) -> Scenario:
+        return msgspec.json.decode(file.read_bytes(), type=Scenario)
+
+
+class Outcome(msgspec.Struct):
+    """What a run has shown."""
+
+    judge: str = ""
+    """The judge that found a fault; empty if none did."""
+    fault: str = ""
+    history: list[str] = []
+    trace: str = ""
+    """A hash of all frames and of the history, each with its time."""
+    judged: dict[str, int] = {}
+    """By judge: the number of cases that it decided."""
+    exempt: dict[str, int] = {}
+    """By "judge: reason": the number of cases that it left undecided."""
+    transitions: list[str] = []
+    branches: bytes = b""
+    """One byte for each branch of `loader.Loader.branches`: 1 if it was taken."""
+    cpu_s: float = 0.0

@@ -1,0 +1,72 @@
+"""A seeded minute of the search, the stored cases of faults that it has found, and checks of the search itself."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from .__main__ import main
+from .generator import make
+from .loader import ROOT
+from .plants import PLANTS
+from .runner import Runner, Unavailable
+from .scenario import Scenario
+
+CASES = sorted(Path(__file__).with_name("cases").glob("*.json"))
+SEEDS_PER_TEST = 10
+
+
+def started(measure: bool = False) -> Runner:
+    try:
+        return Runner(measure=measure)
+    except Unavailable as lack:
+        pytest.skip(f"left out: {lack}")
+
+
+@pytest.fixture(scope="module")
+def runner() -> Iterator[Runner]:
+    with started() as runner:
+        yield runner
+
+
+def assert_passes(runner: Runner, scenario: Scenario) -> None:
+    outcome = runner.run(scenario)
+    assert not outcome.fault, "\n".join([*outcome.history[-100:], f"seed {scenario.seed}: {outcome.judge}"])
+
+
+@pytest.mark.seeds(quick=6, deep=200, step=SEEDS_PER_TEST)
+def test_scenarios_keep_all_promises(runner: Runner, seed: int) -> None:
+    """To shrink one that fails: tools/search --from SEED --seeds 1"""
+    for number in range(seed, seed + SEEDS_PER_TEST):
+        assert_passes(runner, make(number))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("case", CASES, ids=lambda case: case.stem)
+def test_a_fault_that_was_fixed_stays_fixed(runner: Runner, case: Path) -> None:
+    assert_passes(runner, Scenario.load(case))
+
+
+@pytest.mark.seeds(quick=1, deep=10, step=3)
+def test_another_process_repeats_each_frame_and_each_change_at_the_same_time(runner: Runner, seed: int) -> None:
+    with started(measure=True) as other:
+        for scenario in map(make, range(seed, seed + 3)):
+            first, second = (one.run(scenario, history=True) for one in (runner, other))
+            assert (first.history, first.trace) == (second.history, second.trace)
+            assert any(second.branches)
+
+
+@pytest.mark.parametrize("name", PLANTS)
+def test_a_plant_fits_the_source(name: str) -> None:
+    for edit in PLANTS[name].edits:
+        compile(edit.apply((ROOT / edit.file).read_text()), edit.file, "exec")
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize("name", PLANTS)
+def test_the_search_finds_a_plant_unaided(runner: Runner, name: str, tmp_path: Path) -> None:
+    main(["--plant", name, "--seeds", "1000", "--no-shrink", "--out", str(tmp_path)])
+    (case,) = tmp_path.iterdir()
+    assert_passes(runner, Scenario.load(case))

@@ -1,0 +1,204 @@
+"""The hosts of one run, their segment, and the oracle that watches them."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import traceback
+from collections import Counter, deque
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from itertools import count
+from pathlib import Path
+from random import Random
+from typing import NoReturn
+
+import trio
+
+from l2sync.agent.host.key_file import write_key
+from l2sync.schema.status import Status
+from tests.rig.simulated_segment import Rules, SimulatedSegment
+
+from . import judges
+from .disk import Image
+from .host import AgentProcess, Host
+from .kernel import SECOND, START, Timeline
+from .record import Act, Knowledge, Record, changes
+from .scenario import Outcome, Scenario
+from .simulated_io import Switch
+
+
+@dataclass
+class Trouble:
+    """A time in which a host can't sync as usual."""
+
+    host: Host
+    kind: str
+    start: int
+    end: int | None = None
+
+    def lasted_until(self, time: int) -> bool:
+        return self.end is None or self.end >= time
+
+
+@dataclass
+class Snapshot:
+    """A host's disk at one moment. ``unsettled``: the paths at which another host had something else."""
+
+    tree: Image
+    state: Image
+    knowledge: Knowledge
+    unsettled: list[str]
+    package: str
+
+
+class World:
+    """All that a run consists of."""
+
+    agents: trio.Nursery
+    """Where agents run."""
+
+    def __init__(self, scenario: Scenario, home: Path, finish: Callable[[Outcome], NoReturn]) -> None:
+        self.scenario, self._finish = scenario, finish
+        self.timeline = Timeline(scenario.seed, self._crashed)
+        self.history: list[str] = []
+        self.judged, self.exempt = Counter[str](), Counter[str]()
+        self.transitions: set[str] = set()
+        self.troubles: list[Trouble] = []
+        self.snapshots: dict[int, Snapshot] = {}
+        self.frames = deque[bytes](maxlen=200)
+        """The last frames that were sent."""
+        self.ended: list[AgentProcess] = []
+        """Agents that have ended. They are kept, so that no finalizer runs their code."""
+        self.serials = count(1)
+        self.key_file = home / "cluster.key"
+        write_key(self.key_file)
+        self._trace = hashlib.sha256()
+        self._everywhere: dict[Act, int] = {}
+        rules = Rules(loss=scenario.loss, jitter=scenario.jitter_us * 1000, rate=scenario.rate_mbit * 1_000_000)
+        self.switch = Switch(SimulatedSegment(Random(scenario.seed), rules), self.timeline, self._frame_sent)
+        self.hosts = [Host(self, number, home / f"h{number}") for number in range(scenario.hosts)]
+        self.record = Record(scenario.hosts)
+        self.true_words, self.locks = judges.TrueWords(self), judges.Locks(self)
+        self.progress, self._wire, self._rights = judges.Progress(self), judges.Wire(self), judges.Rights(self)
+        others = judges.Intact, judges.Order, judges.Joining, judges.Holds, judges.Loss, judges.Outcome
+        self.judges = [*(judge(self) for judge in others), self._rights, self.true_words, self._wire]
+
+    @property
+    def now(self) -> int:
+        return self.timeline.now
+
+    def note(self, who: str, text: str) -> None:
+        self.history.append(f"{(self.now - START) / SECOND:9.4f} {who:3} {text}")
+
+    def fail(self, judge: str, fault: str) -> NoReturn:
+        self.finish(judge, fault)
+
+    def finish(self, judge: str = "", fault: str = "") -> NoReturn:
+        self._trace.update("".join(self.history).encode(errors="replace"))
+        counts = dict(self.judged), dict(self.exempt)
+        self._finish(Outcome(judge, fault, self.history, self._trace.hexdigest(), *counts, sorted(self.transitions)))
+
+    async def guarded(self, task: Callable[[], Awaitable[object]]) -> None:
+        """Run a task, and end the run if it fails. Its nursery would wait for ever for the tasks of killed agents."""
+        try:
+            await task()
+        except Exception:
+            self._crashed()
+
+    def _crashed(self) -> NoReturn:
+        self.fail("errors", traceback.format_exc())
+
+    def _frame_sent(self, payload: bytes) -> None:
+        self._trace.update(b"%d %b" % (self.now, payload))
+        self.frames.append(payload)
+        self._wire.frame_sent(payload)
+
+    # --- what the oracle is told ------------------------------------------------------------------
+
+    def user_acted(self, host: Host, by_command: bool = False) -> list[Act]:
+        """Record a user's changes. ``by_command``: the agent has made them for him, so they may add no right."""
+        before = host.disk.inodes
+        view, after = host.disk.view(), host.disk.inodes
+        left = {inode for path, inode in before.items() if after.get(path) != inode}
+        came = {inode for path, inode in after.items() if before.get(path) != inode}
+        moved = {path for path, inode in after.items() if inode in left and before.get(path) != inode}
+        moved |= {path for path, inode in before.items() if inode in came and path not in after}
+        acts = self.record.user_changed(host.number, self.now, view, set() if by_command else moved)
+        for act in acts:
+            host.note(f"    act {act.number}: {act.path or '.'} = {act.after or 'nothing'}")
+            if host.joining:
+                self.record.void[act] = "a host that has not joined defers to the cluster"
+        for judge in self.judges:
+            if not by_command:
+                judge.user_acted(host, acts)
+            elif judge is self._rights:
+                judge.agent_changed(host, [(act.path, act.before, act.after) for act in acts], [])
+        return acts
+
+    def agent_worked(self, host: Host, commanded: bool) -> None:
+        """Call it after each job of an agent."""
+        if commanded and host.commands:
+            self.user_acted(host, by_command=True)
+            return
+        found, arrived = self.record.agent_changed(host.number, host.disk.view())
+        for path, _, after in found:
+            host.note(f"    the agent: {path or '.'} = {after or 'nothing'}")
+        for act in arrived:
+            if all(disk.arrived & act.bit for disk in self.record.disks):
+                self._everywhere.setdefault(act, self.now)
+        for judge in self.judges if found else ():
+            judge.agent_changed(host, found, arrived)
+
+    async def status(self, host: Host) -> Status | None:
+        """Ask an agent, and judge its answer."""
+        if (status := await host.status()) is not None:
+            if status.in_sync and status.attendance.here:
+                host.joining = False
+            for judge in self.judges:
+                judge.status_told(host, status)
+        return status
+
+    @contextmanager
+    def trouble(self, host: Host, kind: str) -> Iterator[None]:
+        self.troubles.append(trouble := Trouble(host, kind, self.now))
+        try:
+            yield
+            self.progress.trouble_ends(host)
+        finally:
+            trouble.end = self.now
+
+    # --- what it is asked -------------------------------------------------------------------------
+
+    def troubled(self, host: Host, since: int, *kinds: str) -> bool:
+        """Whether a host has had trouble since a time: of one of these kinds, or of any."""
+        own = (one for one in self.troubles if one.host is host and one.lasted_until(since))
+        return any(not kinds or one.kind in kinds for one in own)
+
+    def was_everywhere(self, act: Act, time: int) -> bool:
+        return self._everywhere.get(act, time + 1) <= time
+
+    def unsettled(self, host: Host) -> list[str]:
+        """The paths at which another host has something else."""
+        view = self.record.disks[host.number].view
+        return sorted({path for disk in self.record.disks for path, _, _ in changes(view, disk.view)})
+
+    def difference(self) -> str | None:
+        """How the trees differ, in words; None if they don't."""
+        first, *others = (self._comparable(host) for host in self.hosts)
+        for host, other in zip(self.hosts[1:], others, strict=True):
+            for path, one, two in changes(first, other):
+                return f"{path or '.'} is {one or 'missing'} on h0, and {two or 'missing'} on {host.name}"
+        return None
+
+    def _comparable(self, host: Host) -> dict:
+        view = {}
+        for path, state in self.record.disks[host.number].view.items():
+            if path.startswith(".l2sync/conflicts/"):  # each host has its own names for the folders
+                view[f".l2sync/conflicts/*/{path.rpartition('/')[2]}"] = state
+            elif state.kind == "dir":
+                view[path] = state._replace(mtime_ns=os.lstat(host.disk.root / path).st_mtime_ns)
+            elif not path.startswith(".l2sync/"):
+                view[path] = state
+        return view
