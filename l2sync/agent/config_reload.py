@@ -60,7 +60,7 @@ def apply_config(running: NodeRuntime, old: Config, new: Config) -> None:
             continue
         running.node.trees[tree.name].change_limits(**limits(tree))
         watch, tree_executor = running.watches[tree.name], running.driver.tree_executors[tree.name]
-        watch.rescan_s = tree.rescan_s
+        watch.scheduler.rescan_ns = int(tree.rescan_s * 1e9)
         options = options_on_host(new, tree)
-        watch.pending.settler.change(options.settle_ns, options.settle_most_ns)
+        watch.scheduler.pending.timers.change(options.settle_ns, options.settle_most_ns)
         tree_executor.reconfigure(options, look=any(getattr(tree, key) != getattr(before, key) for key in _SEEN))

@@ -28,7 +28,6 @@ from l2sync.node.node import Node
 from l2sync.schema.status import Status
 from l2sync.schema.wording import headway
 from l2sync.store import (
-    Debouncer,
     TreeOptions,
     TreeStore,
     Watcher,
@@ -78,11 +77,9 @@ from .runtime.effect_runner import EffectHandlers
 from .runtime.interfaces import SocketLink
 from .runtime.key_rotation import KeyRotation
 from .runtime.last_final import LastFinalFile
-from .runtime.pending_scans import PendingScans
 from .runtime.rate_limit import RateLimit
 from .runtime.tree_executor import kept_back
-from .runtime.tree_scans import NodeView
-from .runtime.tree_watch import TreeWatch
+from .runtime.tree_watch import NodeView, TreeWatch
 from .runtime.worker import Worker
 
 WALL_S = 60.0
@@ -346,10 +343,10 @@ def _connect(tree: _OpenTree, node: Node, driver: Driver, looker: Worker) -> Tre
     watch = TreeWatch(
         DiskJobs(name, store, tree.worker, driver.report, tree.at_work),
         looker,
-        PendingScans(Debouncer(store.options.settle_ns, store.options.settle_most_ns)),
         NodeView(
-            partial(_has_unsent_changes, node, name),
+            partial(_has_local_only, node, name),
             lambda: bool(node.trees[name].found),
+            partial(_sending, node, name),
             partial(node.being_sent, name),
         ),
         partial(_watch, tree.section, store),
@@ -438,9 +435,15 @@ def _last_final(store: TreeStore, tree: str) -> tuple[int, int] | None:
     return file.read()
 
 
-def _has_unsent_changes(node: Node, tree: str) -> bool:
+def _has_local_only(node: Node, tree: str) -> bool:
     shared = node.trees[tree]
     return shared.receives_only or bool(shared.local_only.known)
+
+
+def _sending(node: Node, tree: str) -> tuple[int, int]:
+    shared = node.trees[tree]
+    numbers = [one.number for one in node.outgoing_batches.batches.values() if one.shared is shared and one.lacking()]
+    return (len(shared.unsent.named), max(numbers)) if numbers else (0, 0)
 
 
 def _watch(tree: TreeSection, store: TreeStore) -> Watcher:

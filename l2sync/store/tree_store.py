@@ -30,7 +30,8 @@ from .root.mounts import Mounts, View
 from .root.privileges import Privileges
 from .root.root_guard import Paused, RootGuard
 from .scan.explain import Seen, look_at
-from .scan.scan_result import ScanResult
+from .scan.scan_request import ScanReport, ScanRequest
+from .scan.scan_result import Deferral, Delay, ScanResult
 from .scan.scan_session import ScanSession
 from .staging.prepare import StagingResult
 from .tree_access import TreeAccess
@@ -64,8 +65,10 @@ class TreeStore:
         self._versions = Versions(index, options.keep_versions_ns, options.keep_versions_bytes, options.keep_deleted_ns)
         self._scans = ScanSession(index, guard, self._mounts, self.ignore_rules, options.devices, self._versions)
         self._scans.receive = options.receive
+        self._last = ScanReport([], False, {}, {}, frozenset(), ScanResult())
+        """The last report of `scan`, `look_at` or `look_on`, with all deferrals. The agent uses `run_scan`."""
         self.open_files = self._scans.open_files
-        """The files that scans have found open for writing."""
+        """Decides which open files wait until they are closed."""
         self.open_files.limit_ns = options.close_wait_ns
         self.hashing = self._scans.hashing
         """Busy files, and readings in the background."""
@@ -320,7 +323,7 @@ class TreeStore:
     @property
     def unsettled(self) -> set[TreePath]:
         """Paths that changed while they were scanned. They are to be scanned again soon."""
-        return self._scans.unsettled
+        return {path for path, one in self._last.deferred.items() if one.delay is not Delay.OPEN}
 
     @property
     def unreadable(self) -> dict[TreePath, str]:
@@ -336,7 +339,7 @@ class TreeStore:
 
         Nobody saw a user delete them (decision 73).
         """
-        return self._scans.unwitnessed
+        return self._last.unwitnessed
 
     @property
     def warnings(self) -> tuple[str, ...]:
@@ -359,9 +362,7 @@ class TreeStore:
 
         Returns what differs from the index, parents first, durable on disk.
         """
-        with self._access.trusted() as beneath:
-            self._batches.interrupted.adopt(beneath)
-            return self._scans.scan(beneath, paths)
+        return self._run(ScanRequest(None if paths is None else set(paths), in_parts=False))[0]
 
     def look_at(
         self, paths: Iterable[TreePath], at_once: bool = False, attributes_only: Set[TreePath] = frozenset()
@@ -372,9 +373,7 @@ class TreeStore:
         ``at_once``: report large files too that are being written. Else these are reported less often.
         ``attributes_only``: directories among the paths that need not be listed, as the watcher tells.
         """
-        with self._access.trusted() as beneath:
-            self._batches.interrupted.adopt(beneath)
-            return self._scans.at(beneath, paths, at_once, self.options.settle_ns, attributes_only)
+        return self._run(ScanRequest(set(paths), at_once=at_once, attributes_only=frozenset(attributes_only)))
 
     def look_on(self, anew: bool) -> tuple[list[Observation], bool]:
         """Scan the whole tree, in portions where the index knows nothing yet.
@@ -383,16 +382,28 @@ class TreeStore:
         found, parents first and durable on disk, and whether there is more. Persist each portion before asking for the
         next.
         """
-        if anew:
+        return self._run(ScanRequest(None, continues=not anew))
+
+    def _run(self, request: ScanRequest) -> tuple[list[Observation], bool]:
+        """Scan for a caller that keeps no deferrals."""
+        before, scanned = self._last.deferred, frozenset() if request.continues else request.paths
+        report = self._scan(replace(request, deferred=before))
+        left: dict[TreePath, Deferral] = {} if scanned is None else {p: before[p] for p in before.keys() - scanned}
+        self._last = report._replace(deferred={**left, **report.deferred})
+        return report.observations, report.more
+
+    def _scan(self, request: ScanRequest) -> ScanReport:
+        if request.paths is None and request.in_parts and not request.continues:
             with self._access.index_errors():
                 self._scans.begin()
         with self._access.trusted() as beneath:
             self._batches.interrupted.adopt(beneath)
-            return self._scans.on(beneath, anew)
+            return self._scans.run(beneath, request, self.options.settle_ns)
 
     def take_scan_result(self) -> ScanResult:
         """All that the last scan, or its last portion, has found, beyond its observations. It is returned once."""
-        return self._scans.take_result()
+        details, self._last = self._last.details, self._last._replace(details=ScanResult())
+        return details
 
     def take_adopted(self) -> tuple[Entry, ...]:
         """The entries that scans have adopted since the last call: interrupted commits had put them in place (decision
@@ -515,6 +526,13 @@ class TreeStore:
         self.guard.close()
         self._mounts.close()
         self.index.close()
+
+
+def run_scan(store: TreeStore, request: ScanRequest) -> ScanReport:
+    """Scan a tree, in its thread. Raises Paused, OSError. It is no method, because `TreeStore` is exported."""
+    report = store._scan(request)  # noqa: SLF001
+    store.note_databases([*(one.path for one in report.observations), *report.deferred])
+    return report
 
 
 def index_place(state_dir: Path, name: str, owners_by_name: bool = False) -> Path:

@@ -29,12 +29,10 @@ from l2sync.agent.quorum.queue_client import QueueClient
 from l2sync.agent.runtime.disk_jobs import DiskJobs
 from l2sync.agent.runtime.driver import Driver
 from l2sync.agent.runtime.effect_runner import EffectHandlers
-from l2sync.agent.runtime.pending_scans import PendingScans
-from l2sync.agent.runtime.tree_scans import NodeView
-from l2sync.agent.runtime.tree_watch import TreeWatch
+from l2sync.agent.runtime.tree_watch import NodeView, TreeWatch
 from l2sync.schema.overlay import BridgeInfo
 from l2sync.schema.positions import TreePositions
-from l2sync.store import Debouncer, Watcher
+from l2sync.store import Watcher
 
 
 def ignore(*arguments: object) -> None:
@@ -48,9 +46,9 @@ NO_CARRIER = cast(Carrier, SimpleNamespace(send_quorum=ignore))
 def watch_of(
     jobs: DiskJobs, open_watcher: Callable[[], Watcher], rescan_s: float = 3600, has_backlog: Callable[[], bool] = bool
 ) -> TreeWatch:
-    """The watch and the executor of a tree whose node sends nothing. Files settle in 5 ms."""
-    node, pending = NodeView(lambda: False, has_backlog, tuple), PendingScans(Debouncer(5_000_000))
-    return TreeWatch(jobs, jobs.worker, pending, node, open_watcher, rescan_s, CoalescedTimers())
+    """The watch and the executor of a tree whose node sends nothing."""
+    node = NodeView(bool, has_backlog, lambda: (0, 0), tuple)
+    return TreeWatch(jobs, jobs.worker, node, open_watcher, rescan_s, CoalescedTimers())
 
 
 def quorum_requests_of(

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from l2sync.agent.host.attendance import Attendance
 from l2sync.agent.runtime.driver import Driver
 from l2sync.agent.runtime.tree_watch import TreeWatch
+from l2sync.agent.scheduler.wording import unclosed
 from l2sync.link import MultiLink, PacketLink
 from l2sync.link.ethernet.interfaces import port_fault
 from l2sync.native import DATA_PATH
@@ -156,7 +157,7 @@ class AgentStatus:
         watch = self._watches.get(tree.name)
         if watch is None or tree.state in ("paused", "held") or (owed := watch.owed()) is None:
             return None
-        if tree.state == "scanning" and not watch.pending.failing:
+        if tree.state == "scanning" and not watch.scheduler.pending.failing:
             return None  # the node reports the scan itself
         return f"{tree.name}: {owed}"
 
@@ -168,7 +169,7 @@ class AgentStatus:
         free, size = store.room
         own: dict[str, object] = {"watch": watch.way, "privileged": store.trust.privileged}
         own |= {"warnings": store.warnings, "disk_free": free, "disk_size": size}
-        own["pending"] = tree.pending + len(watch.pending.unclosed)
+        own["pending"] = tree.pending + len(unclosed(watch.scheduler))
         if owed is not None and tree.state in ("in sync", "partial"):
             own["state"] = "syncing"
         return replace(tree, **own)

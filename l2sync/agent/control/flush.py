@@ -22,7 +22,7 @@ _AGAIN_S = 0.25
 _FEW = 10_000
 """A flush scans the whole tree if it has at most so many entries, because the kernel doesn't report every write.
 
-That takes about 0.1 s."""
+That compares signatures only, and takes about 0.1 s."""
 
 
 async def flush(
@@ -38,12 +38,13 @@ async def flush(
     """
     missing = ""
     with trio.move_on_after(float("inf") if query.timeout_s is None else query.timeout_s):
-        trees = agent_status.trees()
-        small = {one.name for one in trees if one.entries <= _FEW and one.state != "scanning"}
-        if paused := [one for one in trees if one.name in names and one.paused_until is not None]:
+        if paused := [one for one in agent_status.trees() if one.name in names and one.paused_until is not None]:
             raise Refusal("failed", [f"{one.name}: {one.paused_reason}" for one in paused])
         for name in names:
-            await _see_all(watches[name], name, name in small)
+            await _see_all(watches[name], name, False)
+        for tree in agent_status.trees():  # only now is their size known
+            if tree.name in names and tree.entries <= _FEW and not watches[tree.name].blind:
+                await _see_all(watches[tree.name], tree.name, True)
         while True:
             while driver.reader.link_down is not None:  # noqa: ASYNC110
                 # While the link is down no peer is online, so the flush would succeed and mean nothing.
@@ -66,11 +67,11 @@ async def flush(
     raise Refusal("timeout", lacking or "not every online node has confirmed yet that it has everything")
 
 
-async def _see_all(watch: TreeWatch, name: str, small: bool) -> None:
+async def _see_all(watch: TreeWatch, name: str, unreported: bool) -> None:
     # If the tree is paused, this waits: the pause may end before the request's time-out.
     while True:
         try:
-            await watch.see_all(unreported=small)
+            await watch.see_all(unreported)
             return
         except Exception as error:
             structlog.get_logger().debug("flush_waits", tree=name, reason=str(error))

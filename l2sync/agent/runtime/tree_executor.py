@@ -8,13 +8,14 @@ from __future__ import annotations
 import stat
 import time
 from collections.abc import Awaitable, Callable
-from functools import cached_property
+from functools import cached_property, partial
 from itertools import islice
 from typing import NamedTuple, TypeVar
 
 import outcome
 import trio
 
+from l2sync.agent.scheduler.wording import explain
 from l2sync.base.time_units import SECOND
 from l2sync.base.wakeups import Urgency
 from l2sync.modtree import Kind, TreePath
@@ -29,7 +30,6 @@ from .crash_marker import Work
 from .disk_jobs import DiskJobs
 from .last_final import LastFinalFile
 from .long_preparations import LongPreparations
-from .own_writes import OwnWrites
 from .tree_scans import TreeScans
 from .worker import Worker
 
@@ -89,7 +89,8 @@ class TreeExecutor:
         """
         self.jobs, self.scans = jobs, scans
         self._looker, self.on_placing = looker, on_placing
-        self.own_writes = OwnWrites(clock)
+        self._scheduler, self._clock = scans.scheduler, clock
+        self._awaits_scans = False
         self.in_use = trio.Event()
         """Set unless the tree is withheld: then nothing may be done with it."""
         self.in_use.set()
@@ -147,9 +148,10 @@ class TreeExecutor:
             case api.ReadChunks():
                 self.read_chunks(effect)
             case api.Rescan(_, paths, number):
-                self.scans.begin(paths, number=number)
+                self.scans.begin(paths, partial(self._rescanned, number) if number else None)
             case api.ContinueScan():
-                self.scans.go_on()
+                self._scheduler.go_on()
+                self.scans.act()
             case api.AwaitScans(tree, asked_at):
                 self._await_scans(api.ScansDone(tree, asked_at))
             case api.ReloadIndex():
@@ -181,9 +183,25 @@ class TreeExecutor:
             case api.KeepDeleted(_, on):
                 self.jobs.attempt("keep_deleted", lambda: self.store.history.keep_deleted(on))
 
+    def _rescanned(self, number: int, result: int | Exception) -> None:
+        if not isinstance(result, Exception) and self.jobs.paused_reason is None:
+            self.jobs.report(api.Observed(self.name, (), unreadable=self._scheduler.unreadable, number=number))
+
     def _await_scans(self, answer: api.ScansDone) -> None:
-        # By way of the worker, because the barrier may end at once, while the node's effects are being carried out.
-        self.scans.barrier.begin(lambda: self.jobs.do(lambda: None, lambda _: answer, lambda _: answer))
+        """Answer when the node has all changes made up to now. It is ignored while an earlier request is open."""
+
+        def done(_: object) -> None:
+            self._awaits_scans = False
+            # By way of the worker, because this may be at once, while the node's effects are being carried out.
+            self.jobs.do(lambda: None, lambda _: answer, lambda _: answer)
+
+        def events_read() -> None:
+            self._scheduler.await_complete(done, self._clock())
+            self.scans.act()
+
+        if not self._awaits_scans:
+            self._awaits_scans = True
+            self.scans.after_events(events_read)
 
     def reconfigure(self, options: TreeOptions, look: bool) -> None:
         """Apply new options. ``look``: then scan the whole tree."""
@@ -219,12 +237,13 @@ class TreeExecutor:
             except Exception as error:
                 self.jobs.report(api.TakenUp(self.name, error=self.jobs.failed("take_up", error)))
                 return
-            self.scans.start_over()
+            self._scheduler.start_over(self._clock())
             self.jobs.report(taken)
             if not self.in_use.is_set():
                 self.jobs.paused_reason = None
             self.jobs.tell_paused()
-            self.scans.owe_all()
+            self._scheduler.pending.report_all(self._clock())
+            self.scans.act()
             self.in_use.set()
 
         self.jobs.post(Work.READ_INDEX, read, finish)
@@ -271,7 +290,8 @@ class TreeExecutor:
     def _commit(self, effect: api.Commit) -> None:
         """Queue a commit, as one job with the staging that waits for it: the tree is then checked once."""
         staging, self._staging = self._staging, []
-        placing, quiet = self.own_writes.begin(effect.targets), effect.urgency is Urgency.SOON
+        placing = self._scheduler.own_writes.begin((target.entry.path for target in effect.targets), self._clock())
+        quiet = effect.urgency is Urgency.SOON
         staged: list[api.DiskEvent] = []
 
         def work() -> api.Committed:
@@ -282,17 +302,15 @@ class TreeExecutor:
             return api.Committed(self.name, effect.key, applied, changed, dict(result.failed))
 
         def finish(result: outcome.Outcome[api.Committed]) -> None:
+            placing.end(self._clock(), isinstance(result, outcome.Value))
             try:
                 committed = result.unwrap()
             except Exception as error:
-                self.own_writes.failed(placing)
                 reason = self.jobs.failed("disk_work", error)
                 staged.extend(step.fail(reason) for step in staging[len(staged) :])
                 failed = {target.entry.path: reason for target in effect.targets}
                 committed = api.Committed(self.name, effect.key, (), (), failed)
-            else:
-                self.own_writes.committed(placing)
-                self.scans.committed(committed.applied)
+            self._scheduler.committed({entry.path for entry in committed.applied})
             if quiet:
                 self.on_placing(False)
             for event in (*staged, committed):
@@ -363,7 +381,7 @@ class TreeExecutor:
                 mode, owner = stat.S_IMODE(status.st_mode), (status.st_uid, status.st_gid)
                 size = status.st_size if seen.kind is Kind.FILE else 0
                 look = api.DiskLook(seen.kind, mode, *owner, size, status.st_mtime_ns, seen.what, seen.named_ids)
-            unfinished = self.scans.unfinished(effect.path)
+            unfinished = explain(self._scheduler, effect.path, self._clock())
             self.jobs.report(api.Explained(self.name, effect.token, seen.ignored, look, seen.error, unfinished))
 
         self._looker.post(lambda: self.store.explain(effect.path), finish)

@@ -68,11 +68,11 @@ class BackgroundReads:
             raise Unsettled from error
         self._jobs[path] = job
 
-    def take(self, path: TreePath, timeout_s: float | None) -> Future[Read] | None:
-        """Wait for a path's reading, and forget it. Returns its outcome; None if it has not ended in time."""
+    def take(self, path: TreePath, block: bool) -> Future[Read] | None:
+        """The outcome of a path's reading, which is then forgotten; None if it has not ended. ``block``: await it."""
         job = self._jobs[path]
         job.asked_at = time.monotonic_ns()
-        return self._jobs.pop(path).result if wait([job.result], timeout_s).done else None
+        return self._jobs.pop(path).result if wait([job.result], None if block else 0).done else None
 
     def expire(self) -> None:
         """Drop the results that no scan asks for."""

@@ -14,11 +14,12 @@ from l2sync.store.fs.xattrs import access_list
 from l2sync.store.index.index import Index, Row
 
 from .conclusions import Conclusions
+from .file_hasher import Deferred
 from .file_reader import FileReader
 from .hard_links import LinkedNames, Sighting
 from .rewrite_limit import being_copied
 from .scan_options import ScanOptions
-from .scan_result import ScanResult
+from .scan_result import Deferral, Delay, ScanResult
 from .small_files import SmallFiles
 
 MOST_LISTS = 256 << 20
@@ -50,6 +51,7 @@ class ChangedPaths:
         self._reader = FileReader(beneath, index, options.hasher)
         if options.hasher is not None:
             options.hasher.opened = conclusions.opened
+            options.hasher.on_outdated = lambda path: conclusions.found.unsettled.add(path)
         self._small_files = SmallFiles(beneath, options)
         self._links = LinkedNames(index, beneath)
         self._list_bytes = 0
@@ -68,12 +70,13 @@ class ChangedPaths:
             return
         told = self._told(path, kind, status, row)
         is_overdue = before is not None and self._conclusions.is_overdue(path)
-        open_files = self._options.open_files if told is None and not is_overdue else None
-        if kind is Kind.FILE and open_files is not None and open_files.must_wait(path, status, directory, row):
-            self._conclusions.await_close(path, replaces=before is not None)
-            return
+        if kind is Kind.FILE and told is None and not is_overdue and (open_files := self._options.open_files):
+            wait = open_files.wait(path, status, directory, row, self._options.deferred.get(path))
+            if wait is not None:
+                self._conclusions.defer(path, wait, replaces=before is not None)
+                return
         if kind is Kind.FILE and self._list_bytes > MOST_LISTS and status.st_size > _LARGE and not is_overdue:
-            self._conclusions.put_off(path)
+            self._conclusions.defer(path, Deferral(Delay.PACED))
             return
         try:
             if told is not None:
@@ -81,12 +84,12 @@ class ChangedPaths:
             else:
                 may = May.CHANGE if is_overdue or path in self._options.restless else May.GROW
                 if may is May.GROW and being_copied(before, status, self._options.settle_ns):
-                    raise Unsettled
+                    raise Deferred(Delay.PACED)
                 seen, sig = self._reader.read(path, kind, status, directory, before, may)
                 if before is not None and kind is Kind.DIR and _is_opened(before, seen):
                     self._conclusions.opened.add(path)
-        except Unsettled:
-            self._conclusions.put_off(path)
+        except Unsettled as error:
+            self._conclusions.defer(path, Deferral(error.delay if isinstance(error, Deferred) else Delay.CHANGING))
             return
         except OSError as error:
             self._conclusions.note_error(path, error)
@@ -117,7 +120,7 @@ class ChangedPaths:
 
     def _read_small(self, path: TreePath, status: os.stat_result, directory: int) -> bool:
         """Read and conclude a new file the short way. Returns False if it has to go the general one."""
-        if path in self._options.told or path in self._options.ahead:
+        if path in self._options.told or path in self._options.ahead or path in self._options.deferred:
             return False
         try:
             seen = self._small_files.read(path, status, directory)

@@ -13,7 +13,7 @@ from l2sync.store.index.index import Index
 
 from .hard_links import Sighting
 from .scan_options import ScanOptions
-from .scan_result import ScanResult, rewritten_paths
+from .scan_result import Deferral, Delay, ScanResult, defer, rewritten_paths
 
 PASSING = (*NOT_THERE, errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.EAGAIN, errno.EINTR)
 """Errors that are likely to pass soon."""
@@ -112,14 +112,9 @@ class Conclusions:
         if self.found.blind.isdisjoint(ancestors(path)):
             self.found.blind.add(path)
 
-    def put_off(self, path: TreePath) -> None:
-        """Leave a path to a scan that follows soon. Until then, other hosts have its old content and mode."""
-        self.found.unsettled.add(path)
-        self._concealed.add(path)
-        self._skipped.add(path)
-
-    def await_close(self, path: TreePath, replaces: bool) -> None:
-        """Leave out a file that is still being written. ``replaces``: other hosts have something else at its path."""
+    def defer(self, path: TreePath, deferral: Deferral, replaces: bool = True) -> None:
+        """Leave a path to a later scan. ``replaces``: until then, other hosts may have something else there."""
+        defer(self.found, path, deferral)
         self._skipped.add(path)
         if replaces:
             self._concealed.add(path)
@@ -132,8 +127,7 @@ class Conclusions:
         """Note an error at a path: nothing can be said about it, nor about what is below."""
         self._skipped.add(path)
         if error.errno in PASSING or isinstance(error, Swapped):
-            self.found.unsettled.add(path)
-            self._concealed.add(path)
+            self.defer(path, Deferral(Delay.CHANGING))
         elif error.errno != errno.EXDEV:  # another file system is mounted there, which isn't part of the tree
             self.found.unreadable[path] = error.strerror or str(error)
 

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import os
 import threading
-import time
-from collections.abc import Set
+from collections.abc import Callable, Set
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -20,14 +19,20 @@ from l2sync.store.index.index import Index
 from . import rewrite_limit
 from .background_reads import BackgroundReads, Reading
 from .busy_files import BusyFiles
+from .scan_result import Delay
 
 BACKGROUND = 128 << 20
 """From this many bytes on, not counting holes, a file is read in the background."""
-_WAIT_S = 0.02
-"""For how long one scan waits for background readings in all. With ``settle_ms = 0`` this spaces the scans."""
 _QUICK = 16 << 20
 _TRIES = 3
 """A file of up to `_QUICK` bytes that is written in place is read so often, for a pass during which nobody writes."""
+
+
+class Deferred(Unsettled):
+    """A file is left to a later scan, although it may not have changed while it was read."""
+
+    def __init__(self, delay: Delay) -> None:
+        self.delay = delay
 
 
 @dataclass(slots=True)
@@ -36,8 +41,6 @@ class Hashing:
 
     busy: BusyFiles = field(default_factory=BusyFiles)
     background: BackgroundReads = field(default_factory=BackgroundReads)
-    outdated: set[TreePath] = field(default_factory=set)
-    """Files that were reported as a background reading found them, and have changed since. They need another scan."""
 
     def expire(self) -> None:
         """Free what has not been used for a while."""
@@ -58,9 +61,10 @@ class FileHasher:
         left to another. ``sends``: whether what is found is sent to other nodes.
         """
         self._index = index
-        self._shared, self._busy, self._background = shared, shared.busy, shared.background
+        self._busy, self._background = shared.busy, shared.background
         self._at_once, self._partial_scan, self._sends = at_once, partial_scan, sends
-        self._wait_s = _WAIT_S
+        self.on_outdated: Callable[[TreePath], None] = lambda path: None
+        """Called for a file that is reported as a background reading found it, and has changed since."""
         self.opened: Set[TreePath] = frozenset()
         """The opened directories of the scan. They are reported only with their files, so those are not put off."""
 
@@ -74,11 +78,11 @@ class FileHasher:
     def hash(
         self, path: TreePath, status: os.stat_result, directory: int, system: System, before: Entry | None, may: May
     ) -> Read:
-        """As `hash_file`. Raises Unsettled also if the file is left to a later scan."""
+        """As `hash_file`. Raises Deferred if the file is left to a later scan."""
         read = self._take(path, status, may) if path in self._background else None
         if read is None:
             if status.st_size >= rewrite_limit.BULK and self._is_too_soon(path, status):
-                raise Unsettled
+                raise Deferred(Delay.PACED)
             read = self._read(path, status, directory, system, before, may)
         self._busy.note_read(path, status, read.chunks)
         return read
@@ -94,15 +98,12 @@ class FileHasher:
     ) -> Read:
         aside = status.st_size >= BACKGROUND and self._goes_to_background(path, status)
         if aside and self._background.full:
-            self._pause()
-            raise Unsettled
+            raise Deferred(Delay.HASHING)
         keep = self._busy.keeper(path, status, system, before.chunks if before else b"", may is May.CHANGE)
         reading: Reading = partial(_hash, name(path), status, system.xattrs, not system.fine_times, before, may, keep)
         if aside:
             self._background.start(path, directory, reading)
-            if (read := self._take(path, status, may)) is None:
-                raise Unsettled
-            return read
+            raise Deferred(Delay.HASHING)
         try:
             return reading(directory, None)
         except Unsettled:
@@ -117,16 +118,11 @@ class FileHasher:
             return False
         return self._index.sharing(status.st_ino).keys() <= {path}
 
-    def _pause(self) -> None:
-        time.sleep(self._wait_s)
-        self._wait_s = 0
-
     def _take(self, path: TreePath, status: os.stat_result, may: May) -> Read | None:
-        """The result of a path's background reading; None if it is of no use. Raises Unsettled until there is one."""
-        outcome = self._background.take(path, None if self._is_urgent(path) else self._wait_s)
+        """The result of a path's background reading; None if it is of no use. Raises Deferred until there is one."""
+        outcome = self._background.take(path, block=self._is_urgent(path))
         if outcome is None:
-            self._wait_s = 0
-            raise Unsettled
+            raise Deferred(Delay.HASHING)
         try:
             read = outcome.result()
         except Unsettled:
@@ -142,7 +138,7 @@ class FileHasher:
         stays = longer > 0 or (longer == 0 and (may is May.CHANGE or self._busy.keeps(path, status)))
         if self._is_urgent(path) or not stays or owner_of(read.status) != owner_of(status):
             return None
-        self._shared.outdated.add(path)
+        self.on_outdated(path)
         return read
 
     def _note_rewritten(self, path: TreePath, status: os.stat_result) -> None:

@@ -8,7 +8,6 @@ from __future__ import annotations
 import os
 import time
 from collections.abc import Callable, Set
-from typing import NamedTuple
 
 from l2sync.base.bounded_dict import BoundedDict
 from l2sync.modtree import Kind, TreePath, name
@@ -20,19 +19,15 @@ from l2sync.store.fs.writers import WriterTest, is_open_for_writing
 from l2sync.store.index.index import Index, Row
 from l2sync.store.root.root_identity import birth_time
 
+from .scan_result import Deferral, Delay
+
 _MAX_LOGS = 4096
 _REOPEN_NS = 10_000_000_000
 """For how long the name of a rotated log may be vacant, and its next file still counts as that log."""
 
 
-class _Wait(NamedTuple):
-    inode: int
-    since: int
-    """When the new content began, on the monotonic clock (ns)."""
-
-
 class OpenFiles:
-    """The files of one tree that scans have found open for writing.
+    """Tells which open files of one tree are new, and which are logs.
 
     A file with new content waits until it is closed, or for ``limit_ns``: one that was just created, also in place of
     another, or truncated. Any other open file is a *log*: it is read as it is, and so are its successors after a
@@ -47,49 +42,36 @@ class OpenFiles:
         """The tree's test for writers, with its warning."""
         self._index = index
         self._reported = reported
-        self._waits: dict[TreePath, _Wait] = {}
-        self._met: set[TreePath] = set()
-        """The waiting files that the current scan has met."""
         self._logs = BoundedDict[TreePath, int | None](_MAX_LOGS)
         """For each log: None, or since when its name has been vacant (ns)."""
 
-    @property
-    def waiting(self) -> dict[TreePath, int]:
-        """The waiting files, each with the end of its wait on the monotonic clock (ns)."""
-        return {path: wait.since + self.limit_ns for path, wait in self._waits.items()}
+    def is_recent(self, status: os.stat_result) -> bool:
+        """Whether a file was written so lately that it waits if it is open."""
+        return bool(self.limit_ns) and time.time_ns() - status.st_mtime_ns < self.limit_ns
 
-    @property
-    def logs(self) -> frozenset[TreePath]:
-        """The files that were open when they were last read."""
-        return frozenset(self._logs)
+    def wait(
+        self, path: TreePath, status: os.stat_result, directory: int, row: Row | None, last: Deferral | None
+    ) -> Deferral | None:
+        """The deferral of a changed regular file; None if it is to be read. Raises sqlite3.Error.
 
-    def may_wait(self, path: TreePath, status: os.stat_result) -> bool:
-        """Whether it matters if a file is open: it was written lately, or it has waited and may become a log."""
-        return bool(self.limit_ns) and (time.time_ns() - status.st_mtime_ns < self.limit_ns or path in self._waits)
-
-    def must_wait(self, path: TreePath, status: os.stat_result, directory: int, row: Row | None) -> bool:
-        """Whether a changed regular file is left out of this scan. Raises sqlite3.Error.
-
-        ``directory``: descriptor of its directory. ``row``: the path's row in the index.
+        ``directory``: descriptor of its directory. ``row``: the path's row in the index. ``last``: its last outcome.
         """
-        if not self.may_wait(path, status):
-            return False
-        birth = _birth_if_open(path, directory)
-        if birth is None:
-            return False
-        since = None if self._is_log(path) else self._new_since(path, status, birth, row)
+        waited = last if last is not None and last.delay is Delay.OPEN and self.limit_ns else None
+        if not (waited or self.is_recent(status)) or (birth := _birth_if_open(path, directory)) is None:
+            return None
+        if self._is_log(path):
+            since = None
+        elif waited is not None and waited.inode == status.st_ino:
+            since = waited.since
+        else:
+            since = self._new_since(path, status, birth, row)
         if since is None or time.monotonic_ns() - since >= self.limit_ns:
             self._logs[path] = None
-            return False
-        self._waits[path] = _Wait(status.st_ino, since)
-        self._met.add(path)
-        return True
+            return None
+        return Deferral(Delay.OPEN, since, status.st_ino, since + self.limit_ns)
 
     def scanned(self, paths: Set[TreePath] | None, beneath: Beneath) -> None:
-        """End a scan of these paths (None: of the whole tree): forget the files among them that are closed or gone."""
-        met, self._met = self._met, set()
-        for path in (self._waits.keys() if paths is None else self._waits.keys() & paths) - met:
-            del self._waits[path]
+        """End a scan of these paths (None: of the whole tree): forget the logs among them that are closed or gone."""
         if logs := list(self._logs if paths is None else self._logs.keys() & paths):
             with Directories(beneath) as directories:
                 for path in logs:
@@ -113,8 +95,6 @@ class OpenFiles:
 
     def _new_since(self, path: TreePath, status: os.stat_result, birth: int, row: Row | None) -> int | None:
         """When the file's content began, on the monotonic clock (ns); None if it continues content that is known."""
-        if (wait := self._waits.get(path)) is not None and wait.inode == status.st_ino:
-            return wait.since
         if row is not None and (row.kind is Kind.DIR or (row.alive and not row.signature)):
             return None  # the content of a directory is reported as deleted now, and a file's past is unknown
         known = [self._reported(path), *(mate.signature for mate in self._index.sharing(status.st_ino).values())]

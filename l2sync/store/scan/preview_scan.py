@@ -50,7 +50,7 @@ def glance(root: Path, index: Path, options: TreeOptions, author: str | None = N
             beneath.home.only_look(os.open(place, DIRECTORY))
             ignore = IgnoreMatcher(options.patterns, options.ignore_file, own)
             ignore.refresh(beneath)
-            found = Scanner(beneath, own, ignore, ScanOptions(options.devices, at_once=True)).whole()
+            found = Scanner(beneath, own, ignore, ScanOptions(options.devices)).whole()
             known = {entry.path: entry for entry in (unpack_entry(packed)[0] for packed in own.packed())}
             seen, unnamed = own.owners.outgoing(found.observations)
             passed_over = (

@@ -8,11 +8,13 @@ from __future__ import annotations
 
 import os
 import time
-from collections.abc import Iterable
+from collections.abc import Mapping
 
 from l2sync.base.time_units import SECOND
 from l2sync.modtree import Entry, TreePath
 from l2sync.store.fs.stat import signed_ctime, signed_inode
+
+from .scan_result import Deferral, Delay
 
 LARGE = 64 << 20
 """Size (bytes) from which on reports are limited, and what a slow receiver is expected to copy in two seconds."""
@@ -58,19 +60,7 @@ def being_copied(before: Entry | None, status: os.stat_result, settle_ns: int) -
     return not grew_by_little and all(0 <= now - at < settle_ns for at in (status.st_ctime_ns, status.st_mtime_ns))
 
 
-class RewriteLimit:
-    """Remembers since when files could not be read, because they changed every time."""
-
-    def __init__(self) -> None:
-        self._since: dict[TreePath, int] = {}
-
-    def note(self, unsettled: Iterable[TreePath]) -> None:
-        """Set the paths that could not be read. All others are forgotten."""
-        now = time.monotonic_ns()
-        self._since = {path: self._since.get(path, now) for path in unsettled}
-
-    def long(self, patience: int | None = None) -> set[TreePath]:
-        """The paths that could not be read for ``patience`` ns or longer (`PATIENCE` if None)."""
-        patience = PATIENCE if patience is None else patience
-        now = time.monotonic_ns()
-        return {path for path, since in self._since.items() if now - since >= patience}
+def deferred_for(deferred: Mapping[TreePath, Deferral], duration: int) -> set[TreePath]:
+    """The paths that scans have deferred for this long (ns), except open files."""
+    now = time.monotonic_ns()
+    return {path for path, one in deferred.items() if one.delay is not Delay.OPEN and now - one.since >= duration}

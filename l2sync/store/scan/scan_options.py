@@ -11,6 +11,7 @@ from l2sync.modtree import Observation, TreePath
 from .file_hasher import FileHasher
 from .moves import RenameTargets
 from .open_files import OpenFiles
+from .scan_result import Deferral
 
 Told: TypeAlias = Mapping[TreePath, tuple[bytes, Observation]]
 """What earlier scans have reported, each with its signature."""
@@ -26,14 +27,14 @@ class ScanOptions:
     """What earlier scans of a receive-only tree have reported. The index never gets it."""
     ahead: Told = field(default_factory=dict)
     """What earlier scans have reported, and the index doesn't have yet."""
+    deferred: Mapping[TreePath, Deferral] = field(default_factory=dict)
+    """See `ScanRequest`."""
     restless: Container[TreePath] = ()
     """Files that have changed during every scan for long. They are read as they are (decision 76)."""
     overdue: Container[TreePath] = ()
     """Opened directories that are reported now, although something in them could not be scanned for long."""
     hasher: FileHasher | None = None
     """Reads the content of files. None: each is read at once, and nothing is kept."""
-    at_once: bool = False
-    """Whether somebody waits for the result. Then large files that are being written are reported, too."""
     settle_ns: int = 0
     """For how long a large file with new content must not have been written."""
     open_files: OpenFiles | None = None

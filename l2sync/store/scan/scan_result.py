@@ -2,11 +2,41 @@
 
 from __future__ import annotations
 
-from collections.abc import Set
+from collections.abc import Mapping, Set
 from dataclasses import dataclass, field
+from enum import Enum, auto
+from typing import NamedTuple
 
 from l2sync.modtree import Observation, TreePath, ancestors
 from l2sync.store.fs.stat import signed_ctime
+
+
+class Delay(Enum):
+    """Why a scan has deferred a path."""
+
+    OPEN = auto()
+    """A file with new content is open for writing (decision 122)."""
+    HASHING = auto()
+    """A large file is being read in the background, or waits for its turn."""
+    PACED = auto()
+    """A large file was written a moment ago, or the scan has no room for its chunk list."""
+    CHANGING = auto()
+    """It changed while it was read, or met an error that is likely to pass."""
+    WITHHELD = auto()
+    """An opened directory, in which something is deferred."""
+
+
+class Deferral(NamedTuple):
+    """The outcome of a path that a scan has left to a later one. Times are monotonic, in ns.
+
+    ``since``: when scans began to defer it; for an open file, when its new content began. An open file also has its
+    ``inode``, and the time ``until`` which it waits at most.
+    """
+
+    delay: Delay
+    since: int = 0
+    inode: int = 0
+    until: int = 0
 
 
 @dataclass(slots=True)
@@ -40,6 +70,8 @@ class ScanResult:
     """Inode numbers of hard links whose other names are neither in this scan nor in the index."""
     _rewritten: set[TreePath] = field(default_factory=set, init=False)
     """See `rewritten_paths`. It is private because the class is exported."""
+    _deferred: dict[TreePath, Deferral] = field(default_factory=dict, init=False)
+    """See `defer`."""
 
     def ctime(self, path: TreePath) -> int | None:
         """The ctime of an observed path, in ns since 1970; None for any other."""
@@ -48,7 +80,8 @@ class ScanResult:
 
     def withhold(self, tops: Set[TreePath]) -> None:
         """Remove these directories, and all below them, from the result. They are to be scanned again."""
-        self.unsettled |= tops
+        for path in tops:
+            defer(self, path, Deferral(Delay.WITHHELD))
         self.observations = [seen for seen in self.observations if tops.isdisjoint((seen.path, *ancestors(seen.path)))]
         told = {seen.path for seen in self.observations}
         self.signatures = {path: seen for path, seen in self.signatures.items() if path in told}
@@ -58,3 +91,20 @@ class ScanResult:
 def rewritten_paths(found: ScanResult) -> set[TreePath]:
     """The observed paths that an identical file was renamed onto, as the result's own mutable set."""
     return found._rewritten  # noqa: SLF001
+
+
+def defer(found: ScanResult, path: TreePath, deferral: Deferral) -> None:
+    """Leave a path to a later scan."""
+    found._deferred[path] = deferral  # noqa: SLF001
+    if deferral.delay is not Delay.OPEN:
+        found.unsettled.add(path)
+
+
+def deferrals(found: ScanResult, before: Mapping[TreePath, Deferral], now: int) -> dict[TreePath, Deferral]:
+    """The deferred paths of a result. ``before``: those of earlier scans, whose waits go on."""
+    deferred = dict(found._deferred)  # noqa: SLF001
+    for path in found.unsettled:
+        own, last = deferred.get(path), before.get(path)
+        since = now if last is None or last.delay is Delay.OPEN else last.since
+        deferred[path] = Deferral(Delay.CHANGING if own is None else own.delay, since)
+    return deferred

@@ -6,6 +6,7 @@ import contextlib
 import errno
 import time
 from collections.abc import Iterable, Set
+from dataclasses import replace
 
 from l2sync.modtree import Entry, Kind, Observation, TreePath, ancestors, name
 from l2sync.store.fs.fsync import make_durable
@@ -21,6 +22,7 @@ from l2sync.store.index.index import Index
 from l2sync.store.root.mounts import Mounts
 from l2sync.store.root.root_guard import RootGuard
 
+from . import rewrite_limit
 from .conclusions import PASSING
 from .file_hasher import FileHasher, Hashing
 from .incremental_scan import IncrementalScan, InitialScan, PathScan
@@ -28,9 +30,9 @@ from .inode_spaces import recheck_old_links
 from .moves import RenameTargets, moved_paths
 from .open_files import OpenFiles
 from .recent_commits import RecentCommits
-from .rewrite_limit import WITHHELD, RewriteLimit
 from .scan_options import ScanOptions
-from .scan_result import ScanResult
+from .scan_request import ScanReport, ScanRequest
+from .scan_result import ScanResult, deferrals
 from .scanner import Scanner
 
 
@@ -43,8 +45,6 @@ class ScanSession:
     def __init__(
         self, index: Index, guard: RootGuard, mounts: Mounts, ignore: IgnoreMatcher, devices: bool, versions: Versions
     ) -> None:
-        self.unsettled: set[TreePath] = set()
-        """Paths that changed while they were scanned. They are to be scanned again soon."""
         self.unreadable: dict[TreePath, str] = {}
         """Paths that could not be scanned, with the reason.
 
@@ -74,7 +74,6 @@ class ScanSession:
 
         Then what is found never gets into the index: each scan finds it again, but doesn't read it again.
         """
-        self._rewrite_limit = RewriteLimit()
         self._rename_targets = RenameTargets(index, ignore)
         self._look: IncrementalScan | None = None
         """A scan in portions that isn't finished."""
@@ -83,91 +82,95 @@ class ScanSession:
         """A time (ns since 1970) before every read whose result is still to be recorded."""
         self._unnamed: set[TreePath] = set()
         """The unreadable paths whose owner has no name."""
-        self._result = ScanResult()
         self._closed_places: dict[TreePath, str] = {}
         """The problems with mounted file systems that were reported last."""
-        self.unwitnessed: frozenset[TreePath] = frozenset()
-        """Paths that the last scan found missing, and that were ignored or unreadable before.
 
-        Nobody saw a user delete them (decision 73).
+    def run(self, beneath: Beneath, request: ScanRequest, settle_ns: int) -> ScanReport:
+        """Carry out a scan, or its next part. ``settle_ns``: see `ScanOptions`. Raises Paused, OSError.
+
+        Call `begin` before a scan of the whole tree in parts.
         """
+        if request.being_sent is not None:
+            self.hashing.busy.under_way = request.being_sent
+        if request.in_parts and request.paths is None and not request.continues and self._fresh:
+            self._ignore.refresh(beneath)
+            self.unreadable = {}
+            recheck_old_links(beneath, self._index)
+            self._look = InitialScan(beneath, self._index, self._ignore, self._options(request))
+            return self._next_part(beneath, request, self._look)
+        if request.continues and self._look is not None:
+            return self._next_part(beneath, request, self._look)
+        if request.continues or request.paths is None:
+            return self._in_one(beneath, request, None)
+        # A directory that could not be listed may have become readable.
+        paths = request.paths
+        request = replace(request, attributes_only=request.attributes_only - self.unreadable.keys())
+        if self._look is not None or not request.in_parts:
+            return self._in_one(beneath, request, paths)
+        return self._first_part(beneath, request, paths, settle_ns)
 
-    def scan(
-        self, beneath: Beneath, paths: Iterable[TreePath] | None, attributes_only: Set[TreePath] = frozenset()
-    ) -> list[Observation]:
-        """Scan these paths (None: the whole tree). ``attributes_only``: see `Scanner`. Raises Paused, OSError."""
-        paths = None if paths is None else set(paths)
+    def _in_one(self, beneath: Beneath, request: ScanRequest, paths: Set[TreePath] | None) -> ScanReport:
+        """Scan these paths (None: the whole tree) in one part."""
         if self._ignore.refresh(beneath, paths):
             paths = None
             self.ignored.changed()
         self.placed.clear()
-        scanner = Scanner(beneath, self._index, self._ignore, self._options(), attributes_only)
-        if paths is None:
-            recheck_old_links(beneath, self._index)
-            found = scanner.whole()
-            self._update_carried(beneath)
-            self.unsettled, self.unreadable = found.unsettled, found.unreadable  # `_report_gone` may add to them
-            blind = found.blind | self._unwitnessed(found)  # they stay until the index has their tombstones
-            self._versions.recount()
-            self._versions.thin(beneath, time.time_ns())
-        else:
-            found, blind = scanner.some(paths), None
-            if found.too_little:
-                return self.scan(beneath, None)
-            if names := self._unrecorded_names(found) - paths:
-                return self.scan(beneath, paths | names, attributes_only)
-        self._report_gone(paths, found, beneath)
         if paths is not None:
-            self._note_errors(paths, found)
-        self.open_files.scanned(paths, beneath)
-        noted = self._recorded(found, beneath)
-        if blind is not None:
-            self._index.set_blind(blind)
-            place_all_copies(beneath, self._index, (path for path, (_, seen) in self.seen.items() if not seen.deleted))
-        return noted
+            options = self._options(request)
+            found = Scanner(beneath, self._index, self._ignore, options, request.attributes_only).some(paths)
+            return self._completed(beneath, request, paths, found, None)
+        scanner = Scanner(beneath, self._index, self._ignore, self._options(request))
+        recheck_old_links(beneath, self._index)
+        found = scanner.whole()
+        self._update_carried(beneath)
+        self.unreadable = found.unreadable
+        blind = found.blind | self._unwitnessed(found)  # they stay until the index has their tombstones
+        self._versions.recount()
+        self._versions.thin(beneath, time.time_ns())
+        self._report_gone(None, found, beneath)
+        self.open_files.scanned(None, beneath)
+        report = self._recorded(beneath, request, None, found)
+        self._index.set_blind(blind)
+        place_all_copies(beneath, self._index, (path for path, (_, seen) in self.seen.items() if not seen.deleted))
+        return report
 
-    def at(
-        self,
-        beneath: Beneath,
-        paths: Iterable[TreePath],
-        at_once: bool = False,
-        settle_ns: int = 0,
-        attributes_only: Set[TreePath] = frozenset(),
-    ) -> tuple[list[Observation], bool]:
-        """As `scan`, but return only the first portion of what new directories hold, and whether there is more: see
-        `on`.
-
-        ``at_once``: somebody waits for the result, so nothing is put off. ``settle_ns``: see `ScanOptions`.
-        """
-        paths = set(paths)
-        # A directory that could not be listed may have become readable.
-        attributes_only = {path for path in attributes_only if path not in self.unreadable}
-        if self._look is not None:
-            return self.scan(beneath, paths, attributes_only), False
+    def _first_part(self, beneath: Beneath, request: ScanRequest, paths: Set[TreePath], settle_ns: int) -> ScanReport:
+        """Scan these paths, and the first part of what new directories hold."""
         if self._ignore.refresh(beneath, paths):
             self.ignored.changed()
-            return self.scan(beneath, None), False
-        known = self.placed.unchanged(paths, beneath, attributes_only)
-        wanted = (paths | known.inside) - known.paths
+            return self._in_one(beneath, request, None)
+        known = self.placed.unchanged(set(paths), beneath, request.attributes_only)
+        wanted = known.inside.union(paths) - known.paths
         self.placed.looked_at(wanted - known.inside)
-        look = PathScan(
-            beneath,
-            self._index,
-            self._ignore,
-            self._options(at_once, settle_ns, partial_scan=True),
-            wanted,
-            known.inside,
-        )
+        options = self._options(request, settle_ns)
+        look = PathScan(beneath, self._index, self._ignore, options, wanted, known.inside)
         found, more = look.portion(beneath) if wanted else (ScanResult(), False)
+        return self._completed(beneath, request, paths, found, look if more else None)
+
+    def _completed(
+        self, beneath: Beneath, request: ScanRequest, paths: Set[TreePath], found: ScanResult, rest: PathScan | None
+    ) -> ScanReport:
+        """Record a scan of some paths, or repeat it with more paths if its result can't stand alone."""
         if found.too_little:
-            return self.scan(beneath, None), False
+            return self._in_one(beneath, request, None)
         if names := self._unrecorded_names(found) - paths:
-            return self.scan(beneath, paths | names, attributes_only), False
+            return self._in_one(beneath, request, names.union(paths))
         self._report_gone(paths, found, beneath)
         self._note_errors(paths, found)
         self.open_files.scanned(paths, beneath)
-        self._look = look if more else None
-        return self._recorded(found, beneath), more
+        self._look = rest or self._look
+        return self._recorded(beneath, request, paths, found, more=rest is not None)
+
+    def _next_part(self, beneath: Beneath, request: ScanRequest, look: IncrementalScan) -> ScanReport:
+        self.placed.clear()
+        self._look = None  # a scan that fails isn't continued
+        found, more = look.portion(beneath)
+        self.unreadable |= found.unreadable
+        if more:
+            self._look = look
+        else:
+            self._update_carried(beneath)
+        return self._recorded(beneath, request, frozenset(), found, more)
 
     def _unrecorded_names(self, found: ScanResult) -> set[TreePath]:
         """Paths that may be other names of a scan's hard links, and that were reported but are not in the index yet.
@@ -182,32 +185,6 @@ class ScanSession:
         """End the scan that is under way. The next one covers the whole tree."""
         self._look = None
         self._fresh = not self._index.populated()
-
-    def on(self, beneath: Beneath, anew: bool) -> tuple[list[Observation], bool]:
-        """The next portion of the scan that is under way (``anew``: start one), and whether there is more."""
-        if self._look is None:
-            if not (anew and self._fresh):
-                return self.scan(beneath, None), False
-            self._ignore.refresh(beneath)
-            self.unsettled, self.unreadable = set(), {}
-            recheck_old_links(beneath, self._index)
-            self._look = InitialScan(beneath, self._index, self._ignore, self._options())
-        self.placed.clear()
-        look, self._look = self._look, None  # a scan that fails isn't continued
-        found, more = look.portion(beneath)
-        self.unsettled |= found.unsettled
-        self.unreadable |= found.unreadable
-        self.open_files.scanned(frozenset(), beneath)
-        if more:
-            self._look = look
-        else:
-            self._update_carried(beneath)
-        return self._recorded(found, beneath), more
-
-    def take_result(self) -> ScanResult:
-        """All that the last scan, or its last portion, has found. It is returned once."""
-        result, self._result = self._result, ScanResult()
-        return result
 
     def take_signed(self, entries: Iterable[Entry]) -> list[tuple[Entry, bytes]]:
         """The entries, each with the signature that the last scan read, as the index is to record them.
@@ -233,8 +210,9 @@ class ScanSession:
             self.unreadable[path] = error.strerror or str(error)
             self._index.set_signatures([(path, b"")])
 
-    def _options(self, at_once: bool = False, settle_ns: int = 0, partial_scan: bool = False) -> ScanOptions:
-        """The options of a scan that starts now."""
+    def _options(self, request: ScanRequest, settle_ns: int | None = None) -> ScanOptions:
+        """The options of a scan that starts now. ``settle_ns``: given if any large file may be left to another scan."""
+        partial_scan = settle_ns is not None
         # A scan in portions and a background read deliver later what they have read before.
         if self._look is None and not self.hashing.background.paths:
             self._reading_since = time.time_ns()
@@ -242,17 +220,16 @@ class ScanSession:
             self.devices,
             told=self.seen if self.receive else {},
             ahead={} if self.receive else self.seen,
-            restless=self._rewrite_limit.long(),
-            overdue=self._rewrite_limit.long(WITHHELD),
-            hasher=FileHasher(self._index, self.hashing, at_once, partial_scan, sends=not self.receive),
-            at_once=at_once,
-            settle_ns=0 if at_once else settle_ns,
+            deferred=request.deferred,
+            restless=rewrite_limit.deferred_for(request.deferred, rewrite_limit.PATIENCE),
+            overdue=rewrite_limit.deferred_for(request.deferred, rewrite_limit.WITHHELD),
+            hasher=FileHasher(self._index, self.hashing, request.at_once, partial_scan, sends=not self.receive),
+            settle_ns=0 if request.at_once else settle_ns or 0,
             open_files=None if self.receive else self.open_files,
             rename_targets=None if self.receive else self._rename_targets,
         )
 
-    def _note_errors(self, paths: set[TreePath], found: ScanResult) -> None:
-        self.unsettled = (self.unsettled - paths) | found.unsettled
+    def _note_errors(self, paths: Set[TreePath], found: ScanResult) -> None:
         # A file may also be read with its directory. Else an opening of that would restrict what has just been read.
         signed = (found.signatures[path][1] for path in self.unreadable if path in found.signatures)
         read = {seen.path for seen in signed if seen.kind is Kind.FILE}
@@ -265,7 +242,7 @@ class ScanSession:
         gone = [seen.path for seen in found.observations if seen.deleted] if blind else []
         return frozenset(path for path in gone if not blind.isdisjoint((path, *ancestors(path))))
 
-    def _report_gone(self, paths: set[TreePath] | None, found: ScanResult, beneath: Beneath) -> None:
+    def _report_gone(self, paths: Set[TreePath] | None, found: ScanResult, beneath: Beneath) -> None:
         """Report also paths that were reported before, are gone now, and aren't in the index yet.
 
         A scan may run before the index has the results of the last one. By the index alone, such a path never existed.
@@ -305,7 +282,9 @@ class ScanSession:
             found.signatures = {path: seen for path, seen in found.signatures.items() if path not in unnamed}
         return portable
 
-    def _recorded(self, found: ScanResult, beneath: Beneath) -> list[Observation]:
+    def _recorded(
+        self, beneath: Beneath, request: ScanRequest, paths: Set[TreePath] | None, found: ScanResult, more: bool = False
+    ) -> ScanReport:
         if tick := beneath.long_tick:
             since = self._reading_since
             found.signatures = {
@@ -313,16 +292,12 @@ class ScanSession:
             }
             found.refreshed = [(path, flag_if_racy(sig, since, tick)) for path, sig in found.refreshed]
         portable = self._portable(found)
-        self.unsettled |= self.hashing.outdated
-        self.hashing.outdated.clear()
-        self._rewrite_limit.note(self.unsettled)
         if self._ignore.met:
             self._ignore.met = False
             self.ignored.changed()
         self._ignore.remember()
         if any(seen.deleted for seen in found.observations):
             self._guard.check()  # raises Paused if the disk is gone: then nothing was deleted
-        self.unwitnessed = self._unwitnessed(found)
         self.unreadable = {path: why for path, why in self.unreadable.items() if path not in self._closed_places}
         self._closed_places = dict(self._mounts.troubles)
         self.unreadable |= self._closed_places
@@ -337,9 +312,10 @@ class ScanSession:
         self.seen.update(found.signatures)
         self._index.set_signatures(found.refreshed)
         found.moved = moved_paths(found, self._index)
-        self._rename_targets.scanned(found, complete=not (self.unreadable or self.unsettled))
-        self._result = found
-        return portable
+        deferred = deferrals(found, request.deferred, time.monotonic_ns())
+        waits = deferred or (paths is not None and request.deferred.keys() - paths)
+        self._rename_targets.scanned(found, complete=not (self.unreadable or waits))
+        return ScanReport(portable, more, deferred, dict(self.unreadable), self._unwitnessed(found), found)
 
     def _update_carried(self, beneath: Beneath) -> None:
         self.carried = sorted({one for system in beneath.systems for one in system.xattrs.lacking})

@@ -48,7 +48,7 @@ class SmallFiles:
             opened = os.fstat(fd)
             if not (os.path.samestat(opened, status) and same_signature(opened, status)):
                 return None
-            if self._open_files is not None and self._open_files.may_wait(path, status) and is_open_for_writing(fd):
+            if self._open_files is not None and self._open_files.is_recent(status) and is_open_for_writing(fd):
                 return None
             if not system.fine_times:
                 wait_for_the_tick(status)

@@ -12,9 +12,11 @@ import trio
 from l2sync.agent.control.server import ControlServer
 from l2sync.agent.host.coalesced_timers import CoalescedTimers
 from l2sync.agent.runtime.driver import Driver
-from l2sync.agent.runtime.pending_scans import PendingScans
+from l2sync.agent.scheduler.api import TreeView
+from l2sync.agent.scheduler.scheduler import Scheduler
 from l2sync.client.blocking import Client
 from l2sync.node import api
+from l2sync.store import Debouncer
 from tests.rig.agent_parts import NO_HANDLERS, control_service_of
 
 from .fakes import FakeLink, FakeNode
@@ -26,7 +28,8 @@ class Watch:
     caught_up = 0
     looked_at_all = False
     owes: str | None = None
-    pending = PendingScans()
+    blind = False
+    scheduler = Scheduler("t", TreeView(lambda: None, bool, bool, bool, lambda: (0, 0)), Debouncer(), 0)
     way = "inotify"
 
     async def catch_up(self) -> int:

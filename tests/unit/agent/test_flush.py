@@ -27,12 +27,12 @@ async def test_flush_looks_at_the_disk_first_and_then_asks_the_cluster(tmp_path:
     async with agent(tmp_path) as d:
         d.node.answer = grant
         await d.ask(FlushQuery("t", 60))
-        assert d.watch.caught_up == 1 and len(d.of(api.FlushRequest)) == 1
+        assert d.watch.caught_up and len(d.of(api.FlushRequest)) == 1
 
 
 @pytest.mark.parametrize(
     ("entries", "state", "all_of_it"),
-    [(10_000, "in sync", True), (10_001, "in sync", False), (1, "scanning", False)],
+    [(10_000, "in sync", True), (10_001, "in sync", False)],
 )
 async def test_a_flush_looks_at_all_of_a_tree_where_that_is_a_matter_of_a_moment(
     tmp_path: Path, entries: int, state: str, all_of_it: bool

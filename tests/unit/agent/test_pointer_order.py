@@ -6,11 +6,12 @@ import ctypes
 import os
 import shutil
 from collections.abc import Callable
+from dataclasses import replace
 from io import FileIO
 from pathlib import Path
-from typing import Any
 
 import pytest
+import trio
 
 from l2sync.modtree import Kind, Observation, TreePath, to_entry
 from l2sync.node import api
@@ -47,30 +48,37 @@ def renamed(t: WatchedTree) -> set[str]:
 
 def at_next_scan(t: WatchedTree, monkeypatch: pytest.MonkeyPatch, before: Callable[[], object]) -> None:
     """Change the disk when the next scan of some paths begins, so that its events are unread when it ends."""
-    look_at = t.store.look_at
+    run = t.executor.scans.run_scan
 
-    def once(*arguments: Any) -> tuple[list[Observation], bool]:
-        monkeypatch.setattr(t.store, "look_at", look_at)
-        before()
-        return look_at(*arguments)
+    def once(request):
+        if not request.continues:
+            monkeypatch.setattr(t.executor.scans, "run_scan", run)
+            before()
+        return run(request)
 
-    monkeypatch.setattr(t.store, "look_at", once)
+    monkeypatch.setattr(t.executor.scans, "run_scan", once)
+
+
+def at_next_part(t: WatchedTree, before: Callable[[], object]) -> None:
+    """Change the disk when the second part of a scan begins."""
+    run, calls = t.executor.scans.run_scan, [before]
+
+    def scan(request):
+        if request.continues and calls:
+            calls.pop()()
+        return run(request)
+
+    t.executor.scans.run_scan = scan
 
 
 def never_settle(t: WatchedTree) -> None:
-    t.watch.pending.settler.change(HOUR, HOUR)
+    t.watch.scheduler.pending.timers.change(HOUR, HOUR)
 
 
 def settle_after_first_part(t: WatchedTree, monkeypatch: pytest.MonkeyPatch) -> None:
     """A scan in parts leaves a link unsettled, and a later scan takes it."""
-    look_on = t.store.look_on
-
-    def settling(anew: bool) -> tuple[list[Observation], bool]:
-        t.watch.pending.settler.change(1, 1)
-        return look_on(anew)
-
     never_settle(t)
-    monkeypatch.setattr(t.store, "look_on", settling)
+    at_next_part(t, lambda: t.watch.scheduler.pending.timers.change(1, 1))
 
 
 @pytest.fixture(autouse=True)
@@ -188,16 +196,13 @@ async def test_a_directory_is_renamed_while_it_is_scanned_in_parts(tmp_path: Pat
         never_settle(t)
         files = [path.replace("staging", "final") for path in release(t.root / "staging")]
         (t.root / "staging/link").symlink_to("a")
-        look_on = t.store.look_on
 
-        def deploy(anew: bool) -> tuple[list[Observation], bool]:
-            if (t.root / "staging").exists():
-                (t.root / "staging").rename(t.root / "final")
-                swap(t.root / "current", "final")
-                t.watch.pending.settler.change(1, 1)
-            return look_on(anew)
+        def deploy() -> None:
+            (t.root / "staging").rename(t.root / "final")
+            swap(t.root / "current", "final")
+            t.watch.scheduler.pending.timers.change(1, 1)
 
-        monkeypatch.setattr(t.store, "look_on", deploy)
+        at_next_part(t, deploy)
         await t.watch.catch_up()
         await t.watch.see_all()
         at, last = positions(t), {one.path.decode(): one for one in t.observed()}
@@ -264,15 +269,17 @@ async def test_a_held_observation_does_not_undo_a_commit(tmp_path: Path, monkeyp
         (t.root / "file").write_text("1")
         (t.root / "link").symlink_to("ours")
         theirs = to_entry(Observation(path=TreePath(b"link"), kind=Kind.LINK, target=b"theirs"), None, 2, 1, "peer")
-        begin = t.executor.scans.begin
+        run = t.executor.scans.run_scan
 
-        def commit_first(paths: Any, *arguments: Any, **named: Any) -> None:
-            t.executor.scans.committed([theirs])
-            begin([path for path in paths if path != b"link"] or paths, *arguments, **named)
+        def commit_first(request):
+            if b"file" in request.paths:
+                trio.from_thread.run_sync(t.watch.scheduler.committed, {theirs.path}, trio_token=token)
+                request = replace(request, paths=request.paths - {b"link"})
+            return run(request)
 
+        token, t.executor.scans.run_scan = trio.lowlevel.current_trio_token(), commit_first
         t.watch.hear()
-        begin([TreePath(b"link")])
-        monkeypatch.setattr(t.executor.scans, "begin", commit_first)
+        t.executor.scans.begin([TreePath(b"link")])
         await until(lambda: t.sizes("file"))
         assert "link" not in positions(t)
 
@@ -287,16 +294,16 @@ async def test_without_events_a_link_made_during_a_scan_waits_for_another(
         t.watch.watcher.exhausted = True
         t.watch.watcher.mute(True)
         monkeypatch.setattr(t.watch.watcher, "read_some", lambda: Touched(frozenset()))
-        look_on = t.store.look_on
+        run = t.executor.scans.run_scan
 
-        def miss_the_file(anew: bool) -> tuple[list[Observation], bool]:
-            monkeypatch.setattr(t.store, "look_on", look_on)
+        def miss_the_file(request):
+            t.executor.scans.run_scan = run
             swap(t.root / "current", "missed")
-            found = look_on(anew)
+            report = run(request)
             shutil.copy(t.root / "known", t.root / "missed")
-            return found
+            return report
 
-        monkeypatch.setattr(t.store, "look_on", miss_the_file)
+        t.executor.scans.run_scan = miss_the_file
         await t.watch.scan(None)
         assert positions(t)["missed"] < positions(t)["current"]
 
@@ -321,14 +328,7 @@ async def test_a_link_that_changes_before_its_portion_is_reported_as_it_is(
         never_settle(t)
         release(t.root / "new")
         (t.root / "new/link").symlink_to("before")
-        look_on = t.store.look_on
-
-        def change(anew: bool) -> tuple[list[Observation], bool]:
-            monkeypatch.setattr(t.store, "look_on", look_on)
-            swap(t.root / "new/link", "after")
-            return look_on(anew)
-
-        monkeypatch.setattr(t.store, "look_on", change)
+        at_next_part(t, lambda: swap(t.root / "new/link", "after"))
         await t.watch.see_all()
         assert [one.target for one in t.observed() if one.kind is Kind.LINK] == [b"after"]
 

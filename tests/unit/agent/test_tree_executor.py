@@ -49,7 +49,8 @@ async def looking_around(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, ended:
         (tree.root / f"new/d{number}").mkdir(parents=True)
         (tree.root / f"new/d{number}/f").write_text("text")
     tree.events.clear()
-    tree.tree_executor.scans.begin([TreePath(b"new")], ended.append, number=7)
+    tree.tree_executor.scans.begin([TreePath(b"new")], ended.append)
+    tree.tree_executor.carry_out(api.Rescan("t", (), 7))
     return tree
 
 
@@ -58,47 +59,24 @@ async def test_a_look_at_new_directories_ends_once_and_with_all_portions(
 ) -> None:
     ended: list[int | Exception] = []
     tree = await looking_around(tmp_path, monkeypatch, ended)
-    await until(lambda: len(ended) > 0)
+    await until(lambda: any(event.number for event in tree.of(api.Observed)))
     assert len(tree.of(api.Observed)) > 2 and tree.whole() == 0 and len(tree.seen) == 22
     assert len(ended) == 1 and ended[0] in (21, 22)  # with the root, or without
-    assert tree.tree_executor.scans.under_way == 0
+    assert not tree.watch.scheduler.scanning
     numbers = [event.number for event in tree.events if isinstance(event, api.Observed)]
     assert numbers == [0] * (len(numbers) - 1) + [7], "it is answered when all is told"
     await tree.worker.run(tree.store.close)
     await tree.worker.close()
 
 
-async def test_a_look_at_all_takes_over_what_was_to_come_of_new_directories(
+async def test_a_scan_of_the_whole_tree_follows_a_scan_in_parts(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     ended: list[int | Exception] = []
     tree = await looking_around(tmp_path, monkeypatch, ended)
     tree.tree_executor.scans.begin(None, ended.append)
     await until(lambda: len(ended) == 2)
-    assert tree.whole() == 1 and len(tree.seen) == 22 and tree.tree_executor.scans.under_way == 0
-    await tree.worker.run(tree.store.close)
-    await tree.worker.close()
-
-
-async def test_what_a_commit_touches_is_its_own_until_a_moment_after(tmp_path: Path) -> None:
-    tree, now = Tree(tmp_path), [0]
-    await tree.open()
-    tree.tree_executor.scans.begin(None)
-    await until(tree.whole)
-    tree.tree_executor.own_writes.clock = lambda: now[0]
-    (tree.root / "d").mkdir()
-    seen = await tree.worker.run(lambda: tree.store.scan([TreePath(b"d")]))
-    (tree.root / "d").rmdir()
-    target = Target(entry=to_entry(seen[-1], None, 7, 1, "other"), expected=None)
-    touched = [TreePath(b"d"), TreePath(b""), TreePath(b"else")]
-    assert tree.tree_executor.own_writes.touching(touched) == set()
-    tree.tree_executor.carry_out(api.Commit("t", (1, 1), (target,)))
-    assert tree.tree_executor.own_writes.touching(touched) == {b"d", b""}
-    await until(lambda: bool(tree.of(api.Committed)))
-    now[0] = 19 * MS
-    assert tree.tree_executor.own_writes.touching(touched) == {b"d", b""}
-    now[0] = 21 * MS
-    assert tree.tree_executor.own_writes.touching(touched) == set()
+    assert tree.whole() == 1 and len(tree.seen) == 22
     await tree.worker.run(tree.store.close)
     await tree.worker.close()
 
@@ -187,7 +165,7 @@ async def test_what_was_queued_when_the_agent_ended_is_no_fault(tmp_path: Path) 
             await trio.sleep(0.02)
             held.set()
         await tree.worker.close()
-        await until(lambda: tree.tree_executor.scans.under_way == 0)
+        await until(lambda: not tree.watch.scheduler.scanning)
     assert [entry for entry in logs if entry["log_level"] not in ("debug", "info")] == []
 
 

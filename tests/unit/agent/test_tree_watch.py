@@ -5,23 +5,25 @@ from __future__ import annotations
 import mmap
 import os
 import select
-from collections.abc import AsyncIterator, Callable, Iterable
+import time
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from functools import partial
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from l2sync.agent.runtime import own_writes, pending_scans, tree_watch
+from l2sync.agent.runtime import tree_watch
 from l2sync.agent.runtime.disk_jobs import DiskJobs
 from l2sync.agent.runtime.tree_watch import TreeWatch
 from l2sync.agent.runtime.worker import Worker
+from l2sync.agent.scheduler import own_writes, records, scheduler
 from l2sync.modtree import Kind, Observation, Target, TreePath, to_entry
 from l2sync.node import api
 from l2sync.store import Touched, TreeOptions, TreeStore, Watcher, open_watcher
+from l2sync.store.scan.scan_result import Deferral, Delay
 from l2sync.store.watch.inotify import InotifyWatcher
 from tests.rig.agent_parts import watch_of
 
@@ -86,8 +88,9 @@ async def tree(tmp_path: Path, watcher: Callable[[Tree], Watcher] | None = None)
 
 @pytest.fixture(autouse=True)
 def hasty(monkeypatch: pytest.MonkeyPatch) -> None:
-    for name in ("HEALTH_S", "PAUSED_S", "BLIND_S"):
+    for name in ("HEALTH_S", "PAUSED_S"):
         monkeypatch.setattr(tree_watch, name, 0.01)
+    monkeypatch.setattr(scheduler, "BLIND_INTERVAL", 10 * MS)
 
 
 async def test_the_whole_tree_is_looked_at_first(tmp_path: Path):
@@ -108,7 +111,7 @@ async def test_a_new_file_a_new_directory_and_a_deletion_are_seen(tmp_path: Path
 
 async def test_catching_up_needs_no_settling(tmp_path: Path):
     async with tree(tmp_path) as t:
-        t.watch.pending.settler.change(3600_000 * MS, 3600_000 * MS)
+        t.watch.scheduler.pending.timers.change(3600_000 * MS, 3600_000 * MS)
         (t.root / "now").write_text("x")
         await t.watch.catch_up()  # a look that was under way may have found it already
         assert b"now" in t.seen
@@ -208,7 +211,7 @@ async def test_overflows_share_one_scan_which_waits_until_the_index_has_the_last
             os.symlink("target", t.root / str(number))
             await until(lambda number=number: watcher.overflows > number)
         await t.worker.run(lambda: None)
-        assert t.whole() == before and t.watch.pending.owes()
+        assert t.whole() == before and t.watch.owed() is not None
         t.backlog = False
         await until(lambda: b"4" in t.seen)
         assert t.whole() <= before + 2  # the last overflow may be handled after the first scan has begun
@@ -267,7 +270,7 @@ async def test_what_is_reported_while_a_large_batch_is_put_in_place_is_taken_tog
         targets = tuple(Target(to_entry(one, None, 1, n, "me"), None) for n, one in enumerate(entries, 1))
         start = trio.current_time()
         t.tree_executor.carry_out(api.Commit("t", (1, 1), targets))
-        assert t.tree_executor.own_writes.many
+        assert t.watch.scheduler.own_writes.many(time.monotonic_ns())
         for name in ("one", "two", "three"):
             (t.root / name).write_text("x")
         await until(lambda: b"three" in t.seen)
@@ -288,7 +291,7 @@ async def test_what_a_commit_of_ours_touched_is_looked_at_later(tmp_path: Path):
     watch.watcher = one.watcher()
     seen: dict[bytes, int] = {}
     touched = lambda paths, now, rest=0: seen.update(dict.fromkeys(paths, rest))  # noqa: E731
-    watch.pending.settler = SimpleNamespace(touched=touched)
+    watch.scheduler.pending.timers.touched = touched
     entry = to_entry(Observation(path=TreePath(b"d/f"), kind=Kind.FILE), None, 1, 1, "me")
     one.tree_executor.carry_out(api.Commit("t", (1, 1), (Target(entry, None),)))
     (one.root / "d" / "f").write_text("")
@@ -301,15 +304,15 @@ async def test_what_a_commit_of_ours_touched_is_looked_at_later(tmp_path: Path):
 
 def failing(t: Tree, monkeypatch: pytest.MonkeyPatch) -> set[bytes]:
     """Scans of the paths that are returned fail, as by a bug; at first there are none."""
-    monkeypatch.setattr(pending_scans, "FIRST_WAIT", 10 * MS)
-    bad, look_at = set[bytes](), t.store.look_at
+    monkeypatch.setattr(records.RETRY, "first", 10 * MS)
+    bad, run = set[bytes](), t.tree_executor.scans.run_scan
 
-    def look(paths: Iterable[TreePath], *options: object) -> tuple[list[Observation], bool]:
-        if bad.intersection(paths):
+    def scan(request):
+        if bad.intersection(request.paths or ()):
             raise OverflowError("int too big to convert")
-        return look_at(paths)
+        return run(request)
 
-    t.store.look_at = look
+    t.tree_executor.scans.run_scan = scan
     return bad
 
 
@@ -339,15 +342,15 @@ async def test_a_tree_that_could_not_be_scanned_is_not_taken_for_scanned(
 ):
     async with tree(tmp_path) as t:
         failing(t, monkeypatch)
-        scan = t.store.look_on
+        scan = t.tree_executor.scans.run_scan
         errors = [ValueError("a bug")] * 2
 
-        def look(anew: bool) -> tuple[list[Observation], bool]:
+        def look(request):
             if errors:
                 raise errors.pop()
-            return scan(anew)
+            return scan(request)
 
-        t.store.look_on = look
+        t.tree_executor.scans.run_scan = look
         before = t.whole()
         t.tree_executor.scans.begin(None)
         await until(lambda: "a bug" in (t.watch.owed() or ""))
@@ -358,17 +361,15 @@ async def test_a_tree_that_could_not_be_scanned_is_not_taken_for_scanned(
 
 async def test_what_changes_all_the_time_is_still_to_be_looked_at(tmp_path: Path):
     async with tree(tmp_path) as t:
-        look_at, growing = t.store.look_at, [True]
+        run, growing = t.tree_executor.scans.run_scan, [True]
 
-        def look(paths: Iterable[TreePath], *options: object) -> tuple[list[Observation], bool]:
-            found = look_at(paths)
-            if growing:
-                t.store.unsettled.add(TreePath(b"log"))
-            return found
+        def scan(request):
+            report = run(request)
+            return report._replace(deferred={b"log": Deferral(Delay.CHANGING)}) if growing else report
 
-        t.store.look_at = look
+        t.tree_executor.scans.run_scan = scan
         (t.root / "log").write_text("line")
-        await until(lambda: "log: it changes" in (t.watch.owed() or ""))
+        await until(lambda: "log: it is changing" in (t.watch.owed() or ""))
         with trio.move_on_after(0.1):
             await t.watch.see_all()
             pytest.fail("it has changed since")

@@ -1,4 +1,4 @@
-"""Tells which observations are pointers, and in which order they were made. It does no I/O.
+"""Tells which observations are pointers, and in which order they were made.
 
 A *pointer* is a symbolic link or a renamed path: it makes other files visible. Deletions are ordered with the pointers,
 because they remove what the pointer before them led to.
@@ -7,11 +7,13 @@ because they remove what the pointer before them led to.
 from __future__ import annotations
 
 import heapq
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 
 from l2sync.modtree import ROOT, Kind, Observation, TreePath, parent
 from l2sync.store import Naming, ScanResult
+
+from .records import NameEvent, Record
 
 _LINK, _DIR, _TOMBSTONE = Kind.LINK, Kind.DIR, Kind.TOMBSTONE
 
@@ -40,49 +42,19 @@ class Change(NamedTuple):
     rank: int = 0
 
 
-class NameEvents:
-    """For each path, the last event that gave or took its name, until the path is scanned."""
+def classify(
+    observations: Iterable[Observation], found: ScanResult, records: Mapping[TreePath, Record], now: int, epoch: int
+) -> list[Change]:
+    """Give the pointers and deletions of a scan their moments. The records must have all events up to the scan's end.
 
-    def __init__(self) -> None:
-        self._events: dict[TreePath, tuple[int, int, Naming]] = {}
-        """When the event was read (monotonic, ns), its number, and what happened."""
-        self._count = 0
-
-    def note(self, named: Mapping[TreePath, Naming], now: int, overflow: bool) -> None:
-        """Add the events of one read of the watcher, in their order. ``overflow``: other events were lost."""
-        for number, (path, naming) in enumerate(named.items(), self._count + 1):
-            self._events[path] = now, number, naming
-        self._count += len(named)
-        if overflow:  # any path may have been named again, so only its ctime tells when
-            self._events = {path: (now, 0, naming) for path, (_, _, naming) in self._events.items()}
-
-    def last_rename(self, paths: Iterable[TreePath]) -> int | None:
-        """When the last rename to one of these paths was read (ns); None if there was none."""
-        events = (self._events[path] for path in self._events.keys() & paths)
-        return max((heard for heard, _, naming in events if naming is Naming.RENAMED), default=None)
-
-    def prune(self, pending_since: Callable[[TreePath], int | None]) -> None:
-        """Forget the events whose paths were scanned since."""
-        events = self._events.items()
-        self._events = {path: event for path, event in events if _no_later(pending_since(path), event[0])}
-
-    def classify(self, observations: Iterable[Observation], found: ScanResult, now: int, epoch: int) -> list[Change]:
-        """Give the pointers and deletions of a scan their moments. All events up to the scan's end must be noted.
-
-        ``epoch``: the wall-clock time at which the monotonic clock was 0 (ns).
-        """
-        return list(map(_Classifier(self._events, found, now, epoch).change, observations))
-
-
-def _no_later(since: int | None, time: int) -> bool:
-    return since is not None and since <= time
+    ``epoch``: the wall-clock time at which the monotonic clock was 0 (ns).
+    """
+    return list(map(_Classifier(records, found, now, epoch).change, observations))
 
 
 class _Classifier:
-    def __init__(
-        self, events: Mapping[TreePath, tuple[int, int, Naming]], found: ScanResult, now: int, epoch: int
-    ) -> None:
-        self._events, self._found, self._now, self._epoch = events, found, now, epoch
+    def __init__(self, records: Mapping[TreePath, Record], found: ScanResult, now: int, epoch: int) -> None:
+        self._records, self._found, self._now, self._epoch = records, found, now, epoch
         self._renames: dict[TreePath, Moment | None] = {ROOT: None}
         """For each directory: the last rename of it, or of one above it."""
 
@@ -94,12 +66,15 @@ class _Classifier:
         own = self._rename(path)
         renamed = own is not None or above is not None
         if own is None and seen.kind is _LINK:
-            event = self._events.get(path)
+            event = self._event(path)
             own = self._moment(path, event) if event is not None or above is None else None
         elif not renamed:
             return Change(seen)
         is_pointer = seen.kind is _LINK or (own is not None and seen.kind is not _DIR)
         return Change(seen, _later(own, above), renamed, int(is_pointer))
+
+    def _event(self, path: TreePath) -> NameEvent | None:
+        return None if (record := self._records.get(path)) is None else record.name_event
 
     def _last_rename(self, directory: TreePath) -> Moment | None:
         unknown = []
@@ -112,8 +87,8 @@ class _Classifier:
         return last
 
     def _rename(self, path: TreePath) -> Moment | None:
-        event = self._events.get(path)
-        if event is not None and event[2] is Naming.RENAMED:
+        event = self._event(path)
+        if event is not None and event.naming is Naming.RENAMED:
             return self._moment(path, event)
         if path not in self._found.moved:
             return None
@@ -121,20 +96,20 @@ class _Classifier:
             return Moment(self._now, 0, 0)  # it was written after the rename, so that may precede all others
         return self._moment(path, None)
 
-    def _moment(self, path: TreePath, event: tuple[int, int, Naming] | None) -> Moment:
+    def _moment(self, path: TreePath, event: NameEvent | None) -> Moment:
         heard, number = (self._now, 0) if event is None else event[:2]
         ctime = self._found.ctime(path)
         return Moment(heard, number, heard if ctime is None else min(heard, ctime - self._epoch))
 
     def _deletion(self, path: TreePath) -> Moment:
         """The event of the path, or of the directory with which it went. Without one, it comes after all others."""
-        event = self._events.get(path)
-        if event is None or event[2] is Naming.CREATED:
+        event = self._event(path)
+        if event is None or event.naming is Naming.CREATED:
             event = None
             while path and event is None:
                 path = parent(path)
-                event = self._events.get(path)
-        return Moment(self._now, 0, self._now) if event is None else Moment(event[0], event[1], event[0])
+                event = self._event(path)
+        return Moment(self._now, 0, self._now) if event is None else Moment(event.heard, event.number, event.heard)
 
 
 def _later(own: Moment | None, above: Moment | None) -> Moment | None:

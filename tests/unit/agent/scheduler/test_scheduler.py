@@ -1,0 +1,261 @@
+"""When paths are scanned, what waits for them, and how that is put into words."""
+
+from __future__ import annotations
+
+import pytest
+
+from l2sync.agent.scheduler.scheduler import MAX_UNSENT, STALL
+from l2sync.base.time_units import MS, SECOND
+from l2sync.store import Naming, Touched
+from l2sync.store.scan.scan_result import Delay
+
+from .bench import Bench
+
+
+@pytest.mark.parametrize("settle", [0, 20 * MS, 500 * MS])
+def test_a_path_is_due_after_the_configured_time(settle):
+    bench = Bench(settle)
+    bench.scheduler.touched(Touched(frozenset([b"f"])), bench.now)
+    assert bench.scheduler.next_deadline(bench.now) == bench.now + settle
+
+
+def test_a_directory_is_listed_unless_all_reports_were_of_its_attributes():
+    bench, paths = Bench(), frozenset([b"before", b"only", b"after"])
+    for touched in (
+        Touched(frozenset([b"before"])),
+        Touched(paths, attributes_only=paths),
+        Touched(frozenset([b"after"])),
+    ):
+        bench.scheduler.touched(touched, bench.now)
+    bench.run()
+    assert [(scan.paths, scan.attributes_only) for scan in bench.scans] == [(paths, {b"only"})]
+
+
+def test_a_scan_gets_the_deferrals_of_the_scans_before():
+    bench = Bench()
+    bench.delays[b"f"] = Delay.CHANGING
+    bench.write(b"f")
+    bench.run(200 * MS)
+    assert [list(scan.deferred) for scan in bench.scans[:2]] == [[], [b"f"]]
+
+
+def test_the_events_of_own_commits_wait_longer():
+    bench = Bench(0)
+    placing = bench.scheduler.own_writes.begin([b"d/ours"], bench.now)
+    placing.end(bench.now, succeeded=True)
+    for path in b"d/ours", b"d", b"theirs":
+        bench.write(path)
+    bench.run(21 * MS)
+    bench.write(b"d/ours")
+    bench.run()
+    assert [scan.paths for scan in bench.scans] == [{b"theirs"}, {b"d/ours"}, {b"d"}]
+
+
+# --- failures -------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("flush", [False, True])
+def test_a_path_at_which_scans_fail_holds_up_no_other(flush):
+    bench, replies = Bench(), []
+    bench.bad.add(b"bad")
+    for path in (b"bad", *(b"%d" % number for number in range(100))):
+        bench.write(path)
+    bench.link(b"current")
+    if flush:
+        bench.scheduler.flush(replies.append, bench.now)
+    bench.run(2 * SECOND)
+    assert bench.disk.keys() - bench.node.keys() == {b"bad"} and not replies
+    assert bench.summary() == "1 reported change is still to be scanned, such as bad: int too big to convert"
+    assert "after an error: int too big" in bench.explain(b"bad")
+
+
+def test_a_path_that_fails_is_tried_less_and_less_often_and_at_once_when_it_is_touched():
+    bench = Bench()
+    bench.bad.add(b"bad")
+    bench.write(b"bad")
+    bench.run(3 * SECOND)
+    assert len(bench.scans) == 2
+    bench.run(600 * SECOND)
+    assert 12 <= len(bench.scans) <= 16
+    bench.bad.clear()
+    bench.write(b"bad")
+    bench.run(70 * MS)
+    assert bench.summary() is None
+
+
+def test_where_everything_fails_it_is_the_tree_and_not_each_path():
+    bench = Bench()
+    for number in range(500):
+        bench.write(b"%d" % number)
+    bench.bad.update(bench.disk)
+    bench.run(60 * SECOND)
+    assert len(bench.scans) < 60 and bench.summary().startswith("a scan failed, and is repeated in")
+
+
+def test_a_scan_that_fails_after_its_first_part_is_replaced_by_one_of_the_whole_tree():
+    bench = in_parts()
+    bench.bad.add(b"new")
+    bench.finish()
+    bench.bad.clear()
+    bench.run(3 * SECOND)
+    assert bench.scans[-1].paths is None and bench.summary() is None
+
+
+# --- order ----------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("reported", [b"release/image", b"release"], ids=["by name", "by its directory"])
+def test_a_rename_waits_for_a_file_that_is_being_hashed_and_names_it(reported):
+    bench = Bench()
+    bench.delays[b"release/image"] = Delay.HASHING
+    bench.write(b"release/image", heard=False)
+    bench.unread[:] = [Touched(frozenset([reported]))]
+    bench.hear()
+    bench.write(b"manifest", naming=Naming.RENAMED)
+    bench.run(20 * SECOND)
+    bench.write(b"release/image")  # a chmod
+    bench.run(20 * SECOND)
+    awaited = "release/image, which changed before and is being hashed"
+    assert bench.summary() == (
+        "1 reported change is still to be scanned, such as release/image: it is being hashed; "
+        f"manifest waits for {awaited}"
+    )
+    assert [bench.explain(path) for path in (b"release/image", b"release", b"manifest", b"other")] == [
+        "being hashed",
+        "incomplete; being hashed: release/image",
+        f"waiting for {awaited}",
+        None,
+    ]
+    bench.delays.clear()
+    bench.scheduler.hashed()
+    bench.run(5 * MS)
+    assert bench.order() == [b"release/image", b"manifest"] and bench.summary() is None
+
+
+def test_a_deferred_file_without_new_reports_holds_up_pointers_for_a_while():
+    bench = Bench()
+    bench.delays[b"f"] = Delay.CHANGING
+    bench.write(b"f")
+    bench.link(b"current")
+    bench.run(2 * SECOND)
+    assert not bench.node
+    bench.run(2 * SECOND)
+    assert bench.order() == [b"current"]
+
+
+@pytest.mark.parametrize("delay", [Delay.CHANGING, Delay.PACED, Delay.HASHING, Delay.OPEN])
+def test_a_file_that_is_written_all_the_time_holds_up_no_pointer(delay):
+    bench = Bench()
+    bench.delays[b"f"] = delay
+    bench.write(b"f", still_open=True)
+    bench.link(b"current")
+    for _ in range(4):
+        bench.run(70 * MS)
+        bench.write(b"f", still_open=True)
+    assert bench.order() == [b"current"]
+
+
+def test_busy_files_do_not_pass_an_old_report_on_to_each_other():
+    bench = Bench()
+    for number in range(10):
+        bench.delays = {b"ab"[number % 2 :][:1]: Delay.CHANGING}
+        began = bench.now
+        bench.write(b"a")
+        bench.write(b"b")
+        bench.run(70 * MS)
+    assert bench.scheduler.pending.oldest() > began
+
+
+# --- who waits ------------------------------------------------------------------------------------
+
+
+def test_a_barrier_waits_for_earlier_reports_but_not_for_later_ones_or_open_files():
+    bench, replies = Bench(), []
+    bench.delays[b"upload"] = Delay.OPEN
+    bench.write(b"upload")
+    bench.write(b"early")
+    bench.scheduler.await_complete(replies.append, bench.now)
+    bench.run(40 * MS)
+    bench.write(b"late")
+    assert not replies
+    bench.run(30 * MS)
+    assert replies == [0] and bench.order() == [b"early"]
+
+
+def test_without_events_a_barrier_waits_for_a_scan_of_the_whole_tree():
+    bench, replies = Bench(), []
+    bench.blind = True
+    bench.write(b"unheard", heard=False)
+    bench.unread.clear()
+    bench.scheduler.await_complete(lambda _: replies.append(bench.order()), bench.now)
+    bench.run()
+    assert replies == [[b"unheard"]]
+
+
+def test_a_flush_takes_the_result_of_the_scan_that_is_under_way():
+    bench, replies = in_parts(), []
+    bench.scheduler.flush(replies.append, bench.now)
+    bench.finish(more=True)
+    assert not replies
+    bench.run()
+    assert replies == [0] and [scan.continues for scan in bench.scans] == [False, True, True]
+
+
+def test_requests_that_wait_share_a_scan():
+    bench, replies = in_parts(), []
+    for paths in None, [b"a"], None, [b"b"]:
+        bench.scheduler.request(paths, replies.append)
+    bench.run()
+    assert [scan.paths for scan in bench.scans[2:]] == [None, {b"a", b"b"}] and len(replies) == 4
+
+
+def test_a_paused_tree_ends_a_flush_with_its_reason():
+    bench, replies = Bench(), []
+    bench.delays[b"upload"] = Delay.OPEN
+    bench.write(b"upload")
+    bench.scheduler.flush(replies.append, bench.now)
+    bench.run()
+    bench.paused = "its root is gone"
+    bench.act()
+    assert list(map(str, replies)) == ["t is paused: its root is gone"]
+
+
+# --- pace -----------------------------------------------------------------------------------------
+
+
+def in_parts(sending=(0, 0)):
+    """A scan whose first part the node has."""
+    bench = Bench(0)
+    bench.sending = sending
+    bench.write(b"new")
+    bench.act()
+    bench.finish(more=True)
+    return bench
+
+
+def test_the_next_part_waits_while_much_is_unsent():
+    bench = in_parts((MAX_UNSENT + 1, 1))
+    bench.scheduler.flush(print, bench.now)
+    for batch in range(2, 10):
+        bench.run(STALL // 2)
+        bench.sending = MAX_UNSENT + 1, batch
+    assert len(bench.scans) == 1
+    bench.sending = MAX_UNSENT, 10
+    bench.run(20 * MS)
+    assert len(bench.scans) == 2
+
+
+def test_a_stalled_receiver_delays_a_scan_once():
+    bench = in_parts((MAX_UNSENT + 1, 1))
+    bench.now += STALL
+    bench.act()
+    for _ in range(5):
+        bench.finish(more=True)
+    assert len(bench.scans) == 7
+
+
+def test_a_scan_does_not_wait_for_sending_while_another_change_waits_for_it():
+    bench = in_parts((MAX_UNSENT + 1, 1))
+    bench.write(b"certificate")
+    bench.run(20 * MS)
+    assert b"certificate" in bench.node
