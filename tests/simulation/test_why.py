@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from random import Random
+
 from l2sync.frames import Kind, Query
 from l2sync.modtree import TreePath
 from l2sync.node.api import CancelRequest, LockRequest, WhyRequest
 from l2sync.schema.path_report import Explanation, NodeAccount
+from tests.rig.simulated_segment import Rules
 from tests.rig.world import MS, SECOND, Host, World
 
 from .test_world import settled, started
@@ -184,3 +187,12 @@ def test_paths_that_are_none_end_in_a_counter() -> None:
     a.node.cluster.send(Kind.QUERY, Query(1, a.node.trees["www"].tag, b"../../etc/shadow").pack(), world.now)
     world.run(500 * MS)
     assert b.node.counters["bad_message"] == 1
+
+
+def test_a_link_names_the_file_that_it_waits_for() -> None:
+    world = started(2, rules=Rules(rate=1_000_000))
+    origin = world.hosts[0]
+    world.write(origin, TreePath(b"film"), Random(1).randbytes(2_000_000))
+    world.symlink(origin, b"current", b"film")
+    world.run(SECOND)
+    assert "before it, such as film," in remarks(asked(world, origin, b"current"), origin.name)["pending"]

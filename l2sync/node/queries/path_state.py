@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from itertools import islice
 
+from l2sync.base.display_path import display_path
 from l2sync.frames import MOST_BELOW, MOST_NOTES, Below, Note, Remark, TreeOption
 from l2sync.modtree import Entry, Kind, TreePath, covers, names_in, owner_text
 from l2sync.node.api import DiskLook, Explained
@@ -82,7 +83,7 @@ class PathState:
         waiting = sum(covers(path, one) for one in shared.unsent.named)
         if pointers := sum(covers(path, one) for one in shared.unsent.pointers):
             many = f" ({pointers} entries)" if pointers > 1 else ""
-            yield Remark(Note.PENDING, f"waiting for the changes before it, as links and renames do{many}")
+            yield Remark(Note.PENDING, f"waiting for {self._awaited(shared)}, as links and renames do{many}")
         if waiting:
             yield Remark(Note.PENDING, "waiting to be sent" + (f" ({waiting} entries)" if waiting > 1 else ""))
         for batch in self.outgoing_batches.batches.values():
@@ -93,6 +94,16 @@ class PathState:
             if mine and lacking:
                 what = f"on its way to {_listed(lacking)}" + _how_many(mine, path)
                 yield Remark(Note.PENDING, what + self._blocked(batch.number))
+
+    def _awaited(self, shared: SharedTree) -> str:
+        """The changes that unsent pointers follow, by the largest file among them."""
+        unsent, batches = shared.unsent, self.outgoing_batches.batches.values()
+        grouped = bool(unsent.pointers.group)
+        flying = (one for one in batches if one.shared is shared and not one.released)
+        entries = [entry for one in flying if one.precedes_pointers or not grouped for entry in one.entries]
+        entries += filter(None, map(shared.tree.get, unsent.pointers.blockers if grouped else unsent.named))
+        largest = max((one for one in entries if one.kind is Kind.FILE), key=lambda one: one.size, default=None)
+        return "the changes before it" + ("" if largest is None else f", such as {display_path(largest.path)}")
 
     def _blocked(self, number: int) -> str:
         locks = self.ctx.cluster.locks
