@@ -12,7 +12,7 @@ from l2sync.frames import MORE_FOLLOWS, Kind, Repair
 from l2sync.modtree import Entry, tree_path
 from l2sync.modtree import Kind as EntryKind
 from l2sync.node.api import Observed, Persist, Prepare
-from l2sync.node.batches import batch_composer, pointer_order
+from l2sync.node.batches import batch_composer, pointer_batches
 from tests.rig.simulated_segment import Rules
 from tests.rig.world import MS, SECOND, Host, World
 
@@ -473,7 +473,7 @@ def test_of_many_changes_the_last_batches_are_small(
 
 def test_what_is_moved_goes_with_its_old_place_however_large_it_is(monkeypatch: pytest.MonkeyPatch) -> None:
     """Given more than a batch holds, when it is renamed, then no file's old place is deleted before it has moved."""
-    monkeypatch.setattr(pointer_order, "MAX_RENAMED", 7)
+    monkeypatch.setattr(pointer_batches, "MAX_RENAMED", 7)
     world = World(2)
     a, b = world.hosts
     for i in range(12):

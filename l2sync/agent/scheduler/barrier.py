@@ -11,9 +11,8 @@ from collections.abc import Iterable, Set
 from dataclasses import dataclass, field, replace
 
 from l2sync.modtree import Kind, TreePath, ancestors, parent
+from l2sync.modtree.order import Change, changes_in_order
 from l2sync.node import api
-
-from .order import Change, in_order
 
 
 @dataclass(slots=True)
@@ -104,7 +103,7 @@ class HeldResults:
 
     def merged(self, late: Set[TreePath]) -> api.Observed:
         """One event with all that is held. ``late``: paths of which it says nothing."""
-        changes = list(in_order(self.changes.values()))
+        changes = list(changes_in_order(self.changes.values()))
         whole = any(event.whole for event in self.events)
         looked = [event.looked for event in self.events if event.looked is not None]
         return replace(

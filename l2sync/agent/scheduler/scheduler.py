@@ -17,6 +17,7 @@ from l2sync.base.time_units import MS, SECOND
 from l2sync.base.transitions import Transitions
 from l2sync.base.wakeups import Wake
 from l2sync.modtree import TreePath
+from l2sync.modtree.order import Change
 from l2sync.node.api import Observed
 from l2sync.store import Debouncer, Touched
 from l2sync.store.scan.scan_request import ScanReport, ScanRequest
@@ -24,7 +25,7 @@ from l2sync.store.scan.scan_result import Deferral, rewritten_paths
 
 from .api import Done, Effect, ReadEvents, Reply, TreeView
 from .barrier import HeldResults
-from .order import Change, classify
+from .moments import classify
 from .own_writes import OwnWrites
 from .records import NEVER, PendingPaths, Reason, Record
 

@@ -17,6 +17,7 @@ from l2sync.modtree import (
     is_patch,
     pack_entry,
 )
+from l2sync.modtree.order import paths_in_order
 from l2sync.node.api import ScanParts
 from l2sync.node.base.context import Context
 from l2sync.node.base.per_tree import PerTree
@@ -29,7 +30,7 @@ from .batch_packing import tellable
 from .closed_ancestors import closed_ancestors
 from .ordinary_order import choose
 from .outgoing_batch import Lane, OutgoingBatch
-from .pointer_order import choose_pointers, in_order
+from .pointer_batches import choose_pointers
 from .refused_paths import RefusedPaths
 
 _BRIEF = 250_000_000
@@ -189,7 +190,8 @@ class BatchComposer:
         if pointers.maybe_missed:
             paths, pointers.maybe_missed = sorted(pointers.maybe_missed), set()
             shared.offer((path for path in paths if (one := shared.tree.get(path)) and not one.deleted), self.ctx.now)
-        ordered = {path: pointers.waiting[path] for path in in_order(shared.tree, pointers.waiting)}
+        entries = filter(None, map(shared.tree.get, pointers.waiting))
+        ordered = {path: pointers.waiting[path] for path in paths_in_order(entries)}
         pointers.waiting = {}
         pointers.blockers = {path for paths in self._behind_locks[shared].values() for path in paths}
         idle = not (flying or pointers.blockers or self.ctx.cluster.lock_manager.users(shared.name_tag))

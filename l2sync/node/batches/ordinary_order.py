@@ -13,7 +13,7 @@ from l2sync.modtree import (
 )
 from l2sync.node.tree.shared_tree import SharedTree
 
-from .pointer_order import MAX_CHUNK_LISTS
+from .pointer_batches import MAX_CHUNK_LISTS
 
 
 def choose(shared: SharedTree, most_entries: int, most_bytes: int) -> tuple[list[Entry], bool]:

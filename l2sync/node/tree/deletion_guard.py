@@ -11,9 +11,9 @@ import msgspec
 from l2sync.base.display_path import display_path
 from l2sync.modtree import ROOT, Entry, Kind, ModTree, Observation, TreePath, VersionVector, parent, tombstone_xattrs
 from l2sync.modtree.opened_directory import opens
+from l2sync.modtree.renames import Moves
 
 from .deletion_window import WINDOW, LossWindow
-from .moves import Moves
 from .repacks import Repacks
 
 LEAST = 20

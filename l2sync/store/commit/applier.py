@@ -47,8 +47,8 @@ from .link_plan import LinkPlan
 from .new_files import NewFiles, signatures_of
 from .outcomes import Blocked, CommitResult, Outcomes
 from .outdated_files import OutdatedFiles
-from .pointer_order import PointerOrder
 from .precondition import Precondition, PreconditionCheck
+from .step_plan import StepPlan
 from .touched_directories import TouchedDirectories
 from .unshare import SharedInodes
 
@@ -93,7 +93,7 @@ class Applier:
         )
         self._new_files = NewFiles(batch)
         self._forwarding = Forwarding(batch, self._written.enter)
-        self._order = PointerOrder(())
+        self._order = StepPlan(())
         self._hidden = HiddenDirectories(batch, self._directories, self._outcomes, ())
         self._records: list[tuple[Entry, bytes]] = []
         self.refreshed: dict[TreePath, bytes] = {}
@@ -236,7 +236,7 @@ class Applier:
         rows = self._index.rows(paths)
         self._parents.update(rows)
         self._parents.update(self._index.rows(directories_above(paths) - paths))
-        self._order = PointerOrder(entries)
+        self._order = StepPlan(entries)
         ordered = {entry.path for entry in entries if self._order.concerns(entry)} if self._order.needed else ()
         for entry in self._new_files.take(entries, rows.keys() | ordered if ordered else rows):
             row = rows.get(entry.path)

@@ -9,7 +9,7 @@ from typing import TypeAlias
 from l2sync.modtree import Observation, TreePath
 
 from .file_hasher import FileHasher
-from .moves import RenameTargets
+from .file_identities import RenameTargets
 from .open_files import OpenFiles
 from .scan_result import Deferral
 

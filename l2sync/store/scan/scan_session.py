@@ -25,9 +25,9 @@ from l2sync.store.root.root_guard import RootGuard
 from . import rewrite_limit
 from .conclusions import PASSING
 from .file_hasher import FileHasher, Hashing
+from .file_identities import RenameTargets, moved_paths
 from .incremental_scan import IncrementalScan, InitialScan, PathScan
 from .inode_spaces import recheck_old_links
-from .moves import RenameTargets, moved_paths
 from .open_files import OpenFiles
 from .recent_commits import RecentCommits
 from .scan_options import ScanOptions

@@ -1,45 +1,16 @@
-"""Tells which observations are pointers, and in which order they were made.
-
-A *pointer* is a symbolic link or a renamed path: it makes other files visible. Deletions are ordered with the pointers,
-because they remove what the pointer before them led to.
-"""
+"""Tells which observations are pointers or deletions, and when they were made. See `modtree.order`."""
 
 from __future__ import annotations
 
-import heapq
-from collections.abc import Iterable, Iterator, Mapping
-from typing import NamedTuple
+from collections.abc import Iterable, Mapping
 
 from l2sync.modtree import ROOT, Kind, Observation, TreePath, parent
+from l2sync.modtree.order import Change, Moment
 from l2sync.store import Naming, ScanResult
 
 from .records import NameEvent, Record
 
 _LINK, _DIR, _TOMBSTONE = Kind.LINK, Kind.DIR, Kind.TOMBSTONE
-
-
-class Moment(NamedTuple):
-    """When a path got or lost its name.
-
-    ``heard``: a time by which the watcher had reported all earlier changes (monotonic, ns). ``number``: the position of
-    its event among all events; 0 if there was none. ``made``: the time itself, as far as it is known (monotonic, ns).
-    """
-
-    heard: int
-    number: int
-    made: int
-
-
-class Change(NamedTuple):
-    """An observation. ``moment`` is None if its order doesn't matter.
-
-    ``rank`` orders the content of a renamed directory, which has one moment: files, then pointers, then deletions.
-    """
-
-    seen: Observation
-    moment: Moment | None = None
-    renamed: bool = False
-    rank: int = 0
 
 
 def classify(
@@ -117,20 +88,3 @@ def _later(own: Moment | None, above: Moment | None) -> Moment | None:
     if own is None or above is None:
         return own or above
     return own if (own.number, own.made) > (above.number, above.made) else above
-
-
-def in_order(changes: Iterable[Change]) -> Iterator[Change]:
-    """Ordinary changes, parents first; then pointers and deletions by their events, or else by their ctimes."""
-    ordinary, reported, unreported = list[Change](), list[Change](), list[Change]()
-    for change in changes:
-        (ordinary if change.moment is None else reported if change.moment.number else unreported).append(change)
-    ordinary.sort(key=lambda change: change.seen.path)
-    reported.sort(key=lambda change: (_moment(change).number, change.rank, change.seen.path))
-    unreported.sort(key=lambda change: (_moment(change).made, change.rank, change.seen.path))
-    yield from ordinary
-    yield from heapq.merge(unreported, reported, key=lambda change: _moment(change).made)
-
-
-def _moment(change: Change) -> Moment:
-    assert change.moment is not None
-    return change.moment

@@ -1,4 +1,4 @@
-"""Orders the steps of a commit that has pointers: symbolic links and renames (decision 125). It does no I/O."""
+"""Plans the steps of a commit so that its pointers appear in their order (decision 125). It does no I/O."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from l2sync.modtree import ROOT, Entry, Kind, TreePath, ancestors, link_targets, parent
+from l2sync.modtree.renames import likeness
 from l2sync.modtree.repeats import write_order
 
 from .job import Job
@@ -29,7 +30,7 @@ class Steps(NamedTuple):
     """One after the other. The job of a directory stands for the moment in which it gets its name."""
 
 
-class PointerOrder:
+class StepPlan:
     """The order of one commit. A renamed directory counts as one pointer, together with the pointers in it."""
 
     def __init__(self, entries: Iterable[Entry]) -> None:
@@ -91,20 +92,15 @@ class PointerOrder:
         """What was renamed loses its old name only when it has the new one."""
         if all(job.before is None for job in jobs.values()):
             return
-        arrivals: dict[tuple[object, ...], tuple[int, int]] = {}
+        arrivals: dict[tuple[int, int], tuple[int, int]] = {}
         for path, job in jobs.items():
             if not job.entry.deleted and (turn := turns.get(hidden.get(path, path))) is not None:
-                face = _face(job.entry)
+                face = likeness(job.entry), job.entry.mtime_ns
                 arrivals[face] = max(turn.dot, arrivals.get(face, turn.dot))
         for path, job in jobs.items():
             leaves = job.entry.deleted or not (job.entry.is_pointer or job.keeps_content or job.entry.kind is Kind.DIR)
-            if leaves and job.before is not None and (dot := arrivals.get(_face(job.before))) is not None:
+            if leaves and (old := job.before) is not None and (dot := arrivals.get((likeness(old), old.mtime_ns))):
                 _delay(turns, path, dot)
-
-
-def _face(entry: Entry) -> tuple[object, ...]:
-    """What a rename leaves as it is."""
-    return entry.kind, entry.chunks, entry.target, entry.mtime_ns
 
 
 def _ends_directory(job: Job) -> bool:

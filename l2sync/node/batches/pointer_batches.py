@@ -1,33 +1,16 @@
-"""The order in which a node sends its pointers, and how they are cut into batches (decision 121)."""
+"""Cuts a group of pointers into batches, each with what it needs to be applied (decision 121)."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
 
-from l2sync.modtree import Entry, Kind, ModTree, TreePath, ancestors
-from l2sync.modtree.repeats import write_order
+from l2sync.modtree import Entry, Kind, TreePath, ancestors
 from l2sync.node.tree.shared_tree import SharedTree
 
 MAX_RENAMED = 20_000
 """The most entries in a batch with a renamed directory. Up to this size, the directory appears in one commit."""
 MAX_CHUNK_LISTS = 4 << 20
 """Limit in bytes of all chunk lists in a batch of several entries. Receivers use about ten times as much memory."""
-
-
-def in_order(tree: ModTree, paths: Iterable[TreePath]) -> list[TreePath]:
-    """Sort pointers as they were made. Paths without an entry are left out.
-
-    Counters of different lineages can't be compared, so lineages that have made links come last.
-    """
-    by_lineage, with_links = dict[int, list[tuple[int, TreePath]]](), set[int]()
-    for path in paths:
-        if (entry := tree.get(path)) is not None:
-            writer, number = write_order(entry)
-            by_lineage.setdefault(writer, []).append((number, path))
-            if entry.kind is Kind.LINK:
-                with_links.add(writer)
-    lineages = sorted(by_lineage, key=lambda one: (one in with_links, one))
-    return [path for one in lineages for _, path in sorted(by_lineage[one])]
 
 
 def choose_pointers(

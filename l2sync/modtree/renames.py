@@ -1,12 +1,17 @@
-"""Recognises moves: a path that vanished is not lost if the same thing appears elsewhere, before or after. Pure."""
+"""Recognises the renames for which the kernel has reported no pair of events.
+
+By inode, within one scan: that makes the new name a pointer. By content, across scans: a path that vanished is not lost
+if the same thing appears elsewhere, even as a copy.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from itertools import takewhile
-from typing import TypeVar
+from typing import TypeAlias, TypeVar
 
-from l2sync.modtree import Observation, TreePath, name
+from .entry import Entry, Observation
+from .paths import ROOT, TreePath, name, parent
 
 _Key = TypeVar("_Key")
 _Value = TypeVar("_Value")
@@ -14,6 +19,26 @@ _REMEMBERED = 1 << 16
 """Limit of the arrivals and of the losses that are remembered. Beyond it some moves count as losses."""
 _WHILE = 10_000_000_000
 """ns for which an arrival or a loss is remembered."""
+
+
+Identity: TypeAlias = tuple[int, int, int | None]
+"""What a rename leaves as it is: inode, size and mtime. The inode alone may belong to a new file by now."""
+
+
+def renamed_by_inode(
+    gone: Mapping[TreePath, Identity], found: Mapping[Identity, TreePath], is_new: Callable[[TreePath], bool]
+) -> set[TreePath]:
+    """The found paths that hold what a deleted path held. Of a renamed directory, only the directory is named."""
+    renamed = set[TreePath]()
+    for old, identity in gone.items():
+        if (new := found.get(identity)) is None:
+            continue
+        while name(old) == name(new) and parent(old) in gone and parent(new) != ROOT and is_new(parent(new)):
+            old, new = parent(old), parent(new)
+            if new in renamed:
+                break
+        renamed.add(new)
+    return renamed
 
 
 class Moves:
@@ -79,7 +104,7 @@ class _Places:
                 return
             if one.path in self._noted:
                 self.forget((one.path,))
-            face = _face(one)
+            face = likeness(one)
             self._noted[one.path] = face, self.now
             self._alike.setdefault(face, {}).setdefault(name(one.path), {})[one.path] = None
 
@@ -88,7 +113,7 @@ class _Places:
         found: dict[TreePath, TreePath] = {}
         for by_name in (True, False) if self._noted else ():
             for one in wanted:
-                alike = self._alike.get(_face(one)) if one.path not in found else None
+                alike = self._alike.get(likeness(one)) if one.path not in found else None
                 if alike:
                     paths = alike.get(name(one.path) if by_name else _last(alike))
                     if paths:
@@ -118,7 +143,7 @@ def _last(some: dict[_Key, _Value]) -> _Key:
     return key
 
 
-def _face(one: Observation) -> int:
+def likeness(one: Observation | Entry) -> int:
     """What identifies a thing after a move: its content; or, without content, its time, which a move doesn't change."""
     if one.chunks or one.target:
         return hash((one.kind, one.chunks, one.target))

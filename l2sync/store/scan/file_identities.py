@@ -1,8 +1,11 @@
-"""Recognises renames by the inodes in a scan's result."""
+"""Follows the files of a scan by their identities in the index, for `modtree.renames`."""
 
 from __future__ import annotations
 
-from l2sync.modtree import ROOT, TreePath, name, parent
+from functools import partial
+
+from l2sync.modtree import TreePath
+from l2sync.modtree.renames import Identity, renamed_by_inode
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.stat import signature, signed_inode, signed_mtime, signed_size
 from l2sync.store.fs.tree_root import Beneath
@@ -20,21 +23,10 @@ def moved_paths(found: ScanResult, index: Index) -> set[TreePath]:
 
     Raises sqlite3.Error.
     """
-    gone = {seen.path for seen in found.observations if seen.deleted}
-    if not gone:
-        return set()
-    standing = {_identity(sig): path for path, (sig, _) in found.signatures.items() if signed_inode(sig)}
-    moved = set[TreePath]()
-    for old, _, sig in index.signatures(gone) if standing else ():
-        new = standing.get(_identity(sig))
-        if new is None:
-            continue
-        while name(old) == name(new) and parent(old) in gone and parent(new) != ROOT and _is_new(parent(new), index):
-            old, new = parent(old), parent(new)
-            if new in moved:
-                break
-        moved.add(new)
-    return moved & found.signatures.keys()
+    deleted = {seen.path for seen in found.observations if seen.deleted}
+    standing = {_identity(sig): path for path, (sig, _) in found.signatures.items() if deleted and signed_inode(sig)}
+    gone = {path: _identity(sig) for path, _, sig in index.signatures(deleted)} if standing else {}
+    return renamed_by_inode(gone, standing, partial(_is_new, index=index)) & found.signatures.keys()
 
 
 class RenameTargets:
@@ -47,7 +39,7 @@ class RenameTargets:
     def __init__(self, index: Index, ignore: IgnoreMatcher) -> None:
         self._index = index
         self._ignore = ignore
-        self._departed: set[tuple[int, int, int | None]] = set()
+        self._departed: set[Identity] = set()
         """Identities of the files that were deleted while other paths could not be scanned, until they turn up."""
 
     def is_target(self, sig: bytes, beneath: Beneath) -> bool:
@@ -85,8 +77,7 @@ def _has_left(path: TreePath, sig: bytes, beneath: Beneath) -> bool:
     return status is None or _identity(signature(status))[1:] != _identity(sig)[1:]
 
 
-def _identity(signature: bytes) -> tuple[int, int, int | None]:
-    """What a rename leaves as it is. The inode alone may belong to a new file by now."""
+def _identity(signature: bytes) -> Identity:
     return signed_inode(signature), signed_size(signature), signed_mtime(signature)
 
 

@@ -1,0 +1,63 @@
+"""The rule of order: no pointer becomes visible before a change that was made before it (decision 121).
+
+A *pointer* is a symbolic link or a renamed path: it makes other files visible. Deletions are ordered with the pointers,
+because they remove what the pointer before them led to. All other changes go first, in any order.
+
+The origin sorts its observations by `changes_in_order`, and numbers its writes in that order. From then on, every host
+reads the order from the dots: `write_order`.
+"""
+
+from __future__ import annotations
+
+import heapq
+from collections.abc import Iterable, Iterator
+from typing import NamedTuple
+
+from .entry import Entry, Kind, Observation
+from .paths import TreePath
+from .repeats import write_order
+
+
+class Moment(NamedTuple):
+    """When a path got or lost its name.
+
+    ``heard``: a time by which the watcher had reported all earlier changes (monotonic, ns). ``number``: the position of
+    its event among all events; 0 if there was none. ``made``: the time itself, as far as it is known (monotonic, ns).
+    """
+
+    heard: int
+    number: int
+    made: int
+
+
+class Change(NamedTuple):
+    """An observation. ``moment`` is None if its order doesn't matter.
+
+    ``rank`` orders the content of a renamed directory, which has one moment: files, then pointers, then deletions.
+    """
+
+    seen: Observation
+    moment: Moment | None = None
+    renamed: bool = False
+    rank: int = 0
+
+
+def changes_in_order(changes: Iterable[Change]) -> Iterator[Change]:
+    """Ordinary changes, parents first; then pointers and deletions by their events, or else by their ctimes."""
+    ordinary, reported, unreported = list[Change](), list[tuple[Moment, Change]](), list[tuple[Moment, Change]]()
+    for change in changes:
+        if change.moment is None:
+            ordinary.append(change)
+        else:
+            (reported if change.moment.number else unreported).append((change.moment, change))
+    reported.sort(key=lambda one: (one[0].number, one[1].rank, one[1].seen.path))
+    unreported.sort(key=lambda one: (one[0].made, one[1].rank, one[1].seen.path))
+    yield from sorted(ordinary, key=lambda change: change.seen.path)
+    yield from (change for _, change in heapq.merge(unreported, reported, key=lambda one: one[0].made))
+
+
+def paths_in_order(entries: Iterable[Entry]) -> list[TreePath]:
+    """Sort pointers as they were made. Counters of different lineages can't be compared: those with links come last."""
+    turns = [(write_order(entry), entry) for entry in entries]
+    with_links = {at[0] for at, entry in turns if entry.kind is Kind.LINK}
+    return [path for _, _, path in sorted((at[0] in with_links, at, entry.path) for at, entry in turns)]
