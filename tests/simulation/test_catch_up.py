@@ -1,4 +1,4 @@
-"""A comparison for a catch-up ends, whatever the sizes of the two hosts' directories."""
+"""A comparison for a catch-up ends, whatever the sizes of the two hosts' directories, and is not repeated endlessly."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from random import Random
 import pytest
 
 from l2sync.modtree import tree_path
+from l2sync.node.convergence.catch_up_responder import CatchUpResponder
 from tests.rig.world import SECOND
 
 from .test_world import settled, started
@@ -29,3 +30,25 @@ def test_a_host_catches_up_with_a_peer_whose_directory_is_smaller(at_origin, beh
     world.symlink(origin, b"link", b"dir")
     assert world.run(SECOND // 2, lambda: b"link" in other.disk.files)
     assert b"dir/local0" not in origin.disk.files
+
+
+def test_a_busy_tree_does_not_end_the_back_off(monkeypatch):
+    world = started(2)
+    origin, other = world.hosts
+    settled(world)
+    caught_up, compare, begun = other.node.ctx.trees["www"].caught_up, CatchUpResponder.compare, []
+
+    def spoiled(responder, peer, shared, request, now):
+        begun.append(request.first)
+        caught_up.missed(now)
+        compare(responder, peer, shared, request, now)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(CatchUpResponder, "compare", spoiled)
+        caught_up.missed(world.now)
+        world.symlink(origin, b"link", b"log")
+        for line in range(100):
+            world.write(origin, b"log", b"%d" % line)
+            world.run(SECOND // 20)
+    assert 5 <= sum(begun) <= 15
+    assert world.run(2 * SECOND, lambda: b"link" in other.disk.files)

@@ -26,8 +26,8 @@ _MAX_PLACES = 200_000
 _TIMEOUT = 20 * SECOND
 """Without a reply for so long (ns), the comparison begins again."""
 _RETRY = SECOND
-_MAX_BURST = 3
-"""So many comparisons may follow each other at once while the tree doesn't change. Further ones wait `_RETRY`."""
+_MAX_BURST = 10
+"""So many comparisons with a peer may follow each other at once. In the long run, one begins for each `_RETRY`."""
 _STALE_PING = 2 * SECOND
 """A ping may be read this long (ns) after it has arrived."""
 
@@ -48,15 +48,6 @@ class _Comparison:
     """When the next request may go; while one is awaited, when it times out."""
 
 
-@dataclass(slots=True)
-class _Attempts:
-    """The comparisons with one peer that have begun since the tree last changed."""
-
-    digest: bytes
-    count: int = 0
-    last_at: int = 0
-
-
 class CatchUp(Component):
     """Asks peers whose pointers were deferred to send all that this node lacks, and then the pointers in order.
 
@@ -70,7 +61,7 @@ class CatchUp(Component):
         self._incoming_batches = incoming_batches
         self._under_way = under_way
         self._comparisons = PerTree[dict[int, _Comparison]](lambda _: {})
-        self._attempts = PerTree[dict[int, _Attempts]](lambda _: {})
+        self._next_attempt = PerTree[dict[int, int]](lambda _: {})
         self._requests = 0
 
     def cluster_reported(self, event: Event, now: int) -> None:
@@ -79,7 +70,7 @@ class CatchUp(Component):
             for shared in self.ctx.trees.values():
                 shared.caught_up.forget(event.session)
                 self._comparisons[shared].pop(event.session, None)
-                self._attempts[shared].pop(event.session, None)
+                self._next_attempt[shared].pop(event.session, None)
         elif isinstance(event, PeerOnline):
             for shared in self.ctx.trees.values():
                 shared.caught_up.met_peer(now)
@@ -144,13 +135,11 @@ class CatchUp(Component):
         self.ctx.cluster.send(Kind.UPDTREE, pack_updtree(shared.tag, 0, request), now, peer.id)
 
     def _begin_attempt(self, shared: SharedTree, peer: Peer, now: int) -> bool:
-        """Count a new comparison; False if it must wait. One that has changed nothing would bring the same again."""
-        attempts = self._attempts[shared].get(peer.session)
-        if attempts is None or attempts.digest != shared.digest:
-            attempts = self._attempts[shared][peer.session] = _Attempts(shared.digest)
-        if attempts.count >= _MAX_BURST and now < attempts.last_at + _RETRY:
+        """Count a new comparison; False if it must wait. This is the generic cell rate algorithm."""
+        due = max(self._next_attempt[shared].get(peer.session, now), now)
+        if due - now > (_MAX_BURST - 1) * _RETRY:
             return False
-        attempts.count, attempts.last_at = attempts.count + 1, now
+        self._next_attempt[shared][peer.session] = due + _RETRY
         return True
 
     def compared(self, session: int, shared: SharedTree, reply: Compared, now: int) -> None:
