@@ -6,7 +6,6 @@ Each file is the old one or the new one at any time, and no user's change is los
 from __future__ import annotations
 
 import contextlib
-import os
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 
@@ -193,9 +192,6 @@ class Applier:
         # Files that replace a directory wait until what was in the directory is removed.
         late = [job for job in placed if job.was_directory]
         self._place_all([job for job in placed if not job.was_directory])
-        # Other agents on this machine may wait for a core to put the same batch in place. They go before our own
-        # bookkeeping.
-        os.sched_yield()
         # Hard links come before deletions, so that a renamed link is never missing under both names.
         soon, later = self._following(following, late)
         self._outcomes.each(soon, self._follow)
@@ -219,7 +215,6 @@ class Applier:
                 self._outcomes.each([job], self._remove)
             elif left := self._place_new([job]):
                 self._outcomes.each(left, self._follow)
-        os.sched_yield()
 
     def _place_all(self, jobs: list[Job]) -> None:
         """Put these jobs' targets in place, and the new files that need no job."""

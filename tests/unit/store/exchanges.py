@@ -13,6 +13,8 @@ from pathlib import Path
 import pytest
 
 from l2sync.store.commit import precondition
+from l2sync.store.commit.link_plan import LinkPlan
+from l2sync.store.commit.unshare import SharedInodes
 from l2sync.store.fs.openat import RENAME_EXCHANGE, rename_beneath
 from tests.rig.replica import Replica
 
@@ -63,9 +65,19 @@ def after_the_look(monkeypatch: pytest.MonkeyPatch, path: bytes, user: Callable[
 
 
 def amid_the_commit(monkeypatch: pytest.MonkeyPatch, user: Callable[[], object]) -> None:
-    """Let the user act when new files are in place, and directories have not got their attributes."""
+    """Let the user act when new files are in place, but no hard link is, and directories lack their attributes."""
     left = [user]
-    monkeypatch.setattr(os, "sched_yield", lambda: left and left.pop()())
+
+    def after_the_user(real: Callable[..., object]) -> Callable[..., object]:
+        def step(*args: object) -> object:
+            if left:
+                left.pop()()
+            return real(*args)
+
+        return step
+
+    monkeypatch.setattr(LinkPlan, "joined", after_the_user(LinkPlan.joined))
+    monkeypatch.setattr(SharedInodes, "separate", after_the_user(SharedInodes.separate))
 
 
 class Crash(BaseException):

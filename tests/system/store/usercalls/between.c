@@ -139,7 +139,7 @@ static int counted(long nr)
     case SYS_brk: case SYS_mmap: case SYS_munmap: case SYS_mprotect: case SYS_madvise: case SYS_mremap: case SYS_futex:
     case SYS_fcntl: case SYS_pwrite64: case SYS_lseek: case SYS_getpid: case SYS_gettid: case SYS_geteuid:
     case SYS_getuid: case SYS_getrandom: case SYS_clock_gettime: case SYS_rt_sigaction: case SYS_rt_sigprocmask:
-    case SYS_sched_yield: case SYS_close: case SYS_fdatasync: case SYS_fsync: case SYS_syncfs: case SYS_ioctl:
+    case SYS_close: case SYS_fdatasync: case SYS_fsync: case SYS_syncfs: case SYS_ioctl:
         return 0;
     }
     return 1;

@@ -14,7 +14,7 @@ from l2sync.store.commit import applier, new_files
 from l2sync.store.fs.stat import signature
 from l2sync.store.staging import staging
 from tests.rig.replica import Replica, chunk_table, differences
-from tests.unit.store.exchanges import exchange
+from tests.unit.store.exchanges import amid_the_commit, exchange
 
 Pair = tuple[Replica, Replica]
 USER = 12345
@@ -127,7 +127,7 @@ def test_a_file_that_is_replaced_before_it_is_recorded_gets_no_signature(
         os.utime(b.root / "like", ns=(0, (b.root / "d/f3").stat().st_mtime_ns))
         os.rename(b.root / "like", b.root / "d/f3")
 
-    monkeypatch.setattr(os, "sched_yield", user)
+    amid_the_commit(monkeypatch, user)
     b.commit(*stage(b, a, a.scan()))
     assert b.store.index.row(TreePath(b"d/f3")).signature == b""
     assert TreePath(b"d/f3") in [seen.path for seen in b.store.look_at([TreePath(b"d")])[0]]
