@@ -37,7 +37,7 @@ from l2sync.store.staging.deferred_free import DeferredFree
 from l2sync.store.staging.staging import StagedBatch
 from l2sync.store.staging.swap import Keep, Raced, put, put_if_free, take
 
-from .content_sources import ContentSources
+from .content_sources import ContentSources, is_already
 from .directories import NOT_EMPTY, CommitDirectories, Unsynced
 from .forwarding import Forwarding
 from .hidden_directories import HiddenDirectories
@@ -101,7 +101,7 @@ class Applier:
 
     def _plan(self) -> None:
         """Build the parts that depend on the jobs."""
-        self._links = LinkPlan(self._jobs, self._index, self._batch, self._directories)
+        self._links = LinkPlan(self._jobs, self._index, self._batch, self._directories, is_already)
         self._commit_directories = CommitDirectories(
             self._beneath,
             self._index,

@@ -6,14 +6,14 @@ import contextlib
 import errno
 import os
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import TypeAlias
 
 from l2sync.modtree import Entry, Kind, TreePath, name
 from l2sync.store.fs.file_handle import FileHandle
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import CrossDevice
-from l2sync.store.fs.stat import same_attributes, signature, signed_inode, without_ctime
+from l2sync.store.fs.stat import same_attributes, signature, without_ctime
 from l2sync.store.index.index import Index, Row
 from l2sync.store.scan.hard_links import shared_key
 from l2sync.store.staging.checked_directories import Checked
@@ -24,6 +24,7 @@ from .in_place import InPlace
 from .job import Job
 
 _Key: TypeAlias = tuple[object, ...]
+_Holds: TypeAlias = Callable[[Entry, os.stat_result, Directories], bool]
 _APART = "its other names are on another file system, and hard links do not cross"
 
 
@@ -35,8 +36,9 @@ class LinkPlan:
     """
 
     def __init__(
-        self, jobs: Mapping[TreePath, Job], index: Index, batch: StagedBatch, directories: Directories
+        self, jobs: Mapping[TreePath, Job], index: Index, batch: StagedBatch, directories: Directories, holds: _Holds
     ) -> None:
+        self._holds = holds
         self._jobs = jobs
         self._batch = batch
         self._directories = directories
@@ -53,6 +55,8 @@ class LinkPlan:
         self._leaders: dict[TreePath, TreePath] = {}
         self._leading: dict[TreePath, Job] = {}
         """Leaders that are targets of this commit. They stay here when their job is done."""
+        self._standing: dict[TreePath, int] = {}
+        """The other leaders, with their inode numbers."""
         self._part()
         self._choose()
 
@@ -112,10 +116,10 @@ class LinkPlan:
             yield leader
 
     def _inode(self, leader: TreePath) -> int:
-        """The inode of a leader, as the commit put it in place or changed it, or as the index knows it."""
+        """The inode of a leader, as the commit put it in place or changed it, or as it was checked."""
         job = self._leading.get(leader)
         if job is None:
-            return signed_inode(self._rows[leader].signature)
+            return self._standing[leader]
         if job.staged is None and job.status is not None:
             return job.status.st_ino
         return job.inode
@@ -193,22 +197,29 @@ class LinkPlan:
 
     def _choose(self) -> None:
         """Choose each inode's leader: a name that stays, else one that keeps its inode, else one that is staged."""
-        standing = {
-            row.entry().look(): path
-            for path, row in sorted(self._rows.items(), reverse=True)
-            if path not in self._jobs and path in self._clean
-        }
         groups: dict[_Key, list[Job]] = {}
         for _, job in sorted(self._jobs.items()):
             key = shared_key(job.entry)
             if key is not None and not job.entry.deleted:
                 groups.setdefault(key, []).append(job)
         for key, jobs in groups.items():
-            leader = standing.get(key)
+            leader = self._standing_leader(key)
             if leader is None:
                 first = min(jobs, key=self._rank)
                 leader, self._leading[first.path] = first.path, first
             self._leaders.update((job.path, leader) for job in jobs if job.path != leader)
+
+    def _standing_leader(self, key: _Key) -> TreePath | None:
+        """A name of this inode that has no job. One whose signature has changed is read: it may be equal still."""
+        names = self._together.get(key, ())
+        for path in sorted((one for one in names if one not in self._jobs), key=lambda p: (p not in self._clean, p)):
+            row = self._rows[path]
+            with contextlib.suppress(OSError):
+                status = self._directories.unchanged(path, row.signature)
+                if status or ((status := self._seen(path)) and self._holds(row.entry(), status, self._directories)):
+                    self._standing[path] = status.st_ino
+                    return path
+        return None
 
     def _rank(self, job: Job) -> tuple[bool, bool]:
         return (not (job.keeps_content and not job.parts), job.path not in self._batch.files)

@@ -151,8 +151,7 @@ class ChangedPaths:
     def conclude_links(self) -> None:
         """Conclude what was read of names of one inode, when all of them are known."""
         for sighting in list(self._links.settle(self._conclusions.gone | self._conclusions.concluded)):
-            if not sighting.seen.link_group:
-                self._conclusions.found.unmatched_links.add(signed_inode(sighting.signature))
+            self._conclusions.found.unmatched_links.add(signed_inode(sighting.signature))
             self._conclusions.conclude(sighting)
 
     def take_portion(self) -> ScanResult:

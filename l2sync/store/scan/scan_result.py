@@ -67,7 +67,7 @@ class ScanResult:
     transits: set[TreePath] = field(default_factory=set)
     """Transit directories that a crash has left, or that a snapshot has caught. They are to be removed."""
     unmatched_links: set[int] = field(default_factory=set)
-    """Inode numbers of hard links whose other names are neither in this scan nor in the index."""
+    """Inode numbers of hard links, which may have names that are neither in this scan nor in the index."""
     _rewritten: set[TreePath] = field(default_factory=set, init=False)
     """See `rewritten_paths`. It is private because the class is exported."""
     _deferred: dict[TreePath, Deferral] = field(default_factory=dict, init=False)

@@ -352,13 +352,42 @@ def test_concurrent_changes_of_links_come_to_one_end(pair: Pair, seed: int) -> N
         assert a.store.scan(None) == b.store.scan(None) == []
 
 
-def test_a_link_to_a_file_that_is_reported_but_not_yet_recorded(pair: Pair) -> None:
+@pytest.mark.parametrize("links", [["q"], ["q", "r"]])
+def test_a_link_to_a_file_that_is_reported_but_not_yet_recorded(pair: Pair, links: list[str]) -> None:
     a, b = pair
     (a.root / "p").write_text("one")
     first = a.store.scan([TreePath(b"p")])
-    os.link(a.root / "p", a.root / "q")
-    second = a.store.scan([TreePath(b"q")])
+    for link in links:
+        os.link(a.root / "p", a.root / link)
+    second = a.store.scan([TreePath(link.encode()) for link in links])
     assert not b.receive(a, a.take(first)).failed
     assert not b.receive(a, a.take(second)).failed
-    assert same(b.root, "p", "q")
+    assert same(b.root, "p", *links)
     together(a, b)
+
+
+@pytest.mark.parametrize("change", ["equal copy", "link outside the tree"])
+def test_a_new_name_joins_equal_names_that_are_not_yet_scanned(linked: Pair, change: str) -> None:
+    a, b = linked
+    if change == "equal copy":
+        shutil.copy2(b.root / "p", b.root / "copy")
+        for path in ("p", "q", "d/r"):
+            (b.root / path).unlink()
+            os.link(b.root / "copy", b.root / path)
+        (b.root / "copy").unlink()
+    else:
+        os.link(b.root / "p", b.root.parent / "backup")
+    os.link(a.root / "p", a.root / "new")
+    b.mirror(a)
+    assert same(b.root, "p", "q", "d/r", "new")
+    assert not [entry for entry in b.scan() if entry.link_group]
+
+
+def test_a_new_name_does_not_join_names_with_an_edit_that_is_not_yet_scanned(linked: Pair) -> None:
+    a, b = linked
+    mtime = (b.root / "p").stat().st_mtime_ns
+    (b.root / "p").write_text("two")
+    os.utime(b.root / "p", ns=(mtime, mtime))
+    os.link(a.root / "p", a.root / "new")
+    b.mirror(a)
+    assert [(b.root / path).read_text() for path in ("p", "new")] == ["two", "one"]
