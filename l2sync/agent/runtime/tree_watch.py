@@ -105,8 +105,7 @@ class TreeWatch:
                 await self._watch()
             except Exception as error:
                 self._log.error("watching_failed", exc_info=error, again_s=backoff.next_delay)
-            # Changes during the wait are not reported, so the whole tree has to be scanned.
-            self.scheduler.pending.report_all(self._clock())
+            self.scheduler.pending.lost_events(self._clock())
             await trio.sleep(backoff.fail())
             if self._clock() - began >= _LONG:
                 backoff.reset()
@@ -225,7 +224,8 @@ class TreeWatch:
             self._log.warning("not_watched", reason=str(error), remedy=remedy)
         self._warn_of_limit()
         self._opened.set()
-        self._scans.begin(None)
+        self.scheduler.pending.lost_events(self._clock())
+        self._scans.act()
 
     def _warn_of_limit(self) -> None:
         warning = None if self.watcher is None else self.watcher.warning
@@ -326,8 +326,9 @@ class TreeWatch:
                     self._close_watcher()  # so that the tree's file system can be unmounted
                 self._opened.set()
         elif self.tree_executor.jobs.paused_reason is not None:
-            self.tree_executor.jobs.set_paused(None)
             await self._begin()
+            self.tree_executor.jobs.set_paused(None)
+            self._scans.act()
         elif remounted:
             await self._begin()
 

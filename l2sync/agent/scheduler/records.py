@@ -146,13 +146,17 @@ class PendingPaths:
         """Note that any path may have changed, so that the whole tree has to be scanned."""
         self._touch(WHOLE, now).retry_at = 0
 
-    def note_names(self, named: Mapping[TreePath, Naming], now: int, overflow: bool) -> None:
-        """Add the name events of reported paths, in their order. ``overflow``: other events were lost."""
+    def note_names(self, named: Mapping[TreePath, Naming], now: int) -> None:
+        """Add the name events of reported paths, in their order."""
         for number, (path, naming) in enumerate(named.items(), self._name_events + 1):
             if (record := self.records.get(path)) is not None:
                 record.name_event = NameEvent(now, number, naming)
         self._name_events += len(named)
-        for record in self.records.values() if overflow else ():
+
+    def lost_events(self, now: int) -> None:
+        """Note that events up to now may be missing. One scan of the whole tree follows, however often that happens."""
+        self.report_all(now)
+        for record in self.records.values():
             if record.name_event is not None:  # it may have been named again, so only its ctime tells when
                 record.name_event = NameEvent(now, 0, record.name_event.naming)
 

@@ -141,13 +141,13 @@ class Scheduler:
 
     def touched(self, touched: Touched, now: int) -> None:
         """The watcher has reported these changes."""
-        if touched.overflow:
-            self.pending.report_all(now)  # one scan follows, however often the queue overflows before it begins
         ours = self.own_writes.touching(touched.paths, now)
         self.pending.report(touched.paths - touched.open - ours, now, 0, touched.attributes_only)
         self.pending.report(touched.open - ours, now, _CLOSING, still_open=True)
         self.pending.report(ours, now, Wake.OWN_SCAN.delay, touched.attributes_only)  # scans rarely find anything there
-        self.pending.note_names(touched.named, now, touched.overflow)
+        self.pending.note_names(touched.named, now)
+        if touched.overflow:
+            self.pending.lost_events(now)
 
     def request(self, paths: Iterable[TreePath] | None, done: Done | None = None, at_once: bool = False) -> None:
         """Scan these paths next, or the whole tree (None), even if the tree is paused.
@@ -230,11 +230,6 @@ class Scheduler:
         self.unreadable = {}
 
     # --- what can be asked ------------------------------------------------------------------------
-
-    @property
-    def scanning(self) -> bool:
-        """Whether a scan is under way."""
-        return self._scan is not None
 
     @property
     def interval(self) -> int:

@@ -359,3 +359,26 @@ async def test_a_link_follows_files_whose_events_were_lost(tmp_path: Path, monke
             t.watch.hear()
         await t.watch.scan([TreePath(b"current")])
         assert positions(t)["second"] < positions(t)["current"]
+
+
+async def test_a_link_follows_files_that_were_written_while_the_tree_was_not_watched(tmp_path: Path):
+    async with watched(tmp_path) as t:
+        never_settle(t)
+        (t.root / "current").symlink_to("first")
+        t.watch.hear()
+        await t.worker.run(lambda: t.store.pause(0))
+        await t.watch.check_health()
+        (t.root / "second").write_text("2")
+        swap(t.root / "current", "second")
+        await t.worker.run(lambda: t.store.pause(None))
+        report = t.executor.jobs.report
+
+        def rescan_at_once(event):
+            report(event)
+            if isinstance(event, api.TreeResumed):
+                t.executor.carry_out(api.Rescan("t", (b"current",)))
+
+        t.executor.jobs.report = rescan_at_once
+        await t.watch.check_health()
+        await until(lambda: t.sizes("second"))
+        assert positions(t)["second"] < positions(t)["current"]

@@ -62,7 +62,6 @@ async def test_a_look_at_new_directories_ends_once_and_with_all_portions(
     await until(lambda: any(event.number for event in tree.of(api.Observed)))
     assert len(tree.of(api.Observed)) > 2 and tree.whole() == 0 and len(tree.seen) == 22
     assert len(ended) == 1 and ended[0] in (21, 22)  # with the root, or without
-    assert not tree.watch.scheduler.scanning
     numbers = [event.number for event in tree.events if isinstance(event, api.Observed)]
     assert numbers == [0] * (len(numbers) - 1) + [7], "it is answered when all is told"
     await tree.worker.run(tree.store.close)
@@ -165,7 +164,7 @@ async def test_what_was_queued_when_the_agent_ended_is_no_fault(tmp_path: Path) 
             await trio.sleep(0.02)
             held.set()
         await tree.worker.close()
-        await until(lambda: not tree.watch.scheduler.scanning)
+        await until(lambda: tree.worker.waiting == 0)
     assert [entry for entry in logs if entry["log_level"] not in ("debug", "info")] == []
 
 
