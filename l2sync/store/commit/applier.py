@@ -181,30 +181,15 @@ class Applier:
             self._hidden = HiddenDirectories(self._batch, self._directories, self._outcomes, jobs)
         with contextlib.closing(self._hidden):
             self._outcomes.each((job for job in jobs if job.entry.kind is Kind.DIR), self.make_directory)
-            if self._order.needed:
-                self._pointers_last()
-            else:
-                self._in_path_order(standing)
+            self._take_steps()
 
-    def _in_path_order(self, standing: list[Job]) -> None:
-        placed = [job for job in standing if not self._links.follows(job)]
-        following = [job for job in standing if self._links.follows(job)]
-        # Files that replace a directory wait until what was in the directory is removed.
-        late = [job for job in placed if job.was_directory]
-        self._place_all([job for job in placed if not job.was_directory])
-        # Hard links come before deletions, so that a renamed link is never missing under both names.
-        soon, later = self._following(following, late)
-        self._outcomes.each(soon, self._follow)
-        self._outcomes.each((job for job in reversed(self._outcomes.in_order()) if job.entry.deleted), self._remove)
-        self._outcomes.each(late, self.place)
-        self._outcomes.each(later, self._follow)
-
-    def _pointers_last(self) -> None:
+    def _take_steps(self) -> None:
         early, ordered = self._order.steps(self._jobs, self._hidden.top_of, self._links)
         following = [job for job in early if self._links.follows(job) and not job.entry.deleted]
         self._place_all([job for job in early if not self._links.follows(job) and not job.entry.deleted])
+        # Hard links come before deletions, so that a renamed link is never missing under both names.
         self._outcomes.each(following, self._follow)
-        self._outcomes.each((job for job in early if job.entry.deleted), self._remove)
+        self._outcomes.each((job for job in reversed(early) if job.entry.deleted), self._remove)
         if self._hidden.top_of:
             self._written.sync()  # else a power failure could leave a revealed directory half filled
         for job in ordered:
@@ -381,17 +366,6 @@ class Applier:
                     pass  # the way that checks first meets the same error, and reports it
             left.append(job)
         return left
-
-    def _following(self, jobs: list[Job], late: list[Job]) -> tuple[list[Job], list[Job]]:
-        """Split jobs into those that can be linked before anything is removed, so that one of the names always exists,
-        and the others.
-        """
-        waiting = {job.path for job in late}
-
-        def waits(job: Job) -> bool:
-            return self._links.leader(job) in waiting or job.was_directory
-
-        return [job for job in jobs if not waits(job)], [job for job in jobs if waits(job)]
 
     def _follow(self, job: Job) -> None:
         """Link a name to its leader's inode. If the leader has failed, the file gets its content like any other."""

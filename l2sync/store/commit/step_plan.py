@@ -25,7 +25,7 @@ class Steps(NamedTuple):
     """The jobs of a commit, divided. Directories are made before all of them."""
 
     early: list[Job]
-    """In any order: they are no pointers, or are in a hidden directory."""
+    """By path: they are no pointers, or are in a hidden directory."""
     ordered: list[Job]
     """One after the other. The job of a directory stands for the moment in which it gets its name."""
 
@@ -61,6 +61,8 @@ class StepPlan:
 
     def steps(self, jobs: Mapping[TreePath, Job], hidden: Mapping[TreePath, TreePath], links: LinkPlan) -> Steps:
         """Divide and order the open jobs. ``hidden``: for each path in a hidden directory, that directory."""
+        if not self.needed:
+            return _without_pointers([jobs[path] for path in sorted(jobs)], links)
         turns: dict[TreePath, _Turn] = {}
         for path, job in jobs.items():
             if job.entry.kind is Kind.DIR:
@@ -101,6 +103,14 @@ class StepPlan:
             leaves = job.entry.deleted or not (job.entry.is_pointer or job.keeps_content or job.entry.kind is Kind.DIR)
             if leaves and (old := job.before) is not None and (dot := arrivals.get((likeness(old), old.mtime_ns))):
                 _delay(turns, path, dot)
+
+
+def _without_pointers(jobs: list[Job], links: LinkPlan) -> Steps:
+    """Only a file that replaces a directory waits, until that is empty. Then its hard links follow."""
+    late = {job.path: job for job in jobs if _ends_directory(job) and not job.entry.deleted}
+    late |= {job.path: job for job in jobs if links.follows(job) and links.leader(job) in late} if late else {}
+    early = [job for job in jobs if job.path not in late and job.entry.kind is not Kind.DIR]
+    return Steps(early, sorted(late.values(), key=links.follows))
 
 
 def _ends_directory(job: Job) -> bool:
