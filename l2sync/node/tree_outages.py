@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
 from traceback import walk_tb
 
+from l2sync.base.backoff import Backoff
 from l2sync.base.deadlines import earliest
 from l2sync.frames import Verdict
 from l2sync.modtree import ModTree
@@ -30,7 +31,7 @@ _FORGIVEN = 10
 class _Outage:
     """One stopped tree; times in ns. ``retry_at`` is None while the disk reads the index, or if only a user retries."""
 
-    wait: int
+    backoff: Backoff[int]
     began: int
     retry_at: int | None
 
@@ -57,10 +58,11 @@ class TreeOutages(Component):
         if shared is None or self.ctx.trees[shared.name] is not shared or shared.outage is not None:
             return False
         settings, before = self.ctx.settings, self._tree_outages.get(shared.name)
-        wait = settings.retry_first
+        backoff = Backoff(settings.retry_first, settings.retry_most)
         if before is not None and now - before.began < _FORGIVEN * settings.retry_most:
-            wait = min(2 * before.wait, settings.retry_most)
-        self._tree_outages[shared.name] = _Outage(wait, now, now + wait)
+            backoff = before.backoff
+        wait = backoff.fail()
+        self._tree_outages[shared.name] = _Outage(backoff, now, now + wait)
         reason = str(error) or type(error).__name__
         blank = replace(shared.setup, known=ModTree(), replica=shared.replica, counter=shared.counter, lost=False)
         blank = replace(blank, last_final=shared.write_counter.recorded)
@@ -76,8 +78,7 @@ class TreeOutages(Component):
     def _taken_up(self, shared: SharedTree, event: TakenUp, now: int) -> None:
         if event.error is not None:
             outage = self._tree_outages[shared.name]
-            outage.wait = min(2 * outage.wait, self.ctx.settings.retry_most)
-            outage.retry_at = now + outage.wait
+            outage.retry_at = now + outage.backoff.fail()
             return
         # Pointers are sent in the order of their counters, so the counter does not fall.
         counter = max(event.counter, shared.counter) if shared.write_counter.is_own(event.replica) else event.counter
@@ -99,8 +100,9 @@ class TreeOutages(Component):
                     self.ctx.emit(Answer(number, True, f"{tree}: is being read again"))
 
     def _retry(self, tree: str, now: int) -> None:
-        outage = self._tree_outages.setdefault(tree, _Outage(self.ctx.settings.retry_first, now, now))
-        outage.wait, outage.retry_at = self.ctx.settings.retry_first, now
+        backoff = Backoff(self.ctx.settings.retry_first, self.ctx.settings.retry_most, failures=1)
+        outage = self._tree_outages.setdefault(tree, _Outage(backoff, now, now))
+        outage.backoff, outage.retry_at = backoff, now
         self.handle_timer(now)
 
     def handle_timer(self, now: int) -> None:

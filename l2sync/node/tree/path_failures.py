@@ -14,6 +14,7 @@ from typing import Literal, NamedTuple
 
 from blake3 import blake3
 
+from l2sync.base.backoff import Backoff
 from l2sync.base.display_path import display_path
 from l2sync.base.in_use import IN_USE
 from l2sync.modtree import Entry, TreePath, pack_entry
@@ -38,7 +39,7 @@ class PathFailure:
 
     reason: str
     version: bytes
-    wait: int
+    backoff: Backoff[int]
     retry_at: int
     deletion: bool = False
 
@@ -186,8 +187,7 @@ class PathFailures:
         """The unreadable paths that are due for a scan. Their next wait is twice as long."""
         due = [failure for failure in self.unreadable.items() if failure[1].retry_at <= now]
         for _, failure in due:
-            failure.wait = min(failure.wait * 2, self.settings.retry_most)
-            failure.retry_at = now + failure.wait
+            failure.retry_at = now + failure.backoff.fail()
         return [path for path, _ in due]
 
     def next_deadline(self) -> int | None:
@@ -196,10 +196,10 @@ class PathFailures:
 
     def _note(self, where: dict[TreePath, PathFailure], path: TreePath, reason: str, version: bytes, now: int) -> None:
         before = where.get(path)
-        wait = self.settings.retry_first
+        backoff = Backoff(self.settings.retry_first, self.settings.retry_most)
         if before is not None and before.version == version:
-            wait = min(before.wait * 2, self.settings.retry_most)
-        where[path] = PathFailure(reason, version, wait, now + wait)
+            backoff = before.backoff
+        where[path] = PathFailure(reason, version, backoff, now + backoff.fail())
 
 
 def entries_told(count: int) -> str:
