@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from enum import Enum, auto
+from itertools import islice
 
 from l2sync.base.bounded_dict import BoundedDict
 from l2sync.base.deadlines import earliest
@@ -205,10 +206,11 @@ class Membership(Component):
             and self._offered not in free_of_others
         ):
             return self._offered
-        free = [node for node in range(NOID) if node not in taken]
+        wanted = self.pending_peers.rank() + 1
+        free = [*islice((node for node in range(NOID) if node not in taken), wanted)]
         # If the ids that others named as taken leave none free, only the ids of known peers count.
         free = free or [node for node in range(NOID) if node not in self.cluster_state.peers]
-        return free[min(self.pending_peers.rank(), len(free) - 1)]
+        return free[min(wanted, len(free)) - 1]
 
     def _begin_register(self, now: int) -> None:
         self.cluster_state.id = self._choose_id()
