@@ -101,13 +101,13 @@ class Search:
             self._transitions.update(outcome.transitions)
             if outcome.fault:
                 self.failures[outcome.judge] += 1
-                if not self._arguments.keep_going:
-                    self.stop()
             elif is_new and not self._arguments.unguided:
                 self._corpus.append(scenario)
 
     def _report(self, runner: Runner, scenario: Scenario, outcome: Outcome) -> None:
         found = f"seed {scenario.seed}, after {self._ran} scenarios and {self._cpu_s:.0f} CPU seconds"
+        if not self._arguments.keep_going and self._is_wanted(scenario, outcome):
+            self.stop()
         if not self._arguments.no_shrink:
             scenario = shrunk(runner, scenario, outcome.judge)
             outcome = runner.run(scenario)
@@ -115,6 +115,13 @@ class Search:
         scenario.save(file)
         plant = f" --plant {self._arguments.plant}" if self._arguments.plant else ""
         print(f"{found}: {outcome.judge}: {outcome.fault}\n  tools/search --replay {file}{plant}", flush=True)
+
+    def _is_wanted(self, scenario: Scenario, outcome: Outcome) -> bool:
+        """With a plant, only a failure that the plant explains ends the search."""
+        if (plant := self._arguments.plant) is None:
+            return True
+        with Runner() as unplanted:
+            return outcome.judge in PLANTS[plant].judges and not unplanted.run(scenario).fault
 
     def summarize(self) -> None:
         rate = 60 * self._ran / max(self._cpu_s, 0.001)

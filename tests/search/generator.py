@@ -57,12 +57,13 @@ _MAX_OPERATIONS = 30
 
 def make(seed: int) -> Scenario:
     rng = Random(seed)
-    hosts = rng.choice((2, 2, 3))
+    hosts = rng.choice((2, 2, 2, 3))
     chooser = _Chooser(rng, hosts)
     initial, operations = chooser.initial(), list[Operation]()
-    for _ in range(rng.randint(3, 12)):
-        operations += chooser.next(operations)
-    if chooser.bulk and rng.random() < 0.5:  # the deletion guard counts entries that are older than a minute
+    least = rng.randint(2, 9)
+    while len(operations) < least:
+        operations += chooser.next()
+    if chooser.bulk and rng.random() < 0.3:  # the deletion guard counts entries that are older than a minute
         operations[0] = replace(operations[0], after_ms=61_000)
     return Scenario(
         seed,
@@ -86,9 +87,7 @@ def mutate(scenario: Scenario, seed: int) -> Scenario:
     for _ in range(rng.randint(1, 3)):
         at, choice = rng.randrange(len(operations)), rng.random()
         if choice < 0.45 and len(operations) < _MAX_OPERATIONS:
-            before = operations[: at + 1]
-            added = chooser.next(before)
-            operations = before + added + operations[at + 1 :]
+            operations[at + 1 : at + 1] = chooser.next()
         elif choice < 0.6 and len(operations) > 1:
             del operations[at]
         elif choice < 0.75:
@@ -107,13 +106,13 @@ class _Chooser:
 
     def __init__(self, rng: Random, hosts: int, like: Scenario | None = None) -> None:
         self._rng, self._hosts = rng, hosts
-        self.bulk = rng.random() < 0.07 if like is None else any(op.do == "unpack" for op in like.initial)
+        self.bulk = rng.random() < 0.06 if like is None else any(op.do == "unpack" for op in like.initial)
         """Whether the tree has enough files for a mass deletion."""
         used = sorted({op.path for op in (*like.initial, *like.operations)} & set(FILES)) if like else []
         self._files = used or rng.sample(FILES, rng.randint(1, 4))
         above = [one for one in DIRECTORIES if any(file.startswith(f"{one}/") for file in self._files)]
         self._directories = above or ["d"]
-        self._kinds = _subset(rng, CHANGES, rng.randint(2, 5)) * 2
+        self._kinds = _subset(rng, CHANGES, rng.randint(2, 4))
         self._kinds += _subset(rng, COMMANDS, rng.randint(0, 2)) + _subset(rng, FAULTS, rng.randint(0, 2))
         if self.bulk:
             self._directories += ["d", "d"]
@@ -125,30 +124,57 @@ class _Chooser:
         made += [Operation("write", path=path) for path in self._files if rng.random() < 0.75]
         return made + [Operation("unpack", path="d", n=rng.randint(18, 30))] * self.bulk
 
-    def next(self, before: list[Operation]) -> list[Operation]:
-        """One operation, or a few that belong together. A rollback gets a snapshot among those ``before`` it."""
+    def next(self) -> list[Operation]:
+        """One operation, often with those that give it something to do."""
         rng = self._rng
-        do, host = rng.choice(self._kinds), rng.randrange(self._hosts)
-        if before and do in FAULTS and rng.random() < 0.5:
-            host = before[-1].host
+        return self._episode(rng.choice(self._kinds), rng.randrange(self._hosts))
+
+    def _episode(self, do: str, host: int) -> list[Operation]:
+        rng = self._rng
         op = self._with_arguments(Operation(do, host, after_ms=rng.choice(_GAPS_MS)))
-        other, soon = (host + rng.randrange(1, self._hosts)) % self._hosts, rng.choice(_GAPS_MS)
-        if do.startswith("rollback") and not any(one.do == "snapshot" and one.host == host for one in before):
-            before.insert(rng.randint(0, len(before) // 2), Operation("snapshot", host, after_ms=soon))
-        if do == "remake":
-            made = Operation("mkdir", rng.choice((host, other)), op.path, n=rng.choice(_MODES), after_ms=soon)
-            return [replace(op, do="remove"), made]
-        if do in ("reinstall", "clone", "rollback") and rng.random() < 0.3:  # its network comes up late
-            return [Operation("cut", host, ms=op.ms + rng.choice(_OUTAGES_MS[3:]), after_ms=soon), op]
-        if do in ("swap", "rsync", "chown_all", "write", "lock") and rng.random() < (0.7 if do == "lock" else 0.25):
-            return [op, replace(op, host=other, after_ms=soon)]
+        other = (host + rng.randrange(1, self._hosts)) % self._hosts
+        twin = replace(op, host=other, after_ms=rng.choice(_GAPS_MS))
+        match do:
+            case "remake":
+                made = replace(twin, do="mkdir", host=rng.choice((host, other)), n=rng.choice(_MODES))
+                return [replace(op, do="remove"), made]
+            case "swap" | "rsync" | "chown_all" | "write" if rng.random() < 0.25:
+                return [op, twin]
+            case "restore":
+                mistake = self._episode(rng.choice(("remove", "remake", "remake", "write", "rsync")), other)
+                return [*mistake, replace(op, path=mistake[0].path, after_ms=rng.choice(_GAPS_MS[-5:]))]
+            case "resolve":
+                edit = self._with_arguments(replace(op, do="write"))
+                return [edit, replace(edit, host=other, after_ms=1), replace(op, after_ms=rng.choice(_GAPS_MS[-5:]))]
+            case "lock":
+                fault = self._fault(rng.choice(("kill", "restart", "unplug", "cut")), host)
+                return [op, *fault * (rng.random() < 0.6), twin]
+            case "status" | "flush":
+                return [*self._change(host), op]
+            case "rollback" | "rollback_tree":
+                lost, fault = self._change(host), self._fault(do, host)
+                return [replace(op, do="snapshot", n=0, ms=0), *lost, *fault, *self._change(host)]
+            case _ if do in FAULTS:
+                return [*self._change(rng.choice((host, host, other))), *self._fault(do, host)]
+        return [op]
+
+    def _change(self, host: int) -> list[Operation]:
+        return self._episode(self._rng.choice([kind for kind in self._kinds if kind in CHANGES] + ["write"] * 3), host)
+
+    def _fault(self, do: str, host: int) -> list[Operation]:
+        """A fault while the change before it is under way. The network of a replaced host may come up late."""
+        rng = self._rng
+        op = self._with_arguments(Operation(do, host, after_ms=rng.choice((*_GAPS_MS, *range(50, 66, 2)))))
+        if do in ("reinstall", "clone", "rollback") and rng.random() < 0.5:
+            cut = Operation("cut", host, ms=op.ms + rng.choice(_OUTAGES_MS[3:]), after_ms=op.after_ms)
+            return [cut, replace(op, after_ms=0)]
         return [op]
 
     def _with_arguments(self, op: Operation) -> Operation:
         rng = self._rng
         file, directory = rng.choice(self._files), rng.choice(self._directories)
         either, pace = rng.choice((file, file, directory)), rng.choice((0, 0, 0, 2, 30, 70))
-        size = rng.choices((0, 5000, 200_000, 1_200_000), (30, 3, 2, 1))[0]
+        size = rng.choices((0, 5000, 200_000, 1_200_000), (60, 6, 3, 1))[0]
         outage = rng.choice(_OUTAGES_MS)
         match op.do:
             case "write" | "save" | "append":

@@ -179,17 +179,23 @@ class Order(Judge):
     """A link or a renamed file appears only after all files that were complete on its host when it was made.
 
     Nothing is promised for a file that is open, or has changed since, nor among pointers of different hosts
-    (docs/limits.md, "Order of changes").
+    (docs/limits.md, "Order of changes"). A rename can't be told from a write if the kernel doesn't report it: while no
+    agent watches the tree, or in a directory that is too new to be watched.
     """
 
     name = "order"
+    _WATCHING = SECOND // 2
+    """How long an agent may take to watch a directory."""
 
     def __init__(self, world: World) -> None:
         super().__init__(world)
         self._older: dict[Act, list[Act]] = {}
 
     def user_acted(self, host: Host, acts: list[Act]) -> None:
-        if pointers := [act for act in acts if act.is_pointer and not is_copy(act.path)]:
+        pointers = [act for act in acts if act.is_pointer and not is_copy(act.path)]
+        if pointers and not self._is_watched(host, acts):
+            pointers = [act for act in pointers if not act.moved]
+        if pointers:
             unclosed = host.open_paths()
             older = [
                 act
@@ -198,6 +204,12 @@ class Order(Judge):
                 if not is_copy(act.path) and (act.host == host.number or not act.is_pointer)
             ]
             self._older.update(dict.fromkeys(pointers, older))
+
+    def _is_watched(self, host: Host, acts: list[Act]) -> bool:
+        shown, since = self.record.disks[host.number].shown, self.world.now - self._WATCHING
+        above = (shown.get(path) for act in acts for path in ancestors(act.path))
+        is_new = any(one and one not in acts and self.world.arrival(host, one) > since for one in above)
+        return not is_new and not self.world.troubled(host, since, "down", "pause", "stall", "full")
 
     def agent_changed(self, host: Host, changes: list[Change], arrived: list[Act]) -> None:
         for pointer in arrived:
@@ -334,7 +346,9 @@ class Holds(Judge):
         own = [act for act in self.record.acts if act.host == host.number]
         deletions = [act for act in own if act.after is None and not is_stashed(act.path)]
         present = set(disk.view.values())
-        real = {act.path for act in deletions if not (act.moved and act.before in present)}
+        # A file that is edited and moved at once looks like a deletion and a new file.
+        unscanned = {act.after for act in own if act.before and not self.world.was_everywhere(act, self.world.now)}
+        real = {act.path for act in deletions if not (act.moved and act.before in present - unscanned)}
         told = f"{host.name} holds {held.text!r}, with {held.told} sent"
         self.check(len(real) >= MASS, f"{told}, but users have deleted {len(real)}", self.by_release(host.number))
         missing = {act.path for act in deletions}

@@ -19,17 +19,17 @@ class Edit(NamedTuple):
 
 
 class Plant(NamedTuple):
-    """A bug, and the judge that is meant to find it."""
+    """A bug, and the judges that are meant to find it."""
 
     about: str
-    judge: str
+    judges: tuple[str, ...]
     edits: tuple[Edit, ...]
 
 
 PLANTS = {
     "restore-discloses": Plant(
         "restore ignores the directories that protected a file, as in 0.2.0",
-        "rights",
+        ("rights",),
         (
             Edit(
                 "l2sync/store/history/restore.py", "doubt = self._check(kept, levels, Access.of(entry))", "doubt = None"
@@ -38,7 +38,7 @@ PLANTS = {
     ),
     "skipped-grace": Plant(
         "a user's lock has no grace if its holder vanishes during a batch, as in 0.2.0",
-        "locks",
+        ("locks",),
         (
             Edit(
                 "l2sync/cluster/lock/lock_manager.py",
@@ -50,12 +50,12 @@ PLANTS = {
     ),
     "lost-update": Plant(
         "a host that was rolled back counts on under its replica id, as in 0.2.0",
-        "loss",
+        ("loss",),
         (Edit("l2sync/modtree/replicas.py", "return lineage(replica) << _SEQUENCE_BITS | sequence", "return replica"),),
     ),
     "invited-overwrites": Plant(
         "an invited host that starts alone takes itself for the first, as in 0.2.0",
-        "joining",
+        ("joining",),
         (Edit("l2sync/agent/host/join_marks.py", "_State(token, JoinMark.EXPECTED, last_in_sync_s)", "_State(token)"),),
     ),
 }

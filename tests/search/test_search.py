@@ -68,5 +68,7 @@ def test_a_plant_fits_the_source(name: str) -> None:
 @pytest.mark.parametrize("name", PLANTS)
 def test_the_search_finds_a_plant_unaided(runner: Runner, name: str, tmp_path: Path) -> None:
     main(["--plant", name, "--seeds", "1000", "--no-shrink", "--out", str(tmp_path)])
-    (case,) = tmp_path.iterdir()
+    case = max(tmp_path.iterdir(), key=lambda file: file.stat().st_mtime_ns)
+    with Runner(name) as planted:
+        assert planted.run(Scenario.load(case)).judge in PLANTS[name].judges
     assert_passes(runner, Scenario.load(case))

@@ -75,7 +75,7 @@ class World:
         self.key_file = home / "cluster.key"
         write_key(self.key_file)
         self._trace = hashlib.sha256()
-        self._everywhere: dict[Act, int] = {}
+        self._arrivals: dict[tuple[Host, Act], int] = {}
         rules = Rules(loss=scenario.loss, jitter=scenario.jitter_us * 1000, rate=scenario.rate_mbit * 1_000_000)
         self.switch = Switch(SimulatedSegment(Random(scenario.seed), rules), self.timeline, self._frame_sent)
         self.hosts = [Host(self, number, home / f"h{number}") for number in range(scenario.hosts)]
@@ -145,9 +145,7 @@ class World:
         found, arrived = self.record.agent_changed(host.number, host.disk.view())
         for path, _, after in found:
             host.note(f"    the agent: {path or '.'} = {after or 'nothing'}")
-        for act in arrived:
-            if all(disk.arrived & act.bit for disk in self.record.disks):
-                self._everywhere.setdefault(act, self.now)
+        self._arrivals.update({(host, act): self.now for act in arrived})
         for judge in self.judges if found else ():
             judge.agent_changed(host, found, arrived)
 
@@ -176,8 +174,13 @@ class World:
         own = (one for one in self.troubles if one.host is host and one.lasted_until(since))
         return any(not kinds or one.kind in kinds for one in own)
 
+    def arrival(self, host: Host, act: Act) -> int:
+        """When the result of an act appeared on a host that has it."""
+        return self._arrivals.get((host, act), act.time)
+
     def was_everywhere(self, act: Act, time: int) -> bool:
-        return self._everywhere.get(act, time + 1) <= time
+        others = (host for host in self.hosts if host.number != act.host)
+        return all(self._arrivals.get((host, act), time + 1) <= time for host in others)
 
     def unsettled(self, host: Host) -> list[str]:
         """The paths at which another host has something else."""
