@@ -27,6 +27,15 @@ class Plant(NamedTuple):
 
 
 PLANTS = {
+    "open-barrier": Plant(
+        "the scheduler reports a pointer although an earlier change is unscanned",
+        ("order", "rights"),
+        (
+            Edit(
+                "l2sync/agent/scheduler/scheduler.py", "oldest_complete()) <= held.barrier:", "oldest_complete()) < 0:"
+            ),
+        ),
+    ),
     "restore-discloses": Plant(
         "restore ignores the directories that protected a file, as in 0.2.0",
         ("rights",),
