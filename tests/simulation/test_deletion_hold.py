@@ -160,3 +160,13 @@ def test_there_is_nothing_to_decide_where_nothing_is_held() -> None:
     for verdict in (Verdict.APPROVE, Verdict.RESTORE):
         answer = decide(world, world.hosts[0], verdict)
         assert not answer.ok and "nothing is held in www" in answer.detail
+
+
+def test_a_directory_that_is_moved_away_and_back_is_no_old_snapshot() -> None:
+    """So it is in a swap, if a scan falls between the two renames."""
+    world = filled(files=3 * FILES)
+    a = world.hosts[0]
+    for source, target in ((b"a", b"old"), (b"old", b"a")):
+        world.touch(a, *a.disk.rename(source, target))
+        world.run(5 * SECOND)
+    assert state(world) == {"in sync"}

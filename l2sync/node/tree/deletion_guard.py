@@ -195,7 +195,7 @@ def losses(tree: ModTree, seen: Iterable[Observation], restored: Collection[Tree
 def fell_back(seen: Observation, old: Entry) -> bool:
     """Whether this is an earlier state of the path than the known version, as an old snapshot would show it."""
     if old.deleted:
-        if not old.version.dots:  # no node has deleted it: it is expected to come back
+        if not old.version.dots or old.moved:  # no node has deleted it: it is expected back, or is moved back
             return False
         return not seen.deleted and seen.mtime_ns == old.mtime_ns and (seen.mode, seen.uid) == (old.mode, old.uid)
     both_files = seen.kind is old.kind is Kind.FILE
