@@ -85,3 +85,17 @@ def test_a_restore_closes_it_again_before_the_files_are_back(new: tuple[int, int
     settled(world)
     for host in world.hosts:
         assert permissions(host) == old and contents(host) == before | {NEW: b"new"}
+
+
+def test_a_peer_s_new_time_of_the_directory_does_not_release_its_opening() -> None:
+    world, old, new = with_closed_directory(THIRD), (0o700, THIRD), (0o755, THIRD)
+    a, b = world.hosts[:2]
+    lose(world, a, b"a", b"b")
+    make_again(world, *new)
+    world.run(SECOND)
+    b.disk.files[CLOSED] = replace(b.disk.files[CLOSED], mtime_ns=world.now)
+    world.touch(b, CLOSED)
+    assert_no_disclosure(world, 5, old, new)
+    assert decide(world, a, Verdict.APPROVE).ok
+    settled(world)
+    assert {permissions(host) for host in world.hosts} == {new}

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from l2sync.modtree import Entry, Kind, Order, looks_new
-from l2sync.modtree.opened_directory import is_closed
+from l2sync.modtree.opened_directory import is_closed, opens
 from l2sync.node.api import Persist
 from l2sync.node.base.context import Context
 from l2sync.node.safety.rollback import check_incoming
@@ -58,6 +58,22 @@ def adopt_standing(ctx: Context, batch: IncomingBatch, now: int) -> None:
     if changed := [entry.path for entry in batch.standing if is_news(shared.tree.get(entry.path), entry)]:
         batch.put_off.update(dict.fromkeys(changed, CATCHING_UP))
         shared.caught_up.skip(changed, now)
+
+
+def without_held_openings(batch: IncomingBatch, entries: list[Entry]) -> list[Entry]:
+    """Put off a peer's change of a directory whose opening is held here, unless that change keeps somebody out.
+
+    To merge it, the opening would get a version, and show the files whose deletions are held on all other nodes.
+    """
+    shared, known = batch.shared, batch.shared.local_only.known
+    if shared.holds.deletions is None:
+        return entries
+    for entry in entries:
+        if entry.kind is Kind.DIR and (standing := known.get(entry.path)) is not None:
+            old = shared.tree.get(entry.path)
+            if opens(old, standing.seen) and not opens(entry, old):
+                batch.put_off[entry.path] = CATCHING_UP
+    return [entry for entry in entries if entry.path not in batch.put_off]
 
 
 def _is_standing(shared: SharedTree, entry: Entry) -> bool:
