@@ -23,6 +23,8 @@ from .shrink import shrink
 
 _MUTATED = 0.3
 """The share of scenarios that are mutations of those which reached new code."""
+_UNMUTATED = 200
+"""So many scenarios are all new ones, since most of them still reach new code."""
 
 
 def _arguments(given: Sequence[str] | None) -> argparse.Namespace:
@@ -86,7 +88,7 @@ class Search:
             if time.monotonic() > self._end or (seed := next(self._seeds, None)) is None:
                 return None
             rng = Random(f"mutation {seed}")
-            if self._corpus and rng.random() < _MUTATED:  # later ones have reached rarer code
+            if self._ran >= _UNMUTATED and self._corpus and rng.random() < _MUTATED:  # later ones reach rarer code
                 return mutate(self._corpus[int(len(self._corpus) * rng.random() ** 0.5)], seed)
             return make(seed)
 

@@ -112,6 +112,7 @@ class _Chooser:
         self._files = used or rng.sample(FILES, rng.randint(1, 4))
         above = [one for one in DIRECTORIES if any(file.startswith(f"{one}/") for file in self._files)]
         self._directories = above or ["d"]
+        self._focus = self._files[0], self._directories[0]
         self._kinds = _subset(rng, CHANGES, rng.randint(2, 4))
         self._kinds += _subset(rng, COMMANDS, rng.randint(0, 2)) + _subset(rng, FAULTS, rng.randint(0, 2))
         if self.bulk:
@@ -148,12 +149,14 @@ class _Chooser:
                 return [edit, replace(edit, host=other, after_ms=1), replace(op, after_ms=rng.choice(_GAPS_MS[-5:]))]
             case "lock":
                 fault = self._fault(rng.choice(("kill", "restart", "unplug", "cut")), host)
-                return [op, *fault * (rng.random() < 0.6), twin]
+                wait = replace(twin, ms=min(twin.ms, 300))
+                return [op, *fault * (rng.random() < 0.7), wait]
             case "status" | "flush":
                 return [*self._change(host), op]
             case "rollback" | "rollback_tree":
-                lost, fault = self._change(host), self._fault(do, host)
-                return [replace(op, do="snapshot", n=0, ms=0), *lost, *fault, *self._change(host)]
+                changes = [one for _ in range(rng.randint(1, 3)) for one in self._change(host)]
+                lost = [replace(one, after_ms=one.after_ms + 60) for one in changes]
+                return [replace(op, do="snapshot", n=0, ms=0), *lost, *self._fault(do, host), *self._change(host)]
             case _ if do in FAULTS:
                 return [*self._change(rng.choice((host, host, other))), *self._fault(do, host)]
         return [op]
@@ -164,7 +167,7 @@ class _Chooser:
     def _fault(self, do: str, host: int) -> list[Operation]:
         """A fault while the change before it is under way. The network of a replaced host may come up late."""
         rng = self._rng
-        op = self._with_arguments(Operation(do, host, after_ms=rng.choice((*_GAPS_MS, *range(50, 66, 2)))))
+        op = self._with_arguments(Operation(do, host, after_ms=rng.choice((*_GAPS_MS, *range(50, 66)))))
         if do in ("reinstall", "clone", "rollback") and rng.random() < 0.5:
             cut = Operation("cut", host, ms=op.ms + rng.choice(_OUTAGES_MS[3:]), after_ms=op.after_ms)
             return [cut, replace(op, after_ms=0)]
@@ -172,7 +175,9 @@ class _Chooser:
 
     def _with_arguments(self, op: Operation) -> Operation:
         rng = self._rng
-        file, directory = rng.choice(self._files), rng.choice(self._directories)
+        if rng.random() < 0.5:  # else it is about the same paths as the last one
+            self._focus = rng.choice(self._files), rng.choice(self._directories)
+        file, directory = self._focus
         either, pace = rng.choice((file, file, directory)), rng.choice((0, 0, 0, 2, 30, 70))
         size = rng.choices((0, 5000, 200_000, 1_200_000), (60, 6, 3, 1))[0]
         outage = rng.choice(_OUTAGES_MS)
@@ -211,7 +216,9 @@ class _Chooser:
             case "resolve":
                 return replace(op, n=rng.randrange(4))
             case "lock":
-                return replace(op, path=file, n=rng.choice((0, size or 300, 200_000)), ms=min(outage, 12_000))
+                return replace(
+                    op, path=file, n=rng.choice((0, size or 300, 200_000)), ms=rng.choice((1, 300, 6000, 6000))
+                )
             case "cut":
                 return replace(op, n=rng.choice((0, 0, 0, 1, 2, 3)), ms=outage)
             case "fill":

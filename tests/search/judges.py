@@ -393,7 +393,7 @@ class Locks(Judge):
         return self._grants[-1]
 
     def _check(self, old: Grant, host: Host) -> None:
-        pair, met = (old.host, host), old.since - 5 * SECOND
+        pair, met = (old.host, host), old.since - 3 * SECOND
         troubles = [one for one in self.world.troubles if one.host in pair and one.kind in ("down", "cut")]
         if old.host is not host and any(one.start <= old.since and one.lasted_until(met) for one in troubles):
             return
