@@ -51,7 +51,6 @@ class ChangedPaths:
         self._reader = FileReader(beneath, index, options.hasher)
         if options.hasher is not None:
             options.hasher.opened = conclusions.opened
-            options.hasher.on_outdated = lambda path: conclusions.found.unsettled.add(path)
         self._small_files = SmallFiles(beneath, options)
         self._links = LinkedNames(index, beneath)
         self._list_bytes = 0
@@ -106,6 +105,8 @@ class ChangedPaths:
             self._conclusions.leave_out(path, reason)
             self._note_closing(seen, before)
             return
+        if self._options.hasher is not None and path in self._options.hasher.outdated:
+            self._conclusions.found.unsettled.add(path)
         self._list_bytes += len(seen.chunks)
         sighting = Sighting(seen, sig, row if before is not None else None, before)
         if kind is not Kind.DIR and (status.st_nlink > 1 or (before is not None and before.link_group)):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import threading
-from collections.abc import Callable, Set
+from collections.abc import Set
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -63,8 +63,8 @@ class FileHasher:
         self._index = index
         self._busy, self._background = shared.busy, shared.background
         self._at_once, self._partial_scan, self._sends = at_once, partial_scan, sends
-        self.on_outdated: Callable[[TreePath], None] = lambda path: None
-        """Called for a file that is reported as a background reading found it, and has changed since."""
+        self.outdated: set[TreePath] = set()
+        """Files that are reported as a background reading found them, and have changed since."""
         self.opened: Set[TreePath] = frozenset()
         """The opened directories of the scan. They are reported only with their files, so those are not put off."""
 
@@ -138,7 +138,7 @@ class FileHasher:
         stays = longer > 0 or (longer == 0 and (may is May.CHANGE or self._busy.keeps(path, status)))
         if self._is_urgent(path) or not stays or owner_of(read.status) != owner_of(status):
             return None
-        self.on_outdated(path)
+        self.outdated.add(path)
         return read
 
     def _note_rewritten(self, path: TreePath, status: os.stat_result) -> None:
