@@ -1,7 +1,7 @@
 """The pytest plugin that divides the tests into the tiers of `tools/test`: quick, system and deep.
 
-A test's folder gives its tier, and the closest of the markers `quick`, `system` and `deep` overrides that. Without
-`--tier`, pytest runs whatever it is given.
+A test's folder gives its tier, and the closest of the markers `quick`, `system` and `deep` overrides that. Of a test
+with the marker `sampled`, only the first case is quick. Without `--tier`, pytest runs whatever it is given.
 """
 
 import os
@@ -53,13 +53,19 @@ def tier_of(item):
 
 @pytest.hookimpl(tryfirst=True)  # before pytest-xdist reads the groups
 def pytest_collection_modifyitems(config, items):
+    sampled = set()
+    for item in items:
+        if item.get_closest_marker("sampled"):
+            if item.function in sampled:
+                item.add_marker(pytest.mark.system)
+            sampled.add(item.function)
     tier = config.getoption("--tier")
     if tier is not None:
         config.hook.pytest_deselected(items=[item for item in items if tier_of(item) != tier])
         items[:] = [item for item in items if tier_of(item) == tier]
     if tier == "quick":
         # The longest cases go first, or one of them ends alone while all other cores are idle.
-        items.sort(key=lambda item: item.path.name != "test_swarm.py")
+        items.sort(key=lambda item: item.path.name != "test_search.py")
     for item in items:
         if os.geteuid() != 0 and item.get_closest_marker("root"):
             item.add_marker(pytest.mark.skip(reason=f"{_LEFT_OUT}root"))

@@ -168,6 +168,7 @@ def test_claims_of_many_names_are_bounded_together() -> None:
     assert work_goes_on(world, b"after")
 
 
+@pytest.mark.system
 @pytest.mark.slow
 def test_tiny_parts_of_chunks_count_as_what_they_take() -> None:
     """A part of one byte takes a hundred: told by thousands, they must not pass for nothing."""
@@ -231,6 +232,7 @@ def test_the_largest_debt_goes_first_and_what_was_finished_counts_for_its_sender
     assert budget.total == 0 and budget.debtor(SECOND) is None
 
 
+@pytest.mark.system
 def test_new_names_come_at_a_time_as_a_cluster_does_and_then_so_many_a_minute() -> None:
     world, names = many_names(2)
     cluster_state = node(world.hosts[0]).cluster.cluster_state

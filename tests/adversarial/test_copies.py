@@ -53,6 +53,7 @@ def serials(said: dict[Place, bytes]) -> set[bytes]:
     return {serial for *_, serial in said}
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("parted", [True, False], ids=["fresh entropy", "the kernel gives both the same bytes"])
 def test_two_copies_of_a_host_never_use_one_key_and_nonce_for_two_frames(parted: bool) -> None:
     one, other = synced(), synced()

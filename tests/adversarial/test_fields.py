@@ -58,6 +58,7 @@ def test_no_field_of_any_frame_beyond_its_bounds_harms_anybody(kind: Kind) -> No
     assert set(world.hosts[0].disk.tree()) == {b"", b"keep", b"keep/me", b"after"}
 
 
+@pytest.mark.system
 @pytest.mark.slow
 def test_no_field_of_an_entry_beyond_its_bounds_harms_anybody() -> None:
     world, mallory = attacked()

@@ -71,6 +71,7 @@ def counted(monkeypatch: pytest.MonkeyPatch) -> Callable[[], int]:
     return lambda: len(opened)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("kind", KINDS)
 def test_made_up_sessions_end_in_the_kernel_but_for_the_kinds_of_joining(kind: int) -> None:
     """Given 300 frames of a kind within 30 ms, each of another made-up session, then none gets past the filter; one of
@@ -119,6 +120,7 @@ def test_a_forged_serial_does_not_move_the_window() -> None:
     assert work_goes_on(world, b"after") and replayed(first) == 0
 
 
+@pytest.mark.system
 @pytest.mark.slow
 def test_nodes_that_have_never_met_meet_though_only_members_are_heard() -> None:
     """Given two halves that started apart, when the segment is whole again, then a ping of a session that nobody heard

@@ -68,6 +68,7 @@ def restarts(world: World, host: Host) -> None:
     assert world.run(20 * SECOND, world.joined)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("later", [2, 20, 90], ids=lambda s: f"{s} s later")
 @pytest.mark.parametrize("seed", range(2))
 def test_a_register_held_back_over_a_restart_ends_nobodys_session_for_good(seed: int, later: int) -> None:
@@ -110,6 +111,7 @@ def test_a_session_that_was_replaced_and_never_noticed_goes_on_with_its_unicast_
     assert receiver.cluster_state.sessions[sender.session].unicast_in.expected == sent, "acked, but not delivered"
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("later", [2, 90], ids=lambda s: f"{s} s later")
 def test_a_welcome_held_back_over_a_restart_ends_no_session(later: int) -> None:
     world = World(3, seed=4)
@@ -139,6 +141,7 @@ def old_registers(world: World, host: Host) -> list[bytes]:
     return found
 
 
+@pytest.mark.system
 def test_its_own_old_registers_make_a_node_say_and_log_nothing_much() -> None:
     world = World(3, seed=2)
     world.start()

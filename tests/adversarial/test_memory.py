@@ -33,6 +33,7 @@ def big_entry(one: Node, path: bytes, chunks: int, length: int, seed: int = 1) -
     return msgspec.structs.replace(sample, path=TreePath(path), size=chunks * length, chunks=table)
 
 
+@pytest.mark.system
 def test_compressed_bombs_are_not_unpacked() -> None:
     world, mallory = attacked()
     many = zstandard.compress(bytes(1 << 30))
@@ -118,6 +119,7 @@ def part_of_chunk(index: int, data: bytes) -> bytes:
     return _HEAD.pack(0, len(record), len(record)) + record
 
 
+@pytest.mark.system
 def test_compressed_bombs_in_data_are_not_unpacked() -> None:
     """What a generation says of its unpacked length is checked before a byte of it is unpacked."""
     bomb = zstandard.compress(bytes(1 << 30))
@@ -130,6 +132,7 @@ def test_compressed_bombs_in_data_are_not_unpacked() -> None:
     assert peak < 4 << 20
 
 
+@pytest.mark.system
 @pytest.mark.slow
 @pytest.mark.parametrize("early", [False, True])
 def test_the_budget_is_checked_between_the_generations_of_one_read(early: bool) -> None:
@@ -161,6 +164,7 @@ def test_the_budget_is_checked_between_the_generations_of_one_read(early: bool) 
     assert budget.most / 2 < peak < budget.most + (12 << 20)
 
 
+@pytest.mark.system
 def test_empty_records_take_little_memory() -> None:
     raw = bytes(_RECORD.size * 87_000)
     small = zstandard.compress(raw)

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import pytest
+
 from l2sync.frames import Kind
 from tests.rig.world import SECOND
 
 from .worlds import attacked, content, node
 
 
+@pytest.mark.system
 def test_a_new_host_sends_its_changes_although_a_member_never_pings() -> None:
     """Given a member whose pings never come, when a host joins with a file of its own, then the others get it."""
     world, _ = attacked()

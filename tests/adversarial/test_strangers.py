@@ -86,6 +86,7 @@ def test_nobody_keeps_a_dead_node_alive_by_its_recorded_data() -> None:
     assert name not in [peer.name for peer in node(alive).ctx.online()]
 
 
+@pytest.mark.sampled
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_what_living_members_said_before_a_restart_is_not_believed_after_it(seed: int) -> None:
@@ -164,6 +165,7 @@ def test_junk_and_mutations_leave_nothing_behind() -> None:
     assert work_goes_on(world, b"after")
 
 
+@pytest.mark.system
 @pytest.mark.slow
 def test_work_goes_on_while_a_stranger_has_the_switch_send_him_all_that_is_meant_for_one_host() -> None:
     """He needs no key: frames with the others' source addresses teach a switch that they are behind his port."""

@@ -204,6 +204,7 @@ def test_a_member_s_entry_that_fills_a_message_ends_nobody() -> None:
     assert work_goes_on(world, b"after")
 
 
+@pytest.mark.system
 def test_an_entry_that_cannot_be_told_is_named_and_the_others_go() -> None:
     """Given that such a one has come into a tree after all, when it is offered, then it alone is left out."""
     world, _ = attacked()

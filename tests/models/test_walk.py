@@ -78,6 +78,7 @@ def seeds(config: pytest.Config) -> range:
     return range(1, 1 + (config.getoption("--walks") or 10))
 
 
+@pytest.mark.sampled
 @pytest.mark.slow
 @pytest.mark.parametrize("world", WORLDS)
 def test_the_code_is_where_the_model_is_after_every_move(

@@ -38,6 +38,7 @@ def test_many_changes_at_once_are_told_by_portions_and_all_of_them() -> None:
     assert world.run(20 * SECOND, lambda: world.in_sync() and world.same() and len(world.hosts[0].disk.tree()) > 60)
 
 
+@pytest.mark.system
 def test_what_changes_again_while_it_is_told_is_told_again(monkeypatch: pytest.MonkeyPatch) -> None:
     world = World(2)
     world.start()
@@ -66,6 +67,7 @@ def test_nobody_being_there_nothing_is_kept_for_later_but_whoever_comes_gets_all
     assert len(world.hosts[1].disk.tree()) > 50
 
 
+@pytest.mark.system
 def test_where_all_of_two_trees_differs_they_become_one_a_few_paths_at_a_time(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(anti_entropy, "DEEPER_AT_ONCE", 2)
     monkeypatch.setattr(anti_entropy, "MANY", 10)

@@ -48,6 +48,7 @@ def abandoned(host: Host) -> int:
     return host.node.counters["batches_abandoned"]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("old_receiver", [False, True])
 @pytest.mark.parametrize("vanishes", [False, True])
 def test_the_other_files_arrive(old_receiver: bool, vanishes: bool) -> None:
@@ -90,6 +91,7 @@ def test_a_link_waits_for_the_next_version_of_a_withdrawn_file() -> None:
     assert contents(b) == contents(a)
 
 
+@pytest.mark.system
 def test_a_host_that_was_away_gets_what_it_missed_while_a_log_is_written() -> None:
     """Given a host that was cut off during a change, when a log gets ten lines a second, then it gets the change."""
     world = started(3)
@@ -113,6 +115,7 @@ def test_the_copies_of_a_busy_file_stay_recent(seed: int) -> None:
     assert run(make_busy(seed)).fault is None
 
 
+@pytest.mark.system
 @pytest.mark.slow
 @pytest.mark.parametrize(("bug", "promise"), [("keep-no-bytes", "starved"), ("give-up-batches", "given up")])
 def test_the_judge_finds_a_planted_bug(bug: str, promise: str) -> None:

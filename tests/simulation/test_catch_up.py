@@ -13,6 +13,7 @@ from tests.rig.world import SECOND
 from .test_world import settled, started
 
 
+@pytest.mark.system
 @pytest.mark.parametrize(("at_origin", "behind"), [(1, 40), (40, 600)])
 def test_a_host_catches_up_with_a_peer_whose_directory_is_smaller(at_origin, behind):
     world = started(2)
@@ -32,6 +33,7 @@ def test_a_host_catches_up_with_a_peer_whose_directory_is_smaller(at_origin, beh
     assert b"dir/local0" not in origin.disk.files
 
 
+@pytest.mark.system
 def test_a_busy_tree_does_not_end_the_back_off(monkeypatch):
     world = started(2)
     origin, other = world.hosts

@@ -60,6 +60,7 @@ def test_pid_files_that_come_and_go_on_three_hosts_leave_no_heap() -> None:
     assert [contents(host)[PID] for host in world.hosts] == [b"7001\n"] * 3
 
 
+@pytest.mark.system
 def test_a_copy_outlasts_its_file_for_ten_minutes_and_for_good_where_there_is_more_in_it() -> None:
     """Given somebody who removes the one version to make room for the other, and takes his time."""
     world = world_of(2)
@@ -74,6 +75,7 @@ def test_a_copy_outlasts_its_file_for_ten_minutes_and_for_good_where_there_is_mo
     settled(world)
 
 
+@pytest.mark.system
 def test_a_copy_outlasts_a_file_that_was_only_given_another_name() -> None:
     world = world_of(2)
     in_conflict(world, b"note", b"short", b"other")
@@ -83,6 +85,7 @@ def test_a_copy_outlasts_a_file_that_was_only_given_another_name() -> None:
     settled(world)
 
 
+@pytest.mark.system
 def test_a_copy_stays_whose_file_had_to_give_way_to_a_directory() -> None:
     """Nobody has deleted that file, though its path has a tombstone once the directory is empty."""
     world = world_of(2)
@@ -102,6 +105,7 @@ def test_a_copy_stays_whose_file_had_to_give_way_to_a_directory() -> None:
     assert copies(world) == [[b"wanted"]] * 2
 
 
+@pytest.mark.system
 def test_a_copy_goes_that_says_what_the_file_says() -> None:
     world = world_of(3)
     in_conflict(world, b"report", b"one " * 100, b"two " * 100)
@@ -113,6 +117,7 @@ def test_a_copy_goes_that_says_what_the_file_says() -> None:
     assert [[path for path in contents(host) if b"other.conflict-" in path] != [] for host in world.hosts] == [True] * 3
 
 
+@pytest.mark.system
 def test_a_copy_that_was_deleted_and_brought_back_is_one_again_and_stays() -> None:
     world = world_of(2)
     a, b = world.hosts
@@ -135,6 +140,7 @@ def test_a_copy_that_was_deleted_and_brought_back_is_one_again_and_stays() -> No
     assert conflicts(a) == conflicts(b) == []
 
 
+@pytest.mark.system
 def test_what_a_user_has_edited_or_named_like_a_copy_stays() -> None:
     world = world_of(2)
     in_conflict(world, PID, b"1\n", b"2\n")
@@ -148,6 +154,7 @@ def test_what_a_user_has_edited_or_named_like_a_copy_stays() -> None:
     assert copies(world) == [[b"2\n", b"3\n", b"mine\n"]] * 2
 
 
+@pytest.mark.system
 def test_who_deletes_his_own_file_has_no_copy_of_anothers_removed() -> None:
     """Given a directory with the sticky bit, where one user's file has lost its name to another's."""
     world = world_of(2)
@@ -166,6 +173,7 @@ def test_who_deletes_his_own_file_has_no_copy_of_anothers_removed() -> None:
         settled(world)
 
 
+@pytest.mark.system
 def test_hosts_that_are_apart_clear_away_the_same() -> None:
     """Given a host that was away when a copy went on the others: it is the same deletion, whoever comes to it."""
     world = world_of(3)
@@ -214,6 +222,7 @@ def test_a_copy_of_what_stands_again_outlasts_a_newer_version_that_had_beaten_it
     assert all(b"one" * 100 in some for some in copies(world)), "nobody has replaced it"
 
 
+@pytest.mark.system
 def test_a_deleted_directory_goes_with_the_last_copy_in_it() -> None:
     # given a directory that a host deletes, while the others make a conflict copy in it
     world = world_of(3)

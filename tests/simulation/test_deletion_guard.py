@@ -15,6 +15,7 @@ from .mass_deletions import FILES, alarms, decide, filled, flushed, lose, state,
 from .test_world import contents, settled
 
 
+@pytest.mark.system
 def test_a_mass_deletion_is_told_to_nobody_and_named_everywhere() -> None:
     world = filled()
     a, b, c = world.hosts
@@ -38,6 +39,7 @@ def test_it_waits_quietly_before_anybody_is_asked() -> None:
     assert len(contents(b)) == FILES
 
 
+@pytest.mark.system
 def test_it_ends_by_itself_when_all_is_back_and_says_so() -> None:
     for until in ("waiting", "held"):
         world = filled()
@@ -92,6 +94,7 @@ def test_deletions_shortly_after_one_another_count_as_one_and_come_back_as_one()
     assert contents(a) == contents(b) == before
 
 
+@pytest.mark.system
 def test_a_deletion_that_takes_its_time_is_held_as_a_whole_and_comes_back_as_a_whole() -> None:
     world = filled(2, files := 150)
     a, b = world.hosts
@@ -106,6 +109,7 @@ def test_a_deletion_that_takes_its_time_is_held_as_a_whole_and_comes_back_as_a_w
     assert contents(a) == contents(b) == before
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("lag", [2 * SECOND, 8 * SECOND])
 def test_a_slow_scan_is_not_taken_for_the_end_of_a_deletion(lag: int) -> None:
     world = filled(2, files := 100)
@@ -121,6 +125,7 @@ def test_a_slow_scan_is_not_taken_for_the_end_of_a_deletion(lag: int) -> None:
     assert len(contents(b)) == files
 
 
+@pytest.mark.system
 def test_a_scan_after_a_start_is_held_as_well_and_a_start_forgets_no_hold() -> None:
     world = filled()
     a, b, _ = world.hosts
@@ -144,6 +149,7 @@ def test_a_newcomer_learns_what_is_held_and_gets_what_is_not_there() -> None:
     assert world.run(20 * SECOND, lambda: len(contents(late)) == FILES)
 
 
+@pytest.mark.system
 def test_a_move_of_everything_is_no_deletion_in_one_look_or_in_two() -> None:
     for pause in (0, SECOND // 2):
         for late in (False, True):
@@ -179,6 +185,7 @@ def test_a_storm_of_renames_on_all_nodes_is_never_held() -> None:
         assert not any(note.event in ("deletion_waits", "tree_held") for host in world.hosts for note in host.notes)
 
 
+@pytest.mark.system
 def test_a_user_may_let_everything_go_for_a_time() -> None:
     world = filled()
     a, b, c = world.hosts

@@ -12,6 +12,7 @@ from .mass_deletions import FILES, decide, filled, flushed, held, lose, state, t
 from .test_world import contents, settled
 
 
+@pytest.mark.system
 def test_all_else_goes_on_in_every_direction() -> None:
     world = held()
     a, b, c = world.hosts
@@ -29,6 +30,7 @@ def test_all_else_goes_on_in_every_direction() -> None:
     assert not (flushed(world, a) or Answer(0, True)).ok
 
 
+@pytest.mark.system
 def test_what_is_edited_elsewhere_comes_back_with_the_edit_alone() -> None:
     world = held()
     a, b, c = world.hosts
@@ -43,6 +45,7 @@ def test_what_is_edited_elsewhere_comes_back_with_the_edit_alone() -> None:
     assert contents(a) == contents(b) == {b"a/f0": b"edited", b"b/new/file": b"made", b"b/f1": b"content 1"}
 
 
+@pytest.mark.system
 def test_what_is_deleted_elsewhere_is_deleted() -> None:
     world = held()
     a, b, _ = world.hosts
@@ -53,6 +56,7 @@ def test_what_is_deleted_elsewhere_is_deleted() -> None:
     assert len(contents(a)) == len(contents(b)) == FILES - 1 and b"a/f0" not in contents(a)
 
 
+@pytest.mark.system
 def test_what_is_made_again_where_it_was_lost_is_an_edit() -> None:
     world = held()
     a, b, _ = world.hosts
@@ -66,6 +70,7 @@ def test_what_is_made_again_where_it_was_lost_is_an_edit() -> None:
     assert contents(a) == contents(b) == {b"a/f0": b"other", b"b/more": b"more"}
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("verdict", [Verdict.APPROVE, Verdict.RESTORE])
 def test_a_file_in_the_place_of_a_directory_waits_with_what_was_in_it(verdict: Verdict) -> None:
     world = held()
@@ -82,6 +87,7 @@ def test_a_file_in_the_place_of_a_directory_waits_with_what_was_in_it(verdict: V
         assert [data for path, data in contents(b).items() if b".conflict-" in path] == [b"a file now"]
 
 
+@pytest.mark.system
 def test_small_deletions_go_on_a_minute_after_the_large_one() -> None:
     world = filled(files=120)
     a, b, _ = world.hosts
@@ -95,6 +101,7 @@ def test_small_deletions_go_on_a_minute_after_the_large_one() -> None:
     assert b"c/late" not in contents(b) and len(contents(b)) == 121
 
 
+@pytest.mark.system
 def test_temporary_files_come_and_go_while_something_is_held() -> None:
     world = filled()
     a, b, _ = world.hosts
@@ -108,6 +115,7 @@ def test_temporary_files_come_and_go_while_something_is_held() -> None:
     assert len(contents(b)) == FILES
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("open_s", [0, 600])
 def test_an_old_snapshot_is_held_as_a_whole_and_can_be_put_right(open_s: int) -> None:
     world = filled()
@@ -144,6 +152,7 @@ def test_approving_says_why_a_tree_is_paused_that_no_decision_helps() -> None:
     assert not answer.ok and answer.detail.endswith("paused here: /t/.l2sync belongs to user 5: move it away")
 
 
+@pytest.mark.system
 def test_approved_on_another_node_it_goes_everywhere() -> None:
     world = held()
     a, b, c = world.hosts

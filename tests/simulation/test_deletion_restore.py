@@ -16,6 +16,7 @@ from .mass_deletions import DAY, FILES, decide, filled, held, lose, state, tree
 from .test_world import contents, settled
 
 
+@pytest.mark.system
 def test_restored_it_is_fetched_from_the_others_before_that_is_said() -> None:
     world = held()
     a, b, _ = world.hosts
@@ -28,6 +29,7 @@ def test_restored_it_is_fetched_from_the_others_before_that_is_said() -> None:
     assert contents(a) == contents(b)
 
 
+@pytest.mark.system
 def test_a_restore_during_a_commit_leaves_the_committed_version_in_the_index() -> None:
     world, path = held(), TreePath(b"a/f0")
     a, b, _ = world.hosts
@@ -97,6 +99,7 @@ def test_what_was_let_through_lately_comes_back_from_whoever_has_kept_it() -> No
     assert contents(a) == contents(b) == contents(c) == before
 
 
+@pytest.mark.system
 @pytest.mark.slow
 def test_restored_files_that_two_scans_report_are_not_taken_for_an_old_snapshot() -> None:
     """More files than get their versions at once, so that the second scan comes while the others wait."""
@@ -132,6 +135,7 @@ def test_a_move_that_two_scans_report_is_not_held() -> None:
     assert state(world) == {"in sync"}
 
 
+@pytest.mark.system
 def test_what_was_moved_is_not_given_back_whoever_asks() -> None:
     for brake in (50, 100):
         world = filled()

@@ -112,6 +112,7 @@ def test_copies_of_one_host_that_meet_after_a_partition_lose_nothing() -> None:
     assert {b"by the original", b"by the copy"} <= set(contents(b).values())
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(6))
 def test_a_copy_offers_nothing_before_it_knows_who_is_there(seed: int) -> None:
     """The original's first pings are lost: what the copy offered until then would pass for a state that fell back."""

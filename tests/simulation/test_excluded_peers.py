@@ -34,6 +34,7 @@ def reasons(world: World, host) -> str:
     return "\n".join(host.node.status(world.now).reasons)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(("ours", "theirs"), [(1, 0), (0, 1), (2, 0), (1, 2), (3, 1)])
 def test_nodes_with_other_options_exchange_nothing_until_they_agree(ours, theirs):
     world = started(ours, ours, theirs)

@@ -29,6 +29,7 @@ def world() -> World:
     return world
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("change", ["edit", "directory removed", "directory replaced"])
 def test_a_long_wait_holds_up_nothing_and_ends_soon_after_the_close(world: World, change: str) -> None:
     a, b, c = world.hosts

@@ -35,6 +35,7 @@ def restart(world, host):
     settled(world)
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("dots", [MOST_DOTS - 3, MOST_DOTS])
 def test_edits_and_a_deletion_leave_no_conflict_copy(dots):
     world = aged(dots)

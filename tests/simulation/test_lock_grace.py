@@ -50,6 +50,7 @@ def user_locks(world: World, host: Host) -> list[tuple[str, bool]]:
     return sorted((one.holder, one.granted) for one in host.node.status(world.now).locks if one.purpose == "user")
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("end", ["killed", "cut off", "goodbye"])
 def test_a_holder_that_vanishes_during_its_batch_has_its_grace(end: str) -> None:
     world, _ = holding(3)
@@ -122,6 +123,7 @@ def test_a_restarted_agent_grants_locks_once_its_peers_are_online_or_overdue(pee
     assert world.run(within_s * SECOND, lambda: wanted in host.answers)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("starts_after_s", [0, 1, 5, 11])
 @pytest.mark.parametrize("loss", [0.0, 0.2])
 def test_a_node_that_never_saw_the_lock_waits_too(starts_after_s: int, loss: float) -> None:
@@ -225,6 +227,7 @@ def test_status_does_not_show_the_first_request_as_held_before_it_is_granted() -
     assert user_locks(world, other) == [("web0", True)]
 
 
+@pytest.mark.system
 def test_its_own_batches_do_not_restart_the_time_limit_of_a_lock() -> None:
     world, _ = holding(2)
     holder, other = world.hosts

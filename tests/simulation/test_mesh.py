@@ -35,6 +35,7 @@ SHAPES = {
 }
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("shape", SHAPES)
 def test_what_is_written_anywhere_comes_everywhere(shape: str) -> None:
     # Given hosts that do not all hear each other
@@ -53,6 +54,7 @@ def test_what_is_written_anywhere_comes_everywhere(shape: str) -> None:
     assert all(contents(host) == expected for host in world.hosts)
 
 
+@pytest.mark.system
 @pytest.mark.parametrize(
     ("heard", "seeds"),
     [

@@ -46,6 +46,7 @@ def comes(world: LinkedWorld, tree: dict[str, str]) -> Path:
     return disk.root
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("tree", [{}, {"d/f": "old", "d/g": "old"}], ids=["an empty directory", "a copy"])
 def test_a_newcomer_changes_no_attributes(tmp_path: Path, tree: dict[str, str]) -> None:
     world = LinkedWorld(tmp_path)
@@ -137,6 +138,7 @@ def plain(host: Host) -> dict[bytes, bytes]:
     return {path: node.data for path, node in files if node.kind is Kind.FILE and b".conflict-" not in path}
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("restarts", [False, True])
 def test_all_that_an_invited_host_has_or_does_before_its_first_merge_counts_as_found(restarts: bool) -> None:
     world = live_cluster()
@@ -188,6 +190,7 @@ def test_two_invited_hosts_that_hear_only_each_other_exchange_nothing() -> None:
     assert plain(pair[0]) == LIVE | {b"one": b"own", b"two": b"own"} and copies(pair[0]) == [b"one", b"two"]
 
 
+@pytest.mark.system
 def test_the_cluster_s_version_wins_even_if_it_was_found_or_is_of_a_lower_kind() -> None:
     world = live_cluster({})
     add(world, LIVE, OLD, invited=True).disk.symlink(b"current", b"dir", OLD)
@@ -271,6 +274,7 @@ def test_a_host_that_has_lost_its_state_can_be_joined() -> None:
     assert plain(new) == LIVE and copies(new) == [b"default page"]
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("restarts", [False, True])
 def test_a_found_file_that_was_in_use_during_the_join_still_defers(restarts: bool) -> None:
     world = live_cluster({})
@@ -310,6 +314,7 @@ def seeded(world: World, invited: bool = True) -> Host:
     return host
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("invited", [False, True])
 @pytest.mark.parametrize("loss", [0, 0.1])
 def test_a_seeded_host_revives_nothing(invited: bool, loss: float) -> None:
@@ -346,6 +351,7 @@ def test_a_peer_that_has_missed_a_deletion_revives_nothing_with_the_seed() -> No
     assert plain(new) == LIVE
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(3))
 def test_one_member_that_lacks_a_file_does_not_speak_for_one_that_has_deleted_it(seed: int) -> None:
     world = live_cluster()
@@ -390,6 +396,7 @@ def seed_and_absent_deleter(known: str) -> tuple[World, Host, Host]:
     return world, deleter, new
 
 
+@pytest.mark.sampled
 @pytest.mark.slow
 @pytest.mark.parametrize("away", ["nobody", "the new host"])
 @pytest.mark.parametrize("known", ["the same", "an older version", "an earlier deletion", "nothing"])
@@ -420,6 +427,7 @@ def test_an_ordinary_deletion_of_a_found_file_puts_nothing_aside() -> None:
     assert b"dir/x" not in new.disk.files and not new.disk.aside
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("changes_clusters", [False, True])
 def test_a_joining_host_s_deletion_beats_no_file_that_an_earlier_one_brought(changes_clusters: bool) -> None:
     world = live_cluster({})
@@ -458,6 +466,7 @@ def kill_at_step(world: World, host: Host, step: int) -> bool:
     return host.disk.join is not None
 
 
+@pytest.mark.system
 @pytest.mark.slow
 @pytest.mark.parametrize("other", ["an older edit", "a deletion"])
 def test_a_member_s_version_does_not_count_as_found_after_a_kill_at_any_step(other: str) -> None:
@@ -487,6 +496,7 @@ def test_a_member_s_version_does_not_count_as_found_after_a_kill_at_any_step(oth
     assert step > 3
 
 
+@pytest.mark.system
 @pytest.mark.slow
 @pytest.mark.parametrize("changes_clusters", [False, True])
 def test_all_that_a_host_had_counts_as_found_after_a_kill_at_any_step(changes_clusters: bool) -> None:
@@ -509,6 +519,7 @@ def test_all_that_a_host_had_counts_as_found_after_a_kill_at_any_step(changes_cl
     assert step > 3
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("commits", [1, 2])
 def test_a_kill_in_the_first_merge_changes_nothing(commits: int) -> None:
     files = {b"d%d/f%d" % (number % 40, number): b"%d" % number for number in range(160)}
@@ -543,6 +554,7 @@ def test_a_join_ends_after_a_restart_although_the_trees_never_become_equal() -> 
     assert world.run(20 * SECOND, lambda: new.disk.join is None)
 
 
+@pytest.mark.system
 def test_the_deletion_guard_holds_nothing_of_a_seed() -> None:
     files = {b"dir/f%d" % number: b"x" for number in range(60)}
     world = live_cluster(files | {b"stays": b"x"})

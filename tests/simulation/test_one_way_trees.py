@@ -234,6 +234,7 @@ def test_what_only_a_receiver_has_at_the_first_meeting_stays_there() -> None:
     assert {node.data for node in r.disk.aside.values()} == {b"mine"}, "what is the same is not even moved"
 
 
+@pytest.mark.system
 def test_a_newcomer_gets_all_though_the_lowest_id_is_a_receivers_that_was_changed() -> None:
     world = started(3)
     r, a, _ = world.hosts
@@ -278,6 +279,7 @@ def test_removing_everything_here_is_no_mass_deletion() -> None:
     assert status(world, a).in_sync and len(contents(a)) == 63
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("first", [True, False])
 def test_a_sender_takes_nothing_and_says_so(first: bool) -> None:
     world = World(3)

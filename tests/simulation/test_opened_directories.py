@@ -48,6 +48,7 @@ def remove_and_open(world: WatchedWorld, how: str) -> None:
     world.scan(0)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("how", [*REMOVALS, "close below"])
 @pytest.mark.parametrize("via", ["origin", "third node"])
 def test_a_node_that_catches_up(world: WatchedWorld, how: str, via: str) -> None:
@@ -68,6 +69,7 @@ def test_a_node_that_catches_up(world: WatchedWorld, how: str, via: str) -> None
     assert mode(world.closed[2]) == 0o755
 
 
+@pytest.mark.system
 def test_a_small_change_overtakes_the_replacement(world: WatchedWorld) -> None:
     write(world.closed[0] / "sub/key", world.rng.randbytes(2 << 20))
     world.scan(0)
@@ -91,6 +93,7 @@ def test_the_deletion_waits_for_a_lock(world: WatchedWorld) -> None:
     world.converge()
 
 
+@pytest.mark.system
 def test_the_sender_fails_while_the_directory_waits(world: WatchedWorld) -> None:
     with (world.closed[2] / "sub/key").open("a"):
         remove_and_open(world, "delete")
@@ -103,6 +106,7 @@ def test_the_sender_fails_while_the_directory_waits(world: WatchedWorld) -> None
     assert mode(world.closed[2]) == 0o755
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(3))
 def test_many_entries_on_a_lossy_segment(world: WatchedWorld, seed: int) -> None:
     files = [world.closed[0] / f"sub/{number}" for number in range(150)]
@@ -122,6 +126,7 @@ def test_many_entries_on_a_lossy_segment(world: WatchedWorld, seed: int) -> None
     assert mode(world.closed[2]) == 0o755
 
 
+@pytest.mark.system
 def test_two_nodes_delete_the_file_and_the_editor_goes_on(world: WatchedWorld) -> None:
     world.away(0, 1)
     (world.closed[2] / "sub/key").unlink()
@@ -140,6 +145,7 @@ def test_two_nodes_delete_the_file_and_the_editor_goes_on(world: WatchedWorld) -
     assert mode(world.closed[2]) == 0o755 and world.contents() == {b"page", SECRET + b" 29"}
 
 
+@pytest.mark.system
 def test_the_root_is_opened(world: WatchedWorld) -> None:
     world.disks[0].root.chmod(0o700)
     world.scan(0)
@@ -157,6 +163,7 @@ def test_the_root_is_opened(world: WatchedWorld) -> None:
     assert mode(world.disks[2].root) == 0o755
 
 
+@pytest.mark.system
 def test_more_changes_than_get_their_versions_at_once(world: WatchedWorld) -> None:
     files = [world.closed[0] / f"sub/{number}" for number in range(1100)]
     for file in files:
@@ -172,6 +179,7 @@ def test_more_changes_than_get_their_versions_at_once(world: WatchedWorld) -> No
     assert world.run(60 * SECOND, lambda: mode(world.closed[2]) == 0o755 and world.in_sync())
 
 
+@pytest.mark.system
 @pytest.mark.root
 @pytest.mark.parametrize("how", ["delete", "overwrite"])
 def test_a_new_owner_gets_nothing_old_and_the_former_nothing_new(world: WatchedWorld, how: str) -> None:
@@ -191,6 +199,7 @@ def test_a_new_owner_gets_nothing_old_and_the_former_nothing_new(world: WatchedW
     assert how == "delete" or mode(world.closed[2] / "sub/key") == 0o644
 
 
+@pytest.mark.system
 @pytest.mark.root
 def test_the_former_owner_gets_nothing_new_while_a_file_cannot_go(world: WatchedWorld) -> None:
     os.chown(world.closed[0], FORMER_OWNER, 0)
@@ -206,6 +215,7 @@ def test_the_former_owner_gets_nothing_new_while_a_file_cannot_go(world: Watched
     assert (world.closed[1] / "new").exists() and not (world.closed[2] / "new").exists()
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("winners", [(0, 0), (0, 1)], ids=["one node wins", "each wins a level"])
 def test_two_nodes_let_in_different_users_and_write(world: WatchedWorld, winners: tuple[int, int]) -> None:
     world.hidden.clear()
@@ -221,6 +231,7 @@ def test_two_nodes_let_in_different_users_and_write(world: WatchedWorld, winners
     assert world.contents() == {b"page", b"key 0", b"key 1", b"from-0 0", b"from-1 1"}
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("how", REMOVALS)
 @pytest.mark.parametrize("edit", ["older", "newer"])
 @pytest.mark.parametrize("when", ["away", "at once", "merged first"])
@@ -254,6 +265,7 @@ def test_a_concurrent_edit(world: WatchedWorld, how: str, edit: str, when: str) 
     assert world.in_sync() and world.same()
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("when", ["away", "at once"])
 @pytest.mark.parametrize("restarts", [0, 2])
 def test_a_new_file_on_another_node_does_not_undo_a_chmod(world: WatchedWorld, when: str, restarts: int) -> None:
@@ -304,6 +316,7 @@ def test_a_survivor_in_a_directory_that_stays_closed_keeps_its_mode(world: Watch
     assert mode(world.closed[2] / "sub/key") == 0o644
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("direction", ["both", "send"])
 def test_a_file_that_is_in_the_directory_is_opened_with_it(world: WatchedWorld, direction: str) -> None:
     world.hidden.clear()
@@ -319,6 +332,7 @@ def test_a_file_that_is_in_the_directory_is_opened_with_it(world: WatchedWorld, 
     assert mode(world.closed[2] / "page") == mode(world.closed[2] / "sub/key") == 0o644
 
 
+@pytest.mark.system
 def test_a_plain_chmod_overtakes_a_large_transfer(world: WatchedWorld) -> None:
     world.hidden.clear()
     for number in range(100):
@@ -333,6 +347,7 @@ def test_a_plain_chmod_overtakes_a_large_transfer(world: WatchedWorld) -> None:
     assert not (world.closed[2] / "film").exists()
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("writer", [0, 2])
 def test_a_busy_file_does_not_keep_the_directory_closed(world: WatchedWorld, writer: int) -> None:
     world.hidden.clear()
@@ -349,6 +364,7 @@ def test_a_busy_file_does_not_keep_the_directory_closed(world: WatchedWorld, wri
     assert mode(world.closed[1] / "page") == 0o644
 
 
+@pytest.mark.system
 @pytest.mark.root
 def test_a_busy_file_that_was_once_restricted_does_not_keep_the_directory_closed(world: WatchedWorld) -> None:
     """Its writer lacks the mark that the restriction has left in the others' vectors."""
@@ -375,6 +391,7 @@ def test_a_busy_file_that_was_once_restricted_does_not_keep_the_directory_closed
     assert {mode(one / "page") for one in world.closed} == {0o644}
 
 
+@pytest.mark.system
 @pytest.mark.root
 @pytest.mark.parametrize("locked", [b"closed/sub/key", b"closed/page"])
 def test_a_new_owner_never_sees_his_own_file_whose_deletion_is_late(world, locked):
@@ -398,6 +415,7 @@ def test_a_new_owner_never_sees_his_own_file_whose_deletion_is_late(world, locke
     assert not (world.closed[2] / "sub/key").exists()
 
 
+@pytest.mark.sampled
 @pytest.mark.root
 @pytest.mark.parametrize("bits", [0o644, 0o600, 0o4755])
 def test_a_new_owner_never_sees_the_former_content_of_his_own_file(world, bits):

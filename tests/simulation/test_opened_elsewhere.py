@@ -70,6 +70,7 @@ def missed(monkeypatch):
     return names
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("how", ["delete", "overwrite", "chmod"])
 @pytest.mark.parametrize("directory", ["known", "new", "open before"])
 @pytest.mark.parametrize("opener", ["online", "away"])
@@ -97,6 +98,7 @@ def test_a_node_that_is_behind_meets_one_that_has_only_the_opening(world, missed
     assert not list(opened.glob("*conflict*"))
 
 
+@pytest.mark.system
 def test_the_file_arrives_while_the_opening_waits(world, missed):
     secret = spread_a_secret(world, "known")
     remove(secret, "delete")
@@ -115,6 +117,7 @@ def test_the_file_arrives_while_the_opening_waits(world, missed):
     assert mode(world.closed[THIRD]) == 0o755 and world.contents() == {SECRET}
 
 
+@pytest.mark.system
 def test_an_overtaken_file_keeps_its_mode_and_is_sent_once(world):
     world.hidden.clear()
     world.away(BEHIND)
@@ -129,6 +132,7 @@ def test_an_overtaken_file_keeps_its_mode_and_is_sent_once(world):
     assert world.hosts[THIRD].node.components.incoming_batches.received["www"] < 5 << 20
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("when", ["away", "at once"])
 def test_a_file_that_the_opener_never_had_is_opened_with_the_directory(world, when):
     world.hidden.clear()
@@ -191,6 +195,7 @@ def test_a_stale_seed(world, how, owner, disk_s):
         assert how != "overwrite" or ((closed / "sub/key").read_bytes(), mode(closed / "sub/key")) == (b"public", 0o644)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("when", ["at once", "partitioned", "send-only"])
 def test_two_nodes_create_one_directory(world, when):
     world.hidden = {USER: b"2" + SECRET}
@@ -236,6 +241,7 @@ def test_a_chmod_loses_to_changes_that_opened_nothing(world):
     assert {(mode(one), mode(one / "own"), mode(one / "page")) for one in world.closed} == {(0o2775, 0o600, 0o644)}
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("directory", ["new", "known"])
 def test_an_opening_does_not_cover_a_closing_that_it_has_not_seen(world, directory):
     world.hidden = {USER: b"2" + SECRET}
@@ -256,6 +262,7 @@ def test_an_opening_does_not_cover_a_closing_that_it_has_not_seen(world, directo
     assert {(mode(one), mode(one / "own")) for one in both} == {(0o755, 0o600)}
 
 
+@pytest.mark.system
 def test_a_joining_host_keeps_its_own_files_private(world):
     world.hidden = {USER: b"2" + SECRET}
     host = seed_a_host(world)
@@ -327,6 +334,7 @@ def test_no_secret_is_shown_whoever_meets_whom(tmp_path, seed):
         world.converge()
 
 
+@pytest.mark.system
 def test_a_joining_host_s_file_is_not_opened_by_a_member_whose_closing_has_lost(tmp_path):
     with closing(WatchedWorld(tmp_path, 34)) as world:
         world.hidden = {USER: b"2" + SECRET}

@@ -37,6 +37,7 @@ def modes(world, name):
     return [mode(closed / name) for closed in world.closed]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("how", ["overwrite", "chmod"])
 @pytest.mark.parametrize("when", ["one scan", "two scans", "restart"])
 def test_an_unreadable_file_is_restricted_until_it_is_read(world, broken, how, when):
@@ -71,6 +72,7 @@ def test_an_unreadable_file_is_restricted_until_it_is_read(world, broken, how, w
     assert world.contents() == {data, b"page", b"new"}
 
 
+@pytest.mark.system
 def test_a_restriction_does_not_undo_a_concurrent_deletion(world, broken):
     world.hidden.clear()
     key = world.closed[0] / "sub/key"
@@ -118,6 +120,7 @@ def test_a_file_that_the_scan_of_the_opening_reads_is_not_restricted(world, brok
     assert not world.disks[0].store.unreadable
 
 
+@pytest.mark.system
 def test_a_host_that_lacks_the_content_gets_all_else(world, broken):
     world.away(2)
     late = world.closed[0] / "late"
@@ -146,6 +149,7 @@ def test_a_host_that_lacks_the_content_gets_all_else(world, broken):
     assert modes(world, "late") == [0o644] * 3
 
 
+@pytest.mark.system
 @pytest.mark.root
 def test_a_large_renamed_file_holds_up_no_new_owner(world, broken):
     key = world.closed[0] / "sub/key"
@@ -193,6 +197,7 @@ def without_attributes(monkeypatch):
     return directories
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("directory", [".", "sub"])
 def test_a_deletion_in_a_directory_that_cannot_be_listed_shows_no_file(world, unlistable, directory):
     unlistable.add(world.closed[0] / directory)
@@ -221,6 +226,7 @@ def test_the_files_of_a_directory_whose_closing_is_unsent_are_not_shown(world, w
     assert modes(world, "sub") == [0o700] * 3 and modes(world, "sub/key") == [0o644] * 3
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("named", [False, True], ids=["whole tree", "named path"])
 @pytest.mark.parametrize("bits", [0o700, 0o755], ids=["closed", "still public"])
 def test_a_new_file_waits_for_the_closing_of_its_directory(world, without_attributes, named, bits):
@@ -242,6 +248,7 @@ def test_a_new_file_waits_for_the_closing_of_its_directory(world, without_attrib
     assert modes(world, "sub") == [bits] * 3 and data in world.contents()
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("restart", [False, True], ids=["running", "restarted"])
 @pytest.mark.parametrize("change", ["delete", "edit"])
 def test_the_end_of_a_restriction_is_no_write(world, broken, change, restart):
@@ -305,6 +312,7 @@ def test_a_lift_ends_no_restriction_of_a_survivor(world, broken):
     assert modes(world, "sub/key") == [0o600] * 3
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("direction", ["both", "send"])
 def test_a_lift_ends_no_restriction_of_another_host_that_can_t_read_the_file(world, broken, direction):
     close_sub_and_cut_off_the_first_host(world)

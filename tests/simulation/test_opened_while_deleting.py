@@ -49,6 +49,7 @@ def assert_no_disclosure(world: World, seconds: int, old: tuple[int, int], new: 
     world.run(seconds * SECOND, check)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("new", [(0o755, THIRD), (0o755, USER), (0o700, USER)])
 @pytest.mark.parametrize("verdict", [None, Verdict.APPROVE])
 def test_it_is_opened_on_other_nodes_only_with_the_deletions(new: tuple[int, int], verdict: Verdict | None) -> None:
@@ -73,6 +74,7 @@ def test_it_is_opened_on_other_nodes_only_with_the_deletions(new: tuple[int, int
         assert permissions(host) == new and NEW in host.disk.files and OLD not in host.disk.files
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("new", [(0o755, 0), (0o700, USER)])
 def test_a_restore_closes_it_again_before_the_files_are_back(new: tuple[int, int]) -> None:
     world, old = with_closed_directory(0), (0o700, 0)

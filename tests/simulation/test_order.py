@@ -64,6 +64,7 @@ def serves_whole_releases(world: World, last: bytes, seconds: int = 60) -> None:
     assert not [note for host in world.hosts for note in host.notes if note.event == "peer_failed"]
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("loss", [0.0, 0.1])
 def test_a_link_follows_its_release(loss: float) -> None:
     world = cluster(loss=loss)
@@ -198,6 +199,7 @@ def test_a_link_waits_where_a_file_of_its_target_cannot_be_made() -> None:
     settled(world, 90)
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("returns", [False, True])
 def test_a_renamed_file_follows_what_it_lists(returns: bool) -> None:
     world = cluster()

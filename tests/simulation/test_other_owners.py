@@ -68,6 +68,7 @@ def world(tmp_path: Path) -> Iterator[SiteWorld]:
         yield made
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("seed", [LIVE, LIVE | {"a": b"stale"}, {"a": b"live"}], ids=["equal", "stale", "incomplete"])
 @pytest.mark.parametrize("found", [False, True], ids=["written", "found"])
 @pytest.mark.parametrize("disk_s", [0, 2])
@@ -91,6 +92,7 @@ def test_two_first_hosts_with_the_same_files_in_other_groups(world: SiteWorld) -
     world.check(LIVE, WEB)
 
 
+@pytest.mark.system
 @pytest.mark.slow
 def test_a_long_change_of_the_group_on_one_host_restricts_nothing(world: SiteWorld) -> None:
     files = {f"f{number}": b"old" for number in range(1200)}
@@ -107,6 +109,7 @@ def test_a_long_change_of_the_group_on_one_host_restricts_nothing(world: SiteWor
     world.check(files, OTHER)
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("padding", [0, 40])
 def test_a_send_only_host_gets_in_sync_after_refusing_a_restricted_file(
     world: SiteWorld, monkeypatch: pytest.MonkeyPatch, padding: int
@@ -135,6 +138,7 @@ def test_a_single_writer_loses_no_rights(world: SiteWorld, seed: int) -> None:
     single_writer(world, seed)
 
 
+@pytest.mark.system
 def test_a_file_that_a_joining_host_relays_from_its_closed_directory_keeps_its_rights(world: SiteWorld) -> None:
     single_writer(world, 977366674)
 

@@ -192,6 +192,7 @@ def test_a_reinstalled_host_inherits_it_while_another_host_never_rests() -> None
     assert holds(world, empty, position) and contents(empty).items() >= ORDERS.items()
 
 
+@pytest.mark.system
 def test_writes_of_positions_follow_the_time_and_not_the_changes() -> None:
     world, first = with_orders(2)
     writer, replica = world.hosts

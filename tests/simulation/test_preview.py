@@ -124,6 +124,7 @@ def test_it_names_what_will_be_set_aside() -> None:
     assert sorted(world.hosts[0].disk.files) == [b"", b"file", b"mixed", b"mixed/new", b"stays"]
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("loss", [0, 0.2])
 def test_a_tree_of_many_entries_comes_whole(loss: float) -> None:
     """Also some names that no frame can hold, and a loss of frames."""

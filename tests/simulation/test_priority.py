@@ -39,6 +39,7 @@ def small_change_takes(world: World, writer: int) -> int:
     return world.now - begin
 
 
+@pytest.mark.sampled
 @pytest.mark.slow
 @pytest.mark.parametrize("writer", [0, 1], ids=["same host", "other host"])
 @pytest.mark.parametrize("load", LOADS)

@@ -44,6 +44,7 @@ class Heard:
         self.world.carry_out(host)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("size", [10, 100_000, 3_000_000])
 def test_a_message_of_any_size_reaches_one_host_with_the_name_of_its_sender(size: int) -> None:
     heard = Heard(started(3))

@@ -34,6 +34,7 @@ def status(world: World, host: Host) -> Status:
     return host.node.status(world.now)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("delay", [0, 10 * MS, 40 * MS])
 def test_what_is_compared_gets_through_beside_a_path_that_is_refused_each_time(delay: int) -> None:
     world = World(3, rules=Rules(delay=delay), disk_delay=100 * MS)

@@ -129,6 +129,7 @@ def test_files_that_come_back_with_each_other_s_inodes_are_no_writes(world):
     assert contents(world) == {b"a/one": TEXT}
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("anew", [False, True])
 def test_a_rename_that_is_not_yet_scanned_survives_a_change_of_its_target(world, anew):
     contents(world)
@@ -142,6 +143,7 @@ def test_a_rename_that_is_not_yet_scanned_survives_a_change_of_its_target(world,
     assert TEXT in contents(world).values()
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("renamer", [0, 1])
 @pytest.mark.parametrize("change", ["chmod", "edit"])
 def test_a_rename_onto_an_identical_file_yields_to_a_concurrent_change(world, renamer, change):
@@ -156,6 +158,7 @@ def test_a_rename_onto_an_identical_file_yields_to_a_concurrent_change(world, re
     assert world.disks[renamer].tree()[b"b/two"] == expected
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("swapper", [0, 1])
 @pytest.mark.parametrize("older", ["chmod", "edit"])
 def test_an_edit_keeps_its_rank_through_a_directory_swap(world, swapper, older):

@@ -23,6 +23,7 @@ def cut_off_after_a_rollback(memory):
     return world, host
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("memory", [False, True], ids=["disk", "memory"])
 @pytest.mark.parametrize("saves", [1, 3, 30])
 @pytest.mark.parametrize("offline_s", [0, 1, 20])
@@ -35,6 +36,7 @@ def test_saves_after_a_rollback_replace_no_save_that_was_rolled_back(memory, sav
     assert converged(world) == [b"after %d" % (saves - 1), b"reached all"]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("memory", [False, True], ids=["disk", "memory"])
 @pytest.mark.parametrize("seed", range(3))
 def test_a_save_after_a_rollback_is_not_replaced_by_many_that_were_rolled_back(memory, seed):
@@ -49,6 +51,7 @@ def test_a_save_after_a_rollback_is_not_replaced_by_many_that_were_rolled_back(m
     assert converged(world) == [b"after", b"before 9"]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("size", [10, 100_000], ids=["few frames", "its serials overtake those rolled back"])
 @pytest.mark.parametrize("seed", range(3))
 def test_a_memory_rollback_that_no_peer_notices_loses_nothing(size, seed):
@@ -62,6 +65,7 @@ def test_a_memory_rollback_that_no_peer_notices_loses_nothing(size, seed):
     assert converged(world) == [b"9" * size, b"reached all"]
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("memory", [False, True], ids=["disk", "memory"])
 def test_the_only_peer_that_has_the_lost_save_may_return_much_later(memory):
     world = cluster(3)
@@ -81,6 +85,7 @@ def test_the_only_peer_that_has_the_lost_save_may_return_much_later(memory):
     assert converged(world) == [b"after 19", b"reached one"]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("memory", [False, True], ids=["disk", "memory"])
 @pytest.mark.parametrize(("before", "after"), [(1, 3), (3, 1), (2, 2)])
 def test_a_snapshot_of_a_host_that_is_cut_off(memory, before, after):
@@ -103,6 +108,7 @@ def test_a_snapshot_of_a_host_that_is_cut_off(memory, before, after):
     assert converged(world) == [b"after %d" % (after - 1), b"before %d" % (before - 1)]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("end", ["clock jump", "shutdown", "kill", "error", "error and kill"])
 @pytest.mark.parametrize("alone", [False, True], ids=["with a witness", "alone in the snapshot"])
 @pytest.mark.parametrize(("before", "after"), [(1, 3), (3, 1), (2, 2)])
@@ -138,6 +144,7 @@ def test_saves_after_a_memory_rollback_outlast_the_end_of_the_session(end, alone
     assert converged(world) == [b"after %d" % (after - 1), b"before %d" % (before - 1)]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("delay_us", range(5000, 9000, 100))
 def test_a_save_that_a_peer_has_deleted_does_not_return_with_its_killed_author(delay_us):
     world = cluster()
@@ -198,6 +205,7 @@ def test_a_rollback_without_saves_undoes_nothing_and_is_logged(memory):
     assert any(note.event == "index_rolled_back" for note in host.notes)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(8))
 def test_a_busy_file_gets_no_conflict_copy_from_partitions_and_restarts(seed):
     world = cluster(2 + seed % 2, seed)
@@ -243,6 +251,7 @@ def test_vectors_do_not_grow_while_the_hosts_stay_online():
     assert len(host.disk.index[b"index.html"].version.dots) == before
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(3))
 def test_a_peer_that_is_met_just_after_a_memory_rollback_is_no_witness(seed):
     world = cluster(3, seed)
@@ -264,6 +273,7 @@ def test_a_peer_that_is_met_just_after_a_memory_rollback_is_no_witness(seed):
     assert converged(world) == [b"after 2", b"reached one", b"the other host asks for this"]
 
 
+@pytest.mark.system
 def test_a_job_that_rewrites_many_files_while_a_peer_is_away_leaves_no_conflict_copy():
     world = cluster()
     host, away = world.hosts

@@ -201,6 +201,7 @@ def test_a_member_whose_chain_leads_back_to_the_node_it_is_told_to_is_noted() ->
     assert all(peer.relay.after is None for peer in b.ctx.online())
 
 
+@pytest.mark.system
 def test_frames_go_in_the_order_of_their_serials_data_too() -> None:
     """A peer that is asked how much it has heard would else count what was sent behind the question."""
     world, last, late = World(3), dict[int, int](), list[Kind]()

@@ -34,6 +34,7 @@ def arrival(world: World, host: Host, path: bytes) -> int:
     return world.now - begin
 
 
+@pytest.mark.system
 @pytest.mark.slow
 def test_a_commit_does_not_wait_for_a_slow_segment() -> None:
     world = Segments(delay=20 * MS, rate=1_000_000)
@@ -123,6 +124,7 @@ def test_far_hosts_wait_for_their_turn_however_long_the_near_ones_take() -> None
     assert not any(peer.misbehaving for peer in far.node.status(world.now).peers)
 
 
+@pytest.mark.system
 @pytest.mark.slow
 def test_nothing_crosses_for_a_near_host_that_was_left_behind() -> None:
     # given a near host that gets the first half of a file, and then no content for a while

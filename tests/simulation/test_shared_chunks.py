@@ -25,6 +25,7 @@ def bytes_sent(host: Host) -> int:
     return host.node.outgoing_batches.sent["www"]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(("second", "after_ms"), [(b"file", 6), (b"file", 60), (b"copy", 60), (b"file", 400)])
 def test_the_chunks_of_a_batch_under_way_serve_the_next(second: bytes, after_ms: int) -> None:
     world = started(2, rules=LINK)

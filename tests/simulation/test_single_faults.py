@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from l2sync.modtree import TreePath
 from l2sync.node.api import FlushRequest
 from l2sync.schema.status import FailureInfo
@@ -55,6 +57,7 @@ def test_a_look_at_the_whole_tree_has_all_of_it_tried_at_once() -> None:
     assert contents(b)[BAD] == b"content" and failing(world, b) == ()
 
 
+@pytest.mark.system
 def test_the_waits_between_tries_grow() -> None:
     world = started(2)
     a, b = world.hosts
@@ -119,6 +122,7 @@ def test_a_file_that_was_never_readable_is_listed_and_told_when_it_can_be_read()
     assert contents(b)[BAD] == b"content" and failing(world, a) == ()
 
 
+@pytest.mark.system
 def test_a_flush_waits_for_what_cannot_be_read_and_names_it() -> None:
     world = started(2)
     a, b = world.hosts

@@ -9,6 +9,7 @@ from tests.rig.world import World
 SECOND = 1_000_000_000
 
 
+@pytest.mark.system
 @pytest.mark.slow
 @pytest.mark.parametrize("slow", (8, 40))
 def test_a_node_whose_disk_takes_long_for_a_batch_holds_up_no_other_and_gets_it(slow: int) -> None:
@@ -24,6 +25,7 @@ def test_a_node_whose_disk_takes_long_for_a_batch_holds_up_no_other_and_gets_it(
     assert world.run(4 * slow * SECOND, lambda: world.in_sync() and world.same() and b"f" in late.disk.tree())
 
 
+@pytest.mark.system
 def test_a_disk_that_hangs_holds_up_no_change_between_the_others() -> None:
     """Given a host whose disk answers nothing, when file follows file on another, then each arrives at once."""
     world = World(3)

@@ -35,6 +35,7 @@ def restarts(host: Host) -> int:
     return sum(note.event == "session_outworn" for note in host.notes)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("age_s", [0, 100], ids=["just met", "the nonces of the meeting have expired"])
 @pytest.mark.parametrize("stream", ["to it", "to all", "from it"])
 def test_a_host_that_has_forgotten_messages_begins_a_new_session(stream: str, age_s: int) -> None:
@@ -66,6 +67,7 @@ def test_a_host_that_has_forgotten_a_whole_connection_begins_a_new_session() -> 
     assert (restarts(host), restarts(peer)) == (1, 0) and world.in_sync()
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(3))
 def test_saves_that_use_up_the_forgotten_serials_reach_all_in_seconds(seed: int) -> None:
     world = cluster(3, seed)
@@ -79,6 +81,7 @@ def test_saves_that_use_up_the_forgotten_serials_reach_all_in_seconds(seed: int)
     assert sorted(contents(world.hosts[1]).values()) == [b"2" * 3000, b"reached all"]
 
 
+@pytest.mark.sampled
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_loss_reordering_and_partitions_end_no_session(seed: int) -> None:

@@ -26,6 +26,7 @@ def told(scenario: Scenario) -> str | None:
     return None if outcome.fault is None else "\n".join([*outcome.history, outcome.fault])
 
 
+@pytest.mark.sampled
 @pytest.mark.slow
 @pytest.mark.parametrize("case", CASES, ids=lambda case: case.stem)
 def test_what_once_broke_a_promise_breaks_none_any_more(case: Path) -> None:
@@ -100,6 +101,7 @@ def test_a_thousand_seeds_have_2_to_10_segments_of_1_to_30_hosts() -> None:
     assert (min(map(min, chosen)), max(map(max, chosen))) == (1, 30)
 
 
+@pytest.mark.sampled
 @pytest.mark.slow
 @pytest.mark.parametrize("bug", sorted(PLANTS))
 def test_a_planted_bug_is_found_by_the_judge_that_is_meant_for_it(bug: str) -> None:

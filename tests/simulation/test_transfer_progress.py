@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from random import Random
 
+import pytest
+
 from l2sync.schema.status import ProgressInfo
 from tests.rig.simulated_segment import Rules
 from tests.rig.world import SECOND, Host, World
@@ -27,6 +29,7 @@ def until(world: World, done: int) -> None:
     raise AssertionError("it does not get there")
 
 
+@pytest.mark.system
 def test_both_sides_tell_how_far_a_large_file_is_and_when_it_will_be_there() -> None:
     world = World(2, rules=Rules(rate=RATE * 8))
     world.start()
@@ -50,6 +53,7 @@ def test_both_sides_tell_how_far_a_large_file_is_and_when_it_will_be_there() -> 
     assert seen is not None and seen.total == RATE
 
 
+@pytest.mark.system
 def test_of_many_files_the_whole_is_known_about_before_all_are_told() -> None:
     world = World(2, rules=Rules(rate=RATE * 8))
     draw, files, size = Random(3), 2500, 4_000
@@ -62,6 +66,7 @@ def test_of_many_files_the_whole_is_known_about_before_all_are_told() -> None:
         assert seen is not None and abs(seen.total - files * size) < files * size // 4, host.name
 
 
+@pytest.mark.system
 def test_nothing_is_under_way_where_all_is_in_sync() -> None:
     world = World(2, rules=Rules(rate=RATE * 8))
     world.start()

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from l2sync.modtree import Kind, tree_path
 from tests.rig.simulated_disk import Node as Thing
 from tests.rig.world import SECOND, Host, World
@@ -64,6 +66,7 @@ def test_ones_own_is_told_and_each_judges_for_itself() -> None:
     settled(world, 60)
 
 
+@pytest.mark.system
 def test_a_conflict_with_a_refused_version_loses_nothing_of_ones_own() -> None:
     world = started(3)
     a, b, _ = world.hosts

@@ -36,6 +36,7 @@ def world(tmp_path: Path) -> LinkedWorld:
     return made
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("pattern", ["*.iso", "/images/\n/a.iso"])
 def test_what_was_removed_while_it_was_ignored_comes_back(world: LinkedWorld, pattern: str) -> None:
     top = world.disks[0].root
@@ -52,6 +53,7 @@ def test_what_was_removed_while_it_was_ignored_comes_back(world: LinkedWorld, pa
     assert world.at_peace()
 
 
+@pytest.mark.system
 def test_where_only_one_host_ignores_it_takes_what_others_change_unless_it_was_changed_there(
     world: LinkedWorld,
 ) -> None:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections import Counter
 
+import pytest
+
 from l2sync.frames import HANDED_ON, MORE_FOLLOWS, UNHURRIED, Kind
 from l2sync.modtree import TreePath
 from l2sync.node.api import LockRequest, TreePaused
@@ -56,6 +58,7 @@ def change_and_lose(world: World, origin: Host, kind: Kind, duration: int) -> No
     world.segment.drop_when = None
 
 
+@pytest.mark.system
 def test_nothing_wakes_a_node_at_rest_but_its_own_ping() -> None:
     world = at_rest(9)
     ear = Ear(world)
@@ -65,6 +68,7 @@ def test_nothing_wakes_a_node_at_rest_but_its_own_ping() -> None:
         assert 17 <= ear.timers[host.port] <= 23
 
 
+@pytest.mark.system
 def test_a_small_change_wakes_a_receiver_twice_until_it_is_in_place() -> None:
     world = at_rest(9)
     ear = Ear(world)
@@ -75,6 +79,7 @@ def test_a_small_change_wakes_a_receiver_twice_until_it_is_in_place() -> None:
         assert +ear.frames[host.port] == Counter(DATA=1, UNLOCKALL=1)
 
 
+@pytest.mark.system
 def test_all_that_follows_a_small_change_is_an_answer_to_what_the_receiver_said() -> None:
     world = at_rest(9)
     ear = Ear(world)

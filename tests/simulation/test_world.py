@@ -138,6 +138,7 @@ def test_a_rename_of_a_large_file_sends_no_content() -> None:
     assert b"bigger" in contents(world.hosts[1]) and a.node.counters["frames_out_data"] == before
 
 
+@pytest.mark.system
 def test_data_frames_do_not_grow_with_the_number_of_receivers() -> None:
     sent = {}
     for receivers in (1, 6):
@@ -310,6 +311,7 @@ def test_a_receiver_that_dies_within_a_large_file_does_not_stop_the_rest() -> No
     settled(world)
 
 
+@pytest.mark.system
 def test_a_deadline_stands_however_often_it_is_asked_for() -> None:
     world = World(4, 1, Rules(rate=1_000_000_000))
     a = world.hosts[0]
@@ -345,6 +347,7 @@ def test_a_quick_restart_is_no_second_node() -> None:
     assert host.node is not None and host.node.refused is None
 
 
+@pytest.mark.system
 def test_a_receiver_whose_generation_the_origin_has_closed_gets_its_chunks_all_the_same() -> None:
     world = World(3, 1, Rules(rate=1_000_000_000))
     a, b, _ = world.hosts
@@ -372,6 +375,7 @@ def _told(world: World) -> int:
     return node.counters["bytes_out_updtree"]
 
 
+@pytest.mark.system
 def test_a_change_in_a_large_file_is_told_in_little_and_so_is_its_new_name() -> None:
     world = World(3)
     a, data = world.hosts[0], Random(2).randbytes(4_000_000)
@@ -390,6 +394,7 @@ def test_a_change_in_a_large_file_is_told_in_little_and_so_is_its_new_name() -> 
     assert contents(world.hosts[2]) == {b"large": data[:2_000_000] + b"changed" + data[2_000_007:]}
 
 
+@pytest.mark.system
 def test_a_large_file_that_changes_all_the_time_is_told_of_so_that_all_can_read_it() -> None:
     """Given a file that is written faster than others put it in place, when it is told of, then never as a change of
     what they lack still."""

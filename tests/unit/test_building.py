@@ -82,6 +82,7 @@ def data_path(checkout: Path) -> str:
     return done.stdout.strip()
 
 
+@pytest.mark.system
 def test_a_module_that_was_removed_is_not_installed_again(checkout: Path) -> None:
     (checkout / "l2sync/former.py").write_text("")
     assert "former.py" in built(checkout)

@@ -25,6 +25,7 @@ def generation(data):
     return bytes(next(unpack_records(pack_records([(0, 0, data)], compress=True)))[2])
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("round_trip", ["index_row", "updtree", "generation"])
 def test_threads_get_back_what_they_compressed(round_trip):
     # In a process of its own, because the fault is a segmentation fault.

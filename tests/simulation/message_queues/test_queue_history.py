@@ -173,6 +173,7 @@ def let_go(queue: Queue, one: Holding, what: str, now: float, unanswered: bool) 
         one.refused = now
 
 
+@pytest.mark.system
 def test_what_a_right_queue_tells_is_accepted() -> None:
     for seed in range(300):
         assert list(tell(Queue(), seed).faults()) == [], seed

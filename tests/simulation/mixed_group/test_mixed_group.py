@@ -252,6 +252,7 @@ def test_a_second_master_in_one_instance_is_refused() -> None:
     assert values.values == {b"a": b"", b"b": b""}
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(("theirs", "ours"), [(2, 1), (1, 2), (4, 1), (2, 3)])
 @pytest.mark.parametrize("seed", range(4))
 def test_each_is_master_in_turn(theirs: int, ours: int, seed: int) -> None:
@@ -288,6 +289,7 @@ def test_each_is_master_in_turn(theirs: int, ours: int, seed: int) -> None:
         assert not any(program.ended_in & host.mastered for program in programs)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(("theirs", "ours"), [(2, 1), (2, 3), (1, 4)])
 @pytest.mark.parametrize("seed", range(3))
 def test_a_group_heals(theirs: int, ours: int, seed: int) -> None:

@@ -157,6 +157,7 @@ def test_a_member_of_one_quorum_is_not_added_to_another() -> None:
         other.bootstrap("quorum")
 
 
+@pytest.mark.system
 def test_a_member_that_was_away_for_long_gets_the_whole_state() -> None:
     world, hosts = quorum_of(3)
     ask(world, hosts[0], "change", pack(SetSetting("old", b"1")))

@@ -139,6 +139,7 @@ PROVOCATIONS: dict[str, tuple[str, Callable[[int], None]]] = {
 """For each bug: a pattern of the judge's finding, and a story that provokes it with one of the first seeds."""
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("bug", sorted(PLANTS))
 def test_a_planted_bug_is_found_by_the_judge_that_is_meant_for_it(bug: str) -> None:
     finding, story = PROVOCATIONS[bug]

@@ -67,6 +67,7 @@ def test_a_missing_command_is_one_fault() -> None:
     assert len(found.value.faults) == 1
 
 
+@pytest.mark.system
 def test_the_number_of_hooks_has_a_limit() -> None:
     hooks = "".join(f'[[hook]]\nrun = ["x", "{number}"]\n' for number in range(501))
     with pytest.raises(ConfigError, match="hook: there are more than 500"):

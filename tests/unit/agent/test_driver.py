@@ -541,6 +541,7 @@ async def test_what_a_frame_asks_for_is_done_at_once_and_the_rest_in_order():
         assert b.link.sent == [b"one", b"two", b"three", b"four"]
 
 
+@pytest.mark.system
 async def test_an_error_in_the_quorum_does_not_stop_the_sync(monkeypatch: pytest.MonkeyPatch):
     async with bench() as b:
 

@@ -211,6 +211,7 @@ def test_the_order_is_that_of_the_commits_whatever_the_clock_says(tmp_path: Path
     assert told(journal) == ["b", "a", "c"]
 
 
+@pytest.mark.system
 def test_a_large_batch_is_told_in_parts(tmp_path: Path) -> None:
     index = Index(tmp_path / "i.db")
     journal = begun(tmp_path, index)

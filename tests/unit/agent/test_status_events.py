@@ -86,6 +86,7 @@ def test_each_start_of_the_agent_is_told_once() -> None:
     assert told == [Event(0, at, "agent", "l2sync 1.2 was started", state="started") for at in (0, 2)]
 
 
+@pytest.mark.system
 @given(STEPS)
 def test_in_sync_is_never_said_of_a_tree_that_is_not(steps: list[tuple[Look, int, bool]]) -> None:
     word, calm_since = None, None
@@ -101,6 +102,7 @@ def test_in_sync_is_never_said_of_a_tree_that_is_not(steps: list[tuple[Look, int
             assert calm_since is not None and now - calm_since >= CALM_S
 
 
+@pytest.mark.system
 @given(STEPS)
 def test_who_follows_all_events_knows_who_is_there(steps: list[tuple[Look, int, bool]]) -> None:
     online, master, running = set[str](), "", ""
@@ -123,6 +125,7 @@ def test_who_follows_all_events_knows_who_is_there(steps: list[tuple[Look, int, 
         assert running == (f"db runs on {host}" if host else "db should run, and does not")
 
 
+@pytest.mark.system
 @given(STEPS)
 def test_what_stays_as_it_is_is_told_once(steps: list[tuple[Look, int, bool]]) -> None:
     if steps:

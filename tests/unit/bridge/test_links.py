@@ -103,6 +103,7 @@ async def test_a_host_that_is_reached_in_two_ways_counts_once(nursery: trio.Nurs
     assert one.names() == ["web2"] and two.names() == ["web1"]
 
 
+@pytest.mark.system
 async def test_nobody_gets_in_without_a_key_of_the_cluster(nursery: trio.Nursery) -> None:
     one = Gate(info("web1"))
     await start(nursery, one)
@@ -143,6 +144,7 @@ async def test_a_gate_that_restarts_is_found_again(nursery: trio.Nursery) -> Non
     await until(lambda: again.got)
 
 
+@pytest.mark.system
 async def test_the_keys_can_be_replaced_while_links_are_in_use(nursery: trio.Nursery) -> None:
     """Given two hosts that get a new key at different times, then their link outlives the old one."""
     one = Gate(info("web1"))

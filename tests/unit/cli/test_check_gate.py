@@ -153,6 +153,7 @@ def service_faults(place: Path) -> list[Fault]:
     return list(gate_service_faults(load_config(place / "l2sync.toml"), [place]))
 
 
+@pytest.mark.system
 @pytest.mark.root
 @pytest.mark.parametrize("node", ["", 'control_group = "root"'])
 def test_a_gate_that_cannot_use_the_control_socket_is_reported(place: Path, node: str) -> None:
@@ -167,6 +168,7 @@ def test_a_gate_that_cannot_use_the_control_socket_is_reported(place: Path, node
     assert not service_faults(place)
 
 
+@pytest.mark.system
 @pytest.mark.root
 def test_what_the_gates_user_cannot_read_is_reported_until_it_can(place: Path) -> None:
     (place / "a b").mkdir(0o700)

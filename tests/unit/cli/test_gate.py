@@ -44,6 +44,7 @@ def test_wrong_settings_are_told_with_their_remedy(
     assert code == 78 and told in error
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("package", ["hypercorn.config", "starlette.requests", "httpx2", "prometheus_client"])
 def test_a_missing_package_is_named(package: str, agent: FakeAgent) -> None:
     """An agent does without the gate's packages, so they may be missing."""
@@ -148,6 +149,7 @@ def test_a_port_that_is_taken_costs_only_the_broker(tmp_path: Path, agent: FakeA
                 gate.terminate()
 
 
+@pytest.mark.system
 @pytest.mark.slow
 def test_a_gate_that_waits_for_its_agent_outlives_a_reload(tmp_path: Path) -> None:
     config, path = configured(tmp_path, 'token_file = "/none"'), tmp_path / "late"

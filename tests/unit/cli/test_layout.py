@@ -27,11 +27,13 @@ def theirs(renderable: RenderableType, width: int) -> list[str]:
     return out.getvalue().splitlines()
 
 
+@pytest.mark.system
 @given(WORDS, WORDS, WIDTHS)
 def test_text_is_wrapped_alike(first: str, second: str, width: int) -> None:
     assert ours(Text(first, "dim").append(second), width) == theirs(rich.text.Text(first + second), width)
 
 
+@pytest.mark.system
 @given(st.lists(st.tuples(WORDS, WORDS, WORDS, WORDS), max_size=3), WIDTHS)
 def test_tables_are_narrowed_alike(rows: list[tuple[str, ...]], width: int) -> None:
     headings = ("name", "round trip", "what has happened", "path")

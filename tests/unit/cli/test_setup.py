@@ -85,6 +85,7 @@ def test_init_keeps_a_key_that_was_copied_here(l2sync: Run, tmp_path: Path, flag
     assert "l2sync join --preview www" in here and "--invite" in there
 
 
+@pytest.mark.system
 @pytest.mark.root
 @pytest.mark.parametrize("mode", [0o755, 0o700], ids=["the file", "its directory"])
 def test_a_user_who_may_not_read_the_key_is_told_so_and_not_of_an_option(mode: int) -> None:

@@ -38,6 +38,7 @@ def started(agent: FakeAgent, *words: str) -> tuple[bool, set[str]]:
     return collecting == "True", set(modules)
 
 
+@pytest.mark.sampled
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("words", "libraries", "max_own"),
@@ -75,6 +76,7 @@ def test_the_socket_is_found_without_checking_the_configuration(tmp_path: Path, 
     assert control_socket(None, tmp_path / "l2sync.toml") == Path(socket)
 
 
+@pytest.mark.system
 def test_names_are_utf8_in_an_ascii_locale(tmp_path: Path) -> None:
     tree, config = tmp_path / "grüß", tmp_path / "l2sync.toml"
     cluster = f'[cluster]\nname = "test"\ninterface = "eth0"\nkey_file = "{tmp_path}/key"\n'

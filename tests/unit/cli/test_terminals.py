@@ -287,6 +287,7 @@ def test_a_name_cannot_forge_a_line(agent: FakeAgent, l2sync: Callable[..., tupl
     assert l2sync("setting", "unset", name)[2] == f"l2sync: {escaped} is locked\ntry again\n"
 
 
+@pytest.mark.system
 @pytest.mark.slow
 def test_several_lines_are_passed_as_a_list() -> None:
     """A newline in a str is shown as an escape, so code that means a line break must not write one there."""

@@ -124,6 +124,7 @@ def test_hello_is_serial_zero_and_register_serial_one_of_one_who_is_welcomed() -
     assert said == [(Kind.HELLO, 0, NOID), (Kind.REGISTER, 1, 1)]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(5))
 def test_messages_arrive_once_and_in_order_in_spite_of_loss_doubling_and_disorder(seed: int) -> None:
     segment = joined(3, seed=seed)
@@ -198,6 +199,7 @@ def test_a_second_node_of_one_name_is_refused_and_the_first_stays() -> None:
     assert any(isinstance(e, Refused) for e in segment.told["web0"]) and twin.id == NOID and first.id in (0, 1)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(6))
 def test_no_two_nodes_ever_hold_overlapping_locks_and_each_gets_its_turn(seed: int) -> None:
     segment = joined(3, seed=seed)

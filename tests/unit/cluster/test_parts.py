@@ -184,6 +184,7 @@ def test_an_answer_goes_along_with_the_next_message_and_is_not_lost_where_it_can
     assert [f.kind for f in cluster_state.out].count(Kind.ACK) == 1
 
 
+@pytest.mark.system
 @given(st.lists(st.integers(0, 20_000), max_size=60), st.integers(0, 60))
 def test_a_window_says_beforehand_what_it_will_let_through(serials: list[int], first: int) -> None:
     window = ReplayWindow(first)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from l2sync.cluster import ClusterSettings
 from l2sync.frames import NOID, Header
 
@@ -87,6 +89,7 @@ def test_a_node_that_has_moved_to_another_segment_is_far_soon() -> None:
     assert (peer.address, peer.far) == (segment.bridge, True)
 
 
+@pytest.mark.system
 def test_a_mark_lets_no_host_have_more_names_than_it_may_while_there_is_a_bridge() -> None:
     segment = joined_by_a_bridge("near", "beside", *(f"far{number}" for number in range(4)))
     for number in range(5):

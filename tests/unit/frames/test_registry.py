@@ -37,6 +37,7 @@ def test_each_kind_has_one_row_and_a_message_of_its_own():
     assert len({row.message for row in FRAME_KINDS.values()}) == len(Kind)
 
 
+@pytest.mark.system
 def test_each_message_is_read_by_its_owner_only():
     packages = {owner: CODE.parent.joinpath(*owner.value.split(".")) for owner in Owner}
     sources = {owner: "".join(path.read_text() for path in at.rglob("*.py")) for owner, at in packages.items()}
@@ -55,6 +56,7 @@ def test_a_set_made_by_hand_is_found(source):
     assert lists_kinds(f"A = frozenset({source})") == [source]
 
 
+@pytest.mark.system
 def test_no_other_module_lists_kinds_by_hand():
     modules = {path: path.read_text() for path in CODE.rglob("*.py") if path != REGISTRY}
     naming = {

@@ -10,6 +10,7 @@ from l2sync.frames import Codec, LocalError, RemoteError
 from . import strategies
 
 
+@pytest.mark.system
 @given(strategies.payloads, strategies.unsigned(64), strategies.unsigned(32))
 def test_a_payload_comes_out_as_it_went_in(payload, tree, batch):
     message = frames.Updtree.parse(frames.pack_updtree(tree, batch, payload))

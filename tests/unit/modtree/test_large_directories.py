@@ -35,6 +35,7 @@ def defined_digest(entries: dict[bytes, Entry], path: bytes, below: list[list[by
     return blake3(own + b"".join(parts)).digest() if parts else own
 
 
+@pytest.mark.system
 @pytest.mark.slow
 def test_digests_follow_their_definition_while_a_directory_grows_and_shrinks() -> None:
     rng, tree, entries = Random(1), ModTree(), dict[bytes, Entry]()

@@ -49,6 +49,7 @@ def test_the_order_of_versions_is_that_of_a_naive_comparison(a: VersionVector, b
     assert a.join(b).compare(a) in (Order.AFTER, Order.EQUAL) and a.join(b) == b.join(a)
 
 
+@pytest.mark.system
 @given(SETS, SETS, SETS)
 def test_join_is_associative_commutative_and_idempotent(a: Known, b: Known, c: Known) -> None:
     assert join(join(a, b), c) == join(a, join(b, c))
@@ -56,6 +57,7 @@ def test_join_is_associative_commutative_and_idempotent(a: Known, b: Known, c: K
     assert join(join(a, a), a) == join(a, a)
 
 
+@pytest.mark.system
 @given(st.lists(entries(path=b"p"), min_size=1, max_size=4))
 def test_the_order_of_siblings_never_matters_and_no_content_is_lost(siblings: list[Entry]) -> None:
     results = {resolve(order) for order in permutations(siblings)}

@@ -132,6 +132,7 @@ def test_of_a_large_file_nothing_is_held_beside_its_entry() -> None:
     assert not large.__dict__ and not unpack_entry(pack_entry(large))[0].__dict__
 
 
+@pytest.mark.system
 @given(entries(), st.integers(0, 10_000), st.integers(0, 255))
 def test_what_can_be_read_can_be_packed_in_no_other_way(entry: Entry, at: int, byte: int) -> None:
     packed = bytearray(pack_entry(entry))
@@ -147,6 +148,7 @@ def test_an_entry_survives_packing(entry: Entry) -> None:
     assert unpack_entry(b"??" + packed, 2) == (entry, 2 + len(packed))
 
 
+@pytest.mark.system
 @given(entries())
 def test_the_hand_packed_bytes_are_those_of_the_declaration(entry: Entry) -> None:
     told = ENTRY.parse(pack_entry(entry))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from unittest.mock import patch
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
@@ -74,6 +75,7 @@ def test_an_ordinary_path_is_valid(raw: bytes) -> None:
         assert is_valid(raw) == quick
 
 
+@pytest.mark.system
 @settings(max_examples=300)
 @given(nearly_valid())
 def test_a_small_file_has_the_faults_that_the_full_checks_find(entry: Entry) -> None:
@@ -95,6 +97,7 @@ def test_a_small_file_is_unpacked_as_any_entry_whichever_byte_is_changed() -> No
         assert [unpacked(data) for data in changed] == quick
 
 
+@pytest.mark.system
 @settings(max_examples=300)
 @given(nearly_valid())
 def test_a_small_file_is_unpacked_only_if_it_has_no_fault(entry: Entry) -> None:

@@ -31,6 +31,7 @@ from l2sync.modtree.compact.block import first_byte
 from .make import entries, file, folder, written
 
 
+@pytest.mark.system
 @given(st.lists(entries(), max_size=12), st.randoms())
 def test_the_digest_does_not_depend_on_the_order_of_arrival(found: list[Entry], rng: Random) -> None:
     last = {entry.path: entry for entry in found}
@@ -43,6 +44,7 @@ def test_the_digest_does_not_depend_on_the_order_of_arrival(found: list[Entry], 
     assert a.root_digest == b.root_digest and a.entries() == b.entries() and (a.alive, a.size) == (b.alive, b.size)
 
 
+@pytest.mark.system
 @given(st.lists(entries(), max_size=8), entries())
 def test_any_other_entry_makes_another_digest_and_forgetting_it_brings_the_old_one_back(
     found: list[Entry], other: Entry
@@ -75,6 +77,7 @@ def naive(tree: ModTree, path: TreePath = ROOT) -> bytes:
 BESIDE = st.one_of(st.integers(0, 90), st.sampled_from((255, 256, 257, 300)))
 
 
+@pytest.mark.system
 @pytest.mark.slow
 @given(st.lists(st.tuples(entries(), st.booleans(), st.booleans()), max_size=12), BESIDE, st.randoms())
 def test_what_is_remembered_of_digests_is_what_would_be_found(
@@ -98,6 +101,7 @@ def test_what_is_remembered_of_digests_is_what_would_be_found(
     assert tree.alive == sum(not entry.deleted for entry in expected.values() if entry is not None)
 
 
+@pytest.mark.system
 @pytest.mark.slow
 def test_a_directory_of_any_size_is_remembered_as_what_would_be_found() -> None:
     tree, rng = ModTree(), Random(1)
@@ -113,6 +117,7 @@ def test_a_directory_of_any_size_is_remembered_as_what_would_be_found() -> None:
             assert len(set(tree.children(tree_path(b"x")))) == len(tree)
 
 
+@pytest.mark.system
 @given(entries())
 def test_an_entry_is_held_as_it_was_put(entry: Entry) -> None:
     chunks = pack_chunks([Chunk(bytes(32), 1), Chunk(bytes(32), 2)])

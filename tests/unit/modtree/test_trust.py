@@ -74,6 +74,7 @@ def test_an_attribute_that_the_file_system_does_not_keep_is_no_reason() -> None:
     assert refusal(REFUSED["file capabilities"], None, lambda _: False) is None
 
 
+@pytest.mark.system
 @given(entries(b"f"), st.none() | entries(b"f"))
 def test_whatever_is_taken_adds_no_set_id_bit_and_no_root(entry: Entry, before: Entry | None) -> None:
     if refusal(entry, before) is None and entry.kind is Kind.FILE:

@@ -23,6 +23,7 @@ def test_part_after_part_comes_to_every_path_below_the_root_once_and_in_order(fo
     assert met[1:] == sorted(tree.paths(), key=steps)
 
 
+@pytest.mark.system
 @given(st.lists(entries(), max_size=15), st.integers(0, 15))
 def test_of_many_paths_some_are_named_and_none_without_its_directory(found: list[Entry], most: int) -> None:
     tree = ModTree(found)

@@ -66,6 +66,7 @@ def message_dispatcher(draw: st.DrawFn, more: tuple[Entry, ...] = ()) -> tuple[s
     return draw(st.sets(st.sampled_from(PATHS))), [messages[at : at + size] for at in range(0, len(messages), size)]
 
 
+@pytest.mark.system
 @given(message_dispatcher())
 def test_a_deletion_told_in_any_order_ends_as_it_was_written(given: tuple[set[TreePath], list[list[Entry]]]) -> None:
     known, batches = given
@@ -80,6 +81,7 @@ def test_a_deletion_told_in_any_order_ends_as_it_was_written(given: tuple[set[Tr
 NEW = to_entry(seen(TreePath(b"d/e/new"), Kind.FILE), None, OTHER, 50, "web2")
 
 
+@pytest.mark.system
 @given(message_dispatcher((NEW,)))
 def test_what_another_made_there_keeps_its_directories_as_long_as_it_lives(
     given: tuple[set[TreePath], list[list[Entry]]],
@@ -95,6 +97,7 @@ def test_what_another_made_there_keeps_its_directories_as_long_as_it_lives(
     assert not any(not entry.deleted for entry in tree.entries())
 
 
+@pytest.mark.system
 @given(message_dispatcher())
 def test_a_link_put_in_a_directorys_place_stands_there_when_all_was_told(
     given: tuple[set[TreePath], list[list[Entry]]],

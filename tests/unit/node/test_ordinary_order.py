@@ -5,6 +5,7 @@ from __future__ import annotations
 from random import Random
 
 import msgspec
+import pytest
 
 from l2sync.modtree import Chunk, Kind, ModTree, Observation, TreePath, pack_chunks, to_entry
 from l2sync.node.api import NodeSettings, TreeSetup
@@ -12,6 +13,7 @@ from l2sync.node.batches.ordinary_order import choose
 from l2sync.node.tree.shared_tree import SharedTree
 
 
+@pytest.mark.system
 def test_a_batch_of_moved_large_files_is_one_that_receivers_can_hold() -> None:
     """Given large files whose content receivers have, when they are offered, then some of them at a time."""
     shared = SharedTree(TreeSetup("www", "/www", 1, 0, ModTree()), NodeSettings(), Random(0).randbytes)

@@ -74,6 +74,7 @@ def checkout(tmp_path: Path) -> Checkout:
     return Checkout(tmp_path)
 
 
+@pytest.mark.system
 def test_git_gc_is_not_held_and_removing_the_repository_afterwards_is(checkout: Checkout) -> None:
     checkout.git("gc", "-q")
     gone = checkout.scan()
@@ -86,6 +87,7 @@ def test_git_gc_is_not_held_and_removing_the_repository_afterwards_is(checkout: 
     assert checkout.tree.told(gone) == 0 and checkout.tree.reason
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("removed", [(".git",), (".git/objects", ".git/refs")])
 def test_removing_a_repository_is_held(checkout: Checkout, removed: tuple[str, ...]) -> None:
     for path in removed:

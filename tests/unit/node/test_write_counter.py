@@ -77,6 +77,7 @@ def test_without_a_witness_each_scan_has_its_own_id_and_is_final():
     assert shared.write_counter.last_final is None and not shared.reissue(1)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("known_dots", [1, 40, 255])
 def test_a_busy_file_of_a_lone_node_replaces_all_that_was_sent_and_keeps_its_vector_short(known_dots):
     sent = entry(b"log", *((OTHER + number, 1000 + number) for number in range(known_dots)))

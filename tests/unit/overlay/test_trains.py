@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -16,6 +17,7 @@ def burst(kind: Kind, sizes: list[int]) -> list[bytes]:
     return KEYRING.seal_run(kind, 1, NOID, 1, 0, [bytes(size) for size in sizes])
 
 
+@pytest.mark.system
 @given(st.lists(st.tuples(st.sampled_from([Kind.DATA, Kind.PING]), st.lists(st.integers(0, 9000), min_size=1))))
 def test_any_frames_come_out_in_their_order_with_the_mark_of_their_train(bursts: list[tuple[Kind, list[int]]]) -> None:
     frames = [frame for one in bursts for frame in burst(*one)]

@@ -57,6 +57,7 @@ class Path:
         return sum(len(packet) for when, packet in self.arrived if when <= self.now)
 
 
+@pytest.mark.sampled
 @pytest.mark.slow
 @pytest.mark.parametrize(("rate", "delay"), [(6_250_000, 20 * MS), (1_000_000, 100 * MS), (125_000, 5 * MS)])
 def test_it_uses_the_path_and_keeps_its_queue_short(rate: int, delay: int) -> None:
@@ -96,6 +97,7 @@ def test_it_yields_to_others() -> None:
     assert path.carried() - before > 0.9 * 5_000_000
 
 
+@pytest.mark.system
 @pytest.mark.slow
 def test_a_longer_way_is_not_taken_for_a_queue_for_ever() -> None:
     path = Path(WideQueue(), 1_000_000, 20 * MS)
@@ -130,6 +132,7 @@ STEPS = st.one_of(
 )
 
 
+@pytest.mark.system
 @pytest.mark.slow
 @settings(max_examples=200)
 @given(st.lists(STEPS, max_size=300), st.sampled_from([None, 125_000, 10_000_000]))

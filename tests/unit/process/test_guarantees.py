@@ -114,6 +114,7 @@ def started(owner: str, place: Path, then: str = "exec sleep 300", first: str = 
             process.kill()
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("owner", OWNERS)
 def test_daemons_end_when_the_owner_is_killed_with_its_process_group(owner: str, tmp_path: Path) -> None:
     with started(owner, tmp_path) as run:
@@ -121,6 +122,7 @@ def test_daemons_end_when_the_owner_is_killed_with_its_process_group(owner: str,
         assert run.has_ended()
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("owner", OWNERS)
 def test_daemons_end_when_the_guard_is_killed(owner: str, tmp_path: Path) -> None:
     with started(owner, tmp_path) as run:

@@ -61,6 +61,7 @@ def test_a_command_that_ignores_everything_is_killed_in_time(tmp_path: Path) -> 
         assert time.monotonic() - began > 0.5
 
 
+@pytest.mark.system
 def test_a_renewal_puts_the_end_off(tmp_path: Path) -> None:
     with running(f"touch {tmp_path}/up; exec sleep 100") as process:
         assert wait((tmp_path / "up").exists, 30)
@@ -73,6 +74,7 @@ def test_a_renewal_puts_the_end_off(tmp_path: Path) -> None:
         assert process.wait(30) != 0
 
 
+@pytest.mark.system
 def test_a_command_has_all_the_time_to_end_that_the_gate_gives_it_while_the_lock_lasts(tmp_path: Path) -> None:
     script = "trap 'touch told' TERM; touch up; until [ -e end ]; do sleep 0.2; done; exit 5"
     with running(script, place=str(tmp_path)) as process:

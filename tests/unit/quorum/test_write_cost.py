@@ -52,6 +52,7 @@ def write_until_snapshot(store: LogStore, log: Log) -> int:
             return log.decided - began
 
 
+@pytest.mark.system
 @pytest.mark.slow
 def test_a_write_costs_the_same_at_ten_times_the_state(tmp_path: Path) -> None:
     costs = []
@@ -65,6 +66,7 @@ def test_a_write_costs_the_same_at_ten_times_the_state(tmp_path: Path) -> None:
     assert 0 < costs[1] <= 1.5 * costs[0]
 
 
+@pytest.mark.system
 def test_a_log_of_an_earlier_release_is_read_whole_and_gets_cheap_writes(tmp_path: Path) -> None:
     with contextlib.closing(LogStore(tmp_path)) as store:
         log = filled(store, 4_000_000)

@@ -135,6 +135,7 @@ def test_a_lock_on_a_very_deep_path_is_refused_also_in_a_snapshot() -> None:
     assert isinstance(user.do(claim("/".join("a" * 2000))), LockState)
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("name", ["", "\U0001f600" * 240], ids=["short names", "long names"])
 def test_the_whole_state_fits_into_a_message(name: str) -> None:
     """And leaves room for the client sessions."""

@@ -92,6 +92,7 @@ def names_of_one(directory: Path, count: int) -> Iterable[tuple[Path, Path]]:
     return ((directory / "000000", directory / f"{number:06}.link") for number in range(count))
 
 
+@pytest.mark.system
 @pytest.mark.slow
 @pytest.mark.parametrize("links", [pairs, names_of_one])
 def test_ten_times_the_hard_links_cost_ten_times_as_much(

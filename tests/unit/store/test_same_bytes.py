@@ -67,6 +67,7 @@ def lived(a: Replica, steps: list[Step]) -> Entry:
     return a.entries[FILE]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("steps", HISTORIES.values(), ids=HISTORIES)
 def test_a_file_is_the_same_as_a_fresh_copy(replica: Callable[..., Replica], steps: list[Step]) -> None:
     a, b = replica("a"), replica("b")
@@ -85,6 +86,7 @@ def test_a_file_is_the_same_as_a_fresh_copy(replica: Callable[..., Replica], ste
     assert b.scan() == []
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("steps", HISTORIES.values(), ids=HISTORIES)
 def test_one_other_byte_makes_another_content(replica: Callable[..., Replica], steps: list[Step]) -> None:
     a, b = replica("a"), replica("b")

@@ -22,6 +22,7 @@ NUMBERS = st.integers(-2, MOST_SYMBOLS + 50)
 SIZES = st.one_of(st.integers(1, 40), st.sampled_from([1399, 1400, 8960]))
 
 
+@pytest.mark.system
 @given(st.integers(1, MOST_SOURCE), SIZES, st.integers(0, 1 << 30))
 @settings(max_examples=150, deadline=None)
 def test_any_k_symbols_of_a_generation_restore_it(k: int, size: int, seed: int) -> None:

@@ -21,6 +21,7 @@ def test_a_back_off_is_within_its_bounds(longest: int, group: int, rng: Random) 
     assert 0 <= random_backoff(longest, group, rng) <= longest
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("group", [10, 50, 200, 1000])
 def test_of_any_group_only_a_few_come_early(group: int) -> None:
     rng = Random(group)

@@ -97,6 +97,7 @@ def test_any_k_symbols_restore_a_generation(data: bytes, room: int, rng: Random,
     assert list(unpack_records(restore(k, len(content) // k, symbols))) == records
 
 
+@pytest.mark.system
 @given(st.integers(0, 10**6), st.integers(0, 60), st.integers(1, 4))
 def test_any_loss_ends_with_the_right_bytes_at_everybody(seed: int, percent: int, receivers: int) -> None:
     rng = Random(seed)
@@ -350,6 +351,7 @@ class Uneven:
         return [1500 * (came - old) / seconds for came, old in zip(self.came, before, strict=True)]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("slow", [300_000, 500_000, 1_250_000, 2_500_000, 4_000_000])
 def test_a_receiver_with_a_slow_port_holds_up_the_others_for_two_seconds_at_most(slow: int) -> None:
     segment = Uneven([12_500_000, 12_500_000, slow])
@@ -359,6 +361,7 @@ def test_a_receiver_with_a_slow_port_holds_up_the_others_for_two_seconds_at_most
     assert min(came[:2]) > 0.9 * 12_500_000
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("rate", [1_250_000, 5_000_000, 12_500_000])
 def test_ports_that_are_nearly_alike_all_count(rate: int) -> None:
     segment = Uneven([rate, rate, rate * 0.9])

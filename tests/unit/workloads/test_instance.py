@@ -115,6 +115,7 @@ def test_a_command_that_fails_everywhere_is_tried_ever_more_rarely() -> None:
     assert world.runs_on()
 
 
+@pytest.mark.system
 def test_a_hundred_hosts_that_cannot_run_it_do_not_keep_it_waiting() -> None:
     online = frozenset(f"web{n}" for n in range(100))
     inputs = PlacementInput(

@@ -30,6 +30,7 @@ async def stop_below_a_wrapper(place: Path, on_term: str, grace: int) -> str:
         return await running.wait()
 
 
+@pytest.mark.system
 async def test_a_program_below_a_wrapper_gets_the_whole_stop_timeout(tmp_path: Path) -> None:
     save = f"sleep {GRACE_PERIOD // SECOND + 1}; : >saved; exit"
     assert await stop_below_a_wrapper(tmp_path, save, 60 * SECOND) not in KILL_REASONS

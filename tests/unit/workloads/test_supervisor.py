@@ -223,6 +223,7 @@ async def test_many_workloads_that_end_at_once_leave_connections_to_renew_their_
     assert 0 < link.most <= 8 and link.locks == []
 
 
+@pytest.mark.system
 async def test_an_error_in_one_workload_does_not_end_the_others(tmp_path: Path) -> None:
     class Faulty(ProcessEngine):
         async def start(self, workload: Workload, *given: Any) -> Any:

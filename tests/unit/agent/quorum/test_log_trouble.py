@@ -107,6 +107,7 @@ async def test_requests_end_while_the_log_cannot_be_written(
             assert refused.value.no_majority and refused.value.unsure
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("times", [1, 100])
 async def test_requests_end_though_the_log_cannot_be_read(
     autojump_clock: object, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, times: int

@@ -71,6 +71,7 @@ async def test_what_one_host_sends_another_one_receives_and_frees(autojump_clock
         assert [await receive(host) for host in hosts] == [MessageInfo()] * 3
 
 
+@pytest.mark.system
 async def test_a_waiting_receiver_gets_a_message_at_once_and_writes_nothing_before(
     autojump_clock: object, tmp_path: Path
 ) -> None:

@@ -151,6 +151,7 @@ def test_a_late_link_is_not_replaced_by_an_earlier_version_that_is_late_too(seed
     run(seed)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("first", range(0, 1000, 100))
 def test_any_schedule(first):
     for seed in range(first, first + 100):

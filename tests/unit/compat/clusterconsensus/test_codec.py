@@ -272,6 +272,7 @@ def test_what_takes_far_more_memory_than_its_length_is_refused(body: bytes) -> N
         decode_request("accept", body)
 
 
+@pytest.mark.system
 @given(body=OBJECTS.map(lambda parsed: json.dumps(parsed).encode()) | st.binary(), verb=st.sampled_from(VERBS))
 def test_whatever_is_sent_is_a_message_or_refused(body: bytes, verb: str) -> None:
     """And what is understood can be passed on to the agent."""

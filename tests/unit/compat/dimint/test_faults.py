@@ -31,6 +31,7 @@ from tests.unit.workloads.quorum_settings import QuorumSettings
 OURS, STRANGER = Caller("10.0.0.8", True), Caller("10.0.0.9", False)
 
 
+@pytest.mark.system
 async def test_the_overlord_begins_anew_after_an_error(
     nursery: trio.Nursery, autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:

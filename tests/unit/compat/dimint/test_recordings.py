@@ -34,6 +34,7 @@ async def differences(run: str) -> dict[str, str]:
     return player.found
 
 
+@pytest.mark.sampled
 @pytest.mark.slow
 @pytest.mark.parametrize("run", load())
 async def test_it_answers_as_the_program_but_for_known_differences(run: str) -> None:

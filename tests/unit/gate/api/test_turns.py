@@ -81,6 +81,7 @@ async def test_a_caller_waits_for_a_turn_for_a_limited_time_and_the_service_for_
         await trio.sleep(3600)
 
 
+@pytest.mark.system
 @pytest.mark.slow
 async def test_a_lock_beyond_the_limit_is_refused_and_waiting_flushes_hold_up_nothing(tmp_path: Path) -> None:
     async with gate(tmp_path) as bench, trio.open_nursery() as nursery:

@@ -152,6 +152,7 @@ async def test_who_opens_many_connections_loses_his_own(tmp_path: Path) -> None:
         await answered(known)
 
 
+@pytest.mark.system
 async def test_who_is_known_can_not_take_all_connections(tmp_path: Path) -> None:
     """Given a caller who may only read, when he keeps as many connections as he can, then others are answered."""
     async with served(tmp_path) as port, AsyncExitStack() as opened:

@@ -60,6 +60,7 @@ CHANGES: dict[str, Callable[[Path], object]] = {
 }
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("change", CHANGES)
 def test_an_open_file_stays_and_is_updated_after_it_is_closed(synced: Pair, change: str) -> None:
     a, b = synced

@@ -190,6 +190,7 @@ def test_a_directory_waits_as_a_whole_for_the_open_file_at_its_path(pair: Pair, 
     assert not b.missing and differences(a, b) == []
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("renames", [1, 10, FILES + 4, FILES + 5, FILES + 15])
 def test_a_crash_leaves_a_renamed_directory_whole_or_absent(released: Pair, renames: int) -> None:
     a, b = released

@@ -133,6 +133,7 @@ class Crash(BaseException):
     """The process dies."""
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("call", ["rename", "unlink", "mkdir", "rmdir", "utime", "chown", "link", "symlink", "fsync"])
 @pytest.mark.parametrize("after", [0, 1, 2])
 def test_a_crash_leaves_old_or_new(synced: Pair, monkeypatch: pytest.MonkeyPatch, call: str, after: int) -> None:

@@ -39,6 +39,7 @@ def warning(replica: Replica) -> LeaseWarning | None:
     return replica.store.open_files.writers.warning
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("hold", [writing, mapping])
 @pytest.mark.parametrize("code", REFUSALS, ids=errno.errorcode.get)
 def test_a_refusal_that_begins_later_replaces_no_open_file(

@@ -70,6 +70,7 @@ def test_what_repeats_itself_is_found_from_both_ends_and_told_once(tmp_path: Pat
     assert fresh(now, before) <= 2 * LENGTH
 
 
+@pytest.mark.system
 def test_many_changes_make_no_crumbs(tmp_path: Path) -> None:
     rng = Random(2)
     data = rng.randbytes(30_000)

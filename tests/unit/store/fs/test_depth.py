@@ -63,6 +63,7 @@ def test_what_is_as_deep_as_may_be_is_made_changed_and_kept(two: tuple[Replica, 
     os.close(there)
 
 
+@pytest.mark.system
 def test_what_is_deeper_is_named_and_the_others_go_on(two: tuple[Replica, Replica]) -> None:
     a, b = two
     fd = descend(a.root, 3000)
@@ -110,6 +111,7 @@ def test_a_longer_name_than_others_have_is_named(two: tuple[Replica, Replica], m
     assert not b.receive(a, made).failed and (b.root / "short").exists()
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("fault", [RecursionError("too deep"), KeyError("x"), AssertionError(), MemoryError()])
 def test_whatever_one_path_brings_about_the_others_go_on(
     pair: tuple[Replica, Replica], monkeypatch: pytest.MonkeyPatch, fault: Exception

@@ -38,6 +38,7 @@ def link(path: Path) -> None:
     path.symlink_to("nowhere")
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("make", [Path.touch, Path.mkdir, link])
 @pytest.mark.parametrize("depth", [3, 4, 5, 19])
 def test_what_is_new_in_a_deep_directory_lands_in_that_one(

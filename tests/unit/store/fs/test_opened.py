@@ -83,6 +83,7 @@ def looked_at(a: Replica, path: bytes) -> list[Entry]:
     return a.take(found)
 
 
+@pytest.mark.sampled
 @pytest.mark.root
 @pytest.mark.parametrize(
     ("look", "path"),

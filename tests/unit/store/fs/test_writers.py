@@ -53,6 +53,7 @@ def test_a_reader_is_no_writer_whatever_it_locks(file: Path, fd: int) -> None:
         assert not is_open_for_writing(fd)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("code", REFUSALS, ids=errno.errorcode.get)
 def test_without_leases_descriptors_and_mappings_are_found_in_proc(
     file: Path, fd: int, monkeypatch: pytest.MonkeyPatch, code: int

@@ -95,6 +95,7 @@ def records(b: Replica) -> list[Path]:
     return list(b.root.glob(".l2sync/ancestors/*"))
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("indexed", [False, True])
 @pytest.mark.parametrize(("mode", "uid"), [(0o755, 0), (0o711, 0), (0o755, USER), (0o700, USER), (0o000, USER)])
 @pytest.mark.parametrize("asked", [KEY, b"top/closed", b""])
@@ -245,6 +246,7 @@ def test_the_root_counts(two: Pair) -> None:
     restore(b)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("then", "now", "refused"),
     [
@@ -437,6 +439,7 @@ def lose_records(b: Replica, damage: bytes | None = None) -> None:
         record.unlink() if damage is None else record.write_bytes(damage)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("damage", [None, b"", bytes(200), b"\x01", b"\x01" + b"\xff" * 100])
 def test_without_a_record_it_comes_back_for_its_owner_only(two: Pair, damage: bytes | None) -> None:
     a, b = two

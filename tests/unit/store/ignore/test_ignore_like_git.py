@@ -4,12 +4,15 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from .gitoracle import Trees, differences
 
 _SETS = 400
 """Sets of files that are generated; `python -m tests.unit.store.ignore.gitoracle` compares more."""
 
 
+@pytest.mark.system
 def test_what_is_ignored_is_what_git_ignores(tmp_path: Path) -> None:
     assert list(differences(tmp_path / "trees", _SETS)) == []
 

@@ -72,6 +72,7 @@ def changed(pair: Pair) -> Pair:
     return a, b
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("cut", CUTS)
 @pytest.mark.parametrize("discarded", [False, True])
 def test_what_a_cut_commit_put_in_place_is_told_as_the_others_change(changed: Pair, cut: Cut, discarded: bool) -> None:

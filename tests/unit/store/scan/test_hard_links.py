@@ -330,6 +330,7 @@ def exchange(one: Replica, other: Replica) -> bool:
     return bool(targets)
 
 
+@pytest.mark.sampled
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 def test_concurrent_changes_of_links_come_to_one_end(pair: Pair, seed: int) -> None:

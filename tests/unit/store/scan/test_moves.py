@@ -58,6 +58,7 @@ def file(path: Path) -> None:
 KINDS: dict[str, Callable[[Path], None]] = {"file": file, "directory": directory, "link": link}
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(("before", "after"), list(permutations(KINDS, 2)))
 def test_what_was_one_kind_is_another(pair: Pair, before: str, after: str) -> None:
     a, b = pair
@@ -77,6 +78,7 @@ def test_what_was_one_kind_is_another(pair: Pair, before: str, after: str) -> No
 Heard = Callable[[], frozenset[bytes]]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("kind", KINDS)
 def test_names_go_round_in_a_cycle(pair: Pair, heard: Heard, kind: str) -> None:
     a, b = pair

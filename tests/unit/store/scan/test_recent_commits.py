@@ -84,6 +84,7 @@ DOINGS: list[tuple[Callable[[Path], object], list[bytes]]] = [
 ]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(("do", "paths"), DOINGS)
 def test_whatever_a_user_does_to_it_is_found(placed: Pair, do: Callable[[Path], object], paths: list[bytes]) -> None:
     _, b = placed

@@ -54,6 +54,7 @@ def unnoticed(file: Path, offset: int, data: bytes) -> None:
     os.utime(file, ns=(times.st_atime_ns, times.st_mtime_ns))
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("place", [0, 3 * CHUNK, 10 * CHUNK + 5, 32 * CHUNK, len(DATA)])
 def test_what_stays_around_an_insertion_is_read_in_long_runs(synced: Pair, reads: list[int], place: int) -> None:
     a, b = synced

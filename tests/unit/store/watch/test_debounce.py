@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -42,6 +43,7 @@ def test_without_settling_only_what_is_being_written_is_waited_for() -> None:
     assert settler.due(99 * MS) == []
 
 
+@pytest.mark.system
 @given(st.lists(st.tuples(st.sampled_from([b"a", b"b", b"c"]), st.integers(0, 300)), max_size=60))
 def test_nothing_touched_is_forgotten_or_late(events: list[tuple[bytes, int]]) -> None:
     settler = Debouncer(50 * MS, 200 * MS)
