@@ -24,7 +24,8 @@ _OTHERS = 0o077
 
 The group's bits are also the mask of an access control list: while they are clear, no entry of the list counts.
 """
-_DIRECTORIES = (b"staging", b"versions", b"aside", COPIES, _RECORDS)
+AREAS = (b"staging", b"versions", b"aside", COPIES, _RECORDS)
+"""The directories in a private directory."""
 _FILES = (b"id", b"written")
 _HALF_MARKED = "id.new"
 """The marker while it is written for the first time. A crash may leave it."""
@@ -33,18 +34,27 @@ _HALF_MARKED = "id.new"
 class NotOurs(PermissionError):
     """A private directory, or something in it, that the agent can't rely on. ``strerror`` says why and what to do."""
 
+    fault = ""
+    """Only the reason."""
+
 
 def check_private(fd: int, device: int) -> None:
     """Raise NotOurs unless the open private directory, and what the agent keeps in it, belong to the agent alone."""
     if fault := _fault(os.fstat(fd), True, device):
         raise _not_ours(_path(fd), fault)
-    for name in _DIRECTORIES + _FILES:
+    for name in AREAS + _FILES:
         try:
             status = os.stat(name, dir_fd=fd, follow_symlinks=False)
         except FileNotFoundError:
             continue
-        if fault := _fault(status, name in _DIRECTORIES, device):
+        if fault := _fault(status, name in AREAS, device):
             raise _not_ours(_path(fd, name), fault)
+
+
+def is_exposed(directory: int) -> bool:
+    """Whether another user owns an open directory, or has rights in it."""
+    status = os.fstat(directory)
+    return status.st_uid != os.geteuid() or bool(status.st_mode & _OTHERS)
 
 
 def check_empty(fd: int) -> None:
@@ -78,7 +88,9 @@ def _fault(status: os.stat_result, directory: bool, device: int) -> str | None:
 
 def _not_ours(path: str, fault: str) -> NotOurs:
     remedy = f"move {PRIVATE.decode()} out of the tree, and the agent makes a new one"
-    return NotOurs(errno.EPERM, f"{path} {fault}: {remedy}")
+    error = NotOurs(errno.EPERM, f"{path} {fault}: {remedy}")
+    error.fault = f"{path} {fault}"
+    return error
 
 
 def _path(fd: int, child: bytes = b"") -> str:

@@ -16,6 +16,7 @@ from .batches import Batches, BatchKey
 from .commit.outcomes import CommitResult
 from .commit.read_chunks import read_chunks
 from .fs.tree_root import Beneath
+from .history.ancestor_records import RecordWriter
 from .history.opened_directories import forget_openings
 from .history.quarantine import set_aside
 from .history.versions import Versions
@@ -80,7 +81,7 @@ class TreeStore:
 
         Every operation that writes frees them first (decision 46).
         """
-        guard.subscribe(self._relieve)
+        guard.subscribe(self._relieve, self._distrust)
         self._databases = LiveDatabases(index, self.ignore_rules)
         self._access = TreeAccess(
             index,
@@ -141,6 +142,11 @@ class TreeStore:
         self._versions.give_up(beneath)
         self._batches.spares.clear()
         self.hashing.busy.clear()
+
+    def _distrust(self) -> None:
+        """Other users may have the private directory's files open: write to none of them again."""
+        self._batches.spares.clear()
+        self._versions.records = RecordWriter()
 
     def _begin(self) -> None:
         beneath = self.guard.check()

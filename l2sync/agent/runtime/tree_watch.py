@@ -329,7 +329,7 @@ class TreeWatch:
             await self._begin()
             self.tree_executor.jobs.set_paused(None)
             self._scans.act()
-        elif remounted:
+        elif remounted or (news and self.tree_executor.store.options.copies_aside):  # no watcher reports those copies
             await self._begin()
 
     def _log_lease_warning(self) -> None:

@@ -19,6 +19,7 @@ from contextvars import ContextVar
 from l2sync.store.private_area import COPIES, COPY_AREA
 
 from .descriptor import Descriptor
+from .file_handle import keep_private
 from .openat import DIRECTORY, RENAME_NOREPLACE, rename_beneath, stat_beneath
 from .statx import birth_time
 from .tree_root import Beneath, System
@@ -46,7 +47,7 @@ def open_folder(system: System, directory: int) -> Descriptor | None:
     if not system.has_copy_area:
         return None
     try:
-        return Descriptor(system.open(COPY_AREA + b"/" + folder_name(system, directory), DIRECTORY))
+        return keep_private(Descriptor(system.open(COPY_AREA + b"/" + folder_name(system, directory), DIRECTORY)))
     except FileNotFoundError:
         return None
 
@@ -58,7 +59,7 @@ def make_folder(system: System, directory: int) -> Descriptor:
         with contextlib.suppress(FileExistsError):
             os.mkdir(path, 0o700, dir_fd=system.private)
     system.has_copy_area = True
-    return Descriptor(system.open(COPY_AREA + b"/" + folder, DIRECTORY))
+    return keep_private(Descriptor(system.open(COPY_AREA + b"/" + folder, DIRECTORY)))
 
 
 def has_child(directory: int, child: bytes) -> bool:

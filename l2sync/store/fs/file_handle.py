@@ -13,15 +13,18 @@ import errno
 import os
 import stat
 from types import TracebackType
+from typing import TypeVar
 
 import msgspec
 
 from l2sync.modtree import Entry, Kind
 from l2sync.store.owners.owner_map import NO_OWNER
+from l2sync.store.private_area import is_exposed
 
 from .openat import DIRECTORY, CrossDevice, Swapped, open_beneath
 from .xattrs import CAPABILITY, SELINUX, Attributes, Xattrs
 
+_Fd = TypeVar("_Fd", bound=int)
 _HOLD = os.O_PATH | os.O_NOFOLLOW
 _TYPES = {Kind.FIFO: stat.S_IFIFO, Kind.CHAR: stat.S_IFCHR, Kind.BLOCK: stat.S_IFBLK}
 _STICKY = stat.S_ISVTX
@@ -172,10 +175,17 @@ def restrict(fd: int, mode: int, owner: tuple[int, int] | None) -> None:
         raise
 
 
-def seize(fd: int) -> None:
-    """Make an open file the agent's alone. The owner goes first, so that he can't undo the mode. Raises OSError."""
+def seize(fd: int, mode: int = 0o600) -> None:
+    """Make an open inode the agent's alone. The owner goes first, so that he can't undo the mode. Raises OSError."""
     os.chown(fd, os.geteuid(), os.getegid())
-    os.chmod(fd, 0o600)
+    os.chmod(fd, mode)
+
+
+def keep_private(directory: _Fd) -> _Fd:
+    """Seize an open directory below a private one, if `chown -R` or `chmod -R` has reached it. Raises OSError."""
+    if is_exposed(directory):
+        seize(directory, 0o700)
+    return directory
 
 
 def set_time(fd: int, mtime_ns: int) -> None:

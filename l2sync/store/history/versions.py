@@ -25,6 +25,7 @@ from l2sync.modtree import PRIVATE, InvalidPath, Kind, Target, TreePath, name, p
 from l2sync.store.fs.chunker import READ
 from l2sync.store.fs.copy import Copy
 from l2sync.store.fs.descriptor import opened
+from l2sync.store.fs.file_handle import keep_private
 from l2sync.store.fs.fsync import sync_directories
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import DIRECTORY, RENAME_NOREPLACE, CrossDevice, rename_beneath, sync_file_system
@@ -300,7 +301,7 @@ class Keeping:
                 os.mkdir(name(made), 0o700, dir_fd=directory)
             self._touched.add(parent(made))
             directory = self._directories.get(made)
-        return directory
+        return keep_private(directory)
 
 
 @dataclass(frozen=True, slots=True)

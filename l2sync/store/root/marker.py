@@ -42,13 +42,17 @@ def read_mark(system: System) -> bytes | None:
 def write_mark(system: System, text: bytes) -> None:
     """Write a file system's marker, durably. Makes the private directory if it is missing. Raises NotOurs, OSError."""
     make_private(system)
-    directory = system.private
+    replace_file(_ID, system.private, text + b"\n")
+
+
+def replace_file(child: bytes, directory: int, content: bytes) -> None:
+    """Put a new file in the place of one in an open private directory, durably. Raises OSError."""
     with contextlib.suppress(FileNotFoundError):
         os.unlink(_ASIDE, dir_fd=directory)
     with opened(os.open(_ASIDE, _NEW, 0o600, dir_fd=directory)) as fd:
-        os.write(fd, text + b"\n")
+        os.write(fd, content)
         os.fsync(fd)
-    os.rename(_ASIDE, _ID, src_dir_fd=directory, dst_dir_fd=directory)
+    os.rename(_ASIDE, child, src_dir_fd=directory, dst_dir_fd=directory)
     os.fsync(directory)
 
 

@@ -21,6 +21,7 @@ from l2sync.store.private_area import NotOurs, check_empty
 
 from .former_markers import FormerMarker, read_former, write_former
 from .marker import read_mark, settle, write_mark
+from .reclaim import reclaim
 from .root_identity import RootId, identity_at
 
 _MARK = re.compile(rb"(within )?[0-9a-f]{32}( \d+)?")
@@ -124,20 +125,24 @@ class RootGuard:
         self.news: list[str] = []
         """What somebody did to the private directory, and how it was repaired. For the log."""
         self._on_full: list[Callable[[Beneath], None]] = []
+        self._on_reclaim: list[Callable[[], None]] = []
         self._marked: Beneath | None = None
         """The open root that was last found to be the tree."""
         self._noted = 0
         self._may_have_former = True
         """False if the root is known to have no former markers."""
 
-    def subscribe(self, on_full: Callable[[Beneath], None]) -> None:
-        """Have ``on_full`` called to free space, in each check while the file system is full."""
+    def subscribe(self, on_full: Callable[[Beneath], None], on_reclaim: Callable[[], None]) -> None:
+        """Have ``on_full`` called to free space, in each check while the file system is full.
+
+        ``on_reclaim`` is called when other users may have had the private directory's files open.
+        """
         self._on_full.append(on_full)
+        self._on_reclaim.append(on_reclaim)
 
     def check(self) -> Beneath:
         """Check the tree, and return its root. Raises Paused."""
-        beneath = self._opened()
-        self._check_private(beneath)
+        beneath = self._with_private(self._opened())
         self._check_marker(beneath)
         if self._full:
             for on_full in self._on_full:
@@ -150,8 +155,7 @@ class RootGuard:
 
         A private directory that isn't the agent's is refused all the same.
         """
-        beneath = self._opened()
-        self._check_private(beneath)
+        beneath = self._with_private(self._opened())
         if _read_marker(beneath)[0] is None:
             self._check_unmarked(beneath)
         self._mark(beneath)
@@ -210,21 +214,28 @@ class RootGuard:
             raise Paused(_READ_ONLY)
         return self._beneath
 
-    def _check_private(self, beneath: Beneath) -> None:
+    def _with_private(self, beneath: Beneath, may_reclaim: bool = True) -> Beneath:
         """Check that nobody but the agent can enter the private directory, since content lies there before it has its
-        permissions.
+        permissions. If it has to be reclaimed, the root is opened anew, which ends all that was staged.
         """
         known = self._home
         inode = known.private if known is not None and (self._marked is beneath or known.is_at(beneath.fd)) else None
         try:
             moved = settle(beneath.home, inode)
         except NotOurs as error:
+            reclaimed = may_reclaim and reclaim(beneath.home, (self._index.meta("marker") or "").encode())
             self.close()
-            raise Paused(str(error.strerror)) from error
+            if not reclaimed:
+                raise Paused(str(error.strerror)) from error
+            self._tell(f"{error.fault}, and was made private again")
+            for on_reclaim in self._on_reclaim:
+                on_reclaim()
+            return self._with_private(self._opened(), may_reclaim=False)
         except OSError as error:
             raise Paused(self.reason(error) or f"{PRIVATE.decode()} cannot be opened: {error.strerror}") from error
         if moved is not None:
             self._tell(moved)
+        return beneath
 
     def _check_marker(self, beneath: Beneath) -> None:
         """Check the marker. It tells the tree from the empty directory that an unmounted disk leaves."""

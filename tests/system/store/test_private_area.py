@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import shutil
-import stat
 import struct
 import subprocess
 import tempfile
@@ -132,29 +132,63 @@ SPOILED: dict[str, Callable[[Path], object]] = {
 @pytest.mark.parametrize("how", SPOILED)
 @pytest.mark.parametrize("what", ["", "staging", "versions", "aside", "id", "written"])
 @pytest.mark.parametrize("restarted", [False, True])
-def test_what_others_may_enter_or_own_pauses_until_it_is_right(
-    users: Pair, how: str, what: str, restarted: bool
-) -> None:
+def test_what_others_may_enter_or_own_is_reclaimed(users: Pair, how: str, what: str, restarted: bool) -> None:
     a, b = users
     (a.root / "d/secret").write_text("makes a version")
     b.receive(a, [entry for entry in a.scan() if entry.path])
     b.set_aside(b"f")
     it = b.root / ".l2sync" / what
-    before = it.stat()
     if restarted:
         b.store.close()
     SPOILED[how](it)
     if restarted:
         b.open()
-    refused(b, f"{it} ")
-    (a.root / "f").write_text("changed")
-    with pytest.raises(Paused):
+    assert b.store.health() is None and f"{it} " in b.store.take_news()[0]
+    assert (it.stat().st_uid, it.stat().st_mode & 0o077) == (os.geteuid(), 0)
+    assert [one.read_text() for one in b.root.glob(".l2sync/versions/d/secret/*")] == ["secret"]
+
+
+def test_one_without_the_marker_is_not_reclaimed(users: Pair) -> None:
+    _, b = users
+    os.chown(b.root / ".l2sync", USER, USER)
+    (b.root / ".l2sync/id").write_text("0" * 32)
+    refused(b, f"belongs to user {USER}")
+    assert (b.root / ".l2sync").stat().st_uid == USER
+
+
+@pytest.mark.parametrize("command", [f"chown -R {USER}", "chmod -R 777"])
+def test_what_a_user_had_open_in_it_shows_him_nothing_later(make: Make, command: str) -> None:
+    a, b = make("a"), make("b", keep_versions_ns=10**18, keep_versions_bytes=10**6, privileged=True)
+    (a.root / "d").mkdir(mode=0o700)
+    for text in ("first", "second"):
+        (a.root / "d/secret").write_text(text)
         b.mirror(a)
-    if how == "list":
-        os.removexattr(it, "system.posix_acl_access")
-    os.chown(it, before.st_uid, before.st_gid)
-    it.chmod(stat.S_IMODE(before.st_mode))
+    (a.root / "d/secret").write_text("third")
+    key, entries = b.prepare(a.scan())
+    subprocess.run([*command.split(), b.root / ".l2sync"], check=True)
+    places = [b.root / ".l2sync", *(b.root / ".l2sync").rglob("*")]
+    held = [(os.open(one, os.O_RDONLY if one.is_dir() else os.O_RDWR), one.is_dir()) for one in places]
+    b.deliver(a, key, entries)
+    assert not b.commit(key, entries).applied, "what was staged is not used"
+    for text in ("fourth", "fifth"):
+        (a.root / "d/secret").write_text(text)
+        b.mirror(a)
+    assert (b.root / "d/secret").read_text() == "fifth"
+
+    def pry() -> None:
+        for fd, is_directory in held:
+            with contextlib.suppress(OSError):
+                files = [os.open(name, os.O_RDONLY, dir_fd=fd) for name in os.listdir(fd)] if is_directory else [fd]
+                assert not {os.pread(one, 9, 0) for one in files} & {b"second", b"third", b"fourth", b"fifth"}
+        for fd, is_directory in held:
+            if not is_directory:
+                os.pwrite(fd, b"forged", 0)
+
+    assert as_user(pry)
+    for fd, _ in held:
+        os.close(fd)
     assert b.store.health() is None
+    assert [one.read_bytes()[:1] for one in b.root.glob(".l2sync/ancestors/*")].count(b"f") == 1
 
 
 @pytest.mark.parametrize("what", ["file", "link", "full"])
