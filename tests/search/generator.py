@@ -32,7 +32,7 @@ CHANGES = {
     "rsync": 2,
     "remake": 2,
 }
-COMMANDS = {"status": 3, "flush": 3, "restore": 3, "resolve": 2, "pause": 2, "lock": 3, "rescan": 1, "why": 1}
+COMMANDS = {"status": 3, "flush": 3, "restore": 5, "resolve": 2, "pause": 2, "lock": 5, "rescan": 1, "why": 1}
 FAULTS = {
     "kill": 4,
     "restart": 2,
@@ -41,9 +41,9 @@ FAULTS = {
     "stall": 2,
     "fill": 3,
     "replay": 1,
-    "rollback": 4,
+    "rollback": 5,
     "rollback_tree": 1,
-    "reinstall": 3,
+    "reinstall": 4,
     "clone": 2,
 }
 """The operations, each with its weight."""
@@ -51,7 +51,7 @@ _MODES = (0o700, 0o700, 0o755, 0o755, 0o750)
 _OWNERS = (0, 1001, 1002)
 _GAPS_MS = (0, 0, 1, 5, 20, 45, 52, 55, 60, 100, 130, 300, 300, 1000, 2500)
 """Most are near the time in which a change is scanned and sent."""
-_OUTAGES_MS = (1, 50, 300, 1000, 2500, 4000, 4000, 6000, 12_000, 25_000)
+_OUTAGES_MS = (1, 1, 50, 300, 300, 1000, 2500, 2500, 4000, 4000, 4000, 6000, 12_000, 22_000)
 _MAX_OPERATIONS = 30
 
 
@@ -60,7 +60,7 @@ def make(seed: int) -> Scenario:
     hosts = rng.choice((2, 2, 2, 3))
     chooser = _Chooser(rng, hosts)
     initial, operations = chooser.initial(), list[Operation]()
-    least = rng.randint(2, 9)
+    least = rng.randint(2, 8)
     while len(operations) < least:
         operations += chooser.next()
     if chooser.bulk and rng.random() < 0.3:  # the deletion guard counts entries that are older than a minute
@@ -113,8 +113,9 @@ class _Chooser:
         above = [one for one in DIRECTORIES if any(file.startswith(f"{one}/") for file in self._files)]
         self._directories = above or ["d"]
         self._focus = self._files[0], self._directories[0]
-        self._kinds = _subset(rng, CHANGES, rng.randint(2, 4))
-        self._kinds += _subset(rng, COMMANDS, rng.randint(0, 2)) + _subset(rng, FAULTS, rng.randint(0, 2))
+        self._unused = _subset(rng, COMMANDS | FAULTS, rng.choice((0, 1, 1, 2, 2, 3)))
+        """Commands and faults of the subset that have yet to occur."""
+        self._kinds = _subset(rng, CHANGES, rng.randint(2, 4)) + self._unused
         if self.bulk:
             self._directories += ["d", "d"]
             self._kinds += ["remove", "remake", "rsync", "rename", "swap", "unpack", "decide", "status"]
@@ -127,8 +128,8 @@ class _Chooser:
 
     def next(self) -> list[Operation]:
         """One operation, often with those that give it something to do."""
-        rng = self._rng
-        return self._episode(rng.choice(self._kinds), rng.randrange(self._hosts))
+        do = self._unused.pop() if self._unused and self._rng.random() < 0.6 else self._rng.choice(self._kinds)
+        return self._episode(do, self._rng.randrange(do in ("reinstall", "clone"), self._hosts))
 
     def _episode(self, do: str, host: int) -> list[Operation]:
         rng = self._rng
@@ -169,7 +170,7 @@ class _Chooser:
         rng = self._rng
         op = self._with_arguments(Operation(do, host, after_ms=rng.choice((*_GAPS_MS, *range(50, 66)))))
         if do in ("reinstall", "clone", "rollback") and rng.random() < 0.5:
-            cut = Operation("cut", host, ms=op.ms + rng.choice(_OUTAGES_MS[3:]), after_ms=op.after_ms)
+            cut = Operation("cut", host, ms=op.ms + rng.choice((1000, 4000, 6000, 6000, 8000)), after_ms=op.after_ms)
             return [cut, replace(op, after_ms=0)]
         return [op]
 
@@ -216,9 +217,7 @@ class _Chooser:
             case "resolve":
                 return replace(op, n=rng.randrange(4))
             case "lock":
-                return replace(
-                    op, path=file, n=rng.choice((0, size or 300, 200_000)), ms=rng.choice((1, 300, 6000, 6000))
-                )
+                return replace(op, path=file, n=rng.choice((0, 300, 300, 100_000)), ms=rng.choice((1, 300, 4000, 4000)))
             case "cut":
                 return replace(op, n=rng.choice((0, 0, 0, 1, 2, 3)), ms=outage)
             case "fill":
@@ -226,7 +225,7 @@ class _Chooser:
             case "reinstall":
                 return replace(op, path=rng.choice((file, file, "")), n=rng.randrange(2), ms=min(outage, 4000))
             case "rollback" | "rollback_tree" | "clone" | "restart":
-                return replace(op, n=rng.randrange(2), ms=rng.choice(_OUTAGES_MS[:5]))
+                return replace(op, n=rng.randrange(2), ms=rng.choice(_OUTAGES_MS[:7]))
             case "rescan":
                 return op
         return replace(op, ms=outage)

@@ -24,6 +24,7 @@ MARK = b" plain text "
 """It is in each file."""
 MASS = 20
 """Fewer deletions are never a mass deletion."""
+REFUSED_OWNER = "a user's directory is above one whose new owner or mode is refused (decision 47)"
 
 
 class Judge:
@@ -424,7 +425,11 @@ class Progress(Judge):
             for act in self.record.disks[origin.number].shown.values():
                 if act.time < since and act.host == origin.number and not is_copy(act.path):
                     fault = f"{other.name} still lacks {act}, while only {host.name} is in trouble"
-                    self.check(not self.record.is_behind(other.number, act), fault, self.record.void.get(act))
+                    self.check(not self.record.is_behind(other.number, act), fault, self._doubt(act))
+
+    def _doubt(self, act: Act) -> str | None:
+        is_directory = act.after is not None and act.after.kind == "dir"
+        return REFUSED_OWNER if is_directory and self.record.is_below_a_user(act.path) else self.record.void.get(act)
 
 
 class Wire(Judge):

@@ -119,7 +119,10 @@ class Commands:
             await self._ask(requests.DecideQuery(tree) if op.n else requests.RestoreQuery(tree))
         deletions = [act for act in world.record.acts if act.after is None]
         if not op.n and len(deletions) >= MASS:
-            undone = deletions + [act for act in world.record.acts if act.after and act.after.kind == "dir"]
+            paths = {act.path for act in deletions}
+            others = (act for act in world.record.acts if act.after is not None)
+            unsent = (act for act in others if act.after.kind == "dir" or not world.was_everywhere(act, world.now))
+            undone = deletions + [act for act in unsent if act.path in paths or act.after.kind == "dir"]
             world.record.void.update({act: "undone by restore" for act in undone if act not in world.record.void})
 
     async def pause(self, op: Operation) -> None:

@@ -161,6 +161,10 @@ class Record:
                 act = self.add(host, now, (path, None, self.disks[host].view.get(path)))
                 self.void[act] = self.perished[act] = reason
 
+    def is_below_a_user(self, path: str) -> bool:
+        """Whether a directory above a path has ever been another user's than root's."""
+        return any(act.after and act.after.uid for above in ancestors(path) for act in self.by_path[above])
+
     def replacers(self, act: Act) -> Iterator[Act]:
         """The later acts at the same path whose users had seen this one."""
         return (other for other in self.by_path[act.path] if other.follows(act))

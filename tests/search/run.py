@@ -23,6 +23,7 @@ from l2sync.schema.status import Status
 
 from . import kernel
 from .host import CURRENT, Host, current_agent, replace_io
+from .judges import REFUSED_OWNER
 from .kernel import SECOND
 from .operations import Commands, act_at_once, carry_out
 from .runner import RELEASED
@@ -161,12 +162,26 @@ async def _attend(world: World, host: Host) -> Status | None:
             tree = status.trees[0]
             if tree.paused_until is not None:
                 await Commands(host).resume()
+            for failure in tree.failing:
+                if failure.reason.endswith("set owner and mode by hand"):
+                    _set_by_hand(host, failure.path)
             asks = host.in_doubt and any(problem.code == "held" for problem in status.problems)
             if asks or any(held.by == host.name for held in tree.held):
                 host.note(f"held: {'; '.join(status.reasons)}")
                 await Commands(host).decide(Operation("decide", n=world.scenario.approve))
         return status
     return None
+
+
+def _set_by_hand(host: Host, path: str) -> None:
+    """Give a directory the attributes that its agent refuses to set, if another user could have put it there."""
+    world, views = host.world, [disk.view for disk in host.world.record.disks]
+    own = views[host.number].get(path)
+    wanted = next((view[path] for view in views if view.get(path, own) != own), None)
+    if wanted is not None and world.record.is_below_a_user(path):
+        world.exempt[f"convergence: {REFUSED_OWNER}"] += 1
+        act_at_once(host, Operation("chown", path=path, n=wanted.uid))
+        act_at_once(host, Operation("chmod", path=path, n=wanted.mode))
 
 
 def _not_in_sync(host: Host, status: Status | None) -> str | None:

@@ -21,7 +21,7 @@ from l2sync.schema.status import Status
 from tests.rig.simulated_segment import Rules, SimulatedSegment
 
 from . import judges
-from .disk import Image
+from .disk import Image, View
 from .host import AgentProcess, Host
 from .kernel import SECOND, START, Timeline
 from .record import Act, Knowledge, Record, changes
@@ -195,11 +195,14 @@ class World:
                 return f"{path or '.'} is {one or 'missing'} on h0, and {two or 'missing'} on {host.name}"
         return None
 
-    def _comparable(self, host: Host) -> dict:
-        view = {}
+    def _comparable(self, host: Host) -> View:
+        """The copies of a removed directory stay in its folder until a full scan. They are no part of the tree."""
+        view, inodes = View(), set(host.disk.inodes.values())
         for path, state in self.record.disks[host.number].view.items():
-            if path.startswith(".l2sync/conflicts/"):  # each host has its own names for the folders
-                view[f".l2sync/conflicts/*/{path.rpartition('/')[2]}"] = state
+            if path.startswith(".l2sync/conflicts/"):
+                folder, name = path.split("/")[2:]
+                if int(folder.partition("-")[0]) in inodes:
+                    view[f".l2sync/conflicts/*/{name}"] = state
             elif state.kind == "dir":
                 view[path] = state._replace(mtime_ns=os.lstat(host.disk.root / path).st_mtime_ns)
             elif not path.startswith(".l2sync/"):
