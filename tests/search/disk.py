@@ -28,6 +28,10 @@ class State(NamedTuple):
     gid: int
     mtime_ns: int
 
+    @property
+    def size(self) -> int:
+        return int(self.content.split("/")[1]) if self.kind == "file" else 0
+
     def __str__(self) -> str:
         time = f" @{self.mtime_ns / 1e9 % 1000:.4f}" if self.mtime_ns else ""
         return f"{self.kind} {self.content}{' ' * bool(self.content)}{self.mode:o} {self.uid}:{self.gid}{time}"

@@ -150,7 +150,7 @@ class _Chooser:
                 return [edit, replace(edit, host=other, after_ms=1), replace(op, after_ms=rng.choice(_GAPS_MS[-5:]))]
             case "lock":
                 fault = self._fault(rng.choice(("kill", "restart", "unplug", "cut")), host)
-                wait = replace(twin, ms=min(twin.ms, 300))
+                wait = replace(twin, ms=min(twin.ms, 300), after_ms=twin.after_ms + rng.choice((0, 100, 100)))
                 return [op, *fault * (rng.random() < 0.7), wait]
             case "status" | "flush":
                 return [*self._change(host), op]
@@ -168,7 +168,9 @@ class _Chooser:
     def _fault(self, do: str, host: int) -> list[Operation]:
         """A fault while the change before it is under way. The network of a replaced host may come up late."""
         rng = self._rng
-        op = self._with_arguments(Operation(do, host, after_ms=rng.choice((*_GAPS_MS, *range(50, 66)))))
+        op = self._with_arguments(Operation(do, host, after_ms=rng.choice(_GAPS_MS)))
+        if do not in ("reinstall", "clone", "rollback", "replay") and rng.random() < 0.6:
+            return [replace(op, after_ms=30, after_frames=rng.choice((1, 1, 2, 3, 4, 5, 8)))]
         if do in ("reinstall", "clone", "rollback") and rng.random() < 0.5:
             cut = Operation("cut", host, ms=op.ms + rng.choice((1000, 4000, 6000, 6000, 8000)), after_ms=op.after_ms)
             return [cut, replace(op, after_ms=0)]

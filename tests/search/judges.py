@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, ClassVar, NoReturn
 from l2sync.schema.status import HeldInfo, Status
 
 from .disk import State, View, ancestors, is_copy, is_stashed
-from .kernel import SECOND
+from .kernel import SECOND, START
 from .record import Act, Change, same_content, same_file
 
 if TYPE_CHECKING:
@@ -432,6 +432,54 @@ class Progress(Judge):
         return REFUSED_OWNER if is_directory and self.record.is_below_a_user(act.path) else self.record.void.get(act)
 
 
+class Together(Judge):
+    """A directory that is renamed to a new name appears in one step, with all files that nobody has changed since.
+
+    Where nothing is slow or fails, a small write reaches all hosts at once, and overtakes any transfer.
+    """
+
+    name = "together"
+    _PROMPT, _SPREAD = SECOND // 2, SECOND // 10
+
+    def __init__(self, world: World) -> None:
+        super().__init__(world)
+        self._content: dict[Act, list[Act]] = {}
+
+    def user_acted(self, host: Host, acts: list[Act]) -> None:
+        for act in acts:
+            is_new = len(self.record.by_path[act.path]) == 1
+            if act.moved and is_new and act.after is not None and act.after.kind == "dir":
+                self._content[act] = [one for one in acts if act.path in ancestors(one.path) and not is_copy(one.path)]
+
+    def agent_changed(self, host: Host, changes: list[Change], arrived: list[Act]) -> None:
+        for directory in arrived:
+            for act in self._content.get(directory, ()):
+                if not any(self.record.rivals(act)):
+                    fault = f"{host.name} has the renamed {directory.path} without {act}"
+                    doubt = self.record.void.get(act) or self.by_release(host.number, act.host)
+                    if self.world.troubled(host, act.time, "full"):
+                        doubt = "the disk is full"
+                    self.check(not self.record.is_behind(host.number, act), fault, doubt)
+
+    def converged(self) -> None:
+        acts = self.record.acts
+        if not self.world.is_calm or sum(act.after is None for act in acts) >= MASS:
+            return
+        for act in acts:
+            if act.time > START and self._is_small_write(act):
+                times = [self.world.arrival(host, act) for host in self.world.hosts if host.number != act.host]
+                took = ", ".join(f"{(time - act.time) / SECOND:.3f} s" for time in times)
+                is_prompt = max(times) - act.time < self._PROMPT and max(times) - min(times) < self._SPREAD
+                self.check(is_prompt, f"{act} has reached the others after {took}", self.by_release(act.host))
+
+    def _is_small_write(self, act: Act) -> bool:
+        """Whether an act writes a small file, and is the only one since the start at its path and above it."""
+        if act.after is None or act.after.kind != "file" or act.moved or same_content(act.before, act.after):
+            return False
+        others = (one for path in (act.path, *ancestors(act.path)) for one in self.record.by_path[path])
+        return act.after.size < 10_000 and all(one is act or one.time <= START for one in others)
+
+
 class Wire(Judge):
     """No frame shows a file's bytes. Without faults, a file is sent once, however many hosts receive it."""
 
@@ -447,10 +495,10 @@ class Wire(Judge):
             self.fail("a frame has a file's bytes in plain text")
 
     def converged(self) -> None:
-        scenario, writes = self.world.scenario, [act for act in self.record.acts if act.after is not None]
-        if self.world.troubles or scenario.loss or scenario.jitter_us or scenario.slow_jobs:
+        if not self.world.is_calm:
             return
+        writes = [act for act in self.record.acts if act.after is not None]
         # A host that loses a conflict sends its version, and may send it again as the copy.
         rivals = [act for act in writes if any(other.is_concurrent(act) for other in self.record.rivals(act))]
-        size = sum(int(act.after.content.split("/")[1]) for act in writes + rivals if act.after.kind == "file")
+        size = sum(act.after.size for act in writes + rivals if act.after is not None)
         self.check(self._sent <= 1.4 * size + 50_000, f"{self._sent} bytes were sent for {size}")

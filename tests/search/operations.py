@@ -21,10 +21,13 @@ from .world import Snapshot, World
 
 _KEEP: tuple[requests.Keep, ...] = ("newest", "ours", "theirs", "both")
 _STEP_MS = 0.1
+_FRAMES_S = 0.2
 
 
 async def carry_out(world: World, op: Operation) -> None:
     host = world.hosts[op.host]
+    with trio.move_on_after(_FRAMES_S):
+        await world.wait_for_frames(op.after_frames)
     host.note(str(op))
     if hasattr(User, op.do):
         await _act(host, op)

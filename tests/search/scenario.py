@@ -19,6 +19,8 @@ class Operation(msgspec.Struct, frozen=True, omit_defaults=True):
     """How long it lasts. The next operation doesn't wait for its end."""
     after_ms: int = 0
     """The time since the operation before it began."""
+    after_frames: int = 0
+    """Then it waits until so many frames of changes were sent, for a moment at most. The next one doesn't."""
 
     def __str__(self) -> str:
         numbers = [f"n={self.n}"] * bool(self.n) + [f"for {self.ms} ms"] * bool(self.ms)

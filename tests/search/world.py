@@ -17,6 +17,7 @@ from typing import NoReturn
 import trio
 
 from l2sync.agent.host.key_file import write_key
+from l2sync.frames import FRAME_KINDS, Kind
 from l2sync.schema.status import Status
 from tests.rig.simulated_segment import Rules, SimulatedSegment
 
@@ -27,6 +28,8 @@ from .kernel import SECOND, START, Timeline
 from .record import Act, Knowledge, Record, changes
 from .scenario import Outcome, Scenario
 from .simulated_io import Switch
+
+_OF_CHANGES = frozenset(kind for kind, row in FRAME_KINDS.items() if row.of_change) - {Kind.ACK}
 
 
 @dataclass
@@ -74,6 +77,7 @@ class World:
         self.serials = count(1)
         self.key_file = home / "cluster.key"
         write_key(self.key_file)
+        self._change_frames, self._waiting = 0, trio.lowlevel.ParkingLot()
         self._trace = hashlib.sha256()
         self._arrivals: dict[tuple[Host, Act], int] = {}
         rules = Rules(loss=scenario.loss, jitter=scenario.jitter_us * 1000, rate=scenario.rate_mbit * 1_000_000)
@@ -82,7 +86,7 @@ class World:
         self.record = Record(scenario.hosts)
         self.true_words, self.locks = judges.TrueWords(self), judges.Locks(self)
         self.progress, self._wire, self._rights = judges.Progress(self), judges.Wire(self), judges.Rights(self)
-        others = judges.Intact, judges.Order, judges.Joining, judges.Holds, judges.Loss, judges.Outcome
+        others = judges.Intact, judges.Order, judges.Joining, judges.Holds, judges.Loss, judges.Outcome, judges.Together
         self.judges = [*(judge(self) for judge in others), self._rights, self.true_words, self._wire]
 
     @property
@@ -114,6 +118,15 @@ class World:
         self._trace.update(b"%d %b" % (self.now, payload))
         self.frames.append(payload)
         self._wire.frame_sent(payload)
+        if payload[3] in _OF_CHANGES:
+            self._change_frames += 1
+            self._waiting.unpark_all()
+
+    async def wait_for_frames(self, count: int) -> None:
+        """Return when so many further frames of changes were sent."""
+        wanted = self._change_frames + count
+        while self._change_frames < wanted:
+            await self._waiting.park()
 
     # --- what the oracle is told ------------------------------------------------------------------
 
@@ -168,6 +181,11 @@ class World:
             trouble.end = self.now
 
     # --- what it is asked -------------------------------------------------------------------------
+
+    @property
+    def is_calm(self) -> bool:
+        """Whether no host has had trouble, no disk is slow, and no frame is lost or reordered."""
+        return not (self.troubles or self.scenario.loss or self.scenario.jitter_us or self.scenario.slow_jobs)
 
     def troubled(self, host: Host, since: int, *kinds: str) -> bool:
         """Whether a host has had trouble since a time: of one of these kinds, or of any."""
