@@ -24,6 +24,7 @@ MARK = b" plain text "
 """It is in each file."""
 MASS = 20
 """Fewer deletions are never a mass deletion."""
+UNWATCHED = "a rename that the kernel doesn't report can't be told from a write"
 REFUSED_OWNER = "a user's directory is above one whose new owner or mode is refused (decision 47)"
 
 
@@ -137,6 +138,8 @@ class Outcome(Judge):
             if state.kind == "dir" and self._kept_for_content(path):
                 replacers = [[]] * len(acts)
             doubts = [self._doubt(others) for others in replacers]
+            if state.kind == "dir":  # 0.2.0 lets a new time beat new attributes (decision 16)
+                doubts.append(self.by_release(*range(len(self.world.hosts))))
             replaced = f", which {replacers[-1][0]} has replaced" if acts and replacers[-1] else ", which nobody made"
             self.check(not all(replacers), f"{path or '.'} is {state}{replaced}", next(filter(None, doubts), None))
 
@@ -180,23 +183,17 @@ class Order(Judge):
     """A link or a renamed file appears only after all files that were complete on its host when it was made.
 
     Nothing is promised for a file that is open, or has changed since, nor among pointers of different hosts
-    (docs/limits.md, "Order of changes"). A rename can't be told from a write if the kernel doesn't report it: while no
-    agent watches the tree, or in a directory that is too new to be watched.
+    (docs/limits.md, "Order of changes").
     """
 
     name = "order"
-    _WATCHING = SECOND // 2
-    """How long an agent may take to watch a directory."""
 
     def __init__(self, world: World) -> None:
         super().__init__(world)
         self._older: dict[Act, list[Act]] = {}
 
     def user_acted(self, host: Host, acts: list[Act]) -> None:
-        pointers = [act for act in acts if act.is_pointer and not is_copy(act.path)]
-        if pointers and not self._is_watched(host, acts):
-            pointers = [act for act in pointers if not act.moved]
-        if pointers:
+        if pointers := [act for act in acts if act.is_pointer and not is_copy(act.path)]:
             unclosed = host.open_paths()
             older = [
                 act
@@ -205,12 +202,6 @@ class Order(Judge):
                 if not is_copy(act.path) and (act.host == host.number or not act.is_pointer)
             ]
             self._older.update(dict.fromkeys(pointers, older))
-
-    def _is_watched(self, host: Host, acts: list[Act]) -> bool:
-        shown, since = self.record.disks[host.number].shown, self.world.now - self._WATCHING
-        above = (shown.get(path) for act in acts for path in ancestors(act.path))
-        is_new = any(one and one not in acts and self.world.arrival(host, one) > since for one in above)
-        return not is_new and not self.world.troubled(host, since, "down", "pause", "stall", "full")
 
     def agent_changed(self, host: Host, changes: list[Change], arrived: list[Act]) -> None:
         for pointer in arrived:
@@ -224,6 +215,8 @@ class Order(Judge):
     def _doubt(self, host: Host, pointer: Act, file: Act) -> str | None:
         if any(act.after == pointer.after and act is not pointer for act in self.record.by_path[pointer.path]):
             return "two acts have made the same pointer"
+        if pointer in self.world.unwatched:
+            return UNWATCHED
         if self.world.troubled(host, pointer.time, "full"):
             return "a file that can't be created holds up only the links to it"
         return self.record.void.get(file) or self.record.void.get(pointer) or self.by_release(host.number, pointer.host)
@@ -459,6 +452,8 @@ class Together(Judge):
                     doubt = self.record.void.get(act) or self.by_release(host.number, act.host)
                     if self.world.troubled(host, act.time, "full"):
                         doubt = "the disk is full"
+                    if directory in self.world.unwatched:
+                        doubt = UNWATCHED
                     self.check(not self.record.is_behind(host.number, act), fault, doubt)
 
     def converged(self) -> None:

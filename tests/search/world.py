@@ -22,13 +22,15 @@ from l2sync.schema.status import Status
 from tests.rig.simulated_segment import Rules, SimulatedSegment
 
 from . import judges
-from .disk import Image, View
+from .disk import Image, View, ancestors
 from .host import AgentProcess, Host
 from .kernel import SECOND, START, Timeline
 from .record import Act, Knowledge, Record, changes
 from .scenario import Outcome, Scenario
 from .simulated_io import Switch
 
+_WATCHING = SECOND // 2
+"""How long an agent may take to watch a directory."""
 _OF_CHANGES = frozenset(kind for kind, row in FRAME_KINDS.items() if row.of_change) - {Kind.ACK}
 
 
@@ -74,6 +76,8 @@ class World:
         """The last frames that were sent."""
         self.ended: list[AgentProcess] = []
         """Agents that have ended. They are kept, so that no finalizer runs their code."""
+        self.unwatched: set[Act] = set()
+        """The renames that no watch may have seen."""
         self.serials = count(1)
         self.key_file = home / "cluster.key"
         write_key(self.key_file)
@@ -139,6 +143,8 @@ class World:
         moved = {path for path, inode in after.items() if inode in left and before.get(path) != inode}
         moved |= {path for path, inode in before.items() if inode in came and path not in after}
         acts = self.record.user_changed(host.number, self.now, view, set() if by_command else moved)
+        if moved and not self._is_watched(host, acts):
+            self.unwatched.update(act for act in acts if act.moved)
         for act in acts:
             host.note(f"    act {act.number}: {act.path or '.'} = {act.after or 'nothing'}")
             if host.joining:
@@ -149,6 +155,13 @@ class World:
             elif judge is self._rights:
                 judge.agent_changed(host, [(act.path, act.before, act.after) for act in acts], [])
         return acts
+
+    def _is_watched(self, host: Host, acts: list[Act]) -> bool:
+        """Whether an agent has had the time to watch the directories above these acts."""
+        shown, since = self.record.disks[host.number].shown, self.now - _WATCHING
+        above = (shown.get(path) for act in acts for path in ancestors(act.path))
+        is_new = any(one and one not in acts and self.arrival(host, one) > since for one in above)
+        return not is_new and not self.troubled(host, since, "down", "pause", "stall", "full")
 
     def agent_worked(self, host: Host, commanded: bool) -> None:
         """Call it after each job of an agent."""
