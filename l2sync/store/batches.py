@@ -73,6 +73,11 @@ class Batches:
         self.interrupted = InterruptedCommits(index, versions)
         """The commits that ended half-way."""
 
+    @property
+    def any_staged(self) -> bool:
+        """Whether a batch is staged, and not committed."""
+        return bool(self._staged)
+
     def prepare(
         self, beneath: Beneath, key: BatchKey, entries: Iterable[Entry], chunks: list[Chunk]
     ) -> Callable[[Beneath], StagingResult | None]:

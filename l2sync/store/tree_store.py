@@ -147,6 +147,8 @@ class TreeStore:
         """Other users may have the private directory's files open: write to none of them again."""
         self._batches.spares.clear()
         self._versions.records = RecordWriter()
+        if self._batches.any_staged:  # until `health`, so that no later batch overtakes them
+            self.guard.suspended = "other users could reach its staged files, which are fetched again"
 
     def _begin(self) -> None:
         beneath = self.guard.check()
@@ -194,7 +196,7 @@ class TreeStore:
 
     def health(self) -> str | None:
         """Check the tree. Returns why it is paused, or None."""
-        self.held = False
+        self.held, self.guard.suspended = False, None
         self.freeing.finish()
         self.hashing.expire()
         try:

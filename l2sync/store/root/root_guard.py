@@ -126,6 +126,8 @@ class RootGuard:
         """What somebody did to the private directory, and how it was repaired. For the log."""
         self._on_full: list[Callable[[Beneath], None]] = []
         self._on_reclaim: list[Callable[[], None]] = []
+        self.suspended: str | None = None
+        """If set, the reason for which each check fails."""
         self._marked: Beneath | None = None
         """The open root that was last found to be the tree."""
         self._noted = 0
@@ -195,6 +197,8 @@ class RootGuard:
             self._beneath = None
 
     def _opened(self) -> Beneath:
+        if self.suspended is not None:
+            raise Paused(self.suspended)
         if self.paused_until is not None:
             if not self.paused_until or time.time() < self.paused_until:
                 raise Paused(pause_text(self._name, self.paused_until))

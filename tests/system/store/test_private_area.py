@@ -168,7 +168,10 @@ def test_what_a_user_had_open_in_it_shows_him_nothing_later(make: Make, command:
     subprocess.run([*command.split(), b.root / ".l2sync"], check=True)
     places = [b.root / ".l2sync", *(b.root / ".l2sync").rglob("*")]
     held = [(os.open(one, os.O_RDONLY if one.is_dir() else os.O_RDWR), one.is_dir()) for one in places]
-    b.deliver(a, key, entries)
+    for step in lambda: b.deliver(a, key, entries), lambda: b.commit(key, entries):
+        with pytest.raises(Paused, match="fetched again"):
+            step()
+    assert b.store.health() is None
     assert not b.commit(key, entries).applied, "what was staged is not used"
     for text in ("fourth", "fifth"):
         (a.root / "d/secret").write_text(text)
