@@ -48,14 +48,14 @@ class User:
         finally:
             os.close(fd)
 
-    def _below(self, path: str, parents_first: bool = True) -> Iterator[Path]:
-        """Walk a tree as coreutils do: a directory is listed when it is reached."""
+    def _below(self, path: str, parents_first: bool = True, private: bool = False) -> Iterator[Path]:
+        """Walk a tree as coreutils do: a directory is listed when it is reached. ``private``: enter `.l2sync`."""
         place = self._place(path)
         if parents_first:
             yield place
         for name in sorted(os.listdir(place)) if _is_directory(place) else ():
-            if name != PRIVATE:
-                yield from self._below(os.path.join(path, name), parents_first)
+            if private or name != PRIVATE:
+                yield from self._below(os.path.join(path, name), parents_first, private)
         if not parents_first:
             yield place
 
@@ -138,11 +138,11 @@ class User:
 
     def chmod_all(self, op: Operation) -> Steps:
         """`chmod -R`."""
-        yield from self._each(self._below(op.path), lambda place: _chmod(place, op.n))
+        yield from self._each(self._below(op.path, private=True), lambda place: _chmod(place, op.n))
 
     def chown_all(self, op: Operation) -> Steps:
         """`chown -R`."""
-        yield from self._each(self._below(op.path, parents_first=False), lambda place: os.lchown(place, op.n, op.n))
+        yield from self._each(self._below(op.path, False, private=True), lambda place: os.lchown(place, op.n, op.n))
 
     def _each(self, places: Iterator[Path], change: Callable[[Path], None]) -> Steps:
         for place in places:
