@@ -25,7 +25,7 @@ from .merge_plan import is_news, make_plan
 from .obsolete_entries import merge_rule, set_obsolete_aside
 from .opening_gate import OpeningGate
 from .orphans import release_orphans, without_orphans
-from .pointer_filter import without_dangling_links, without_early_pointers
+from .pointer_filter import CATCHING_UP, without_dangling_links, without_early_pointers
 from .receive_budget import ReceiveBudget
 from .staging_requests import StagingRequests
 
@@ -148,9 +148,9 @@ class BatchCommits:
         """Begin the next stage of a commit, or end the batch after the last one."""
         if event.changed:
             left_out = set(event.changed).difference(event.failed)
-            new = (one for one in rounds.doing if one.expected is None or one.expected.deleted)
-            paths = (one.entry.path for one in new if one.entry.path in left_out and not one.entry.deleted)
-            batch.shared.caught_up.skip(paths, now)
+            entries = [one.entry for one in rounds.doing if one.entry.path in left_out]
+            batch.shared.caught_up.skip((entry.path for entry in entries if not entry.deleted), now)
+            batch.put_off.update((entry.path, CATCHING_UP) for entry in entries)  # so that the origin's flush waits
         rounds.done(event)
         if rounds.waiting:
             self._commit_round(batch)

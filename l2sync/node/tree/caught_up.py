@@ -55,7 +55,7 @@ class CaughtUp:
             self.missed(now)
 
     def skip(self, paths: Iterable[TreePath], now: int) -> None:
-        """A commit has left out these new paths, because a user changed what it needed. They count as missed.
+        """A commit has left out these paths, because a user changed what it needed. They count as missed.
 
         Each counts once: a path that is left out every time must not hold up pointers for ever.
         """
