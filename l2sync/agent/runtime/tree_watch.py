@@ -131,7 +131,10 @@ class TreeWatch:
 
     async def catch_up(self) -> int:
         """Scan all changes that were reported up to now; returns the number of differences. Raises a scan's error."""
-        return await self._hear_all(False) + await self._wait(self.scheduler.catch_up)
+        found = await self._hear_all(False)
+        if (due := self.scheduler.pending.whole_at()) is not None and due <= self._clock():
+            found += await self.scan(None)
+        return found + await self._wait(self.scheduler.catch_up)
 
     async def see_all(self, unreported: bool = False) -> None:
         """Return when the node has all changes that were reported up to now. Raises an error if the tree is paused.

@@ -333,7 +333,8 @@ class Scheduler:
     def _begin(
         self, paths: Collection[TreePath] | None, requests: list[_Request], now: int, at_once: bool = False
     ) -> None:
-        self._requests = [one for one in self._requests if one not in requests] if requests else self._requests
+        taken = set(requests)
+        self._requests = [one for one in self._requests if one not in taken]
         wanted = None if paths is None else frozenset(paths)
         records, unlisted = self.pending.begin(wanted, now)
         self._scan = _Scan(now, wanted, records, requests, at_once, now)

@@ -481,3 +481,10 @@ async def test_who_asks_has_also_what_the_kernel_reports_to_nobody(
         write()
         await t.watch.see_all(unreported=True)
         assert t.seen[b"there"].chunks != before.chunks
+
+
+async def test_catching_up_after_an_overflow_scans_the_whole_tree(tmp_path: Path):
+    async with tree(tmp_path, lambda t: _watching(Overflowing(t.root, t.store.ignored))) as t:
+        (t.root / "lost event").write_text("x")
+        await t.watch.catch_up()
+        assert b"lost event" in t.seen
