@@ -121,6 +121,9 @@ class Commands:
         with trio.move_on_after(30):
             await self._ask(requests.DecideQuery(tree) if op.n else requests.RestoreQuery(tree))
         deletions = [act for act in world.record.acts if act.after is None]
+        for act in () if op.n else deletions:
+            if world.hosts[act.host].in_doubt:
+                world.record.void.setdefault(act, "undone by restore")
         if not op.n and len(deletions) >= MASS:
             paths = {act.path for act in deletions}
             others = (act for act in world.record.acts if act.after is not None)

@@ -155,10 +155,12 @@ class Record:
                 self.void.setdefault(act, "the state was lost")
 
     def may_count_as_new(self, host: int, now: int, paths: Iterable[str], reason: str) -> None:
-        """The agent may take what stands at these paths for a user's change, or may not."""
+        """The agent may take what stands at these paths for a new change: concurrent with the one that others have."""
+        disk = self.disks[host]
         for path in paths:
             if not is_stashed(path):
-                act = self.add(host, now, (path, None, self.disks[host].view.get(path)))
+                disk.arrived &= ~disk.shown[path].bit if path in disk.shown else -1
+                act = self.add(host, now, (path, None, disk.view.get(path)))
                 self.void[act] = self.perished[act] = reason
 
     def is_below_a_user(self, path: str) -> bool:
