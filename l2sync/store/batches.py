@@ -150,9 +150,9 @@ class Batches:
         started = time.time_ns()
         try:
             with self._versions.keeping(beneath, targets) as keeping:
-                rules, note = self._ignore, self._guard.note
+                rules, note, receive = self._ignore, self._guard.note, self._scans.receive
                 applier = Applier(
-                    beneath, self._index, rules, special, batch, note, self._outdated, keeping, self.freeing
+                    beneath, self._index, rules, special, batch, note, self._outdated, keeping, self.freeing, receive
                 )
                 result, records = applier.run(targets)
             refreshed = applier.refreshed

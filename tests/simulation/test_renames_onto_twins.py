@@ -143,6 +143,21 @@ def test_a_rename_that_is_not_yet_scanned_survives_a_change_of_its_target(world,
     assert TEXT in contents(world).values()
 
 
+@pytest.mark.parametrize("change", ["deletion", "edit"])
+def test_a_rename_survives_a_change_of_its_target_that_is_not_yet_scanned(world, change):
+    (host, other), (first, second) = world.hosts, (disk.root for disk in world.disks)
+    (first / "a/one").rename(first / "b/two")
+    world.start(other)
+    world.run(5 * SECOND)
+    (second / "b/two").unlink()
+    if change == "edit":
+        (second / "b/two").write_bytes(b"edited")
+    world.start(host)
+    world.run(5 * SECOND)
+    world.touch(other, ROOT)
+    assert TEXT in [text for path, text in contents(world).items() if path.startswith(b"b/two")]
+
+
 @pytest.mark.sampled
 @pytest.mark.parametrize("renamer", [0, 1])
 @pytest.mark.parametrize("change", ["chmod", "edit"])

@@ -73,7 +73,9 @@ class Applier:
         outdated: OutdatedFiles,
         keeping: Keeping | None = None,
         freeing: DeferredFree | None = None,
+        receive: bool = False,
     ) -> None:
+        self._receive = receive
         self._beneath = beneath
         self._outdated = outdated
         self._keeping = keeping
@@ -222,29 +224,32 @@ class Applier:
             row = rows.get(entry.path)
             known = None if row is None else row.entry()
             before = None if known is None or known.deleted else known
+            job = Job(entry, row, before)
             if entry.kind is Kind.SOCKET:
                 self._result.failed[entry.path] = "sockets are not synced"
             elif entry.kind in SPECIAL and not self._special:
                 self._result.failed[entry.path] = "FIFOs and devices are not synced here: see the option devices"
             elif known is not None and _unseen_version(known, entry):
                 self._result.changed.append(entry.path)
-            elif not self._holds_named(Job(entry, row, before)):
+            elif job.alike_by_name and not self._passes(job, self._judge.check_name):
                 continue  # it has failed, or a user has changed it
             elif row is not None and before is not None and before.same_state(entry):
-                # Only the version is new. If the user has changed the file, its signature still shows it.
+                # Only the version is new. If the user has changed the file, its signature still shows it. But that
+                # change would get a version that replaces this one, so it must be scanned before a new write is taken.
+                is_write = entry.dot != before.dot and entry.kind is not Kind.DIR
+                if is_write and not self._receive and not self._passes(job, self._verdict):
+                    continue
                 self._result.applied.append(entry)
                 self._records.append((entry, row.signature))
             else:
-                self._jobs[entry.path] = Job(entry, row, before)
+                self._jobs[entry.path] = job
                 if entry.kind is Kind.DIR:
                     self._wanted_directories[entry.path] = entry
 
-    def _holds_named(self, job: Job) -> bool:
-        """Whether the file holds the entry's bytes, if its name says so (decision 88). Else the job is ended here."""
-        if not job.alike_by_name:
-            return True
+    def _passes(self, job: Job, check: Callable[[Job], object]) -> bool:
+        """Whether a job that is not open yet passes a check. Else it is ended here."""
         self._jobs[job.path] = job
-        self._outcomes.attempt(job, self._judge.check_name)
+        self._outcomes.attempt(job, check)
         return self._jobs.pop(job.path, None) is not None
 
     def _check_directories(self) -> None:
@@ -257,24 +262,27 @@ class Applier:
         if self._may_proceed(job) and job.status is not None and kind_of(job.status) is Kind.DIR:
             self._directories.hold(job.path, job.status)
 
-    def _may_proceed(self, job: Job) -> bool:
-        """Whether the job may go on. Else it is ended here, as changed, failed or done already. Raises OSError."""
+    def _verdict(self, job: Job) -> Precondition:
+        """Check a job's precondition. If its path was changed, the job is ended here. Raises OSError."""
         verdict = self._judge.verdict(job)
-        if verdict is Precondition.CHANGED:
-            if self._judge.unseen(job):
-                self._outcomes.fail(job, "something that is not synced is there")
-                return False
-            self._result.changed.append(job.path)
+        if verdict is Precondition.CHANGED and self._judge.unseen(job):
+            self._outcomes.fail(job, "something that is not synced is there")
+        elif verdict is Precondition.CHANGED:
+            self._outcomes.change(job)
             if job.path != ROOT and job.status is not None and self._has_writer(job):
                 self._outcomes.wait(job)  # else the version would be sent again and again while the scan waits, too
-        elif verdict is Precondition.DONE and job.entry.kind is not Kind.DIR:
-            if self._links.follows(job) and not self._links.joined(job):
-                return True  # the content is there, but as a separate file: it still has to be linked
-            job.staged = None  # it stands there already
-            self._written.needs_full_sync = True
-            self._ended.append(job)
-        else:
-            return True
+        return verdict
+
+    def _may_proceed(self, job: Job) -> bool:
+        """Whether the job may go on. Else it is ended here, as changed, failed or done already. Raises OSError."""
+        verdict = self._verdict(job)
+        if verdict is not Precondition.DONE or job.entry.kind is Kind.DIR:
+            return verdict is not Precondition.CHANGED
+        if self._links.follows(job) and not self._links.joined(job):
+            return True  # the content is there, but as a separate file: it still has to be linked
+        job.staged = None  # it stands there already
+        self._written.needs_full_sync = True
+        self._ended.append(job)
         self._jobs.pop(job.path, None)
         return False
 

@@ -34,7 +34,11 @@ class Applying:
             if row is not None and unseen_version(row, entry):
                 self.changed.append(entry.path)
             elif row is not None and not row.deleted and row.same_state(entry):
-                self.done.append(entry)
+                is_write = entry.dot != row.dot and entry.kind is not Kind.DIR and not self.store.receives
+                if is_write and self.store.observe(entry.path).look() != entry.look():
+                    self.changed.append(entry.path)
+                else:
+                    self.done.append(entry)
             elif not self.store.privileged and (why := refusal(entry, row)) is not None:
                 self.failed[entry.path] = why
             elif reason is not None:
