@@ -65,7 +65,7 @@ class Farewells:
                 if _has_news_below(other, host, path):
                     return False
                 continue  # what its users do is told to nobody
-            if other.store.observe(path).look() != look_of(theirs):
+            if other.store.observe(path).look() != look_of(theirs) or other.store.is_rename_target(path):
                 return False
             if path in live and any(below != path and covers(path, below) and below not in self.gone for below in live):
                 return False
