@@ -15,6 +15,7 @@ from l2sync.modtree.replicas import lineage
 from l2sync.node import api
 
 from .farewells import Farewells
+from .store import look_of
 from .versions import VersionLog
 
 if TYPE_CHECKING:
@@ -56,6 +57,7 @@ class Ledger:
         """Hashes of all contents that any user (or a power loss amid a user's writing) ever left in a file."""
         self.made: dict[Instance, str] = {}
         self.ended: set[Instance] = set()
+        self._ended_by: dict[Instance, set[int]] = {}
         self.removed: set[TreePath] = set()
         """Where a user has taken away whatever stood there: small conflict copies beside it may go."""
         self.swept: set[tuple[TreePath, Entry]] = set()
@@ -108,13 +110,24 @@ class Ledger:
                 self.removed.add(path)
             if old is not None:
                 self.ended.add((path, old))
+                self._ended_by.setdefault((path, old), set()).add(host.number)
                 self.secured.get(host.number, {}).pop(path, None)
             if new is not None:
                 self.made.setdefault((path, new), f"web{host.number} at {self.world.now // 1_000_000} ms")
                 if new[0] is not Kind.DIR:  # an empty one is any empty one: what comes back is nothing new
-                    self.ended.discard((path, new))
+                    self._put_back(host, (path, new))
                 if new[0] is Kind.FILE:
                     self.known.add(new[1])
+
+    def _put_back(self, host: Host, instance: Instance) -> None:
+        """A file that returns before a scan has missed it is the version that it was. Others may have replaced that."""
+        store, path = host.store, instance[0]
+        others = self._ended_by.pop(instance, set()) - {host.number}
+        is_same_inode = store.index.paths.get(store.volume.live[path]) == path
+        if others and is_same_inode and store.observe(path).look() == look_of(store.index.get(path)):
+            self._ended_by[instance] = others
+        else:
+            self.ended.discard(instance)
 
     def _acted_apart(self, host: Host, before: dict[TreePath, Thing], after: dict[TreePath, Thing]) -> None:
         """The same where nothing is told: nobody else has a right to it, or loses by it."""
