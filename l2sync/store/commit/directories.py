@@ -31,7 +31,9 @@ from .touched_directories import FOR_ALL
 
 NOT_EMPTY = (errno.ENOTEMPTY, errno.EEXIST)
 """Errors of removing or replacing a directory that isn't empty."""
-_HOLDS_MORE = "it contains files that are not synced: move them, or set owner and mode by hand"
+_HOLDS_MORE = (
+    "it contains files that are not synced or don't belong to its new owner: move them, or set owner and mode by hand"
+)
 
 
 class Unsynced(Exception):
@@ -133,7 +135,8 @@ class CommitDirectories:
             raise
 
     def _holds_more(self, job: Job, directory: int) -> bool:
-        """Whether a directory holds anything that the index lacks. What this commit put there doesn't count.
+        """Whether a directory holds anything that the index lacks or that isn't its new owner's. What this commit put
+        there doesn't count.
 
         If the directory was closed to others, this covers all levels, since all of it becomes visible. Raises Raced if
         a file directly in it isn't the one that the index knows: a user may have exchanged the directory to have
@@ -141,10 +144,11 @@ class CommitDirectories:
         """
         ended, status = self._ended(), job.status
         closed = status is not None and status.st_mode & FOR_ALL != FOR_ALL
+        owner = job.entry.uid if closed and status is not None and status.st_uid != job.entry.uid else None
         for child, found, known in self._children(job.path, directory):
             if child in ended and not stat.S_ISDIR(found.st_mode):
                 continue
-            if child not in ended and known is None:
+            if child not in ended and (known is None or (owner is not None and found.st_uid != owner)):
                 return True
             if not stat.S_ISDIR(found.st_mode) and not _is_known(found, known):
                 raise Raced

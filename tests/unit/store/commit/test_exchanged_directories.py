@@ -157,6 +157,19 @@ def test_what_is_not_kept_in_sync_goes_to_nobody_with_its_directory(
     assert os.stat(b.root / "D" / "roots").st_uid == (0 if ignored else USER)
 
 
+def test_what_is_anothers_does_not_change_hands_with_its_directory(theirs: Pair) -> None:
+    """A version of the user's wins over root's directory, which has come to that place meanwhile."""
+    a, b = theirs
+    os.chmod(a.root / "D" / "folder", 0o755)
+    exchange(b.root / "D" / "folder", b.root / "D" / "roots")
+    b.scan()
+    os.utime(a.root / "D" / "folder")
+    result = b.receive(a, a.scan(b"D/folder"))
+    assert TreePath(b"D/folder") in result.failed
+    assert os.stat(b.root / "D" / "folder").st_uid == 0
+    assert stat.S_IMODE(os.stat(b.root / "D" / "folder").st_mode) == 0o700
+
+
 def test_no_file_is_put_into_another_directory(theirs: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
     a, b = theirs
     (a.root / "D" / "folder" / "evil.conf").write_text("evil")
