@@ -24,6 +24,8 @@ class HeldResults:
     """The events that they came in, without their observations. There is none before a scan's last part."""
     barrier: int | None = None
     """Changes that were reported up to this time go first. It is set once, so that the wait has an end."""
+    began: int = 0
+    """When the first of their scans began. Each change includes all earlier reports of its path."""
     epoch: int = 0
     """The wall-clock time at which the monotonic clock was 0. It is the same for all, or equal ctimes would differ."""
     _opened: set[TreePath] = field(default_factory=set)

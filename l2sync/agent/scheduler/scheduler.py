@@ -185,7 +185,7 @@ class Scheduler:
             self._end(scan, report, now)
             return
         if not self.held.changes:
-            self.held.epoch = epoch
+            self.held.began, self.held.epoch = scan.began, epoch
         scan.enter(Phase.RETURNED)
         scan.report = report
         if report.observations:
@@ -217,7 +217,8 @@ class Scheduler:
 
     def idle(self, now: int) -> None:
         """The agent is awake anyway. Call it at least every `interval`, for the periodic scan of the whole tree."""
-        if self._last_whole is None or self._scan is not None or self._requests or self._view.paused() is not None:
+        has_whole = self._wants_whole(now) or (self._scan is not None and self._scan.paths is None)
+        if self._last_whole is None or has_whole or self._view.paused() is not None:
             return
         if now - self._last_whole[0] >= self.interval:
             self.request(None)
@@ -436,6 +437,9 @@ class Scheduler:
         paths, self.held = list(held.changes), HeldResults()
         late, since = held.take_late(oldest) if oldest < NEVER else (set(), now)
         self.pending.released(path for path in paths if path not in late)
+        for path in late & held.changes.keys():  # an earlier version is reported, so a flush from before it may end
+            record = self.pending.records[path]
+            record.since = max(record.since, held.began)
         self.pending.again(late, since)
         self._effects.append(held.merged(late))
 

@@ -259,3 +259,32 @@ def test_a_scan_does_not_wait_for_sending_while_another_change_waits_for_it():
     bench.write(b"certificate")
     bench.run(20 * MS)
     assert b"certificate" in bench.node
+
+
+# --- busy trees -----------------------------------------------------------------------------------
+
+
+def test_a_flush_ends_while_a_path_is_renamed_onto_during_every_scan():
+    bench, replies = Bench(), []
+    bench.write(b"f", naming=Naming.RENAMED)
+    bench.scheduler.flush(replies.append, bench.now)
+    for _ in range(20):
+        bench.now += 60 * MS
+        bench.act()
+        bench.write(b"f", naming=Naming.RENAMED)
+        bench.finish()
+    assert replies == [0] and b"f" in bench.node
+
+
+def test_the_periodic_scan_gets_its_turn_between_other_scans():
+    bench = Bench(0)
+    bench.scheduler.request(None)
+    bench.run()
+    bench.now += bench.scheduler.interval
+    bench.write(b"log")
+    for _ in range(5):
+        bench.act()
+        bench.scheduler.idle(bench.now)
+        bench.write(b"log")
+        bench.finish()
+    assert [scan.paths for scan in bench.scans].count(None) == 2
