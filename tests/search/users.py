@@ -49,8 +49,11 @@ class User:
             os.close(fd)
 
     def _below(self, path: str, parents_first: bool = True, private: bool = False) -> Iterator[Path]:
-        """Walk a tree as coreutils do: a directory is listed when it is reached. ``private``: enter `.l2sync`."""
-        place = self._place(path)
+        """Walk a tree as coreutils do: a directory is listed when it is reached.
+
+        ``private``: enter `.l2sync`, except beside an agent of 0.2.0, which would pause until a person moves it away.
+        """
+        place, private = self._place(path), private and not self._host.released
         if parents_first:
             yield place
         for name in sorted(os.listdir(place)) if _is_directory(place) else ():
