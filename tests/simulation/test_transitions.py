@@ -22,10 +22,12 @@ from tests.rig.world import MS, SECOND, Host, World
 from .swarm.maker import make
 from .swarm.run import Row, run
 
+OUTSIDE_THE_NODE = ("Workload on a host", "Pending path", "Scan")
+"""Their rows are checked in tests/unit: workloads/test_instance.py and agent/scheduler/test_any_schedule.py."""
 ROWS = {
     (table.name, before.name, after.name)
     for table in Transitions.tables
-    if table.name != "Workload on a host"  # tests/unit/workloads/test_instance.py looks after it
+    if table.name not in OUTSIDE_THE_NODE
     for before, following in table.table.items()
     for after in following
 }

@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 import random
+from itertools import takewhile
 
 import pytest
 
+from l2sync.agent.scheduler.records import PENDING_PATH
+from l2sync.agent.scheduler.scheduler import SCAN
 from l2sync.base.time_units import MS, SECOND
+from l2sync.base.transitions import observed
 from l2sync.modtree import Kind
 from l2sync.store import Touched
 from l2sync.store.scan.scan_result import Delay
@@ -156,3 +160,13 @@ def test_a_late_link_is_not_replaced_by_an_earlier_version_that_is_late_too(seed
 def test_any_schedule(first):
     for seed in range(first, first + 100):
         run(seed)
+
+
+@pytest.mark.slow
+def test_each_row_of_the_schedulers_tables_occurs():
+    tables = PENDING_PATH, SCAN
+    missing = {(before, after) for one in tables for before, following in one.table.items() for after in following}
+    with observed(lambda table, before, after: missing.discard((before, after))):
+        for seed in takewhile(lambda _: missing, range(1000)):
+            run(seed)
+    assert not missing
