@@ -217,6 +217,8 @@ class Order(Judge):
             return "two acts have made the same pointer"
         if pointer in self.world.unwatched:
             return UNWATCHED
+        if file.path in host.open_paths():
+            return "a file that is open on the receiver holds up no other path"
         if self.world.troubled(host, pointer.time, "full"):
             return "a file that can't be created holds up only the links to it"
         return self.record.void.get(file) or self.record.void.get(pointer) or self.by_release(host.number, pointer.host)
