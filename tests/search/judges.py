@@ -123,7 +123,7 @@ class Outcome(Judge):
 
     A file may have fewer rights than it was given (docs/attributes.md, "Opened directories"). A directory stays, with
     any of its attributes, for the sake of a concurrent change in it (docs/conflicts.md). Even a removal in it changes
-    its time, which beats a deletion.
+    its time, which beats a deletion. What a new host brings along is concurrent with all.
     """
 
     name = "outcome"
@@ -150,7 +150,8 @@ class Outcome(Judge):
     def _kept_for_content(self, path: str) -> bool:
         removals = [act for act in self.record.by_path[path] if act.after is None or act.after.kind != "dir"]
         inside = [act for act in self.record.acts if act.path.startswith(f"{path}/")]
-        return any(removal.is_concurrent(act) for removal in removals for act in inside)
+        brought = not self.record.found.isdisjoint(inside)
+        return any(brought or removal.is_concurrent(act) for removal in removals for act in inside)
 
 
 def _gives(written: State, state: State) -> bool:
