@@ -136,7 +136,8 @@ class Outcome(Judge):
             acts = [act for act in self.record.by_path[path] if act.after is not None and _gives(act.after, state)]
             replacers = [list(self.record.replacers(act)) for act in acts]
             if state.kind == "dir" and self._kept_for_content(path):
-                replacers = [[]] * len(acts)
+                gave_way = [act for act in self.record.by_path[path] if _as_directory(act.after) == state]
+                replacers = [[]] * len(acts + gave_way)
             doubts = [self._doubt(others) for others in replacers]
             if state.kind == "dir":  # 0.2.0 lets a new time beat new attributes (decision 16)
                 doubts.append(self.by_release(*range(len(self.world.hosts))))
@@ -157,6 +158,14 @@ class Outcome(Judge):
 def _gives(written: State, state: State) -> bool:
     """Whether a state is what a user wrote, or that with the rights of its owner only."""
     return state == written or (state.kind == "file" and state == written._replace(mode=written.mode & 0o700))
+
+
+def _as_directory(state: State | None) -> State | None:
+    """The directory that takes the place of a file or link: whoever could read that may enter it."""
+    if state is None or state.kind == "dir":
+        return None
+    mode = 0o755 if state.kind == "link" else state.mode | (state.mode & 0o444) >> 2
+    return State("dir", "", mode, state.uid, state.gid, 0)
 
 
 class Joining(Judge):
