@@ -38,6 +38,7 @@ def _arguments(given: Sequence[str] | None) -> argparse.Namespace:
     add("--plant", choices=sorted(PLANTS), metavar="BUG", help="plant a bug, to see that it is found")
     add("--plants", action="store_true", help="list the bugs that can be planted")
     add("--replay", type=Path, metavar="FILE", help="run one stored scenario, and print its history")
+    add("--effects", action="store_true", help="add each node's scans, versions, batches and commits to a history")
     add("--shrink", type=Path, metavar="FILE", help="shrink a stored scenario that fails, in place")
     add("--keep-going", action="store_true", help="do not stop at the first scenario that fails")
     add("--no-shrink", action="store_true", help="leave a failing scenario as long as it is")
@@ -147,13 +148,13 @@ class Search:
             self._arguments.coverage.write_text("".join(f"{branch}\n" for branch in missed))
 
 
-def _replay(file: Path, plant: str | None, shrinking: bool) -> int:
+def _replay(file: Path, plant: str | None, shrinking: bool, effects: bool) -> int:
     scenario = Scenario.load(file)
     with Runner(plant) as runner:
         if shrinking and (judge := runner.run(scenario).judge):
             scenario = shrunk(runner, scenario, judge)
             scenario.save(file)
-        outcome = runner.run(scenario, history=True)
+        outcome = runner.run(scenario, history=True, effects=effects)
     print(*outcome.history, f"{outcome.judge}: {outcome.fault}" if outcome.fault else "all promises kept", sep="\n")
     return int(bool(outcome.fault))
 
@@ -179,7 +180,7 @@ def main(given: Sequence[str] | None = None) -> int:
         return 0
     try:
         if (file := arguments.replay or arguments.shrink) is not None:
-            return _replay(file, arguments.plant, shrinking=arguments.shrink is not None)
+            return _replay(file, arguments.plant, arguments.shrink is not None, arguments.effects)
         return _search(arguments)
     except Unavailable as lack:
         print(f"tools/search needs {lack}", file=sys.stderr)

@@ -51,10 +51,10 @@ class Runner:
         self.branches = greeting
         """The names of the branches that are measured."""
 
-    def run(self, scenario: Scenario, history: bool = False) -> Outcome:
+    def run(self, scenario: Scenario, history: bool = False, effects: bool = False) -> Outcome:
         """Run a scenario. The outcome has its history if it fails, or if that is asked for."""
         assert self._process.stdin is not None
-        self._process.stdin.write(msgspec.json.encode((scenario, history)) + b"\n")
+        self._process.stdin.write(msgspec.json.encode((scenario, history, effects)) + b"\n")
         self._process.stdin.flush()
         return msgspec.json.decode(self._read(), type=Outcome)
 

@@ -21,7 +21,7 @@ def _send(message: object) -> None:
     sys.stdout.buffer.flush()
 
 
-def _run_in_child(scenario: Scenario, history: bool, loader: Loader) -> Outcome:
+def _run_in_child(scenario: Scenario, history: bool, effects: bool, loader: Loader) -> Outcome:
     reading, writing = os.pipe()
     if (child := os.fork()) == 0:
 
@@ -34,6 +34,8 @@ def _run_in_child(scenario: Scenario, history: bool, loader: Loader) -> Outcome:
             os._exit(0)
 
         try:
+            if effects:
+                import_module("tests.search.effects").trace_effects()
             import_module("tests.search.run").run(scenario, finish)
         except BaseException as error:
             sys.excepthook(type(error), error, error.__traceback__)
@@ -61,7 +63,7 @@ def main(plant: str, measure: str) -> None:
     gc.freeze()  # a collection in a child would copy all pages
     _send(loader.branches)
     for line in sys.stdin.buffer:
-        _send(_run_in_child(*msgspec.json.decode(line, type=tuple[Scenario, bool]), loader))
+        _send(_run_in_child(*msgspec.json.decode(line, type=tuple[Scenario, bool, bool]), loader))
 
 
 if __name__ == "__main__":
