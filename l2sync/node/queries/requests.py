@@ -202,6 +202,8 @@ class Requests(Component):
             return False
         if shared.joining or shared.local_only.count(shared.tree) or shared.path_failures.unreadable:
             return False
+        if shared.found:  # the digest lacks these changes, so an equal one proves nothing
+            return False
         mine = shared.digest
         online = {peer.id: state for peer, state in self.ctx.sharing(shared)}
         pending = self.outgoing_batches.pending(shared)
