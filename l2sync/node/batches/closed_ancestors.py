@@ -38,11 +38,11 @@ _FILE, _DIR = Kind.FILE, Kind.DIR
 
 
 def closed_ancestors(shared: SharedTree, entries: Sequence[Entry]) -> list[Entry]:
-    """The closed directories above a batch's files that are not in the batch, and may be sent out of turn.
+    """The closed directories above a batch's files and directories that it lacks, and that may be sent out of turn.
 
     One that a joining tree withholds goes without its version, so that it replaces nothing.
     """
-    above = directories_above({entry.path for entry in entries if entry.kind is _FILE})
+    above = directories_above({entry.path for entry in entries if entry.kind in (_FILE, _DIR)})
     above = above.difference(entry.path for entry in entries if entry.kind is _DIR)
     found = (shared.tree.get(path) for path in sorted(above))
     closed = (one for one in found if one is not None and is_closed(one) and one.version.dots)

@@ -442,12 +442,13 @@ class Applier:
         self._ended.append(job)
 
     def _check_emptied(self, job: Job) -> None:
-        """Raise InUse or Unsynced if a directory's new permissions would show what should be gone or closed."""
+        """Raise OSError or Unsynced if a directory's new permissions would show what should be gone or closed."""
         if job.before is None or job.before.kind is not Kind.DIR:
             return
         before, after = Access.of(job.before), Access.of(job.entry)
         if not lets_more_through(before, after):
             return
+        self._written.check_closed(job.path)
         for path in (*self._result.failed, *self._result.changed):
             wanted, row = self._wanted_directories.get(path), self._parents.get(path)
             if wanted is None or row is None or row.kind is not Kind.DIR or not covers(job.path, path):

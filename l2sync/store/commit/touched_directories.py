@@ -63,7 +63,7 @@ class TouchedDirectories:
         """
         directory = self._checked.enter(path)
         if path not in self._times:
-            self._check_closed(path)
+            self.check_closed(path)
             row, status = self._rows.get(path), os.fstat(directory)
             now = without_ctime(signature(status))  # a changed ctime alone only means that files came or went
             known = row is not None and row.alive and without_ctime(row.signature) == now
@@ -79,7 +79,8 @@ class TouchedDirectories:
         self.needs_full_sync |= holder != directory  # `sync` knows only the directories of the tree
         return holder
 
-    def _check_closed(self, path: TreePath) -> None:
+    def check_closed(self, path: TreePath) -> None:
+        """Raise Swapped if the commit has failed to narrow this directory, or one above it."""
         checked = []
         for above in (path, *ancestors(path)) if self._wanted else ():
             if above in self._closed:
