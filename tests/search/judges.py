@@ -229,7 +229,7 @@ class Order(Judge):
             return UNWATCHED
         if file.path in host.open_paths():
             return "a file that is open on the receiver holds up no other path"
-        if self.world.troubled(host, pointer.time, "full"):
+        if self.world.troubled(host, file.time, "full"):
             return "a file that can't be created holds up only the links to it"
         return self.record.void.get(file) or self.record.void.get(pointer) or self.by_release(host.number, pointer.host)
 
