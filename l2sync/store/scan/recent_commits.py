@@ -97,7 +97,7 @@ class RecentCommits:
             return found
         with Directories(beneath) as directories:
             for path in self._names.keys() & paths - attributes_only:
-                tops.update(self._check_inside(path, directories, found))
+                tops.update(self._check_inside(path, directories, found), [parent(path)])
             by_directory: dict[TreePath, list[TreePath]] = {}
             for path in self._signatures.keys() & paths - found.paths - self._folders:
                 by_directory.setdefault(parent(path), []).append(path)
