@@ -8,6 +8,7 @@ from __future__ import annotations
 import contextlib
 import errno
 import os
+import re
 
 from l2sync.base.display_path import display_path
 from l2sync.modtree import PRIVATE
@@ -19,6 +20,8 @@ from l2sync.store.private_area import check_empty, check_private
 _ID = b"id"
 _ASIDE = b"id.new"
 MARKER = PRIVATE + b"/" + _ID
+MARK = re.compile(rb"(within )?[0-9a-f]{32}( \d+)?")
+"""Also matches the marker of a file system that was mounted within a tree."""
 _NONE = (FileNotFoundError, NotADirectoryError)
 _LONGEST = 256
 _DEFAULT_ACL = "system.posix_acl_default"

@@ -20,12 +20,10 @@ from l2sync.store.index.index import Index
 from l2sync.store.private_area import NotOurs, check_empty
 
 from .former_markers import FormerMarker, read_former, write_former
-from .marker import read_mark, settle, write_mark
+from .marker import MARK, read_mark, settle, write_mark
 from .reclaim import reclaim
 from .root_identity import RootId, identity_at
 
-_MARK = re.compile(rb"(within )?[0-9a-f]{32}( \d+)?")
-"""Also matches the marker of a file system that was mounted within a tree."""
 _FORMAT = 1
 """The version of the private directory's layout: markers, kept versions, conflict copies and staged files."""
 _LATER_MARK = re.compile(rb"[0-9a-f]{32} \d+ ([2-9]|[1-9]\d{1,2})(?: .*)?", re.DOTALL)
@@ -227,7 +225,8 @@ class RootGuard:
         try:
             moved = settle(beneath.home, inode)
         except NotOurs as error:
-            reclaimed = may_reclaim and reclaim(beneath.home, (self._index.meta("marker") or "").encode())
+            mark = (self._index.meta("marker") or "").encode()
+            reclaimed = may_reclaim and reclaim(beneath.home, mark, not self._index.populated())
             self.close()
             if not reclaimed:
                 raise Paused(str(error.strerror)) from error
@@ -436,7 +435,7 @@ def _read_marker(beneath: Beneath) -> tuple[bytes | None, int]:
         found = read_mark(beneath.home)
     except OSError as error:
         raise Paused(f"the tree's marker cannot be read: {error.strerror}") from error
-    if found is None or not _MARK.fullmatch(found):
+    if found is None or not MARK.fullmatch(found):
         if later := _LATER_MARK.fullmatch(found or b""):
             raise Paused(str(LaterFormat(f"the directory {PRIVATE.decode()}", int(later[1]), _FORMAT)))
         return None, 0

@@ -148,6 +148,19 @@ def test_what_others_may_enter_or_own_is_reclaimed(users: Pair, how: str, what: 
     assert [one.read_text() for one in b.root.glob(".l2sync/versions/d/secret/*")] == ["secret"]
 
 
+def test_a_new_index_reclaims_one_with_any_marker_and_uses_nothing_in_it(make: Make) -> None:
+    b = make("b")
+    b.store.close()
+    private = b.root / ".l2sync"
+    (private / "id").write_text("0" * 32)
+    (private / "versions").mkdir(exist_ok=True)
+    (private / "versions/forged").write_text("forged")
+    subprocess.run(["chown", "-R", str(USER), private], check=True)
+    b.open()
+    assert b.store.health() is None and private.stat().st_uid == os.geteuid()
+    assert list(private.rglob("forged")) == list(private.glob("untrusted-*/versions/forged")) != []
+
+
 def test_one_without_the_marker_is_not_reclaimed(users: Pair) -> None:
     _, b = users
     os.chown(b.root / ".l2sync", USER, USER)
