@@ -334,7 +334,8 @@ class TrueWords(Judge):
 class Holds(Judge):
     """Only a mass deletion, or a tree in doubt, is held. A hold counts no more than users have deleted.
 
-    Once the deletion has come to rest, it counts all that the other hosts still have of it.
+    Once the deletion has come to rest, it counts all that the other hosts still have of it. A tree is also in doubt if
+    many files were replaced by older ones, as from a backup (docs/protocol.md, "Whole trees").
     """
 
     name = "holds"
@@ -343,6 +344,8 @@ class Holds(Judge):
         for held in status.trees[0].held:
             if held.by == host.name:
                 if held.whole or not held.gone:
+                    own = (act for act in self.record.acts if act.host == host.number)
+                    host.in_doubt |= len({act.path for act in own if self.record.is_older(act)}) >= MASS
                     self.check(host.in_doubt, f"{host.name} holds an ordinary tree: {held.text}")
                 elif not host.in_doubt:
                     self._check_deletion(host, held)

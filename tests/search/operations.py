@@ -118,11 +118,11 @@ class Commands:
         for host in world.hosts:
             if host.in_doubt and op.n:
                 world.record.may_count_as_new(host.number, world.now, world.unsettled(host), "approved as it is")
-        with trio.move_on_after(30):
+        with trio.move_on_after(30, shield=True):
             await self._ask(requests.DecideQuery(tree) if op.n else requests.RestoreQuery(tree))
         deletions = [act for act in world.record.acts if act.after is None]
-        for act in () if op.n else deletions:
-            if world.hosts[act.host].in_doubt:
+        for act in () if op.n else world.record.acts:
+            if world.hosts[act.host].in_doubt and (act.after is None or world.record.is_older(act)):
                 world.record.void.setdefault(act, "undone by restore")
         if not op.n and len(deletions) >= MASS:
             paths = {act.path for act in deletions}

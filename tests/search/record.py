@@ -163,6 +163,13 @@ class Record:
                 act = self.add(host, now, (path, None, disk.view.get(path)))
                 self.void[act] = self.perished[act] = reason
 
+    def is_older(self, act: Act) -> bool:
+        """Whether an act gives a path a file with an earlier time than it has had."""
+        if act.after is None or act.after.kind != "file":
+            return False
+        earlier = (one.after for one in self.by_path[act.path] if one.after is not None and one.number < act.number)
+        return any(one.mtime_ns > act.after.mtime_ns for one in earlier)
+
     def is_below_a_user(self, path: str) -> bool:
         """Whether a directory above a path has ever been another user's than root's."""
         return any(act.after and act.after.uid for above in ancestors(path) for act in self.by_path[above])
