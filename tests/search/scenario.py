@@ -43,6 +43,7 @@ class Scenario(msgspec.Struct, frozen=True, omit_defaults=True):
     loss: float = 0.0
     jitter_us: int = 0
     rate_mbit: int = 0
+    mtu: int = 1500
     slow_jobs: float = 0.0
     """The share of disk jobs that take up to 100 ms, instead of less than one."""
     approve: bool = False

@@ -84,7 +84,8 @@ class World:
         self._change_frames, self._waiting = 0, trio.lowlevel.ParkingLot()
         self._trace = hashlib.sha256()
         self._arrivals: dict[tuple[Host, Act], int] = {}
-        rules = Rules(loss=scenario.loss, jitter=scenario.jitter_us * 1000, rate=scenario.rate_mbit * 1_000_000)
+        rate = scenario.rate_mbit * 1_000_000
+        rules = Rules(loss=scenario.loss, jitter=scenario.jitter_us * 1000, rate=rate, mtu=scenario.mtu)
         self.switch = Switch(SimulatedSegment(Random(scenario.seed), rules), self.timeline, self._frame_sent)
         self.hosts = [Host(self, number, home / f"h{number}") for number in range(scenario.hosts)]
         self.record = Record(scenario.hosts)
