@@ -311,6 +311,7 @@ class TreeExecutor:
                 failed = {target.entry.path: reason for target in effect.targets}
                 committed = api.Committed(self.name, effect.key, (), (), failed)
             self._scheduler.committed({entry.path for entry in committed.applied})
+            self.scans.set_timer()
             if quiet:
                 self.on_placing(False)
             for event in (*staged, committed):

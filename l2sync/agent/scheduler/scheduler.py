@@ -208,12 +208,18 @@ class Scheduler:
         self._hashed = True
 
     def committed(self, paths: Collection[TreePath]) -> None:
-        """A commit has put these paths in place, so what scans saw there is out of date. Tell the node afterwards."""
-        if stale := self.held.changes.keys() & paths:
-            self.held.discard(stale)
-            self.pending.released(stale)
+        """A commit has applied these paths, so what scans saw there may be out of date. Tell the node afterwards.
+
+        They are scanned again: a commit that changes only a version causes no event, and a user's change still stands.
+        """
+        stale, since = self.held.changes.keys() & paths, self.held.began
+        self.held.discard(stale)
         if self._scan is not None and (report := self._scan.report) is not None:
-            report.observations[:] = [seen for seen in report.observations if seen.path not in paths]
+            stale.update(seen.path for seen in report.observations if seen.path in paths)
+            report.observations[:] = [seen for seen in report.observations if seen.path not in stale]
+        for path in sorted(stale):
+            record = self.pending.records.get(path)
+            self.pending.again([path], since if record is None else min(since, record.since))
 
     def idle(self, now: int) -> None:
         """The agent is awake anyway. Call it at least every `interval`, for the periodic scan of the whole tree."""
