@@ -145,7 +145,7 @@ class _Some(_Portioned):
     def _enters(self, child: TreePath, known: Container[TreePath], seen: Owned) -> bool:
         if child not in known:
             self._later[child] = seen
-        return child in known and (child in self._kind_changed or self._conclusions.reported_otherwise(child))
+        return child in known and child in self._kind_changed
 
 
 class _Known:

@@ -133,7 +133,7 @@ class Scanner:
                 if path not in tops:  # its directory was listed without it: it is gone, or the directory is
                     self._know(path)
                 self._scan_named(path, directories)
-            elif path in self._directories and path not in self._listed:
+            elif self._is_unlisted(path):
                 self._look_into(path, path in self._known, self._directories[path])
         self._search_opened()
 
@@ -270,10 +270,15 @@ class Scanner:
             elif not (child in self._visited or self._conclusions.cannot_tell(child) or self._ignore(child, True)):
                 self._missing(child)
                 self._gone_below(child)
+            elif self._is_unlisted(child) and self._conclusions.reported_otherwise(child):
+                self._compare(child, self._directories[child])
+
+    def _is_unlisted(self, path: TreePath) -> bool:
+        return path in self._directories and path not in self._listed
 
     def _enters(self, child: TreePath, known: Container[TreePath], seen: Owned) -> bool:
-        """Whether a directory is walked now that was found in a known one."""
-        return child not in known or child in self._kind_changed or self._conclusions.reported_otherwise(child)
+        """Whether a directory is walked now that was found in a known one. A walk finds nothing missing."""
+        return child not in known or child in self._kind_changed
 
     # --- walking ----------------------------------------------------------------------------------
 
