@@ -105,10 +105,13 @@ class Record:
         disk.arrived |= act.bit
         return act
 
-    def user_changed(self, host: int, now: int, view: View, moved: set[str]) -> list[Act]:
-        """``moved``: the old and new paths of renames. A rename onto an equal file is an act, too."""
-        disk = self.disks[host]
-        twins = [(path, view[path], view[path]) for path in sorted(moved) if disk.view.get(path) == view.get(path)]
+    def user_changed(self, host: int, now: int, view: View, moved: set[str], relinked: set[str]) -> list[Act]:
+        """``moved``: the old and new paths of renames. A rename onto an equal file is an act, too.
+
+        ``relinked``: the paths whose inodes have gained or lost another name. That changes their metadata.
+        """
+        disk, touched = self.disks[host], sorted(moved | relinked)
+        twins = [(path, view[path], view[path]) for path in touched if disk.view.get(path) == view.get(path)]
         acts = [self.add(host, now, change, change[0] in moved) for change in changes(disk.view, view) + twins]
         disk.view = view
         return acts

@@ -143,7 +143,8 @@ class World:
         came = {inode for path, inode in after.items() if before.get(path) != inode}
         moved = {path for path, inode in after.items() if inode in left and before.get(path) != inode}
         moved |= {path for path, inode in before.items() if inode in came and path not in after}
-        acts = self.record.user_changed(host.number, self.now, view, set() if by_command else moved)
+        relinked = {path for path, inode in after.items() if inode in left | came and before.get(path) == inode}
+        acts = self.record.user_changed(host.number, self.now, view, set() if by_command else moved, relinked)
         if moved and not self._is_watched(host, acts):
             self.unwatched.update(act for act in acts if act.moved)
         for act in acts:
