@@ -467,9 +467,18 @@ class Together(Judge):
                     doubt = self.record.void.get(act) or self.by_release(host.number, act.host)
                     if self.world.troubled(host, act.time, "full"):
                         doubt = "the disk is full"
+                    if self._changed_while_apart(host, directory):
+                        doubt = "the directory has changed since, while the hosts were apart"
                     if directory in self.world.unwatched:
                         doubt = UNWATCHED
                     self.check(not self.record.is_behind(host.number, act), fault, doubt)
+
+    def _changed_while_apart(self, host: Host, directory: Act) -> bool:
+        later = (act for act in self.record.acts if act.time > directory.time)
+        changed = any(directory.path in (act.path, *ancestors(act.path)) for act in later)
+        return changed and any(
+            self.world.troubled(one, directory.time) for one in (host, self.world.hosts[directory.host])
+        )
 
     def converged(self) -> None:
         acts = self.record.acts
