@@ -61,7 +61,7 @@ class TreeHistory:
         return result.changed, result.failed
 
     def restore_deleted(self, paths: Iterable[TreePath], absent: Absent) -> tuple[RestoreResult, list[TreePath]]:
-        """Bring back the newest kept version of each of these paths, which other nodes have deleted.
+        """Bring back the versions of these paths that other nodes have deleted.
 
         Returns the result, and the paths that are still missing. Raises Paused.
         """

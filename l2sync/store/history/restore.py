@@ -131,16 +131,26 @@ def restore(
 def restore_missing(
     beneath: Beneath, index: Index, keeping: Keeping, paths: Iterable[TreePath], trust: Privileges, absent: Absent
 ) -> tuple[RestoreResult, list[TreePath]]:
-    """Restore the newest version of each of these paths at which nothing stands.
+    """Restore the deleted version of each of these paths at which nothing stands.
 
     Returns the result, and the paths that are still missing. Raises OSError as `restore` does.
     """
     with Directories(beneath) as directories:
         gone = {path for path in paths if directories.stat(path) is None}
     found = sorted(kept_versions(beneath, directories=True), key=lambda kept: kept.kept_ns)
-    newest = {kept.path: kept for kept in found if kept.path in gone}
+    newest = {kept.path: kept for kept in found if kept.path in gone and _was_deleted(kept, index, beneath)}
     result = restore(beneath, index, keeping, [newest[path] for path in sorted(newest)], trust, absent)
     return result, sorted((gone - newest.keys()) | result.failed.keys())
+
+
+def _was_deleted(kept: Kept, index: Index, beneath: Beneath) -> bool:
+    """Whether a path's deletion has taken this version. An earlier one must not forestall the host that keeps that."""
+    row = index.row(kept.path)
+    if kept.kind is Kind.DIR or row is None:
+        return True
+    last = row.entry()
+    came_late = last.deleted_at is not None and kept.kept_ns // SECOND > last.deleted_at
+    return came_late or beneath.system(kept.path).times.same(last.mtime_ns, kept.mtime_ns)
 
 
 class _Restorer:

@@ -181,6 +181,18 @@ def test_a_deletion_is_given_back_with_its_directories_as_they_were(braked: Pair
     assert differences(a, b) == [] and b.store.history.give_back(paths[:-1]) == ([], [])
 
 
+def test_only_the_host_that_keeps_the_deleted_version_gives_it_back(replica: Make) -> None:
+    a, b = (replica(name, keep_versions_ns=DAY, keep_versions_bytes=1 << 20) for name in "ab")
+    for mtime, text in enumerate(("old", "new")):
+        (b.root / "f").write_text(text)
+        os.utime(b.root / "f", (mtime, mtime))
+        a.mirror(b)
+    (a.root / "f").unlink()
+    b.mirror(a)
+    assert len(kept(a)) == 1 and a.store.history.give_back([b"f"]) == ([], [b"f"])
+    assert b.store.history.give_back([b"f"]) == ([b"f"], []) and (b.root / "f").read_text() == "new"
+
+
 def test_keeping_for_some_minutes_is_in_no_deletions_way(braked: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
     a, b = braked
 
