@@ -5,6 +5,7 @@ from __future__ import annotations
 from l2sync.base.display_path import display_path
 from l2sync.frames import Feature
 from l2sync.modtree import Entry, Kind, TreePath, ancestors, link_targets
+from l2sync.modtree.opened_directory import opens
 from l2sync.node.base.context import Context
 
 from .incoming_batch import IncomingBatch
@@ -28,20 +29,23 @@ def without_early_pointers(ctx: Context, batch: IncomingBatch, entries: list[Ent
         state.defer(peer, batch.number)
     if peer.session not in state.deferred:
         return entries
-    for entry in entries:
+    directories = set(state.directories)
+    for entry in sorted(entries, key=lambda one: one.path):
         # A deletion may remove what a deferred link still points to.
-        if entry.is_pointer or entry.deleted or not state.directories.isdisjoint(ancestors(entry.path)):
+        if entry.is_pointer or entry.deleted or not directories.isdisjoint(ancestors(entry.path)):
             batch.put_off[entry.path] = CATCHING_UP
-            if _is_new_directory(batch, entry) and len(state.directories) < _MAX_DIRECTORIES:
-                state.directories.add(entry.path)
+            if _precedes_content(batch, entry):
+                directories.add(entry.path)
+    state.directories = set(sorted(directories)[:_MAX_DIRECTORIES])
     return [entry for entry in entries if entry.path not in batch.put_off]
 
 
-def _is_new_directory(batch: IncomingBatch, entry: Entry) -> bool:
+def _precedes_content(batch: IncomingBatch, entry: Entry) -> bool:
+    """Whether an entry is a directory that is new here, or keeps out somebody whom ours lets in."""
     if entry.kind is not Kind.DIR:
         return False
     mine = batch.shared.tree.get(entry.path)
-    return mine is None or mine.kind is not Kind.DIR
+    return mine is None or mine.kind is not Kind.DIR or opens(entry, mine)
 
 
 def without_dangling_links(batch: IncomingBatch, entries: list[Entry]) -> list[Entry]:
