@@ -7,6 +7,7 @@ from l2sync.modtree.opened_directory import is_closed, opens
 from l2sync.node.api import Persist
 from l2sync.node.base.context import Context
 from l2sync.node.safety.rollback import check_incoming
+from l2sync.node.tree.deletion_guard import as_peers_have_it
 from l2sync.node.tree.path_failures import version_digest
 from l2sync.node.tree.shared_tree import SharedTree
 
@@ -70,7 +71,7 @@ def without_held_openings(batch: IncomingBatch, entries: list[Entry]) -> list[En
         return entries
     for entry in entries:
         if entry.kind is Kind.DIR and (standing := known.get(entry.path)) is not None:
-            old = shared.tree.get(entry.path)
+            old = as_peers_have_it(shared.tree.get(entry.path))
             if opens(old, standing.seen) and not opens(entry, old):
                 batch.put_off[entry.path] = CATCHING_UP
     return [entry for entry in entries if entry.path not in batch.put_off]

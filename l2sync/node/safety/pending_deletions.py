@@ -19,7 +19,7 @@ from l2sync.modtree.opened_directory import opens
 from l2sync.node.api import AwaitScans, Commit, Committed, KeptBack, Persist, RememberKept, ScanParts
 from l2sync.node.base.context import Context
 from l2sync.node.base.per_tree import PerTree
-from l2sync.node.tree.deletion_guard import QUIET, Loss, Losses
+from l2sync.node.tree.deletion_guard import QUIET, Loss, Losses, as_peers_have_it
 from l2sync.node.tree.holds import Withheld
 from l2sync.node.tree.shared_tree import SharedTree
 
@@ -108,7 +108,8 @@ class PendingDeletions:
     def _goes_with_it(self, shared: SharedTree, one: Observation) -> bool:
         if one.kind is Kind.DIR:
             old = shared.tree.get(one.path)
-            return old is not None and old.kind is Kind.DIR and (only_time(one, old) or opens(old, one))
+            is_touched = old is not None and old.kind is Kind.DIR and only_time(one, old)
+            return is_touched or opens(as_peers_have_it(old), one)
         return any(path != one.path and covers(one.path, path) for path in shared.local_only.known)
 
     def _under_way(self, shared: SharedTree, now: int) -> bool:

@@ -10,6 +10,7 @@ import msgspec
 
 from l2sync.base.display_path import display_path
 from l2sync.modtree import ROOT, Entry, Kind, ModTree, Observation, TreePath, VersionVector, parent, tombstone_xattrs
+from l2sync.modtree.entry import lingering
 from l2sync.modtree.opened_directory import opens
 from l2sync.modtree.renames import Moves
 
@@ -202,6 +203,11 @@ def fell_back(seen: Observation, old: Entry) -> bool:
     return both_files and seen.mtime_ns < old.mtime_ns and not old.same_content(seen)
 
 
+def as_peers_have_it(old: Entry | None) -> Entry | None:
+    """A directory's entry. If its held deletion has given way, the tombstone has no version, and they still have it."""
+    return lingering(old) if old is not None and old.deleted and not old.version.dots else old
+
+
 def undone(seen: Observation, old: Entry | None) -> bool:
     """Whether a restore undoes this observation. What a user has edited or made since stays.
 
@@ -211,9 +217,10 @@ def undone(seen: Observation, old: Entry | None) -> bool:
         return False
     if seen.deleted:
         return not old.deleted
+    if opens(as_peers_have_it(old), seen):
+        return True
     if seen.kind is old.kind is Kind.DIR:
-        same = (seen.mode, seen.uid, seen.gid, seen.xattrs) == (old.mode, old.uid, old.gid, old.xattrs)
-        return same or opens(old, seen)
+        return (seen.mode, seen.uid, seen.gid, seen.xattrs) == (old.mode, old.uid, old.gid, old.xattrs)
     return fell_back(seen, old)
 
 
