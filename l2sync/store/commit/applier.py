@@ -177,7 +177,13 @@ class Applier:
         jobs = self._outcomes.in_order()
         standing = [job for job in jobs if job.entry.kind not in (Kind.DIR, Kind.TOMBSTONE)]
         # Content is durable in the staging area before any name changes: a crash leaves no half file.
+        changed = len(self._result.changed)
         self._outcomes.each((job for job in standing if not self._links.follows(job)), self.supply)
+        if self._order.needed and len(self._result.changed) > changed:
+            # A file's local source is gone. Pointers must not overtake it, so they come again with its content.
+            late = (job for job in jobs if job.entry.deleted or self._order.concerns(job.entry))
+            self._outcomes.each(late, self._outcomes.change)
+            jobs = self._outcomes.in_order()
         self._batch.sync()
         if self._order.needed:
             self._hidden = HiddenDirectories(self._batch, self._directories, self._outcomes, jobs)
