@@ -57,6 +57,13 @@ def merge_rule(shared: SharedTree, wall: int | None = None) -> Callable[[Entry |
         winner, copies = merge_deferring(mine, theirs, shared.tree.has_children(mine.path))
         return Resolution(stamped(winner, wall) if is_found_here(shared, winner) else winner, copies)
 
+    def after_loss(mine: Entry | None, theirs: Entry) -> Resolution:
+        if mine is None or not is_found_here(shared, mine) or theirs.found or theirs.deleted:
+            return merge_stamped(mine, theirs)
+        return merge_deferring(mine, theirs, has_children=False)
+
+    if shared.first_merge is None and shared.stale_rejoin is not None and shared.stale_rejoin.lost:
+        return after_loss
     return merge_stamped if shared.first_merge is None or shared.receives_only else first_merge
 
 
