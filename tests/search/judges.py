@@ -106,8 +106,8 @@ class Loss(Judge):
                 self.check(survives, f"{act} is lost", self.record.perished.get(act) or self._swept(act))
 
     def _removes(self, other: Act, act: Act) -> bool:
-        later = other.number > act.number or other.host != act.host
-        return later and same_content(other.before, act.after) and same_file(other.path, act.path)
+        later = not act.follows(other) or other.host != act.host
+        return later and other is not act and same_content(other.before, act.after) and same_file(other.path, act.path)
 
     def _swept(self, act: Act) -> str | None:
         """docs/conflicts.md, "Copies that are removed automatically". The search's files are too large."""
