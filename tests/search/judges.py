@@ -358,9 +358,12 @@ class Holds(Judge):
         # A file that is edited and moved at once looks like a deletion and a new file.
         unscanned = {act.after for act in own if act.before and not self.world.was_everywhere(act, self.world.now)}
         real = {act.path for act in deletions if not (act.moved and act.before in present - unscanned)}
+        copies = {path for path in disk.view if is_stashed(path)}  # they go with their directories
         told = f"{host.name} holds {held.text!r}, with {held.told} sent"
-        self.check(len(real) >= MASS, f"{told}, but users have deleted {len(real)}", self.by_release(host.number))
-        missing = {act.path for act in deletions}
+        self.check(
+            len(real | copies) >= MASS, f"{told}, but users have deleted {len(real)}", self.by_release(host.number)
+        )
+        missing = {act.path for act in deletions} | copies
         self.check(held.gone <= min(len(missing), held.of), f"{told}, but users have deleted {len(missing)}")
         if self.world.now - max(act.time for act in self.record.acts) > 5 * SECOND:
             others = [other.view for other in self.record.disks if other is not disk]
