@@ -470,7 +470,8 @@ class Applier:
     def _keep(self, job: Job) -> Keep | None:
         if self._keeping is None or (job.before is not None and job.entry.same_content(job.before)):
             return None  # only attributes change, so no content is lost
-        if self._keeping.deletions_only and not job.entry.deleted:
+        is_undone = job.before is not None and not job.before.version.dots  # by `restore`: no other host has it
+        if self._keeping.deletions_only and not (job.entry.deleted or is_undone):
             return None
         return self._keeping.of(job.path, job.entry.host)
 

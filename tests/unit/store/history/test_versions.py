@@ -13,12 +13,13 @@ from types import SimpleNamespace
 from typing import cast
 from unittest import mock
 
+import msgspec
 import pytest
 
 from l2sync.agent.control.kept_versions import kept_versions
 from l2sync.agent.runtime.tree_executor import TreeExecutor
 from l2sync.base.time_units import DAY
-from l2sync.modtree import Entry, TreePath
+from l2sync.modtree import Entry, TreePath, VersionVector
 from l2sync.store.fs.openat import RENAME_EXCHANGE, rename_beneath
 from l2sync.store.history import versions
 from l2sync.store.history.restore_directories import CannotRestore
@@ -191,6 +192,16 @@ def test_only_the_host_that_keeps_the_deleted_version_gives_it_back(replica: Mak
     b.mirror(a)
     assert len(kept(a)) == 1 and a.store.history.give_back([b"f"]) == ([], [b"f"])
     assert b.store.history.give_back([b"f"]) == ([b"f"], []) and (b.root / "f").read_text() == "new"
+
+
+def test_a_file_that_a_restore_undoes_is_kept_for_some_minutes(braked: Pair) -> None:
+    a, b = braked
+    (b.root / "d/f").write_text("only here")
+    found = [msgspec.structs.replace(one, version=VersionVector(), dot=(0, 0)) for one in b.scan()]
+    b.store.persist(found, b.store.counter)
+    (a.root / "d/f").write_text("the cluster's")
+    b.mirror(a)
+    assert kept(b) == [(b"d/f", "only here")]
 
 
 def test_keeping_for_some_minutes_is_in_no_deletions_way(braked: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
