@@ -122,8 +122,10 @@ class Commands:
             await self._ask(requests.DecideQuery(tree) if op.n else requests.RestoreQuery(tree))
         deletions = [act for act in world.record.acts if act.after is None]
         for act in () if op.n else world.record.acts:
-            if world.hosts[act.host].in_doubt and (act.after is None or world.record.is_older(act)):
+            if world.hosts[act.host].in_doubt and act.after is None:
                 world.record.void.setdefault(act, "undone by restore")
+            elif (world.hosts[act.host].in_doubt or len(deletions) >= MASS) and world.record.is_older(act):
+                world.record.void[act] = world.record.perished[act] = "undone by restore"
         if not op.n and len(deletions) >= MASS:
             paths = {act.path for act in deletions}
             others = (act for act in world.record.acts if act.after is not None)
