@@ -25,7 +25,7 @@ from . import judges
 from .disk import Image, View, ancestors
 from .host import AgentProcess, Host
 from .kernel import SECOND, START, Timeline
-from .record import Act, Knowledge, Record, changes
+from .record import Act, Knowledge, Record, changes, same_content
 from .scenario import Outcome, Scenario
 from .simulated_io import Switch
 
@@ -229,13 +229,19 @@ class World:
         return None
 
     def _comparable(self, host: Host) -> View:
-        """The copies of a removed directory stay in its folder until a full scan. They are no part of the tree."""
+        """The copies of a removed directory stay in its folder until a full scan. They are no part of the tree.
+
+        Only a full scan finds what a user has done to a copy's attributes there, too.
+        """
+        touched = {act.path.rpartition("/")[2] for act in self.record.acts if same_content(act.before, act.after)}
         view, inodes = View(), set(host.disk.inodes.values())
         for path, state in self.record.disks[host.number].view.items():
             if path.startswith(".l2sync/conflicts/"):
                 folder, name = path.split("/")[2:]
                 if int(folder.partition("-")[0]) in inodes:
-                    view[f".l2sync/conflicts/*/{name}"] = state
+                    view[f".l2sync/conflicts/*/{name}"] = (
+                        state._replace(mode=0, uid=0, gid=0) if name in touched else state
+                    )
             elif state.kind == "dir":
                 view[path] = state._replace(mtime_ns=os.lstat(host.disk.root / path).st_mtime_ns)
             elif not path.startswith(".l2sync/"):
