@@ -7,7 +7,6 @@ if nothing is missing (decision 43).
 from __future__ import annotations
 
 import os
-from abc import ABC, abstractmethod
 from collections.abc import Container, Generator, Iterable, Iterator
 
 from l2sync.modtree import ROOT, TreePath, ancestors
@@ -27,12 +26,26 @@ PORTION = 2000
 _Portions = Generator[ScanResult, None, ScanResult]
 
 
-class IncrementalScan(ABC):
+class IncrementalScan:
     """A scan that returns its result in portions. Each portion must be in the index before the next is asked for."""
 
-    def __init__(self, beneath: Beneath, index: Index, ignore: IgnoreMatcher, options: ScanOptions) -> None:
+    def __init__(
+        self,
+        beneath: Beneath,
+        index: Index,
+        ignore: IgnoreMatcher,
+        options: ScanOptions,
+        paths: Iterable[TreePath] | None,
+        known_inside: Container[TreePath] = (),
+    ) -> None:
+        """``paths``: new directories among them are scanned in portions; None: a tree of which the index knows nothing.
+
+        ``known_inside``: directories whose attributes are compared, but not their content.
+        """
         self._index, self._ignore, self._options = index, ignore, options
         self._beneath = beneath
+        self._paths = None if paths is None else frozenset(paths)
+        self._known_inside = known_inside
         self._portions: _Portions | None = None
 
     def portion(self, beneath: Beneath) -> tuple[ScanResult, bool]:
@@ -45,35 +58,9 @@ class IncrementalScan(ABC):
         except StopIteration as end:
             return end.value, False
 
-    @abstractmethod
-    def _begin(self, beneath: Beneath) -> _Portions: ...
-
-
-class InitialScan(IncrementalScan):
-    """Scans a tree of which the index knows nothing."""
-
     def _begin(self, beneath: Beneath) -> _Portions:
-        return _First(beneath, self._index, self._ignore, self._options).run()
-
-
-class PathScan(IncrementalScan):
-    """Scans some paths. Directories among them that the index doesn't know are scanned in portions."""
-
-    def __init__(
-        self,
-        beneath: Beneath,
-        index: Index,
-        ignore: IgnoreMatcher,
-        options: ScanOptions,
-        paths: Iterable[TreePath],
-        known_inside: Container[TreePath] = (),
-    ) -> None:
-        """``known_inside``: directories whose attributes are compared, but not their content."""
-        super().__init__(beneath, index, ignore, options)
-        self._paths = frozenset(paths)
-        self._known_inside = known_inside
-
-    def _begin(self, beneath: Beneath) -> _Portions:
+        if self._paths is None:
+            return _First(beneath, self._index, self._ignore, self._options).run()
         some = _Some(beneath, self._index, self._ignore, self._options, self._known_inside)
         self._known_inside = ()
         return some.run(self._paths)
@@ -98,8 +85,8 @@ class _Portioned(Scanner):
 
 class _First(_Portioned):
     def run(self) -> _Portions:
-        self._missing_check = _Known(self._index)
-        self._known = self._missing_check.known([ROOT])
+        self._whole_tree_lookup = self._signatures  # the index is empty, so nothing can be missing
+        self._known = self._signatures([ROOT])
         root = os.fstat(self._beneath.fd)
         self.compare(ROOT, root)
         self._in_portions = True
@@ -146,16 +133,3 @@ class _Some(_Portioned):
         if child not in known:
             self._later[child] = seen
         return child in known and child in self._kind_changed
-
-
-class _Known:
-    """Used in place of `MissingSet` if the index is empty: nothing can be missing."""
-
-    def __init__(self, index: Index) -> None:
-        self._index = index
-
-    def known(self, paths: Iterable[TreePath]) -> dict[TreePath, bytes]:
-        return {path: sig for path, _, sig in self._index.signatures(paths)}
-
-    def missing(self) -> Iterator[TreePath]:
-        return iter(())

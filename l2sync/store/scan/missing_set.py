@@ -3,20 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import Protocol
 
 from l2sync.modtree import TreePath
 from l2sync.store.index.index import Index
-
-
-class MissingCheck(Protocol):
-    """What a scan of the whole tree asks the index."""
-
-    def known(self, paths: Iterable[TreePath]) -> dict[TreePath, bytes]:
-        """The signatures of the paths that are in the index."""
-
-    def missing(self) -> Iterator[TreePath]:
-        """The paths that are in the index and were never asked for."""
 
 
 class MissingSet:

@@ -26,7 +26,7 @@ from . import rewrite_limit
 from .conclusions import PASSING
 from .file_hasher import FileHasher, Hashing
 from .file_identities import RenameTargets, moved_paths
-from .incremental_scan import IncrementalScan, InitialScan, PathScan
+from .incremental_scan import IncrementalScan
 from .inode_spaces import recheck_old_links
 from .open_files import OpenFiles
 from .recent_commits import RecentCommits
@@ -96,7 +96,7 @@ class ScanSession:
             self._ignore.refresh(beneath)
             self.unreadable = {}
             recheck_old_links(beneath, self._index)
-            self._look = InitialScan(beneath, self._index, self._ignore, self._options(request))
+            self._look = IncrementalScan(beneath, self._index, self._ignore, self._options(request), None)
             return self._next_part(beneath, request, self._look)
         if request.continues and self._look is not None:
             return self._next_part(beneath, request, self._look)
@@ -143,12 +143,17 @@ class ScanSession:
         wanted = known.inside.union(paths) - known.paths
         self.placed.looked_at(wanted - known.inside)
         options = self._options(request, settle_ns)
-        look = PathScan(beneath, self._index, self._ignore, options, wanted, known.inside)
+        look = IncrementalScan(beneath, self._index, self._ignore, options, wanted, known.inside)
         found, more = look.portion(beneath) if wanted else (ScanResult(), False)
         return self._completed(beneath, request, paths, found, look if more else None)
 
     def _completed(
-        self, beneath: Beneath, request: ScanRequest, paths: Set[TreePath], found: ScanResult, rest: PathScan | None
+        self,
+        beneath: Beneath,
+        request: ScanRequest,
+        paths: Set[TreePath],
+        found: ScanResult,
+        rest: IncrementalScan | None,
     ) -> ScanReport:
         """Record a scan of some paths, or repeat it with more paths if its result can't stand alone."""
         if found.too_little:

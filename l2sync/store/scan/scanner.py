@@ -27,7 +27,7 @@ from l2sync.store.index.index import Index, Row
 from .changed_paths import ChangedPaths
 from .conclusions import Conclusions
 from .listing import Listing, Names, Owned, owned
-from .missing_set import MissingCheck, MissingSet
+from .missing_set import MissingSet
 from .scan_options import ScanOptions
 from .scan_result import ScanResult
 
@@ -74,8 +74,8 @@ class Scanner:
         self._changes = ChangedPaths(beneath, index, options, self._conclusions)
         self._known: dict[TreePath, bytes] = {}
         """Signatures in the index of the paths that are being compared."""
-        self._missing_check: MissingCheck | None = None
-        """Finds missing paths, in a scan of the whole tree. The sets below would take too much memory there."""
+        self._whole_tree_lookup: Callable[[list[TreePath]], dict[TreePath, bytes]] | None = None
+        """Reads signatures, in a scan of the whole tree. The sets below would take too much memory there."""
         self._visited: set[TreePath] = set()
         self._emptied: set[TreePath] = set()
         """Paths below which everything that the index knows was found to be gone."""
@@ -97,7 +97,8 @@ class Scanner:
 
     def whole(self) -> ScanResult:
         """Scan the whole tree."""
-        roll = self._missing_check = MissingSet(self._index)
+        roll = MissingSet(self._index)
+        self._whole_tree_lookup = roll.known
         self._known = roll.known([ROOT])
         root = os.fstat(self._beneath.fd)
         self.compare(ROOT, root)
@@ -121,8 +122,7 @@ class Scanner:
         wanted = {path for path in paths if not self._listing.leaves_out(path)}
         listed = {path for path in wanted if path not in self._attributes_only}
         tops = {path for path in wanted if path == ROOT or parent(path) not in listed}
-        known = self._index.signatures(tops | directories_above(tops))
-        self._known = {path: sig for path, _, sig in known}
+        self._known = self._signatures(tops | directories_above(tops))
         ordered = sorted(wanted)
         for at, path in enumerate(ordered):
             if at % _MOST_ROWS == 0:
@@ -136,6 +136,9 @@ class Scanner:
             elif self._is_unlisted(path):
                 self._look_into(path, path in self._known, self._directories[path])
         self._search_opened()
+
+    def _signatures(self, paths: Iterable[TreePath]) -> dict[TreePath, bytes]:
+        return {path: sig for path, _, sig in self._index.signatures(paths)}
 
     def _covered(self, path: TreePath) -> bool:
         """Whether the path will be scanned together with a directory above it."""
@@ -296,7 +299,7 @@ class Scanner:
         waiting: list[_Unlisted] = [] if self._cannot_report(top) else [_Unlisted(top, seen)]
         while waiting:
             directory = waiting.pop()
-            if self._missing_check is None:
+            if self._whole_tree_lookup is None:
                 self._listed.add(directory.path)
             try:
                 fd = self._listing.open(directory.path, directory.seen)
@@ -324,7 +327,7 @@ class Scanner:
         """
         path = directory.path
         meets_rules = directory.names is None and path != ROOT and self._ignore.meet(path, fd)
-        if meets_rules and self._missing_check is None and path in self._known:
+        if meets_rules and self._whole_tree_lookup is None and path in self._known:
             self._conclusions.found.too_little = True
         self._index_empty_here = self._nothing_known_in(path)
         names = self._listing.names(path, fd) if directory.names is None else directory.names
@@ -346,8 +349,8 @@ class Scanner:
 
     def _read_ahead(self, paths: list[TreePath]) -> None:
         """Prepare the comparison of a directory's next children with the index."""
-        if self._missing_check is not None:
-            self._known = self._missing_check.known(paths)
+        if self._whole_tree_lookup is not None:
+            self._known = self._whole_tree_lookup(paths)
         if len(paths) >= _MANY and not self._index_empty_here:
             self._ahead, self._rows = {path for path in paths if path not in self._known}, None
 
@@ -378,7 +381,7 @@ class Scanner:
     def compare(self, path: TreePath, status: os.stat_result, directory: int = -1) -> None:
         """Compare one path with the index, and read it if its signature differs."""
         kind = kind_of(status, self._options.special)
-        if self._missing_check is None:
+        if self._whole_tree_lookup is None:
             self._visited.add(path)
             if kind is Kind.DIR:
                 self._directories[path] = owned(status)
