@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
 
 from l2sync.modtree import Entry, TreePath
@@ -41,11 +41,8 @@ class TreeHistory:
 
     def versions(self, under: TreePath | None = None) -> list[Kept]:
         """The kept versions (of a path and of all below it), oldest first. Any thread. Raises OSError."""
-        beneath = Beneath(self._root)
-        try:
+        with closing(Beneath(self._root)) as beneath:
             return sorted(kept_versions(beneath, under), key=lambda kept: (kept.kept_ns, kept.path))
-        finally:
-            beneath.close()
 
     def restore_versions(self, path: TreePath, version: bytes | None, absent: Absent) -> RestoreResult:
         """Bring back a kept version (None: the newest; for a directory, all below it that is missing).

@@ -16,6 +16,8 @@ from enum import IntEnum
 from pathlib import Path
 from typing import TypeVar
 
+from l2sync.store.fs.descriptor import opened
+
 T = TypeVar("T")
 TOO_OFTEN = 3
 """A tree is left alone if the agent was killed so often at the same kind of work, without ever finishing it."""
@@ -51,12 +53,9 @@ class CrashMarker:
     def __init__(self, place: Path, boot: bytes | None = None) -> None:
         """Open the file, and count the work that the previous agent has left unfinished. Raises OSError."""
         boot = (_BOOT.read_bytes() if boot is None else boot)[:_ID].ljust(_ID)
-        fd = os.open(place, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW, 0o600)
-        try:
+        with opened(os.open(place, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW, 0o600)) as fd:
             os.ftruncate(fd, _ID + 2 * _KINDS)
             self._notes = mmap.mmap(fd, _ID + 2 * _KINDS)
-        finally:
-            os.close(fd)
         for kind in Work:
             if self._notes[_ID + kind] and self._notes[:_ID] == boot:
                 self._notes[_ID + _KINDS + kind] = min(self._notes[_ID + _KINDS + kind] + 1, 255)

@@ -8,11 +8,11 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, suppress
 from pathlib import Path
 
 from l2sync.base.wakeups import Urgency
+from l2sync.store.fs.descriptor import opened
 
 from .worker import Worker
 
@@ -77,10 +77,5 @@ class LastFinalFile:
             os.fsync(fd)
 
 
-@contextmanager
-def _opened(path: Path, flags: int) -> Iterator[int]:
-    fd = os.open(path, flags | os.O_CLOEXEC, 0o600)
-    try:
-        yield fd
-    finally:
-        os.close(fd)
+def _opened(path: Path, flags: int) -> AbstractContextManager[int]:
+    return opened(os.open(path, flags | os.O_CLOEXEC, 0o600))

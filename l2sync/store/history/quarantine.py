@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Iterable
-from contextlib import suppress
+from contextlib import AbstractContextManager, suppress
 from datetime import UTC, datetime
 from typing import NamedTuple
 
@@ -72,13 +72,13 @@ def _set_aside(beneath: System, paths: Iterable[TreePath]) -> tuple[bytes, dict[
         target = place + b"/" + parent(path) if parent(path) else place
         try:
             _make(beneath, target)
-            with _Opened(beneath, parent(path)) as above, _Opened(beneath, target) as new:
+            with _directory(beneath, parent(path)) as above, _directory(beneath, target) as new:
                 child = last_name(path)
-                holder = holder_of_copy(beneath, above.fd, child) if has_copy_name(path) else above.fd
-                before = os.fstat(above.fd)
-                _move_unused(child, holder, new.fd)
+                holder = holder_of_copy(beneath, above, child) if has_copy_name(path) else above
+                before = os.fstat(above)
+                _move_unused(child, holder, new)
                 with suppress(OSError):  # a scan would take a new time for a user's change of the directory
-                    set_time(above.fd, before.st_mtime_ns)
+                    set_time(above, before.st_mtime_ns)
         except OSError as error:
             if error.errno in NOT_THERE:
                 continue
@@ -136,8 +136,8 @@ def _carry(child: bytes, directory: int, wanted: bytes, place: int) -> None:
 
 def bring_aside(system: System, directory: int, child: bytes, wanted: bytes) -> None:
     """Move one child of an open directory to a new place, under the name ``wanted``. Raises OSError."""
-    with _Opened(system, new_place(system)) as new:
-        _carry(child, directory, wanted, new.fd)
+    with _directory(system, new_place(system)) as new:
+        _carry(child, directory, wanted, new)
 
 
 def clear_transit(
@@ -160,17 +160,8 @@ def clear_transit(
     set_time(directory, before.st_mtime_ns)
 
 
-class _Opened:
-    """Holds a directory open."""
-
-    def __init__(self, beneath: System, path: bytes) -> None:
-        self.fd = beneath.open(path, DIRECTORY)
-
-    def __enter__(self) -> _Opened:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        os.close(self.fd)
+def _directory(system: System, path: bytes) -> AbstractContextManager[int]:
+    return opened(system.open(path, DIRECTORY))
 
 
 def new_place(beneath: System) -> bytes:
@@ -180,9 +171,9 @@ def new_place(beneath: System) -> bytes:
     number = 0
     while True:
         name = (stamp + (f"-{number}" if number else "")).encode()
-        with _Opened(beneath, ASIDE) as above:
+        with _directory(beneath, ASIDE) as above:
             try:
-                os.mkdir(name, 0o700, dir_fd=above.fd)
+                os.mkdir(name, 0o700, dir_fd=above)
             except FileExistsError:
                 number += 1
                 continue
@@ -199,5 +190,5 @@ def _make(beneath: System, path: bytes) -> None:
         except FileNotFoundError:
             missing.append(step)
     for step in reversed(missing):
-        with _Opened(beneath, parent(step)) as above:
-            os.mkdir(last_name(step), 0o700, dir_fd=above.fd)
+        with _directory(beneath, parent(step)) as above:
+            os.mkdir(last_name(step), 0o700, dir_fd=above)

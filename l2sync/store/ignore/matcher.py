@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable
 from functools import lru_cache
 
 from l2sync.modtree import PRIVATE, ROOT, TreePath, ancestors, is_too_long, name, parent
+from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.openat import DIRECTORY, NOT_THERE
 from l2sync.store.fs.tree_root import Beneath
 
@@ -87,10 +88,8 @@ class IgnoreMatcher:
             if error.errno in NOT_THERE:
                 self._nested.forget(place)
             return False
-        try:
+        with opened(directory):
             return self.meet(place, directory)
-        finally:
-            os.close(directory)
 
     def meet(self, place: TreePath, directory: int) -> bool:
         """Read the ignore file of a directory that is being scanned. Returns whether its patterns have changed."""

@@ -7,6 +7,7 @@ ids: it finds no index, and treats the tree's state as lost.
 from __future__ import annotations
 
 import os
+from contextlib import closing
 from pathlib import Path
 
 from l2sync.modtree import unpack_entry
@@ -24,11 +25,8 @@ def take_over(numeric: Path, named: Path) -> None:
         return
     for end in ("-wal", "-shm", ""):
         Path(f"{named}{end}").unlink(missing_ok=True)
-    index = Index(numeric)
-    try:
+    with closing(Index(numeric)) as index:
         index.execute("PRAGMA wal_checkpoint(TRUNCATE)")  # the log keeps its name
-    finally:
-        index.close()
     os.replace(numeric, named)
     directory = os.open(named.parent, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:

@@ -36,10 +36,8 @@ def read_mark(system: System) -> bytes | None:
         fd = system.open(MARKER, os.O_RDONLY | os.O_NONBLOCK | os.O_NOFOLLOW)
     except _NONE:
         return None
-    try:
+    with opened(fd):
         return os.read(fd, _LONGEST).strip()
-    finally:
-        os.close(fd)
 
 
 def write_mark(system: System, text: bytes) -> None:

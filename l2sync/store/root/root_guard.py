@@ -14,6 +14,7 @@ from l2sync.base.formats import LaterFormat
 from l2sync.base.pause_text import pause_text
 from l2sync.modtree import PRIVATE
 from l2sync.modtree.replicas import lineage
+from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.openat import Swapped
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.index.index import Index
@@ -353,10 +354,8 @@ class RootGuard:
             fd = os.open(_WRITTEN, _NOTE | os.O_TRUNC * whole, dir_fd=directory)
         except FileNotFoundError:
             fd = os.open(_WRITTEN, _NEW, 0o600, dir_fd=directory)
-        try:
+        with opened(fd):
             os.pwrite(fd, line, 0)
-        finally:
-            os.close(fd)
 
     def _read_written(self) -> bytes:
         """The line that `wrote` has written; empty if there is none."""
@@ -367,10 +366,8 @@ class RootGuard:
             fd = os.open(_WRITTEN, flags, dir_fd=self._beneath.home.private)
         except OSError:
             return b""
-        try:
+        with opened(fd):
             return b" ".join(os.read(fd, 64).split())
-        finally:
-            os.close(fd)
 
     def fallen_back(self) -> bool:
         """Whether the index is older than the tree. Asked once, after the tree was opened and checked."""

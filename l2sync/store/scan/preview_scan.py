@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import shutil
 import tempfile
+from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -45,8 +46,7 @@ def glance(root: Path, index: Path, options: TreeOptions, author: str | None = N
         for end in ("", "-wal"):
             if os.path.exists(f"{index}{end}"):
                 shutil.copyfile(f"{index}{end}", f"{copy}{end}")
-        beneath, own = Beneath(root), open_index(copy, options.owners_by_name, author)
-        try:
+        with closing(Beneath(root)) as beneath, closing(open_index(copy, options.owners_by_name, author)) as own:
             beneath.home.only_look(os.open(place, DIRECTORY))
             ignore = IgnoreMatcher(options.patterns, options.ignore_file, own)
             ignore.refresh(beneath)
@@ -60,6 +60,3 @@ def glance(root: Path, index: Path, options: TreeOptions, author: str | None = N
             # The copy area is in the private directory, which a preview doesn't open.
             seen = [one for one in seen if not (options.copies_aside and one.deleted and has_copy_name(one.path))]
             return PreviewScan(known, seen, own.replica, passed_over, lost)
-        finally:
-            own.close()
-            beneath.close()

@@ -11,6 +11,7 @@ from typing import TypeVar
 
 from l2sync.modtree import Chunk, Entry, Kind, TreePath, chunk_hash, is_zeros, name
 from l2sync.store.fs.chunker import READ
+from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.stat import same_content
 from l2sync.store.index.index import Index, Place
@@ -212,7 +213,7 @@ class Preparation:
 
     def _copy_from(self, fd: int, wanted: list[tuple[int, int]], chunks: list[Chunk], taking: LocalCopier) -> None:
         """Copy chunks (offset, number) from an open file if their hashes are right, and close it."""
-        try:
+        with opened(fd):
             taking.take(fd, ((offset, number, chunks[number].hash) for offset, number in wanted))
             for offset, number in wanted:
                 if not self._batch.awaits(number):
@@ -220,8 +221,6 @@ class Preparation:
                 data = _read(fd, chunks[number].length, offset)
                 if chunk_hash(data) == chunks[number].hash:
                     self._batch.write(number, data)
-        finally:
-            os.close(fd)
 
     def _copy_reusable(self, chunks: list[Chunk]) -> None:
         """Copy the chunks that earlier, unfinished batches have received."""
@@ -235,10 +234,8 @@ class Preparation:
                     fd = self._batch.beneath.open(piece.path, READ)
                 except OSError:
                     continue
-                try:
+                with opened(fd):
                     data = _read(fd, chunks[number].length, piece.offset)
-                finally:
-                    os.close(fd)
                 if chunk_hash(data) == digest:
                     self._batch.write(number, data)
                     self._batch.received = True

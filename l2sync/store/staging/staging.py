@@ -430,11 +430,9 @@ def _area(system: System, label: bytes) -> int:
     except FileNotFoundError:
         os.mkdir(_STAGING, 0o700, dir_fd=system.private)
         area = system.open(STAGING_AREA, DIRECTORY)
-    try:
+    with opened(area):
         os.mkdir(label, 0o700, dir_fd=area)
         return os.open(label, DIRECTORY, dir_fd=area)
-    finally:
-        os.close(area)
 
 
 def _empty(fd: int) -> None:

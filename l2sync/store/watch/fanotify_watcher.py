@@ -178,10 +178,8 @@ class FileSystemWatcher(Watcher):
             if error.errno not in fanotify.NO_MORE:
                 raise
             return 0  # the directory above it reports its end
-        try:
+        with opened(fd):
             path = self._place_of(fd)
-        finally:
-            os.close(fd)
         ours = path is not None and path != PRIVATE and not path.startswith(PRIVATE + b"/") and not self._ignored(path)
         self._places[handle] = place = path if path is not None and ours else 0
         return place
