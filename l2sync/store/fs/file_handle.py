@@ -21,6 +21,7 @@ from l2sync.modtree import Entry, Kind
 from l2sync.store.owners.owner_map import NO_OWNER
 from l2sync.store.private_area import is_exposed
 
+from .libc import suppress_errno
 from .openat import DIRECTORY, CrossDevice, Swapped, open_beneath
 from .xattrs import CAPABILITY, SELINUX, Attributes, Xattrs
 
@@ -146,12 +147,9 @@ def give_like(source: FileHandle, file: int | bytes, lossy: bool) -> None:
     """Give a new file all attributes of ``source``. ``lossy``: but those that can't be stored. Raises OSError."""
     status = source.status
     os.chown(file, status.st_uid, status.st_gid)
-    try:
+    attributes = []
+    with suppress_errno(errno.ENOTSUP):
         attributes = os.listxattr(source.path)
-    except OSError as error:
-        if error.errno != errno.ENOTSUP:
-            raise
-        attributes = []
     for attribute in attributes:
         try:
             os.setxattr(file, attribute, os.getxattr(source.path, attribute))

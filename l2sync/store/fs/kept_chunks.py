@@ -10,6 +10,7 @@ import threading
 from collections.abc import Container
 
 from .descriptor import close_in_background
+from .libc import suppress_errno
 
 _BLOCK = 4096
 _FLAGS = os.O_RDWR | os.O_EXCL | os.O_CLOEXEC
@@ -75,11 +76,8 @@ def _slot(length: int) -> int:
 
 
 def _unnamed_file(directory: int) -> int:
-    try:
+    with suppress_errno(errno.EOPNOTSUPP):
         return os.open(b".", _FLAGS | os.O_TMPFILE, 0o600, dir_fd=directory)
-    except OSError as error:
-        if error.errno != errno.EOPNOTSUPP:
-            raise
     name = f"kept.{secrets.token_hex(8)}"
     fd = os.open(name, _FLAGS | os.O_CREAT, 0o600, dir_fd=directory)
     with contextlib.suppress(OSError):

@@ -8,9 +8,9 @@ import fcntl
 import os
 import signal
 
-GRANTED = 0
+from .libc import libc
 
-_libc = ctypes.CDLL(None, use_errno=True)
+GRANTED = 0
 
 
 def try_lease(fd: int) -> int:
@@ -36,8 +36,8 @@ def try_lease_as_owner(fd: int) -> int:
     The owner may always lease, also in a user namespace. Without CAP_SETUID the id stays, and the result is EACCES.
     """
     owner = os.fstat(fd).st_uid
-    _libc.setfsuid(ctypes.c_uint(owner))
+    libc.setfsuid(ctypes.c_uint(owner))
     try:
         return try_lease(fd)
     finally:
-        _libc.setfsuid(ctypes.c_uint(os.geteuid()))  # needs no capability
+        libc.setfsuid(ctypes.c_uint(os.geteuid()))  # needs no capability

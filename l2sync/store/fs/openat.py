@@ -8,6 +8,7 @@ import os
 from functools import lru_cache
 
 from .descriptor import opened
+from .libc import checked, libc
 
 _OPENAT2 = 437
 _RESOLVE_NO_XDEV = 0x01
@@ -28,8 +29,6 @@ NOT_THERE = (errno.ENOENT, errno.ENOTDIR, errno.ELOOP)
 
 NO_RENAME_FLAGS = (errno.EINVAL, errno.ENOSYS, errno.EOPNOTSUPP)
 """Errors of file systems whose rename takes no flags: NFS, many FUSE file systems, OpenZFS before 2.2."""
-
-_libc = ctypes.CDLL(None, use_errno=True)
 
 
 class Swapped(OSError):
@@ -71,7 +70,7 @@ def open_beneath(directory: int, path: bytes, flags: int, mode: int = 0, crossin
             return open_beneath(step, path[cut + 1 :], flags, mode, crossing)
     how = _how(flags, mode, crossing)
     while True:
-        fd = int(_libc.syscall(_OPENAT2, directory, path or b".", how, _HOW_SIZE))
+        fd = int(libc.syscall(_OPENAT2, directory, path or b".", how, _HOW_SIZE))
         if fd >= 0:
             return fd
         code = ctypes.get_errno()
@@ -88,7 +87,7 @@ def stat_beneath(directory: int, child: bytes) -> os.stat_result:
     A user's file system (FUSE) need not answer, and would block the agent (decision 50). Raises OSError: EXDEV if one
     is mounted there.
     """
-    while (fd := int(_libc.syscall(_OPENAT2, directory, child, _LOOK, _HOW_SIZE))) < 0:
+    while (fd := int(libc.syscall(_OPENAT2, directory, child, _LOOK, _HOW_SIZE))) < 0:
         code = ctypes.get_errno()
         if code not in (errno.EAGAIN, errno.EINTR):
             raise OSError(code, os.strerror(code), os.fsdecode(child))
@@ -104,7 +103,7 @@ def rename_beneath(old: bytes, old_directory: int, new: bytes, new_directory: in
     Where RENAME_NOREPLACE is unsupported, the name is checked just before a plain rename. RENAME_EXCHANGE has no such
     substitute: it fails with one of `NO_RENAME_FLAGS`.
     """
-    if _libc.renameat2(old_directory, old, new_directory, new, flags) == 0:
+    if libc.renameat2(old_directory, old, new_directory, new, flags) == 0:
         return
     code = ctypes.get_errno()
     if code == errno.EXDEV:
@@ -127,11 +126,9 @@ def rewound(directory: int) -> int:
 
 def start_writeback(fd: int) -> None:
     """Have the kernel begin to write a file's dirty pages, without waiting. Errors show at the next fsync."""
-    _libc.sync_file_range(fd, ctypes.c_int64(0), ctypes.c_int64(0), _SYNC_FILE_RANGE_WRITE)
+    libc.sync_file_range(fd, ctypes.c_int64(0), ctypes.c_int64(0), _SYNC_FILE_RANGE_WRITE)
 
 
 def sync_file_system(fd: int) -> None:
     """Make everything durable that was written to the file system of ``fd``. Raises OSError."""
-    if _libc.syncfs(fd) != 0:
-        code = ctypes.get_errno()
-        raise OSError(code, os.strerror(code))
+    checked(libc.syncfs(fd))

@@ -17,6 +17,7 @@ from functools import cache
 from typing import TypeAlias
 
 from .descriptor import opened
+from .libc import libc
 from .statx import statx
 
 _INITIAL_PID_NAMESPACE = 0xEFFFFFFC
@@ -35,10 +36,9 @@ _GONE = (FileNotFoundError, ProcessLookupError)
 _MappedFile: TypeAlias = tuple[bytes, int]
 """Device and inode number, as `maps` shows them."""
 
-_libc = ctypes.CDLL(None, use_errno=True)
-_libc.mmap.restype = ctypes.c_void_p
-_libc.mmap.argtypes = (ctypes.c_void_p, ctypes.c_size_t, ctypes.c_int, ctypes.c_int, ctypes.c_int, ctypes.c_long)
-_libc.munmap.argtypes = (ctypes.c_void_p, ctypes.c_size_t)
+libc.mmap.restype = ctypes.c_void_p
+libc.mmap.argtypes = (ctypes.c_void_p, ctypes.c_size_t, ctypes.c_int, ctypes.c_int, ctypes.c_int, ctypes.c_long)
+libc.munmap.argtypes = (ctypes.c_void_p, ctypes.c_size_t)
 
 
 class ProcessFiles:
@@ -129,7 +129,7 @@ def mapped(fd: int, protection: int) -> Iterator[int | None]:
 
     Unlike `mmap.mmap`, this keeps no descriptor, and takes an empty file. Raises OSError.
     """
-    address = _libc.mmap(None, mmap.PAGESIZE, protection, mmap.MAP_SHARED, fd, 0)
+    address = libc.mmap(None, mmap.PAGESIZE, protection, mmap.MAP_SHARED, fd, 0)
     if address == ctypes.c_void_p(-1).value:
         if (code := ctypes.get_errno()) not in (errno.ENODEV, errno.EINVAL, errno.EACCES, errno.EBADF):
             raise OSError(code, os.strerror(code))
@@ -138,7 +138,7 @@ def mapped(fd: int, protection: int) -> Iterator[int | None]:
     try:
         yield address
     finally:
-        _libc.munmap(address, mmap.PAGESIZE)
+        libc.munmap(address, mmap.PAGESIZE)
 
 
 def _shown_in_maps(fd: int) -> _MappedFile | None:

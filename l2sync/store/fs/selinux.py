@@ -13,6 +13,7 @@ from collections.abc import Callable
 from typing import TypeAlias
 
 from .file_handle import FileHandle
+from .libc import suppress_errno
 from .xattrs import SELINUX
 
 Policy: TypeAlias = Callable[[bytes, bytes, bytes], bytes | None]
@@ -84,9 +85,6 @@ def label_staged(staged: bytes, area: int, child: bytes, directory: int) -> None
 
 
 def _label_of(file: int | bytes) -> bytes | None:
-    try:
+    with suppress_errno(errno.ENODATA, errno.ENOTSUP):
         return os.getxattr(file, SELINUX).rstrip(b"\0")
-    except OSError as error:
-        if error.errno in (errno.ENODATA, errno.ENOTSUP):
-            return None
-        raise
+    return None

@@ -8,12 +8,12 @@ import errno
 import os
 from collections.abc import Iterator
 
+from .libc import libc, suppress_errno
+
 _BLOCK = 4096
 _ZEROS = bytes(_BLOCK)
 _PUNCH_HOLE = 0x03
 """FALLOC_FL_PUNCH_HOLE with FALLOC_FL_KEEP_SIZE."""
-
-_libc = ctypes.CDLL(None, use_errno=True)
 
 
 class SparseRegions:
@@ -54,22 +54,16 @@ def large_holes(fd: int, status: os.stat_result, start: int, end: int, least: in
 
 def next_hole(fd: int, offset: int) -> int:
     """The first offset from here on without data; far beyond the end if ``offset`` is at the end. Raises OSError."""
-    try:
+    with suppress_errno(errno.ENXIO):
         return os.lseek(fd, offset, os.SEEK_HOLE)
-    except OSError as error:
-        if error.errno == errno.ENXIO:
-            return 1 << 63
-        raise
+    return 1 << 63
 
 
 def next_data(fd: int, offset: int) -> int:
     """The first offset from here on that may have data; far beyond the end if there is none. Raises OSError."""
-    try:
+    with suppress_errno(errno.ENXIO):
         return os.lseek(fd, offset, os.SEEK_DATA)
-    except OSError as error:
-        if error.errno == errno.ENXIO:
-            return 1 << 63
-        raise
+    return 1 << 63
 
 
 def has_holes(data: bytes | memoryview) -> bool:
@@ -103,7 +97,7 @@ def write_all(fd: int, data: bytes | memoryview, offset: int) -> None:
 
 def erase(fd: int, offset: int, length: int) -> None:
     """Make a range of a file read as zeros: a hole, if the file system can. Raises OSError."""
-    if _libc.fallocate(fd, _PUNCH_HOLE, ctypes.c_int64(offset), ctypes.c_int64(length)) != 0:
+    if libc.fallocate(fd, _PUNCH_HOLE, ctypes.c_int64(offset), ctypes.c_int64(length)) != 0:
         _write(fd, memoryview(bytes(length)), offset)
 
 

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import ctypes
-import os
 import struct
+
+from .libc import checked, libc
 
 _EMPTY_PATH = 0x1000
 _DONT_SYNC = 0x4000
@@ -15,8 +16,6 @@ _BIRTH = 0x800
 _BIRTH_AT = 80
 """Offset of the birth time in a ``struct statx``."""
 _Statx = ctypes.c_char * 256
-
-_libc = ctypes.CDLL(None, use_errno=True)
 
 
 def birth_time(fd: int) -> int:
@@ -30,13 +29,11 @@ def birth_time(fd: int) -> int:
 
 def refresh_status(child: bytes, directory: int) -> None:
     """Replace the status that the kernel has cached of a child on NFS or FUSE. Errors show at the next stat."""
-    _libc.statx(directory, child, _NO_FOLLOW | _FORCE_SYNC, _BASIC_STATS, _Statx())
+    libc.statx(directory, child, _NO_FOLLOW | _FORCE_SYNC, _BASIC_STATS, _Statx())
 
 
 def statx(fd: int, wanted: int) -> ctypes.Array[ctypes.c_char]:
     """A ``struct statx`` of an open file, without asking a server. Raises OSError."""
     found = _Statx()
-    if _libc.statx(fd, b"", _EMPTY_PATH | _DONT_SYNC, wanted, found) != 0:
-        code = ctypes.get_errno()
-        raise OSError(code, os.strerror(code))
+    checked(libc.statx(fd, b"", _EMPTY_PATH | _DONT_SYNC, wanted, found))
     return found

@@ -19,6 +19,7 @@ from l2sync.base.display_path import display_path
 from .descriptor import opened
 from .lease_probe import LeaseFault, Probe, failed_probe, probe_leases, refusal_fault
 from .leases import GRANTED, try_lease, try_lease_as_owner
+from .libc import libc
 from .process_files import ProcessFiles, unseen_processes
 from .tree_root import Beneath, System
 
@@ -38,8 +39,6 @@ _STATFS_LONGS = 32
 """More than the size of ``struct statfs`` on any architecture. Its first field is the type."""
 _REMOTE = frozenset({0x6969, 0xFF534D42, 0xFE534D42})
 """NFS, CIFS and SMB2. They refuse a lease with EAGAIN also if the server has granted no delegation."""
-
-_libc = ctypes.CDLL(None, use_errno=True)
 
 
 class LeaseWarning(NamedTuple):
@@ -193,4 +192,4 @@ def _has_write_lock(fd: int) -> bool:
 def is_remote(fd: int) -> bool:
     """Whether a file is on a network file system whose refusal of a lease says nothing about writers."""
     status = (ctypes.c_ulong * _STATFS_LONGS)()
-    return _libc.fstatfs(fd, status) == 0 and status[0] & 0xFFFFFFFF in _REMOTE
+    return libc.fstatfs(fd, status) == 0 and status[0] & 0xFFFFFFFF in _REMOTE

@@ -12,6 +12,8 @@ import msgspec
 
 from l2sync.modtree import CONTENT_NAME, Entry, Observation, excess_of_xattrs
 
+from .libc import suppress_errno
+
 Attributes: TypeAlias = tuple[tuple[bytes, bytes], ...]
 T = TypeVar("T", bound=Observation)
 
@@ -196,11 +198,8 @@ def access_list(entry: Observation) -> bytes | None:
 
 def remove_default_acl(directory: int) -> None:
     """Remove the default access list that an open directory of the agent's has inherited, if any. Raises OSError."""
-    try:
+    with suppress_errno(errno.ENODATA, *_NEITHER):
         os.removexattr(directory, DEFAULT_ACL)
-    except OSError as error:
-        if error.errno not in (errno.ENODATA, *_NEITHER):
-            raise
 
 
 def _keeps(directory: int, attribute: bytes, value: bytes) -> bool:

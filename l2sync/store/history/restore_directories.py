@@ -14,6 +14,7 @@ from l2sync.base.time_units import SECOND
 from l2sync.modtree import ROOT, Entry, Kind, TreePath, ancestors, name, parent
 from l2sync.store.fs.access import Access
 from l2sync.store.fs.file_handle import make, narrowed, set_time
+from l2sync.store.fs.libc import suppress_errno
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import NOT_THERE
 from l2sync.store.fs.stat import kind_of
@@ -153,11 +154,8 @@ class RestoreDirectories:
         self._directories.hold(path, made)
         self._vouched.add(path)
         self._standing[path], self._made[path] = Level(path, level.access), level.missing.mtime_ns
-        try:
+        with suppress_errno(*NOT_THERE):
             os.fsync(above)
-        except OSError as error:
-            if error.errno not in NOT_THERE:
-                raise
 
     def end(self) -> None:
         """Set the times of the directories that were made: last, since what is put into one changes its time."""

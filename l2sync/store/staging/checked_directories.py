@@ -15,6 +15,7 @@ from typing import NewType
 from l2sync.base.display_path import display_path
 from l2sync.modtree import ROOT, Kind, TreePath, ancestors, has_copy_name, parent
 from l2sync.store.fs.access import Access, acl_entries
+from l2sync.store.fs.libc import suppress_errno
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import Swapped
 from l2sync.store.fs.stat import owner_of, signature, signed_owner
@@ -105,12 +106,9 @@ def directory_name(path: TreePath) -> str:
 
 def _has_acl(directory: int, known: bytes) -> bool:
     """Whether an open directory has this list. An account that the index can't map to an id matches any."""
-    try:
+    acl = b""
+    with suppress_errno(errno.ENODATA, errno.ENOTSUP):
         acl = os.getxattr(directory, ACCESS_ACL)
-    except OSError as error:
-        if error.errno not in (errno.ENODATA, errno.ENOTSUP):
-            raise
-        acl = b""
     found, wanted = acl_entries(acl), acl_entries(known)
     return len(found) == len(wanted) and all(
         one[:2] == other[:2] and other[2] in (one[2], NO_OWNER) for one, other in zip(found, wanted, strict=True)

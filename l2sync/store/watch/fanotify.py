@@ -14,6 +14,7 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from l2sync.store.fs.descriptor import opened
+from l2sync.store.fs.libc import checked, libc, suppress_errno
 
 MODIFY = 0x2
 ATTRIB = 0x4
@@ -48,8 +49,6 @@ _READ = 1 << 18
 NO_MORE = errno.ESTALE, errno.ENOENT, errno.ENOTDIR
 """Errors of opening a handle that mean that the directory is gone."""
 
-_libc = ctypes.CDLL(None, use_errno=True)
-
 
 class Event(NamedTuple):
     """A change of the child ``name`` of the directory with this handle.
@@ -70,8 +69,8 @@ class Fanotify:
     def __init__(self, root: int) -> None:
         """Watch the file system of the directory ``root``. Raises OSError if the kernel refuses."""
         self._root = root
-        self.fd = _checked(
-            _libc.fanotify_init(
+        self.fd = checked(
+            libc.fanotify_init(
                 ctypes.c_uint(_CLOEXEC_NONBLOCK | _REPORT_DFID_NAME), ctypes.c_uint(os.O_RDONLY | os.O_CLOEXEC)
             )
         )
@@ -85,13 +84,10 @@ class Fanotify:
             raise
 
     def _add_renames(self) -> bool:
-        try:
+        with suppress_errno(errno.EINVAL):
             self._mark(_ADD | _FILE_SYSTEM, RENAME | ONDIR, self._root)
-        except OSError as error:
-            if error.errno != errno.EINVAL:
-                raise
-            return False
-        return True
+            return True
+        return False
 
     def read(self) -> Iterator[Event]:
         """The events of one read; none if nothing has happened."""
@@ -102,7 +98,7 @@ class Fanotify:
         """Open the directory of a handle, with O_PATH only. Raises OSError: ESTALE if it is gone."""
         raw = ctypes.create_string_buffer(handle, len(handle))
         flags = os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC
-        return _checked(_libc.open_by_handle_at(self._root, raw, flags))
+        return checked(libc.open_by_handle_at(self._root, raw, flags))
 
     def ignore(self, directory: int) -> None:
         """Stop reporting a directory's children, except directories, until `heed_all`."""
@@ -119,8 +115,8 @@ class Fanotify:
         self._root = -1
 
     def _mark(self, flags: int, mask: int, directory: int) -> None:
-        _checked(
-            _libc.fanotify_mark(self.fd, ctypes.c_uint(flags), ctypes.c_uint64(mask), directory, ctypes.c_char_p(b"."))
+        checked(
+            libc.fanotify_mark(self.fd, ctypes.c_uint(flags), ctypes.c_uint64(mask), directory, ctypes.c_char_p(b"."))
         )
 
 
@@ -128,17 +124,14 @@ def handle_of(directory: int) -> bytes:
     """The file handle of an open directory: its length, type and bytes. Raises OSError if the file system has none."""
     raw = ctypes.create_string_buffer(struct.pack("=Ii", _MAX_HANDLE, 0), 8 + _MAX_HANDLE)
     mount = ctypes.c_int()
-    _checked(_libc.name_to_handle_at(directory, b"", raw, ctypes.byref(mount), _AT_EMPTY_PATH))
+    checked(libc.name_to_handle_at(directory, b"", raw, ctypes.byref(mount), _AT_EMPTY_PATH))
     return raw.raw[: 8 + struct.unpack_from("=I", raw)[0]]
 
 
 def path_of(directory: int) -> bytes:
     """The path of an open directory, from the top of its mount. The kernel gives up to 4095 bytes at once."""
-    try:
+    with suppress_errno(errno.ENAMETOOLONG):
         return os.readlink(b"/proc/self/fd/%d" % directory)
-    except OSError as error:
-        if error.errno != errno.ENAMETOOLONG:
-            raise
     with opened(os.open(b"..", os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC, dir_fd=directory)) as above:
         wanted = os.fstat(directory).st_ino
         with os.scandir(above) as listing:
@@ -164,10 +157,3 @@ def _events(raw: bytes) -> Iterator[Event]:
             info += size
         if source[0] or target[0]:
             yield Event(mask, *target, source)
-
-
-def _checked(result: int) -> int:
-    if result < 0:
-        code = ctypes.get_errno()
-        raise OSError(code or errno.EIO, os.strerror(code or errno.EIO))
-    return result

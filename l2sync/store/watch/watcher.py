@@ -15,6 +15,7 @@ from typing import ClassVar
 
 from l2sync.modtree import PRIVATE, ROOT, InvalidPath, TreePath, is_too_long, join_path
 from l2sync.store.fs.descriptor import opened
+from l2sync.store.fs.libc import suppress_errno
 from l2sync.store.fs.openat import DIRECTORY
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.ignore.matcher import IgnoredDirectories
@@ -185,12 +186,7 @@ class Watcher(ABC):
         found, waiting = [], [top]
         while waiting:
             path = waiting.pop()
-            try:
-                with opened(self._beneath.open(path, DIRECTORY)) as fd:
-                    waiting += self._directories_in(path, fd)
-            except OSError as error:
-                if error.errno not in GONE:
-                    raise
-                continue
-            found.append(path)
+            with suppress_errno(*GONE), opened(self._beneath.open(path, DIRECTORY)) as fd:
+                waiting += self._directories_in(path, fd)
+                found.append(path)
         return found

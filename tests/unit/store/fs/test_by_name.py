@@ -18,7 +18,7 @@ NAMES = {
     "rmdir", "removedirs", "rename_beneath", "renameat2", "rmtree", "move", "copy", "copy2", "copyfile", "copytree",
     "rename_files", "write_files", "copymode", "copystat", "symlink_to", "hardlink_to", "touch",
 }  # fmt: skip
-OWNERS = ("os", "shutil", "_libc")
+OWNERS = ("os", "shutil", "libc")
 """Calls of these, and of bare names, are watched; of what can be no string and no structure, all calls are."""
 PATHS = {"chmod", "lchmod", "symlink_to", "hardlink_to", "rmdir", "unlink", "mkdir"}
 

@@ -1,0 +1,29 @@
+"""The C library, for system calls that Python lacks, and their error numbers."""
+
+from __future__ import annotations
+
+import ctypes
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager
+from errno import EIO
+
+libc = ctypes.CDLL(None, use_errno=True)
+
+
+def checked(result: int) -> int:
+    """The result of a call of `libc`. Raises OSError if it is negative."""
+    if result < 0:
+        code = ctypes.get_errno() or EIO
+        raise OSError(code, os.strerror(code))
+    return result
+
+
+@contextmanager
+def suppress_errno(*codes: int) -> Iterator[None]:
+    """As `contextlib.suppress`, for an OSError with one of these numbers."""
+    try:
+        yield
+    except OSError as error:
+        if error.errno not in codes:
+            raise
