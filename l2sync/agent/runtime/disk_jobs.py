@@ -76,14 +76,14 @@ class DiskJobs:
 
     def attempt(self, what: str, job: Callable[[], None]) -> None:
         """Queue a job whose result isn't reported to the node. ``what`` names it in the log if it fails."""
+        self.worker.post(job, lambda result: self.value_of(what, result, lambda _: None))
 
-        def finish(result: outcome.Outcome[None]) -> None:
-            try:
-                result.unwrap()
-            except Exception as error:
-                self.failed(what, error)
-
-        self.worker.post(job, finish)
+    def value_of(self, what: str, result: outcome.Outcome[T], fallback: Callable[[str], T]) -> T:
+        """A job's value. Its error goes to `failed`, and ``fallback`` then makes a value from the reason."""
+        try:
+            return result.unwrap()
+        except Exception as error:
+            return fallback(self.failed(what, error))
 
     def do(
         self,

@@ -10,7 +10,7 @@ import time
 from collections.abc import Awaitable, Callable
 from functools import cached_property, partial
 from itertools import islice
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import outcome
 import trio
@@ -33,7 +33,6 @@ from .long_preparations import LongPreparations
 from .tree_scans import TreeScans
 from .worker import Worker
 
-T = TypeVar("T")
 _MAX_LOGGED = 20
 """Paths of one restore that the log names for each kind of warning."""
 DiskRequest = (
@@ -342,11 +341,7 @@ class TreeExecutor:
             return left
 
         def finish(result: outcome.Outcome[dict[TreePath, str]]) -> None:
-            try:
-                left = result.unwrap()
-            except Exception as error:
-                self.jobs.failed("set_aside", error)
-                return
+            left = self.jobs.value_of("set_aside", result, lambda _: {})
             if left and not effect.look:
                 self.scans.begin(left)  # they are local changes again, and no event says so
 
@@ -356,11 +351,7 @@ class TreeExecutor:
 
     def _give_back(self, effect: api.GiveBack) -> None:
         def finish(result: outcome.Outcome[tuple[RestoreResult, list[TreePath]]]) -> None:
-            try:
-                done, missing = result.unwrap()
-            except Exception as error:
-                self.jobs.failed("give_back", error)
-                done, missing = RestoreResult(), list(effect.paths)
+            done, missing = self.jobs.value_of("give_back", result, lambda _: (RestoreResult(), list(effect.paths)))
             for path, reason in islice(done.failed.items(), _MAX_LOGGED):
                 self.jobs.log.warning("not_restored", path=path, reason=reason)
             for path, reason in islice(done.narrowed.items(), _MAX_LOGGED):
@@ -373,10 +364,7 @@ class TreeExecutor:
 
     def _explain(self, effect: api.Explain) -> None:
         def finish(result: outcome.Outcome[Seen]) -> None:
-            try:
-                seen = result.unwrap()
-            except Exception as error:
-                seen = Seen(error=self.jobs.failed("explain", error))
+            seen = self.jobs.value_of("explain", result, lambda reason: Seen(error=reason))
             look = None
             if (status := seen.status) is not None:
                 mode, owner = stat.S_IMODE(status.st_mode), (status.st_uid, status.st_gid)

@@ -272,7 +272,9 @@ class TreeWatch:
             touched = None if self._behind else self.watcher.read_some()
             if touched is None:
                 self._behind = True
-                touched = await _to_its_end(self.watcher.read)
+                with trio.CancelScope(shield=True):  # the result must not be lost
+                    touched = await trio.to_thread.run_sync(self.watcher.read)
+                assert touched is not None
             self._behind = False
             self._take(touched)
 
@@ -350,11 +352,3 @@ class TreeWatch:
         store = self.tree_executor.store
         reason = store.health()
         return reason, reason is None and (store.remounted() or store.accounts_added()), store.take_news()
-
-
-async def _to_its_end(read: Callable[[], Touched]) -> Touched:
-    """Run ``read`` in a thread, and wait for its end even if cancelled, because its result must not be lost."""
-    found = list[Touched]()
-    with trio.CancelScope(shield=True):
-        found.append(await trio.to_thread.run_sync(read))
-    return found[0]
