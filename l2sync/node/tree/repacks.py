@@ -15,6 +15,7 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from itertools import islice
 
+from l2sync.base.bounded_dict import BoundedDict
 from l2sync.modtree import Entry, Kind, ModTree, Observation, TreePath, ancestors, child_path, name, parent
 
 RECENT = 600_000_000_000
@@ -69,7 +70,7 @@ class Repacks:
     """The packs that have recently appeared in one tree. Times in ns."""
 
     def __init__(self) -> None:
-        self._packs: dict[TreePath, _Pack] = {}
+        self._packs = BoundedDict[TreePath, _Pack](MAX_PACKS)
         """Oldest first."""
 
     def note(self, tree: ModTree, seen: Iterable[Observation], now: int) -> bool:
@@ -95,8 +96,6 @@ class Repacks:
         directory = parent(seen.path)
         scope = {"refs": child_path(directory, b"refs"), "table": directory}.get(kind or "", parent(directory))
         self._packs[seen.path] = _Pack(scope, kind, size, seen.mtime_ns, now)
-        if len(self._packs) > MAX_PACKS:
-            del self._packs[next(iter(self._packs))]
         return True
 
     def unpacked(self, tree: ModTree, gone: Collection[TreePath]) -> Collection[TreePath]:

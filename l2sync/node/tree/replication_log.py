@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from itertools import islice
 from typing import NamedTuple
 
+from l2sync.base.bounded_dict import BoundedDict
 from l2sync.modtree import Entry, TreePath, VersionVector
 
 MAX_CHANGES = 50_000
@@ -47,7 +48,7 @@ class ReplicationLog:
         self._end = 0
         """The offset of the last change."""
         self._changes = deque[tuple[TreePath, VersionVector]](maxlen=MAX_CHANGES)
-        self._digests: dict[bytes, int] = {}
+        self._digests = BoundedDict[bytes, int](_MAX_DIGESTS)
         self._checkpoints = deque[Checkpoint](maxlen=_MAX_CHECKPOINTS)
         """Their times strictly increase."""
         self._skipped = 0
@@ -60,10 +61,7 @@ class ReplicationLog:
 
     def note_digest(self, digest: bytes) -> None:
         """The tree has this digest now."""
-        self._digests.pop(digest, None)
         self._digests[digest] = self._end
-        if len(self._digests) > _MAX_DIGESTS:
-            del self._digests[next(iter(self._digests))]
 
     def checkpoint(self, written_before: int) -> None:
         """All that was written to the disk before this time is in the log now."""

@@ -127,6 +127,13 @@ class Directories:
                 return None
             raise
 
+    def is_gone(self, path: TreePath) -> bool:
+        """Whether nothing stands at ``path``. False if it can't be read, as when a file system is mounted there."""
+        try:
+            return self.stat(path) is None
+        except OSError:
+            return False
+
     def unchanged(self, path: TreePath, sig: bytes) -> os.stat_result | None:
         """The status of ``path``, if it has this signature; None if not, or if it can't be read.
 

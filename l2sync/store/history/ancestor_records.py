@@ -17,6 +17,7 @@ from collections.abc import Iterable, Mapping
 
 from blake3 import blake3
 
+from l2sync.base.bounded_dict import BoundedDict
 from l2sync.modtree import ROOT, Kind, TreePath, parent
 from l2sync.store.fs.access import Access
 from l2sync.store.fs.chunker import READ
@@ -91,7 +92,7 @@ class RecordWriter:
     """Writes the records of one tree. ``area`` is always a descriptor of `RECORD_AREA`."""
 
     def __init__(self) -> None:
-        self._shared: dict[bytes, bytes] = {}
+        self._shared = BoundedDict[bytes, bytes](_MAX_SHARED)
         """By content: the name of the newest file that has it."""
 
     def write(self, record: bytes, child: bytes, area: int) -> bool:
@@ -101,8 +102,6 @@ class RecordWriter:
         if not linked:
             with opened(os.open(child, _CREATE, 0o600, dir_fd=area)) as fd:
                 write_all(fd, record, 0)
-        if len(self._shared) >= _MAX_SHARED:
-            del self._shared[next(iter(self._shared))]
         self._shared[record] = child
         return not linked
 

@@ -86,18 +86,11 @@ def wanted(beneath: Beneath, path: TreePath, version: bytes | None) -> list[Kept
     for kept in sorted(found, key=lambda kept: kept.kept_ns):
         newest[kept.path] = kept
     with Directories(beneath) as directories:
-        gone = [kept for kept in newest.values() if _is_gone(kept.path, directories)]
+        gone = [kept for kept in newest.values() if directories.is_gone(kept.path)]
     if not gone:
         what = "no version of a missing file is kept below it" if newest else "no version of it is kept"
         raise CannotRestore(f"{_text(path)}: {what}")
     return sorted(gone, key=lambda kept: kept.path)
-
-
-def _is_gone(path: TreePath, directories: Directories) -> bool:
-    try:
-        return directories.stat(path) is None
-    except OSError:  # a file system is mounted there
-        return False
 
 
 def restore(

@@ -8,12 +8,12 @@ import os
 import sqlite3
 import stat
 from collections.abc import Iterable
-from contextlib import closing
 from pathlib import Path
 
 from l2sync.modtree import ROOT, Entry, TreePath, borrowed_group, refusal
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.index.damage import is_damage
+from l2sync.store.index.database_format import read_only
 from l2sync.store.index.index import Index
 
 _OTHERS_WRITE = 0o022
@@ -45,10 +45,8 @@ def was_unprivileged(index: Path) -> bool:
     """
     if not index.exists():
         return False
-    # Without a log, nobody has it open. SQLite would then create one, even for reading.
-    mode = "mode=ro" if os.path.exists(f"{index}-wal") else "immutable=1"
     try:
-        with closing(sqlite3.connect(f"{index.absolute().as_uri()}?{mode}", uri=True)) as database:
+        with read_only(index) as database:
             return any(value for (value,) in database.execute("SELECT value FROM meta WHERE key = ?", (_META,)))
     except sqlite3.Error as error:
         if is_damage(error):  # the agent starts a new one

@@ -261,19 +261,13 @@ class ScanSession:
         early = [path for path in told if (row := rows.get(path)) is None or not row.alive]
         with Directories(beneath) as directories:
             for path in early:
-                if self._stands(path, directories):
+                if not directories.is_gone(path):  # what can't be read is scanned again, too
                     found.unsettled.add(path)
                 elif not beneath.out_of_sight(path) and not self._ignore.any_above(path):
                     gone = Observation(path=path, kind=Kind.TOMBSTONE)
                     found.observations.append(gone)
                     found.signatures[path] = (b"", gone)
         found.observations.sort(key=lambda seen: seen.path)
-
-    def _stands(self, path: TreePath, directories: Directories) -> bool:
-        try:
-            return directories.stat(path) is not None
-        except OSError:
-            return True  # it can't be read, so it is scanned again
 
     def _portable(self, found: ScanResult) -> list[Observation]:
         """The observations in their portable form. A path whose owner has no name counts as unreadable instead."""

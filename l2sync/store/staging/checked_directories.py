@@ -65,10 +65,10 @@ class CheckedDirectories:
         self._checked.update(checked)
         return Checked(directory)
 
-    def enter_for(self, path: TreePath, creating: bool = True) -> Checked:
+    def enter_for(self, path: TreePath) -> Checked:
         """As `enter`, for the directory in which the name of the file ``path`` is on disk, or is to be."""
         directory = self.enter(parent(path))
-        return Checked(self._directories.holder(path, creating)) if has_copy_name(path) else directory
+        return Checked(self._directories.holder(path, creating=True)) if has_copy_name(path) else directory
 
     def as_indexed(self, path: TreePath) -> bool:
         """Whether one directory has the permissions that the index has of it. Raises OSError."""

@@ -159,7 +159,7 @@ def _replace(
         try:
             judge(staged, area, expected)
             check_moved_unused(staged, area, expected)
-            _destroy(staged, area, expected, keep, freeing)
+            dispose(staged, area, expected, keep, freeing)
         except (OSError, Raced):
             _give_back(staged, area, child, directory, ours, keep)
             raise
@@ -202,7 +202,7 @@ def take(
             if _take_into(child, directory, _SPARE, transit.fd, expected, keep, freeing):
                 return
     judge(child, directory, expected)
-    _destroy(child, directory, expected, keep)
+    dispose(child, directory, expected, keep)
 
 
 def _take_into(
@@ -218,7 +218,7 @@ def _take_into(
     if not _move_checked(child, directory, spare, area, expected):
         return False
     try:
-        _destroy(spare, area, expected, keep, freeing)
+        dispose(spare, area, expected, keep, freeing)
     except (OSError, Raced):
         put_back(spare, area, child, directory)
         raise
@@ -257,11 +257,6 @@ def put_back(spare: bytes, area: int, child: bytes, directory: int) -> None:
         move(spare, area, child, same_place(directory), None)
     except Raced:
         _put_beside(spare, area, child, directory)
-
-
-def dispose(spare: bytes, area: int, status: os.stat_result, keep: Keep | None) -> None:
-    """Keep or remove a file that `set_aside` moved. Raises OSError."""
-    _destroy(spare, area, status, keep)
 
 
 def _give_back(staged: bytes, area: int, child: bytes, directory: int, ours: FileHandle, keep: Keep | None) -> None:
@@ -317,7 +312,7 @@ def _put_over(
     judge(child, directory, expected)
     old, new = stat.S_ISDIR(expected.st_mode), stat.S_ISDIR(os.stat(staged, dir_fd=area, follow_symlinks=False).st_mode)
     if old != new:
-        _destroy(child, directory, expected, keep)
+        dispose(child, directory, expected, keep)
         return _replace(staged, area, child, directory, None, None, None)
     # A second name holds the file that is to be kept, so that the path is never missing.
     spare, linked = b"old-" + staged[:64], keep is not None and not old and expected.st_nlink == 1
@@ -334,7 +329,7 @@ def _put_over(
     if linked:
         try:
             _unshare(spare, area)
-            _destroy(spare, area, expected, keep)
+            dispose(spare, area, expected, keep)
         except OSError:
             rename_beneath(spare, area, child, directory, 0)
             raise
@@ -394,9 +389,10 @@ def judge(child: bytes, directory: int, expected: os.stat_result) -> None:
         raise Raced
 
 
-def _destroy(
+def dispose(
     child: bytes, directory: int, status: os.stat_result, keep: Keep | None, freeing: DeferredFree | None = None
 ) -> None:
+    """Keep or remove a file that was checked, such as one that `set_aside` moved. Raises OSError."""
     if stat.S_ISDIR(status.st_mode):
         os.rmdir(child, dir_fd=directory)
     elif keep is None or not keep(child, directory):
