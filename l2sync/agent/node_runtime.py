@@ -59,7 +59,7 @@ from .control.service import ControlService
 from .host.attendance import Attendance
 from .host.coalesced_timers import CoalescedTimers
 from .host.join_marks import load_join_mark, save_join_mark
-from .host.key_steps import KeySteps, save_steps
+from .host.key_steps import KEY_STEPS, KeySteps
 from .host.node_ids import bans_at_start, load_registry, save_bans, save_registry
 from .joined_segment import bridge_info, segment_bridge
 from .quorum.client import QuorumClient
@@ -132,7 +132,7 @@ class NodeRuntime:
         self.driver = driver = Driver(node, inputs.link, handlers, timers)
         self.watches = {tree.section.name: _connect(tree, node, driver, looker) for tree in trees}
         self.rate_limit = RateLimit(node.outgoing_batches.pacing.limit, parse_rate_limit(config.cluster.max_rate))
-        save = partial(save_steps, state_dir)
+        save = partial(KEY_STEPS.save, state_dir)
         self.key_rotation = keys = KeyRotation(node, inputs.keys, inputs.steps, save, self._away, self._renewed, timers)
         link = inputs.gate
         self._bridge = None if link is None else segment_bridge(config, link, inputs.control_group, node, keys)

@@ -52,7 +52,7 @@ class Components:
         self.tombstone_gc = TombstoneGc(ctx)
         self.tree_outages = TreeOutages(ctx, self.tombstone_gc, self._forget)
         self.version_mismatches = VersionMismatches(ctx)
-        self.requests = Requests(ctx, self.outgoing_batches, self.incoming_batches)
+        self.requests = Requests(ctx, self.outgoing_batches)
         batches = self.outgoing_batches, self.incoming_batches
         progress = TransferProgress(ctx, *batches)
         self.status_builder = StatusBuilder(ctx, *batches, self.requests, self.version_mismatches, progress)

@@ -50,8 +50,3 @@ def load_steps(state_dir: Path) -> KeySteps:
     except (OSError, ValueError) as error:
         remedy = "copy the key file from another host, without the old keys; then remove this file"
         raise ConfigError([Fault(str(state_dir / NAME), "node.state_dir", str(error), remedy)]) from error
-
-
-def save_steps(state_dir: Path, steps: KeySteps) -> None:
-    """Save the steps durably. Raises OSError."""
-    KEY_STEPS.save(state_dir, steps)

@@ -11,7 +11,6 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 
-import structlog
 import trio
 
 from l2sync.agent.host.coalesced_timers import CoalescedTimers
@@ -80,7 +79,6 @@ class Driver:
         self._idle = trio.Event()
         self._waiters: dict[int, Callable[[api.Answer], None]] = {}
         self._requests = 0
-        self._log = structlog.get_logger()
 
     async def run(self) -> None:
         """Start the node, and run it until cancelled. Raises the error that `fail` was given."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import ClassVar, TypeAlias
 
@@ -55,10 +55,6 @@ class SendRun:
     duty: ClassVar = Duty.SEND
     frames: Sequence[bytes]
     address: bytes | None
-
-    def singly(self) -> Iterator[Send]:
-        """The same frames as single `Send` effects."""
-        return (Send(frame, self.address) for frame in self.frames)
 
 
 @dataclass(frozen=True, slots=True)

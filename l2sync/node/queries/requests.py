@@ -27,7 +27,6 @@ from l2sync.node.api import (
 )
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context, TreeFlag, TreeReadiness, readiness
-from l2sync.node.batches.incoming_batches import IncomingBatches
 from l2sync.node.batches.outgoing_batches import OutgoingBatches
 from l2sync.node.safety.excluded_peers import excluded
 from l2sync.node.tree.path_failures import entries_told
@@ -81,8 +80,8 @@ def not_to_ban(name: str, me: str, registry: Collection[str]) -> str:
 class Requests(Component):
     """Requests that wait: flushes until all nodes are in sync, locks until they are granted."""
 
-    def __init__(self, context: Context, outgoing_batches: OutgoingBatches, incoming_batches: IncomingBatches) -> None:
-        self.ctx, self.outgoing_batches, self.incoming_batches = context, outgoing_batches, incoming_batches
+    def __init__(self, context: Context, outgoing_batches: OutgoingBatches) -> None:
+        self.ctx, self.outgoing_batches = context, outgoing_batches
         self._flushes: dict[int, _Flush] = {}
         self._locks: dict[int, int] = {}
         self._scans = 0

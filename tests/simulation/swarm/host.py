@@ -209,7 +209,7 @@ class Host:
                     self._effects.appendleft(effect)
                     self._wait(MS // 2)
             case api.SendRun():
-                self._effects.extendleft(reversed(list(effect.singly())))
+                self._effects.extendleft(api.Send(frame, effect.address) for frame in reversed(list(effect.frames)))
             case api.Persist(_, entries, counter, silent):
                 if silent:
                     self.world.ledger.silent.update(map(as_written, entries))

@@ -13,7 +13,7 @@ import trio
 
 from l2sync.agent.config.errors import ConfigError
 from l2sync.agent.host.coalesced_timers import CoalescedTimers
-from l2sync.agent.host.key_steps import NAME, KeySteps, check_of, load_steps, save_steps
+from l2sync.agent.host.key_steps import KEY_STEPS, NAME, KeySteps, check_of, load_steps
 from l2sync.agent.runtime.key_rotation import KeyRotation
 from l2sync.frames import NOID, Keyring, KnownKey, key_check
 from tests.rig.agent_parts import ignore
@@ -44,7 +44,13 @@ class Host:
             keys_changed=lambda: None,
         )
         self.rotation = KeyRotation(
-            node, keys, steps, lambda steps: save_steps(state_dir, steps), lambda: self.away, ignore, CoalescedTimers()
+            node,
+            keys,
+            steps,
+            lambda steps: KEY_STEPS.save(state_dir, steps),
+            lambda: self.away,
+            ignore,
+            CoalescedTimers(),
         )
 
     def keys(self) -> list[int]:
@@ -118,7 +124,7 @@ async def test_a_step_waits_until_it_cuts_off_nobody(tmp_path: Path, autojump_cl
 
 
 async def test_a_file_of_dropped_keys_ends_nothing(tmp_path: Path, autojump_clock: object) -> None:
-    save_steps(tmp_path, steps := KeySteps(dropped=(key_check(OLD).hex(), key_check(NEW).hex())))
+    KEY_STEPS.save(tmp_path, steps := KeySteps(dropped=(key_check(OLD).hex(), key_check(NEW).hex())))
     host = Host(tmp_path, IN_FILE, peer(k1=OLD, k2=NEW))
     with trio.move_on_after(60):
         host.rotation.order(None, check_of(NEW))

@@ -17,7 +17,7 @@ import pytest
 from l2sync.agent.config.file import TreeSection, load_config
 from l2sync.agent.config.template import configuration_text
 from l2sync.agent.host.key_file import add_key, read_keys, write_key
-from l2sync.agent.host.key_steps import KeySteps, check_of, save_steps
+from l2sync.agent.host.key_steps import KEY_STEPS, KeySteps, check_of
 from l2sync.cli.base.exit_codes import Failure
 from l2sync.cli.setup.first_start import require_previewable, require_service
 from l2sync.cli.setup.invitation import (
@@ -165,7 +165,7 @@ def test_an_invitation_has_the_keys_that_count_during_a_rotation(l2sync: Run, fi
     add_key(first.parent / "key")
     old, new = map(check_of, read_keys(first.parent / "key").values())
     for steps, wanted in ((KeySteps(), [1, 2]), (KeySteps(new), [2, 1]), (KeySteps(new, (old,)), [2])):
-        save_steps(first.parent / "state", steps)
+        KEY_STEPS.save(first.parent / "state", steps)
         assert list(parse_invitation(l2sync("invite", "--config", first)[1].encode()).keys) == wanted
 
 
