@@ -17,11 +17,11 @@ from l2sync.agent.host.coalesced_timers import CoalescedTimers
 from l2sync.base.error_text import reason_of
 from l2sync.base.wakeups import Urgency, Wake
 from l2sync.consensus import Send as SendToQuorum
-from l2sync.node import api
+from l2sync.node import Node, api
 
 from .effect_runner import EffectHandlers, EffectRunner, any_slow
 from .frame_reader import FrameReader
-from .interfaces import NodePort, SocketLink
+from .interfaces import SocketLink
 from .standby_pings import standby_pings
 from .tree_executor import TreeExecutor
 
@@ -43,7 +43,7 @@ class Driver:
 
     def __init__(
         self,
-        node: NodePort,
+        node: Node,
         link: SocketLink,
         handlers: EffectHandlers,
         coalesced_timers: CoalescedTimers,

@@ -102,8 +102,6 @@ class EffectRunner:
 
     async def _carry_out_one(self, effect: api.Effect) -> None:
         match effect:
-            case api.Persist():
-                await self._persist(effect)
             case api.RememberIds(registry):
                 save = self._handlers.save_registry
                 await self._until_durable(None, lambda: trio.to_thread.run_sync(save, dict(registry)))
@@ -184,7 +182,7 @@ class EffectRunner:
                 await trio.lowlevel.checkpoint()
                 return
 
-    async def _persist(self, effect: api.Persist, ahead: Sequence[api.ReadChunks] = ()) -> None:
+    async def _persist(self, effect: api.Persist, ahead: Sequence[api.ReadChunks]) -> None:
         """Write entries to a tree's index, and wait until they are durable. The reads in ``ahead`` are only begun."""
 
         async def persist() -> None:

@@ -9,8 +9,9 @@ import trio
 
 from l2sync.frames import FRAME_KINDS, Kind
 from l2sync.link import LinkDown, Received, ReceivedRun, frame_count
+from l2sync.node import Node
 
-from .interfaces import NodePort, SocketLink
+from .interfaces import SocketLink
 
 _RETRY_S = 0.25
 _BATCH = 1024
@@ -94,7 +95,7 @@ class FrameReader:
 
     def __init__(
         self,
-        node: NodePort,
+        node: Node,
         link: SocketLink,
         clock: Callable[[], int],
         awake: Callable[[], None],
