@@ -8,10 +8,7 @@ many events is muted in the kernel, until something may have moved it into the t
 from __future__ import annotations
 
 import os
-import struct
-import termios
 from collections.abc import Callable
-from fcntl import ioctl
 from pathlib import Path
 
 from l2sync.modtree import PRIVATE, ROOT, InvalidPath, TreePath, tree_path
@@ -66,7 +63,7 @@ class FileSystemWatcher(Watcher):
 
     def read_some(self) -> Touched | None:
         """As `read`, if that is quick. None if there are many events, or directories must be read."""
-        if any(fd == self._again for fd, _ in self._either.poll(0)) or self._waiting() > _AT_ONCE:
+        if any(fd == self._again for fd, _ in self._either.poll(0)) or self._queued_bytes() // _EVENT > _AT_ONCE:
             return None
         self._held += self._fanotify.read()
         if any(_takes_long(event.mask) for event in self._held):
@@ -77,7 +74,7 @@ class FileSystemWatcher(Watcher):
         """The changes since the last call; empty if there are none. Never waits for events."""
         try:
             # Bounded, because the queue may be filled as fast as it is read.
-            for _ in range(1 + self._waiting() // _A_READ):
+            for _ in range(1 + self._queued_bytes() // _EVENT // _A_READ):
                 self._held += self._fanotify.read()
             return self._take_all()
         except OSError:
@@ -88,11 +85,6 @@ class FileSystemWatcher(Watcher):
         """Stop watching."""
         super().close()
         self._fanotify.close()
-
-    def _waiting(self) -> int:
-        """The number of events that wait to be read."""
-        raw: bytes = ioctl(self._fanotify.fd, termios.FIONREAD, bytes(4))
-        return int(struct.unpack("i", raw)[0]) // _EVENT
 
     def _take_all(self) -> Touched:
         touched: set[TreePath] = set()
@@ -116,9 +108,7 @@ class FileSystemWatcher(Watcher):
 
     def _take(self, event: Event, touched: set[TreePath], writing: set[TreePath]) -> None:
         mask, handle, child, _ = event
-        directory = self._places.get(handle)
-        if directory is None:
-            directory = self._find(handle)
+        directory = self._find(handle)
         if isinstance(directory, int):
             self._drop(handle, directory)
             return
@@ -159,9 +149,7 @@ class FileSystemWatcher(Watcher):
 
     def _child(self, handle: bytes, child: bytes, touched: set[TreePath]) -> TreePath | None:
         """The path of a directory's child, which is added to ``touched``; None if it isn't in the tree."""
-        directory = self._places.get(handle) if handle else 0
-        if directory is None:
-            directory = self._find(handle)
+        directory = self._find(handle) if handle else 0
         path = None if isinstance(directory, int) else child_in(directory, child, touched)
         if path is None or path == PRIVATE:
             return None
@@ -170,6 +158,8 @@ class FileSystemWatcher(Watcher):
 
     def _find(self, handle: bytes) -> TreePath | int:
         """The path of a directory; 0 if it is outside the tree, ignored or gone. Raises OSError."""
+        if (known := self._places.get(handle)) is not None:
+            return known
         if len(self._places) >= _REMEMBERED:
             self._forget()
         try:

@@ -4,10 +4,7 @@ from __future__ import annotations
 
 import errno
 import os
-import struct
-import termios
 from collections.abc import Callable
-from fcntl import ioctl
 from itertools import chain
 from pathlib import Path
 
@@ -124,7 +121,7 @@ class InotifyWatcher(Watcher):
 
     def read_some(self) -> Touched | None:
         """As `read`, if that is quick. None if there are many events, or directories must be read."""
-        if any(fd == self._again for fd, _ in self._either.poll(0)) or _waiting(self._inotify.fileno()) > FEW:
+        if any(fd == self._again for fd, _ in self._either.poll(0)) or self._queued_bytes() > FEW:
             return None
         self._held += self._inotify.read(timeout=0)
         if any(_takes_long(event.mask) for event in self._held):
@@ -251,11 +248,6 @@ class InotifyWatcher(Watcher):
             beside.discard(path)
             if not beside:
                 del self._below[parent(path)]
-
-
-def _waiting(fd: int) -> int:
-    """Bytes of events that wait to be read."""
-    return int(struct.unpack("i", ioctl(fd, termios.FIONREAD, bytes(4)))[0])
 
 
 def _takes_long(mask: int) -> bool:

@@ -5,11 +5,14 @@ from __future__ import annotations
 import errno
 import os
 import select
+import struct
+import termios
 import threading
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from enum import Enum, auto
+from fcntl import ioctl
 from pathlib import Path
 from typing import ClassVar
 
@@ -164,6 +167,10 @@ class Watcher(ABC):
         with self._closing:
             if not self._closed:
                 os.eventfd_write(self._again, 1)
+
+    def _queued_bytes(self) -> int:
+        """Bytes of events that wait to be read."""
+        return int(struct.unpack("i", ioctl(self._events, termios.FIONREAD, bytes(4)))[0])
 
     def _told_of_patterns(self) -> bool:
         try:
