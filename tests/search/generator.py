@@ -77,7 +77,7 @@ def make(seed: int) -> Scenario:
         rate_mbit=rng.choice((0, 0, 10, 100)),
         slow_jobs=rng.choice((0, 0, 0.05, 0.3)),
         approve=rng.random() < 0.5,
-        mtu=rng.choice((1500, 9000, 9000, 9000)),  # each frame of a large file costs a turn of all event loops
+        mtu=rng.choice((1500, 9000)),
     )
 
 

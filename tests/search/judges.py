@@ -8,6 +8,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, ClassVar, NoReturn
 
+from l2sync.frames import Kind
 from l2sync.schema.status import HeldInfo, Status
 
 from .disk import State, View, ancestors, is_copy, is_stashed
@@ -512,7 +513,7 @@ class Wire(Judge):
         self._sent = 0
 
     def frame_sent(self, payload: bytes) -> None:
-        self._sent += len(payload) if len(payload) > 1000 else 0
+        self._sent += len(payload) if payload[3] == Kind.DATA else 0
         if MARK in payload:
             self.fail("a frame has a file's bytes in plain text")
 
