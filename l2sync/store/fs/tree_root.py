@@ -121,7 +121,7 @@ class System:
         The file system is assumed to store all attributes, except those that security modules manage.
         """
         self._private = Descriptor(elsewhere)
-        self._xattrs, self._fine_times = Xattrs.all_kept(), True
+        self.xattrs, self.fine_times = Xattrs.all_kept(), True
 
     def let_go(self) -> None:
         """Close the private directory."""
