@@ -111,8 +111,8 @@ class AgentProcess:
         IN_REQUEST.set(True)
         await self._agent.control.serve(task_status=task_status)
 
-    def job_delay(self) -> int:
-        return self.host.job_delay()
+    def job_delay(self, queued: int = 0) -> int:
+        return self.host.job_delay(queued)
 
     def do_job(self, job: Callable[[], T], commanded: bool) -> outcome.Outcome[T]:
         result = outcome.capture(job)
@@ -236,10 +236,10 @@ class Host:
         if invited:
             mark_invited(self.config, [TREE])
 
-    def job_delay(self) -> int:
+    def job_delay(self, queued: int) -> int:
         slow = self._rng.random() < self.world.scenario.slow_jobs
         delay = int(100 * MS * self._rng.random() ** 2) if slow else self._rng.randrange(20_000, 400_000)
-        return max(delay, self.stalled_until - self.world.now)
+        return max(queued + delay, self.stalled_until - self.world.now)
 
     async def start(self) -> None:
         self.note(f"the agent starts{' (0.2.0)' * self.released}")

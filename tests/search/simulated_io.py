@@ -27,8 +27,11 @@ class Process(Protocol):
     timeline: Timeline
     alive: bool
 
-    def job_delay(self) -> int:
-        """The time until a thread begins a job, or until the loop gets its result (ns)."""
+    def job_delay(self, queued: int = 0) -> int:
+        """The time until a thread begins a job, or until the loop gets its result (ns).
+
+        ``queued``: the time for which the job waits behind others, which is part of the result.
+        """
 
     def do_job(self, job: Callable[[], T], commanded: bool) -> outcome.Outcome[T]:
         """Do a job now. ``commanded``: an administrator's request waits for it."""
@@ -67,7 +70,7 @@ class SimulatedWorker:
                 timeline.at(self._delivered_at, partial(self._deliver, done, result))
 
         self.waiting += 1
-        self._begun_at = max(self._begun_at, timeline.now) + process.job_delay()
+        self._begun_at = timeline.now + process.job_delay(max(self._begun_at - timeline.now, 0))
         timeline.at(self._begun_at, work)
 
     def _deliver(self, done: Callable[[T], None], result: T) -> None:
