@@ -256,9 +256,11 @@ class Rights(Judge):
 
     def agent_changed(self, host: Host, changes: list[Change], arrived: list[Act]) -> None:
         view = self.record.disks[host.number].view
+        # `resolve` puts a copy that was aside into its directory, which users may have opened on purpose meanwhile.
+        resolved = {old.content for path, old, new in changes if host.commands and is_stashed(path) and old and not new}
         for path in _files_at(view, (path for path, _, _ in changes)):
             gained = _readers(view, path) - self._readers[view[path].content]
-            safe = not gained or self._both_take_effect(host, path)
+            safe = not gained or view[path].content in resolved or self._both_take_effect(host, path)
             doubt = self.by_release(*range(len(self.world.hosts)))
             self.check(safe, f"users {sorted(gained)} can read {path} = {view[path]} on {host.name}", doubt)
             self._readers[view[path].content] |= gained
