@@ -31,6 +31,7 @@ from .simulated_io import Switch
 
 _WATCHING = SECOND // 2
 """How long an agent may take to watch a directory."""
+_BLINDING = "down", "pause", "stall", "full"
 _OF_CHANGES = frozenset(kind for kind, row in FRAME_KINDS.items() if row.of_change) - {Kind.ACK}
 
 
@@ -163,7 +164,7 @@ class World:
         shown, since = self.record.disks[host.number].shown, self.now - _WATCHING
         above = (shown.get(path) for act in acts for path in ancestors(act.path))
         is_new = any(one and one not in acts and self.arrival(host, one) > since for one in above)
-        return not is_new and not self.troubled(host, since, "down", "pause", "stall", "full")
+        return not is_new and not self.troubled(host, since, *_BLINDING)
 
     def agent_worked(self, host: Host, commanded: bool) -> None:
         """Call it after each job of an agent."""
@@ -189,6 +190,9 @@ class World:
     @contextmanager
     def trouble(self, host: Host, kind: str) -> Iterator[None]:
         self.troubles.append(trouble := Trouble(host, kind, self.now))
+        if kind in _BLINDING:  # the events of renames that are not scanned yet may be lost
+            recent = (act for act in self.record.acts if act.time > self.now - _WATCHING and act.host == host.number)
+            self.unwatched.update(act for act in recent if act.moved)
         try:
             yield
             self.progress.trouble_ends(host)
