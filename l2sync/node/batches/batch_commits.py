@@ -18,7 +18,7 @@ from l2sync.node.tree.shared_tree import SharedTree
 from .closed_ancestors import protect_survivors, report_restricted
 from .commit_queue import CommitQueue
 from .commit_stages import CommitStages
-from .entry_filter import adopt_standing, without_held_openings
+from .entry_filter import adopt_standing, without_held_paths
 from .incoming_batch import IncomingBatch
 from .incoming_state import ONCE_COMPLETE, CommitState, ContentState
 from .merge_plan import is_news, make_plan
@@ -91,7 +91,7 @@ class BatchCommits:
             entries, unconfirmed = inquiries.admit(batch, entries, now)
             release_orphans(shared, entries, now)
             entries = without_orphans(batch, without_early_pointers(self.ctx, batch, entries), now)
-            entries = without_held_openings(batch, without_dangling_links(batch, entries))
+            entries = without_held_paths(batch, without_dangling_links(batch, entries))
             entries = self.opening_gate.admit(batch, entries, now)
             entries += make_way(self.ctx, shared, entries, now)
             set_obsolete_aside(self.ctx, shared, entries, now)

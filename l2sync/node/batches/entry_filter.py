@@ -61,18 +61,20 @@ def adopt_standing(ctx: Context, batch: IncomingBatch, now: int) -> None:
         shared.caught_up.skip(changed, now)
 
 
-def without_held_openings(batch: IncomingBatch, entries: list[Entry]) -> list[Entry]:
-    """Put off a peer's change of a directory whose opening is held here, unless that change keeps somebody out.
+def without_held_paths(batch: IncomingBatch, entries: list[Entry]) -> list[Entry]:
+    """Put off the entries to which a held change must not give way.
 
-    To merge it, the opening would get a version, and show the files whose deletions are held on all other nodes.
+    One is a change of a directory whose opening is held, unless it keeps somebody out: to merge it, the opening would
+    be sent, and show the files whose deletions are held. The other is a restriction of a deleted file: it is no edit.
     """
     shared, known = batch.shared, batch.shared.local_only.known
     if shared.holds.deletions is None:
         return entries
     for entry in entries:
-        if entry.kind is Kind.DIR and (standing := known.get(entry.path)) is not None:
-            old = as_peers_have_it(shared.tree.get(entry.path))
-            if opens(old, standing.seen) and not opens(entry, old):
+        if (standing := known.get(entry.path)) and (old := as_peers_have_it(shared.tree.get(entry.path))):
+            is_opened = entry.kind is Kind.DIR and opens(old, standing.seen) and not opens(entry, old)
+            is_restricted = entry.kind is Kind.FILE and entry.dot == old.dot and not old.same_state(entry)
+            if is_opened or (is_restricted and standing.kind is Kind.TOMBSTONE):
                 batch.put_off[entry.path] = CATCHING_UP
     return [entry for entry in entries if entry.path not in batch.put_off]
 
