@@ -254,6 +254,10 @@ class Faults:
             self._host.disks_replaced += 1
             knowledge.view = self._disk.view()
             self._world.record.disk_replaced(self._host.number, knowledge, reason)
+            self._state_lost()
+
+    def _state_lost(self) -> None:
+        self._world.record.state_lost([host.number for host in self._world.hosts if host.joining])
 
     async def rollback(self, op: Operation) -> None:
         """Set the whole host back to its snapshot. ``n``: from a backup of its files, so that all inodes are new.
@@ -318,7 +322,7 @@ class Faults:
             if op.n:
                 with world.trouble(host, "replaced"):
                     world.record.may_count_as_new(host.number, world.now, world.unsettled(host), "the state was lost")
-                    world.record.state_lost(host.number)
+                    self._state_lost()
             else:
                 self._copy_tree(disk.take_image(world.hosts[0].disk.root))
 

@@ -150,9 +150,9 @@ class Record:
             if old.holds(act) and not any(disk.holds(act) for disk in self.disks):
                 self.perished.setdefault(act, reason)
 
-    def state_lost(self, host: int) -> None:
-        """What only this host has can no longer be told from what the others have replaced."""
-        others = [disk for disk in self.disks if disk is not self.disks[host]]
+    def state_lost(self, hosts: list[int]) -> None:
+        """What only these hosts have can no longer be told from what the others have replaced."""
+        others = [disk for number, disk in enumerate(self.disks) if number not in hosts]
         for act in self.acts:
             if not any(disk.arrived & act.bit for disk in others):
                 self.void.setdefault(act, "the state was lost")
