@@ -38,7 +38,7 @@ _FILE, _DIR = Kind.FILE, Kind.DIR
 
 
 def closed_ancestors(shared: SharedTree, entries: Sequence[Entry]) -> list[Entry]:
-    """The closed directories above a batch's files and directories that it lacks, and that may be sent out of turn.
+    """The closed directories above a batch's files and directories that it lacks. Even a pointer goes out of turn.
 
     One that a joining tree withholds goes without its version, so that it replaces nothing.
     """
@@ -46,8 +46,7 @@ def closed_ancestors(shared: SharedTree, entries: Sequence[Entry]) -> list[Entry
     above = above.difference(entry.path for entry in entries if entry.kind is _DIR)
     found = (shared.tree.get(path) for path in sorted(above))
     closed = (one for one in found if one is not None and is_closed(one) and one.version.dots)
-    free = (one for one in closed if shared.withholds(one.path) or not shared.unsent.pointers.has(one.path))
-    return [_without_version(one) if shared.withholds(one.path) else one for one in free]
+    return [_without_version(one) if shared.withholds(one.path) else one for one in closed]
 
 
 def _without_version(entry: Entry) -> Entry:
