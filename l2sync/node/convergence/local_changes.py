@@ -183,8 +183,9 @@ class LocalChanges(Component):
                 self._scan_restricted(shared, made)
         if shared.found:
             return
-        shared.renamed.clear()
-        shared.rewritten.clear()
+        if shared.holds.whole_tree is None:  # what is held keeps its marks: no later scan has the events
+            shared.renamed = {path for path in shared.renamed if path in shared.local_only.known}
+            shared.rewritten = {path for path in shared.rewritten if path in shared.local_only.known}
         if shared.initial_scan is InitialScan.REPORTED:
             shared.initial_scan = INITIAL_SCAN.enter(shared.initial_scan, InitialScan.DONE)
         if shared.scan_parts is ScanParts.REPORTED:
