@@ -118,15 +118,23 @@ class Commands:
         for host in world.hosts:
             if host.in_doubt and op.n:
                 world.record.may_count_as_new(host.number, world.now, world.unsettled(host), "approved as it is")
+        if not op.n:
+            self._note_undone()
         with trio.move_on_after(30, shield=True):
             await self._ask(requests.DecideQuery(tree) if op.n else requests.RestoreQuery(tree))
+        if not op.n:
+            self._note_undone()
+
+    def _note_undone(self) -> None:
+        """Tell the oracle which acts a restore of the tree may undo, from its start to its end."""
+        world = self._world
         deletions = [act for act in world.record.acts if act.after is None]
-        for act in () if op.n else world.record.acts:
+        for act in world.record.acts:
             if world.hosts[act.host].in_doubt and act.after is None:
                 world.record.void.setdefault(act, "undone by restore")
             elif (world.hosts[act.host].in_doubt or len(deletions) >= MASS) and world.record.is_older(act):
                 world.record.void[act] = world.record.perished[act] = "undone by restore"
-        if not op.n and len(deletions) >= MASS:
+        if len(deletions) >= MASS:
             paths = {act.path for act in deletions}
             others = (act for act in world.record.acts if act.after is not None)
             unsent = (act for act in others if act.after.kind == "dir" or not world.was_everywhere(act, world.now))
