@@ -26,6 +26,7 @@ MARK = b" plain text "
 MASS = 20
 """Fewer deletions are never a mass deletion."""
 UNWATCHED = "a rename that the kernel doesn't report can't be told from a write"
+NOT_JOINED = "a host that has not joined defers to the cluster"
 REFUSED_OWNER = "a user's directory is above one whose new owner or mode is refused (decision 47)"
 
 
@@ -152,7 +153,7 @@ class Outcome(Judge):
     def _kept_for_content(self, path: str) -> bool:
         removals = [act for act in self.record.by_path[path] if act.after is None or act.after.kind != "dir"]
         inside = [act for act in self.record.acts if act.path.startswith(f"{path}/")]
-        brought = not self.record.found.isdisjoint(inside)
+        brought = any(self.record.void.get(act) == NOT_JOINED for act in inside)
         return any(brought or removal.is_concurrent(act) for removal in removals for act in inside)
 
 

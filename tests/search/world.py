@@ -151,7 +151,7 @@ class World:
         for act in acts:
             host.note(f"    act {act.number}: {act.path or '.'} = {act.after or 'nothing'}")
             if host.joining:
-                self.record.void[act] = "a host that has not joined defers to the cluster"
+                self.record.void[act] = judges.NOT_JOINED
         for judge in self.judges:
             if not by_command:
                 judge.user_acted(host, acts)
