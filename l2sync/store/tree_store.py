@@ -426,8 +426,7 @@ class TreeStore:
 
         ``silent``: nobody has changed them now, so that no event tells of them.
         """
-        with self._access.index_errors():
-            records = self._scans.take_signed(self.index.owners.own(entries))
+        with self._access.index_errors(), self._scans.recording(self.index.owners.own(entries)) as records:
             if not all(entry.version.dots for entry, _ in records):
                 drop_positions(self.index)
             self.index.put(records, counter, silent=silent)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import errno
 import time
-from collections.abc import Iterable, Set
+from collections.abc import Iterable, Iterator, Set
 from dataclasses import replace
 
 from l2sync.modtree import Entry, Kind, Observation, TreePath, ancestors, name
@@ -191,23 +191,26 @@ class ScanSession:
         self._look = None
         self._fresh = not self._index.populated()
 
-    def take_signed(self, entries: Iterable[Entry]) -> list[tuple[Entry, bytes]]:
+    @contextlib.contextmanager
+    def recording(self, entries: Iterable[Entry]) -> Iterator[list[tuple[Entry, bytes]]]:
         """The entries, each with the signature that the last scan read, as the index is to record them.
 
-        The signature is empty if the file must be read to compare it.
+        The signature is empty if the file must be read to compare it. If the block fails, `seen` keeps the paths.
         """
         written = {entry.path: entry for entry in entries}
         rows = self._index.rows(written)
-        records = []
+        records, kept = [], set()
         for path, entry in written.items():
-            sig, seen = self.seen.pop(path, (b"", None))
+            sig, seen = self.seen.get(path, (b"", None))
             row = rows.get(path)
             if seen is None or not (entry.same_state(seen) or (entry.deleted and seen.deleted)):
                 if seen is not None and not self.receive:
-                    self.seen[path] = sig, seen  # a later report may be on its way: scans must still compare with it
+                    kept.add(path)  # a later report may be on its way: scans must still compare with it
                 sig = row.signature if row is not None and row.alive and row.entry().same_state(entry) else b""
             records.append((entry, sig))
-        return records
+        yield records
+        for path in written.keys() - kept:
+            self.seen.pop(path, None)
 
     def cannot_read(self, path: TreePath, error: OSError) -> None:
         """Note that a file's content can't be read. Each scan of the path tries again to read all of it."""
