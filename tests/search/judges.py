@@ -448,7 +448,7 @@ class Progress(Judge):
 
 
 class Together(Judge):
-    """A directory that is renamed to a new name appears in one step, with all files that nobody has changed since.
+    """A directory that is renamed to a new name appears in one step, with all closed files that are unchanged since.
 
     Where nothing is slow or fails, a small write reaches all hosts at once, and overtakes any transfer.
     """
@@ -464,7 +464,8 @@ class Together(Judge):
         for act in acts:
             is_new = len(self.record.by_path[act.path]) == 1
             if act.moved and is_new and act.after is not None and act.after.kind == "dir":
-                self._content[act] = [one for one in acts if act.path in ancestors(one.path) and not is_copy(one.path)]
+                inside = (one for one in acts if act.path in ancestors(one.path) and not is_copy(one.path))
+                self._content[act] = [one for one in inside if one.path not in host.open_paths()]
 
     def agent_changed(self, host: Host, changes: list[Change], arrived: list[Act]) -> None:
         for directory in arrived:
