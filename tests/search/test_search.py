@@ -36,7 +36,7 @@ def assert_passes(runner: Runner, scenario: Scenario) -> None:
     assert not outcome.fault, "\n".join([*outcome.history[-100:], f"seed {scenario.seed}: {outcome.judge}"])
 
 
-@pytest.mark.seeds(quick=6, deep=200, step=SEEDS_PER_TEST)
+@pytest.mark.seeds(quick=10, deep=200, step=SEEDS_PER_TEST)
 def test_scenarios_keep_all_promises(runner: Runner, seed: int) -> None:
     """To shrink one that fails: tools/search --from SEED --seeds 1"""
     for number in range(seed, seed + SEEDS_PER_TEST):

@@ -273,6 +273,8 @@ async def test_a_held_observation_does_not_undo_a_commit(tmp_path: Path, monkeyp
 
         def commit_first(request):
             if b"file" in request.paths:
+                (t.root / "link").unlink()
+                (t.root / "link").symlink_to("theirs")
                 trio.from_thread.run_sync(t.watch.scheduler.committed, {theirs.path}, trio_token=token)
                 request = replace(request, paths=request.paths - {b"link"})
             return run(request)
@@ -281,7 +283,7 @@ async def test_a_held_observation_does_not_undo_a_commit(tmp_path: Path, monkeyp
         t.watch.hear()
         t.executor.scans.begin([TreePath(b"link")])
         await until(lambda: t.sizes("file"))
-        assert "link" not in positions(t)
+        assert b"ours" not in [one.target for one in t.observed()]
 
 
 async def test_without_events_a_link_made_during_a_scan_waits_for_another(

@@ -57,6 +57,7 @@ NAMES_IN = {
     "reusable_staging": {"unlink", "rmtree"},
     "mounts": {"rmtree"},
     "marker": {"rename", "mkdir", "unlink", "rename_beneath"},  # that directory itself is put back, and judged before
+    "reclaim": {"mkdir", "rename_beneath"},  # after it is seized
     "root_guard": {"unlink"},
     # The state directory, outside of all trees.
     "database": {"mkdir"},
