@@ -53,6 +53,7 @@ class Outcomes:
         self._note = note
         self.jobs: dict[TreePath, Job] = {}
         self.result = CommitResult()
+        self._changed: set[TreePath] = set()
         self.ended: list[Job] = []
         """Jobs whose targets are in place."""
         self.blocked: dict[TreePath, Blocked] = {}
@@ -97,7 +98,7 @@ class Outcomes:
             above = self.result.failed.get(parent(job.path))
             if error.errno in NOT_THERE and above is not None:
                 self.fail(job, f"the directory above it could not be made: {above.rpartition(': ')[2]}")
-            elif error.errno in NOT_THERE and self._lost_above(job.path):
+            elif error.errno in NOT_THERE and (parent(job.path) in self._changed or self._lost_above(job.path)):
                 self.change(job)
             else:
                 where = f" (on what is mounted at {os.fsdecode(top)})" if top else ""
@@ -122,6 +123,7 @@ class Outcomes:
     def change(self, job: Job) -> None:
         """End a job because a user has changed its path. The path will be scanned."""
         self.result.changed.append(job.path)
+        self._changed.add(job.path)
         self.jobs.pop(job.path, None)
 
     def wait(self, job: Job, below: bytes = b"") -> None:
