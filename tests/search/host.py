@@ -232,6 +232,7 @@ class Host:
         key, trees = str(self.world.key_file), [(TREE, str(self.disk.root))]
         options: dict[str, Any] = {"settings": {"node": node}, "tree_settings": {TREE: tree}}
         self.config.write_text(configuration_text("search", key, Link.interface, self.name, trees, **options))
+        self.invited = invited
         clear_invited(self.config)
         if invited:
             mark_invited(self.config, [TREE])

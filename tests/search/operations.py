@@ -325,7 +325,7 @@ class Faults:
         if host.number == 0:
             return
         async with self._down(op):
-            self._new_host(invited=False)
+            self._new_host(invited=bool(op.n) and host.joining and host.invited)  # that mark is no part of the state
             host.in_doubt = True
             if op.n:
                 with world.trouble(host, "replaced"):
