@@ -163,7 +163,7 @@ class World:
         """Whether an agent has had the time to watch the directories above these acts."""
         shown, since = self.record.disks[host.number].shown, self.now - _WATCHING
         above = (shown.get(path) for act in acts for path in ancestors(act.path))
-        is_new = any(one and one not in acts and self.arrival(host, one) > since for one in above)
+        is_new = any(one and not (one.moved and one in acts) and self.arrival(host, one) > since for one in above)
         return not is_new and not self.troubled(host, since, *_BLINDING)
 
     def agent_worked(self, host: Host, commanded: bool) -> None:
