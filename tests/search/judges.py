@@ -485,7 +485,7 @@ class Together(Judge):
         later = (act for act in self.record.acts if act.time > directory.time)
         changed = any(directory.path in (act.path, *ancestors(act.path)) for act in later)
         return changed and any(
-            self.world.troubled(one, directory.time) for one in (host, self.world.hosts[directory.host])
+            self.world.troubled(one, directory.time - 3 * SECOND) for one in (host, self.world.hosts[directory.host])
         )
 
     def converged(self) -> None:
