@@ -27,6 +27,7 @@ MASS = 20
 """Fewer deletions are never a mass deletion."""
 UNWATCHED = "a rename that the kernel doesn't report can't be told from a write"
 NOT_JOINED = "a host that has not joined defers to the cluster"
+UNDONE = "undone by restore"
 REFUSED_OWNER = "a user's directory is above one whose new owner or mode is refused (decision 47)"
 
 
@@ -143,12 +144,20 @@ class Outcome(Judge):
             doubts = [self._doubt(others) for others in replacers]
             if state.kind == "dir":  # 0.2.0 lets a new time beat new attributes (decision 16)
                 doubts.append(self.by_release(*range(len(self.world.hosts))))
+            if self._was_changed_while_kept(path, state):
+                doubts.append("chown -R or chmod -R has changed a kept version (decision 49)")
             replaced = f", which {replacers[-1][0]} has replaced" if acts and replacers[-1] else ", which nobody made"
             self.check(not all(replacers), f"{path or '.'} is {state}{replaced}", next(filter(None, doubts), None))
 
     def _doubt(self, replacers: list[Act]) -> str | None:
         reasons = [self.record.void.get(act) for act in replacers]
         return reasons[0] if reasons and all(reasons) else None
+
+    def _was_changed_while_kept(self, path: str, state: State) -> bool:
+        if not any(op.do in ("chown_all", "chmod_all") and not op.path for op in self.world.scenario.operations):
+            return False
+        undone = (act for act in self.record.by_path[path] if self.record.void.get(act) == UNDONE)
+        return any(act.after is None and same_content(act.before, state) for act in undone)
 
     def _kept_for_content(self, path: str) -> bool:
         removals = [act for act in self.record.by_path[path] if act.after is None or act.after.kind != "dir"]

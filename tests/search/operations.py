@@ -13,7 +13,7 @@ from l2sync.schema.requests import Reply
 
 from . import disk
 from .host import CURRENT, Host
-from .judges import MASS
+from .judges import MASS, UNDONE
 from .record import Knowledge
 from .scenario import Operation
 from .users import User
@@ -131,15 +131,15 @@ class Commands:
         deletions = [act for act in world.record.acts if act.after is None]
         for act in world.record.acts:
             if world.hosts[act.host].in_doubt and act.after is None:
-                world.record.void.setdefault(act, "undone by restore")
+                world.record.void.setdefault(act, UNDONE)
             elif (world.hosts[act.host].in_doubt or len(deletions) >= MASS) and world.record.is_older(act):
-                world.record.void[act] = world.record.perished[act] = "undone by restore"
+                world.record.void[act] = world.record.perished[act] = UNDONE
         if len(deletions) >= MASS:
             paths = {act.path for act in deletions}
             others = (act for act in world.record.acts if act.after is not None)
             unsent = (act for act in others if act.after.kind == "dir" or not world.was_everywhere(act, world.now))
             undone = deletions + [act for act in unsent if act.path in paths or act.after.kind == "dir"]
-            world.record.void.update({act: "undone by restore" for act in undone if act not in world.record.void})
+            world.record.void.update({act: UNDONE for act in undone if act not in world.record.void})
 
     async def pause(self, op: Operation) -> None:
         """Pause the tree, and resume it after ``ms``."""
