@@ -35,6 +35,17 @@ def opens(old: Observation | None, new: Observation | None) -> bool:
     return bool(new.mode & _GROUP_AND_OTHERS) and (new.uid, new.gid, new_acl) != (old.uid, old.gid, old_acl)
 
 
+def admits_others(old: Observation, new: Observation, directory: Observation) -> bool:
+    """Whether new attributes may give a right to anybody but root, and the owner and group of a directory."""
+    gained = new.mode & ~old.mode
+    if gained & stat.S_IRWXO or new.uid not in (0, old.uid, directory.uid):
+        return True
+    old_acl, new_acl = (dict(one.xattrs).get(ACCESS_ACL) for one in (old, new))
+    if new.gid == directory.gid and new_acl is old_acl is None:
+        return False
+    return bool((gained if (new.gid, new_acl) == (old.gid, old_acl) else new.mode) & stat.S_IRWXG)
+
+
 def owner_only(file: Entry) -> Entry:
     """The same write without rights for group and others. All nodes derive the same entry.
 

@@ -20,7 +20,7 @@ from l2sync.modtree import (
     tree_path,
 )
 from l2sync.modtree import Piece as TreePiece
-from l2sync.modtree.opened_directory import NOT_OWNER, is_lifted, is_marked, owner_only, root_only
+from l2sync.modtree.opened_directory import NOT_OWNER, is_lifted, is_marked, opens, owner_only, root_only
 from l2sync.node.tree.shared_tree import SharedTree
 
 from .merge_plan import MergePlan
@@ -81,7 +81,7 @@ class OpeningCheck:
     deferred: dict[TreePath, Entry] = field(default_factory=dict)
     """The openings that their sender has committed, and this node has not."""
     withheld: dict[TreePath, Entry] = field(default_factory=dict)
-    """New content for those of them that also keep somebody out."""
+    """New content and wider rights below those of them that also keep somebody out."""
     _differences: dict[TreePath, _Difference] = field(default_factory=dict)
     _added: set[TreePath] = field(default_factory=set)
 
@@ -188,6 +188,9 @@ class OpeningCheck:
             above = self.shared.tree.get(parent(entry.path))
             if entry.uid == 0 or (above is not None and above.uid == entry.uid) or is_marked(entry):
                 return True
+        new = self.withheld.get(entry.path)
+        if new is not None and entry.kind is not Kind.FILE and not opens(new, entry):
+            return True  # its successor waits for the opening, and it has no content of its own
         if difference.theirs is not None and entry.version.covers(difference.theirs):
             return True
         return digest_in_pieces(entry) == difference.digest

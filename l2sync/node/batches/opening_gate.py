@@ -14,7 +14,7 @@ from l2sync.modtree import Entry, Target, TreePath, ancestors, as_written, direc
 from l2sync.modtree import Kind as EntryKind
 from l2sync.modtree.generations import is_deliberate
 from l2sync.modtree.merge import supersedes
-from l2sync.modtree.opened_directory import opens
+from l2sync.modtree.opened_directory import admits_others, opens
 from l2sync.modtree.replicas import lineage
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context, TreeFlag
@@ -210,8 +210,8 @@ def _without_blocked(
     shared = batch.shared
     blocked = {path for path in check.deferred if not (plan.view(path) or check.deferred[path]).deleted}
     closing = {path for path in blocked if opens(as_directory(check.deferred[path]), shared.tree.get(path))}
-    below = (one for one in entries if closing and not closing.isdisjoint(ancestors(one.path)))
-    new = {one.path for one in below if _is_new_content(shared.tree.get(one.path), one)}
+    below = ((one, top) for one in entries if closing for top in closing.intersection(ancestors(one.path)))
+    new = {one.path for one, top in below if _relies_on(check.deferred[top], shared.tree.get(one.path), one)}
     if check.is_listed and blocked:
         # If this commit failed to update a file, the new content would stay with those who are to be kept out.
         risky = closing & directories_above(new) & check.blockers(MergePlan(shared.tree)).keys() if new else set()
@@ -246,8 +246,12 @@ def _opens(shared: SharedTree, entry: Entry) -> bool:
     return may_yield or opens(mine, as_directory(merge(as_written(mine), as_written(entry)).winner))
 
 
-def _is_new_content(mine: Entry | None, theirs: Entry) -> bool:
-    """Whether an entry adds a path, or gives a file other content."""
+def _relies_on(directory: Entry, mine: Entry | None, theirs: Entry) -> bool:
+    """Whether an entry adds a path, makes or replaces a file, or admits a user whom a directory may keep out."""
     if theirs.deleted:
         return False
-    return mine is None or mine.deleted or (mine.kind is EntryKind.FILE and not mine.same_content(theirs))
+    if mine is None or mine.deleted or (EntryKind.FILE in (mine.kind, theirs.kind) and not mine.same_content(theirs)):
+        return True
+    if mine.kind is not theirs.kind or mine.kind is EntryKind.LINK or opens(theirs, mine):
+        return False  # these can't be restricted meanwhile, so the directory would wait for them in turn
+    return admits_others(mine, theirs, directory)

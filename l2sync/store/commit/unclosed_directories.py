@@ -10,6 +10,7 @@ from collections.abc import Iterable, Sequence
 
 from l2sync.base.display_path import display_path
 from l2sync.modtree import ROOT, Entry, Kind, TreePath, ancestors
+from l2sync.modtree.opened_directory import admits_others
 from l2sync.store.fs.access import Access
 from l2sync.store.history.exposure import OPEN, opened_level
 from l2sync.store.index.index import Index
@@ -42,7 +43,8 @@ class UnclosedDirectories:
         found = dict[TreePath, str]()
         for entry in entries:
             for above in unclosed.intersection(ancestors(entry.path)) if not entry.deleted else ():
-                if self._exposes(self._wanted[above], Access.of(entry)) and self._is_new_content(entry):
+                wanted = self._wanted[above]
+                if self._exposes(wanted, Access.of(entry)) and self._shows_more(entry, wanted):
                     found[entry.path] = (
                         f"{display_path(above)} could not be closed as on the other host: see l2sync why"
                     )
@@ -54,7 +56,7 @@ class UnclosedDirectories:
             return False
         return opened_level([Access.of(wanted)], [indexed_access(row)], file) is not None
 
-    def _is_new_content(self, entry: Entry) -> bool:
-        """A change of owner goes on: the directory may be waiting for it (decision 47)."""
+    def _shows_more(self, entry: Entry, directory: Entry) -> bool:
+        """Whether an entry has new content or rights. The directory's new owner may get it first (decision 47)."""
         before = self._index.entry(entry.path)
-        return before is None or before.deleted or (before.uid == entry.uid and not before.same_content(entry))
+        return before is None or not before.same_content(entry) or admits_others(before, entry, directory)
