@@ -17,6 +17,7 @@ import msgspec
 from l2sync.base.display_path import display_path
 from l2sync.base.time_units import SECOND
 from l2sync.modtree import Entry, Kind, TreePath, name, parent
+from l2sync.modtree.replicas import lineage
 from l2sync.store.fs.access import Access
 from l2sync.store.fs.chunker import READ
 from l2sync.store.fs.descriptor import opened
@@ -142,8 +143,8 @@ def _was_deleted(kept: Kept, index: Index, beneath: Beneath) -> bool:
     if kept.kind is Kind.DIR or row is None:
         return True
     last = row.entry()
-    came_late = last.deleted_at is not None and kept.kept_ns // SECOND > last.deleted_at
-    return came_late or beneath.system(kept.path).times.same(last.mtime_ns, kept.mtime_ns)
+    is_local = lineage(last.dot[0]) == lineage(index.replica)  # what a user deletes here is kept only elsewhere
+    return not is_local and beneath.system(kept.path).times.same(last.mtime_ns, kept.mtime_ns)
 
 
 class _Restorer:

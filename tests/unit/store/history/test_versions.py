@@ -182,9 +182,10 @@ def test_a_deletion_is_given_back_with_its_directories_as_they_were(braked: Pair
     assert differences(a, b) == [] and b.store.history.give_back(paths[:-1]) == ([], [])
 
 
-def test_only_the_host_that_keeps_the_deleted_version_gives_it_back(replica: Make) -> None:
+@pytest.mark.parametrize("times", [(1, 2), (1, 1)])
+def test_only_the_host_that_keeps_the_deleted_version_gives_it_back(replica: Make, times) -> None:
     a, b = (replica(name, keep_versions_ns=DAY, keep_versions_bytes=1 << 20) for name in "ab")
-    for mtime, text in enumerate(("old", "new")):
+    for mtime, text in zip(times, ("older", "new"), strict=True):
         (b.root / "f").write_text(text)
         os.utime(b.root / "f", (mtime, mtime))
         a.mirror(b)
@@ -192,6 +193,15 @@ def test_only_the_host_that_keeps_the_deleted_version_gives_it_back(replica: Mak
     b.mirror(a)
     assert len(kept(a)) == 1 and a.store.history.give_back([b"f"]) == ([], [b"f"])
     assert b.store.history.give_back([b"f"]) == ([b"f"], []) and (b.root / "f").read_text() == "new"
+
+
+def test_a_host_that_has_missed_the_last_edit_gives_nothing_back(braked: Pair) -> None:
+    a, b = braked
+    os.utime(a.root / "d/f", (1, 1))
+    a.scan()
+    (a.root / "d/f").unlink()
+    b.receive(a, [msgspec.structs.replace(one, size=2) if one.deleted else one for one in a.scan()])  # long ago
+    assert len(kept(b)) == 1 and b.store.history.give_back([b"d/f"]) == ([], [b"d/f"])
 
 
 def test_a_file_that_a_restore_undoes_is_kept_for_some_minutes(braked: Pair) -> None:
