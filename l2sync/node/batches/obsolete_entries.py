@@ -22,7 +22,8 @@ def set_obsolete_aside(ctx: Context, shared: SharedTree, entries: Iterable[Entry
     if shared.receives_only:
         return
     gone = list[TreePath]()
-    for theirs in entries if shared.first_merge is not None else (one for one in entries if as_written(one).deleted):
+    is_new = shared.first_merge is not None or _has_lost_state(shared)
+    for theirs in entries if is_new else (one for one in entries if as_written(one).deleted):
         mine = shared.tree.get(theirs.path)
         if mine is not None and _goes_aside(shared, mine, theirs):
             gone += shared.tree.paths(mine.path)
@@ -34,12 +35,20 @@ def set_obsolete_aside(ctx: Context, shared: SharedTree, entries: Iterable[Entry
     for path in digests:
         shared.tree.remove(path)
         shared.unsent.discard(path)
+    if shared.stale_rejoin is not None:
+        shared.stale_rejoin.extras.difference_update(digests)
     shared.changed_at = now
+
+
+def _has_lost_state(shared: SharedTree) -> bool:
+    return shared.first_merge is None and shared.stale_rejoin is not None and shared.stale_rejoin.lost
 
 
 def _goes_aside(shared: SharedTree, mine: Entry, theirs: Entry) -> bool:
     if _defers(shared, mine):
         return is_obsolete(mine, theirs)
+    if mine.kind is Kind.DIR and _has_lost_state(shared) and not theirs.found and is_obsolete(mine, theirs):
+        return all(one.deleted or is_found_here(shared, one) for one in shared.tree.entries(mine.path))
     return mine.kind is not Kind.DIR and is_found_here(shared, mine) and is_revoked(mine, theirs)
 
 
@@ -62,7 +71,7 @@ def merge_rule(shared: SharedTree, wall: int | None = None) -> Callable[[Entry |
             return merge_stamped(mine, theirs)
         return merge_deferring(mine, theirs, has_children=False)
 
-    if shared.first_merge is None and shared.stale_rejoin is not None and shared.stale_rejoin.lost:
+    if _has_lost_state(shared):
         return after_loss
     return merge_stamped if shared.first_merge is None or shared.receives_only else first_merge
 
