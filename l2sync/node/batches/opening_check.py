@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
 from dataclasses import dataclass, field
 
 from l2sync.base.time_units import SECOND
@@ -167,11 +167,11 @@ class OpeningCheck:
                 if not self.openings.keys().isdisjoint(ancestors(path)):
                     self._add(plan.view(path))
 
-    def blockers(self, plan: MergePlan) -> dict[TreePath, TreePath]:
+    def blockers(self, plan: MergePlan, ignored: Container[TreePath] = ()) -> dict[TreePath, TreePath]:
         """The directories that must stay closed after this plan, each with a path below it that is the reason."""
         found, gone = dict[TreePath, TreePath](), list[TreePath]()
         for path, one in self._differences.items():
-            if parent(path) in found:
+            if parent(path) in found or path in ignored:
                 continue
             if not self._is_settled(plan.view(path), one):
                 found.update(dict.fromkeys(ancestors(path), path))

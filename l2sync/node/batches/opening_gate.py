@@ -214,7 +214,10 @@ def _without_blocked(
     new = {one.path for one, top in below if _relies_on(check.deferred[top], shared.tree.get(one.path), one)}
     if check.is_listed and blocked:
         # If this commit failed to update a file, the new content would stay with those who are to be kept out.
-        risky = closing & directories_above(new) & check.blockers(MergePlan(shared.tree)).keys() if new else set()
+        # A withheld directory can't be restricted meanwhile, so it has to go in the same commit.
+        along = {one.path for one in entries if one.kind is EntryKind.DIR and one.path in check.withheld}
+        risky = closing & directories_above(new)
+        risky &= check.blockers(MergePlan(shared.tree), along).keys() if risky else set()
         blocked &= check.blockers(plan).keys() | risky
     closing &= blocked
     withheld = {path for path in new if not closing.isdisjoint(ancestors(path))}
@@ -252,6 +255,4 @@ def _relies_on(directory: Entry, mine: Entry | None, theirs: Entry) -> bool:
         return False
     if mine is None or mine.deleted or (EntryKind.FILE in (mine.kind, theirs.kind) and not mine.same_content(theirs)):
         return True
-    if mine.kind is not theirs.kind or mine.kind is EntryKind.LINK or opens(theirs, mine):
-        return False  # these can't be restricted meanwhile, so the directory would wait for them in turn
-    return admits_others(mine, theirs, directory)
+    return mine.kind is theirs.kind is not EntryKind.LINK and admits_others(mine, theirs, directory)
