@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
 
-from l2sync.modtree import Entry, Kind, TreePath, ancestors
+from l2sync.modtree import Entry, Kind, TreePath, ancestors, directories_above
 from l2sync.node.tree.shared_tree import SharedTree
 
 MAX_RENAMED = 20_000
@@ -44,6 +44,11 @@ def choose_pointers(
     fresh = [group.pop(path) for path in taken]
     for path in skipped:
         del group[path]
+    # A later write in a renamed directory has moved that to the next group. Its content needs it now.
+    for path in directories_above({path for path, one in taken.items() if not one.deleted}):
+        entry = shared.tree.get(path) if path in shared.unsent.pointers.waiting else None
+        if entry is not None and entry.kind is Kind.DIR and not shared.path_failures.withholds(entry):
+            taken[path] = entry
     return [taken[path] for path in sorted(taken)], all(fresh)
 
 
