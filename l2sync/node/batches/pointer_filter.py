@@ -29,14 +29,16 @@ def without_early_pointers(ctx: Context, batch: IncomingBatch, entries: list[Ent
         state.defer(peer, batch.number)
     if peer.session not in state.deferred:
         return entries
-    directories = set(state.directories)
+    directories, known = state.directories, len(state.directories)
+    added = list[TreePath]()
     for entry in sorted(entries, key=lambda one: one.path):
         # A deletion may remove what a deferred link still points to.
         if entry.is_pointer or entry.deleted or not directories.isdisjoint(ancestors(entry.path)):
             batch.put_off[entry.path] = CATCHING_UP
-            if _precedes_content(batch, entry):
+            if entry.path not in directories and _precedes_content(batch, entry):
                 directories.add(entry.path)
-    state.directories = set(sorted(directories)[:_MAX_DIRECTORIES])
+                added.append(entry.path)
+    directories.difference_update(added[_MAX_DIRECTORIES - known :])
     return [entry for entry in entries if entry.path not in batch.put_off]
 
 
