@@ -106,6 +106,14 @@ class Disk:
                 if name != PRIVATE:
                     self._add(view, f"{path}/{name}" if path else name, f"{place}/{name}", os.lstat(f"{place}/{name}"))
 
+    def is_orphan(self, path: str) -> bool:
+        """Whether a path of the last view is a conflict copy whose directory was removed."""
+        return path.startswith(_STASHES[0]) and int(path.split("/")[2].partition("-")[0]) not in self.inodes.values()
+
+    def kept_contents(self) -> set[str]:
+        """The `State.content` of each kept version."""
+        return {_state(str(one), one.lstat()).content for one in (self.root / PRIVATE / "versions").rglob("*")}
+
     def set_free(self, volume: int, free: int | None) -> None:
         """Leave so many bytes free on a file system; None: plenty."""
         status = os.statvfs(self.volumes[volume])

@@ -28,6 +28,7 @@ MASS = 20
 UNWATCHED = "a rename that the kernel doesn't report can't be told from a write"
 NOT_JOINED = "a host that has not joined defers to the cluster"
 UNDONE = "undone by restore"
+OUTAGES = "down", "cut", "pause", "stall", "full"
 REFUSED_OWNER = "a user's directory is above one whose new owner or mode is refused (decision 47)"
 
 
@@ -106,6 +107,8 @@ class Loss(Judge):
                 continue
             if not any(self._removes(other, act) for other in removals):
                 survives = any(disk.holds(act) for disk in self.record.disks)
+                if not survives and self.record.void.get(act) == UNDONE:
+                    survives = any(act.after.content in host.disk.kept_contents() for host in self.world.hosts)
                 self.check(survives, f"{act} is lost", self.record.perished.get(act) or self._swept(act))
 
     def _removes(self, other: Act, act: Act) -> bool:
@@ -154,10 +157,12 @@ class Outcome(Judge):
         return reasons[0] if reasons and all(reasons) else None
 
     def _was_changed_while_kept(self, path: str, state: State) -> bool:
-        if not any(op.do in ("chown_all", "chmod_all") and not op.path for op in self.world.scenario.operations):
-            return False
-        undone = (act for act in self.record.by_path[path] if self.record.void.get(act) == UNDONE)
-        return any(act.after is None and same_content(act.before, state) for act in undone)
+        of_root = [op for op in self.world.scenario.operations if not op.path]
+        owners = {op.n for op in of_root if op.do == "chown_all"}
+        modes = {op.n & 0o666 for op in of_root if op.do == "chmod_all"}
+        undone = (act for act in self.record.by_path[path] if act.after is None and self.record.void.get(act) == UNDONE)
+        deleted = (act.before for act in undone if same_content(act.before, state) and act.before != state)
+        return any(state.uid in {old.uid, *owners} and state.mode in {old.mode, *modes} for old in deleted)
 
     def _kept_for_content(self, path: str) -> bool:
         removals = [act for act in self.record.by_path[path] if act.after is None or act.after.kind != "dir"]
@@ -240,7 +245,7 @@ class Order(Judge):
             return UNWATCHED
         if file.path in host.open_paths():
             return "a file that is open on the receiver holds up no other path"
-        if self.world.troubled(host, file.time, "full"):
+        if self.world.troubled(host, max(file.time, pointer.time - 60 * SECOND), "full"):
             return "a file that can't be created holds up only the links to it"
         return self.record.void.get(file) or self.record.void.get(pointer) or self.by_release(host.number, pointer.host)
 
@@ -371,7 +376,7 @@ class Holds(Judge):
         # A file that is edited and moved at once looks like a deletion and a new file.
         unscanned = {act.after for act in own if act.before and not self.world.was_everywhere(act, self.world.now)}
         real = {act.path for act in deletions if not (act.moved and act.before in present - unscanned)}
-        copies = {path for path in disk.view if is_stashed(path)}  # they go with their directories
+        copies = {path for path in disk.view if is_stashed(path) and host.disk.is_orphan(path)}
         told = f"{host.name} holds {held.text!r}, with {held.told} sent"
         self.check(
             len(real | copies) >= MASS, f"{told}, but users have deleted {len(real)}", self.by_release(host.number)
@@ -494,7 +499,8 @@ class Together(Judge):
         later = (act for act in self.record.acts if act.time > directory.time)
         changed = any(directory.path in (act.path, *ancestors(act.path)) for act in later)
         return changed and any(
-            self.world.troubled(one, directory.time - 3 * SECOND) for one in (host, self.world.hosts[directory.host])
+            self.world.troubled(one, directory.time - 3 * SECOND, *OUTAGES)
+            for one in (host, self.world.hosts[directory.host])
         )
 
     def converged(self) -> None:

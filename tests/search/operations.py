@@ -133,7 +133,7 @@ class Commands:
             if world.hosts[act.host].in_doubt and act.after is None:
                 world.record.void.setdefault(act, UNDONE)
             elif (world.hosts[act.host].in_doubt or len(deletions) >= MASS) and world.record.is_older(act):
-                world.record.void[act] = world.record.perished[act] = UNDONE
+                world.record.void[act] = UNDONE
         if len(deletions) >= MASS:
             paths = {act.path for act in deletions}
             others = (act for act in world.record.acts if act.after is not None)

@@ -31,7 +31,6 @@ from .simulated_io import Switch
 
 _WATCHING = SECOND // 2
 """How long an agent may take to watch a directory."""
-_BLINDING = "down", "pause", "stall", "full"
 _OF_CHANGES = frozenset(kind for kind, row in FRAME_KINDS.items() if row.of_change) - {Kind.ACK}
 
 
@@ -164,7 +163,7 @@ class World:
         shown, since = self.record.disks[host.number].shown, self.now - _WATCHING
         above = (shown.get(path) for act in acts for path in ancestors(act.path))
         is_new = any(one and not (one.moved and one in acts) and self.arrival(host, one) > since for one in above)
-        return not is_new and not self.troubled(host, since, *_BLINDING)
+        return not is_new and not self.troubled(host, since, "down", "pause", "stall", "full")
 
     def agent_worked(self, host: Host, commanded: bool) -> None:
         """Call it after each job of an agent."""
@@ -190,7 +189,7 @@ class World:
     @contextmanager
     def trouble(self, host: Host, kind: str) -> Iterator[None]:
         self.troubles.append(trouble := Trouble(host, kind, self.now))
-        if kind in _BLINDING:  # the events of renames that are not scanned yet may be lost
+        if kind == "down":  # the events of renames that are not scanned yet end with the process
             recent = (act for act in self.record.acts if act.time > self.now - _WATCHING and act.host == host.number)
             self.unwatched.update(act for act in recent if act.moved)
         try:
@@ -238,11 +237,11 @@ class World:
         Only a full scan finds what a user has done to a copy's attributes there, too.
         """
         touched = {act.path.rpartition("/")[2] for act in self.record.acts if same_content(act.before, act.after)}
-        view, inodes = View(), set(host.disk.inodes.values())
+        view = View()
         for path, state in self.record.disks[host.number].view.items():
             if path.startswith(".l2sync/conflicts/"):
-                folder, name = path.split("/")[2:]
-                if int(folder.partition("-")[0]) in inodes:
+                name = path.rpartition("/")[2]
+                if not host.disk.is_orphan(path):
                     view[f".l2sync/conflicts/*/{name}"] = (
                         state._replace(mode=0, uid=0, gid=0) if name in touched else state
                     )
