@@ -53,6 +53,8 @@ _GAPS_MS = (0, 0, 1, 5, 20, 45, 52, 55, 60, 100, 130, 300, 300, 1000, 2500)
 """Most are near the time in which a change is scanned and sent."""
 _OUTAGES_MS = (1, 1, 50, 300, 300, 1000, 2500, 2500, 4000, 4000, 4000, 6000, 12_000, 22_000)
 _MAX_OPERATIONS = 30
+_PERMISSIONS = 0.15
+"""The share of scenarios that are mostly about owners and modes: a disclosure takes several such changes."""
 
 
 def make(seed: int) -> Scenario:
@@ -117,6 +119,9 @@ class _Chooser:
         self._unused = _subset(rng, COMMANDS | FAULTS, rng.choice((0, 1, 1, 2, 2, 3)))
         """Commands and faults of the subset that have yet to occur."""
         self._kinds = _subset(rng, CHANGES, rng.randint(2, 4)) + self._unused
+        self._permissions = rng.random() < _PERMISSIONS
+        if self._permissions:
+            self._kinds += ["hand_over", "hand_over", "chmod", "chown", "log", "remove"]
         if self.bulk:
             self._directories += ["d", "d"]
             self._kinds += ["remove", "remake", "rsync", "rename", "swap", "unpack", "decide", "status"]
@@ -125,6 +130,8 @@ class _Chooser:
         rng = self._rng
         made = [Operation("mkdir", path=path, n=rng.choice(_MODES)) for path in sorted(set(self._directories))]
         made += [Operation("write", path=path) for path in self._files if rng.random() < 0.75]
+        if self._permissions:
+            made += [self._with_arguments(Operation(do)) for do in ("chmod", "chown") * 2]
         return made + [Operation("unpack", path="d", n=rng.randint(18, 30))] * self.bulk
 
     def next(self) -> list[Operation]:
@@ -141,6 +148,14 @@ class _Chooser:
             case "remake":
                 made = replace(twin, do="mkdir", host=rng.choice((host, other)), n=rng.choice(_MODES))
                 return [replace(op, do="remove"), made]
+            case "hand_over":  # a directory gets other users, and its host relies on that while another works in it
+                handed = self._with_arguments(replace(op, do=rng.choice(("chown", "chown", "chmod"))))
+                then = self._episode(rng.choice(("chmod", "chmod", "chown", "write", "rename")), host)
+                return [
+                    *self._episode(rng.choice(("log", "write")), other),
+                    replace(handed, path=self._focus[1]),
+                    *then,
+                ]
             case "swap" | "rsync" | "chown_all" | "write" if rng.random() < 0.25:
                 return [op, twin]
             case "restore":
