@@ -164,11 +164,18 @@ class Outcome(Judge):
         deleted = (act.before for act in undone if same_content(act.before, state) and act.before != state)
         return any(state.uid in {old.uid, *owners} and state.mode in {old.mode, *modes} for old in deleted)
 
+    def _is_in(self, copy: str, directory: str) -> bool:
+        """Whether a conflict copy belongs below a directory, wherever it is stored."""
+        inodes = self.world.hosts[0].disk.inodes
+        below = (path for path in inodes if directory in (path, *ancestors(path)))
+        return any(copy == path or copy.startswith(f".l2sync/conflicts/{inodes[path]}-") for path in below)
+
     def _kept_for_content(self, path: str) -> bool:
         removals = [act for act in self.record.by_path[path] if act.after is None or act.after.kind != "dir"]
         inside = [act for act in self.record.acts if act.path.startswith(f"{path}/")]
         brought = any(self.record.void.get(act) == NOT_JOINED for act in inside)
-        return any(brought or removal.is_concurrent(act) for removal in removals for act in inside)
+        has_copy = any(is_copy(one) and self._is_in(one, path) for one in self.record.disks[0].view)
+        return any(brought or has_copy or removal.is_concurrent(act) for removal in removals for act in inside)
 
 
 def _gives(written: State, state: State) -> bool:
