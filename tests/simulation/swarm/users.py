@@ -251,7 +251,11 @@ class Users:
         """The power fails."""
         host.stop()
         before = self._things(host, set(host.store.volume.live))
+        journal = {entry.path for _, entry in host.store.index.journal}
         host.store.lose_power(Random(op.seed))
+        # Without its row in the journal, what a commit has done looks like a user's change.
+        forgotten = journal.difference(entry.path for _, entry in host.store.index.journal)
+        self.world.ledger.farewells.touched[host.number] |= forgotten
         after = self._things(host, set(host.store.volume.live))
         self.world.ledger.power_lost(host, before, after)
         lost = [path.decode() for path in before.keys() | after.keys() if before.get(path) != after.get(path)]
