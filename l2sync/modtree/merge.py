@@ -12,7 +12,7 @@ from blake3 import blake3
 
 from .entry import MOVED, Entry, Kind, owner_xattrs
 from .generations import generation
-from .opened_directory import is_marked, owner_only
+from .opened_directory import as_marked
 from .paths import MAX_NAME, TreePath, child_path, name, parent
 from .version import MOST_COUNT, MOST_DOTS, Order, VersionVector
 
@@ -210,7 +210,7 @@ def copy_of(loser: Entry) -> Entry:
     copy = msgspec.structs.replace(
         loser, path=conflict_path(loser), version=VersionVector((dot,)), dot=dot, link_group=b""
     )
-    return owner_only(copy) if is_marked(loser) else copy
+    return as_marked(copy, loser)
 
 
 def _label(loser: Entry) -> bytes:

@@ -46,6 +46,19 @@ def admits_others(old: Observation, new: Observation, directory: Observation) ->
     return bool((gained if (new.gid, new_acl) == (old.gid, old_acl) else new.mode) & stat.S_IRWXG)
 
 
+def admits_owner(old: Observation, new: Observation, file: Observation) -> bool:
+    """Whether a directory's new attributes may let in a file's owner, whom its old ones kept out.
+
+    Entries don't tell a user's groups. He counts as a member of the old group if the file has that group, or if the
+    group may write: he may have made the file himself then, and `root_only` would turn his content into root's.
+    """
+    if file.uid in (0, old.uid) or old.mode & stat.S_IXOTH:
+        return False
+    if old.mode & stat.S_IXGRP and (file.gid == old.gid or old.mode & stat.S_IWGRP):
+        return False
+    return opens(old, new) and (file.uid == new.uid or bool(new.mode & (stat.S_IXGRP | stat.S_IXOTH)))
+
+
 def owner_only(file: Entry) -> Entry:
     """The same write without rights for group and others. All nodes derive the same entry.
 
@@ -55,10 +68,19 @@ def owner_only(file: Entry) -> Entry:
 
 
 def root_only(file: Entry) -> Entry:
-    """As `owner_only`, which it supersedes, but it keeps out the owner too. Only for a write that is known replaced."""
-    restricted = _restricted(file, ((file.version.counter(mark_of(file)) + 1) | 1) + 2)
+    """As `owner_only`, which it supersedes, but it keeps out the owner too. A second mark in its vector shows that."""
+    restricted = owner_only(file)
     xattrs = tuple(one for one in restricted.xattrs if one[0] != OWNER_NAMES)
-    return msgspec.structs.replace(restricted, mode=file.mode & stat.S_IRWXU, uid=0, gid=0, xattrs=xattrs)
+    version = restricted.version.advance(root_mark_of(file), 1)
+    mode = file.mode & stat.S_IRWXU
+    return msgspec.structs.replace(restricted, mode=mode, uid=0, gid=0, xattrs=xattrs, version=version)
+
+
+def as_marked(file: Entry, marked: Entry) -> Entry:
+    """A file with the restriction that the vector of ``marked`` shows, if any."""
+    if marked.version.counter(root_mark_of(marked)):
+        return root_only(file)
+    return owner_only(file) if is_marked(marked) else file
 
 
 def while_unreadable(file: Entry) -> Entry:
@@ -117,3 +139,8 @@ def is_lifted(file: Entry | None, restricted: Entry) -> bool:
 def mark_of(file: Entry) -> int:
     """The replica id by which a vector shows `owner_only`. Its counter is odd while that is in force."""
     return int.from_bytes(blake3(b"owner only %d %d" % file.dot).digest(length=8), "big")
+
+
+def root_mark_of(file: Entry) -> int:
+    """The replica id by which a vector shows `root_only`. Only a user's next write ends that."""
+    return int.from_bytes(blake3(b"root only %d %d" % file.dot).digest(length=8), "big")

@@ -112,8 +112,8 @@ _SAYINGS = {
     "node_departed": "{node} is no longer expected, as ordered on {by}",
     "tree_joined": "{tree}: has joined the cluster",
     "join_given_up": "{tree}: no longer waits for the cluster, as approved",
-    "files_restricted": "{tree}: {count} files, such as {path}, are restricted to their owners: their directory was "
-    "opened on a host that lacked them or could not read them; chmod them if others may read them",
+    "files_restricted": "{tree}: {count} files, such as {path}, are restricted to their owners, or to root: their "
+    "directory was opened on a host that lacked them or could not read them; chmod or chown them if that is wrong",
     "found_obsolete": "{tree}: {count} entries here were deleted or replaced in the cluster; they go to .l2sync/aside",
     "probation": "{tree}: {reason}; files that only this node has may wait for a decision",
     "probation_over": "{tree}: no files wait for a decision any more: {reason}",

@@ -1,7 +1,7 @@
 """Keeps a conflict from bringing a file out of a closed directory into one that was opened meanwhile (decision 135).
 
 Each batch carries the closed directories above its files. A receiver that has opened one of them, and has deleted or
-changed the file, gives the sender's version to its owner only. Pure.
+changed the file, gives the sender's version to its owner only, or to root if the directory kept the owner out. Pure.
 """
 
 from __future__ import annotations
@@ -26,7 +26,17 @@ from l2sync.modtree import (
 )
 from l2sync.modtree.generations import writes
 from l2sync.modtree.merge import graves, has_beaten, is_copy, supersedes
-from l2sync.modtree.opened_directory import ACCESS_ACL, NOT_OWNER, is_closed, is_marked, opens, owner_only
+from l2sync.modtree.opened_directory import (
+    ACCESS_ACL,
+    NOT_OWNER,
+    admits_owner,
+    as_marked,
+    is_closed,
+    is_marked,
+    opens,
+    owner_only,
+    root_only,
+)
 from l2sync.modtree.replicas import lineage
 from l2sync.node.base.context import Context
 from l2sync.node.tree.late_deletions import stamps
@@ -88,21 +98,26 @@ def protect_survivors(
     ``merged``: the entries that the plan was made of. ``closed``: the closed directories of their batch.
     ``unconfirmed``: the files that an absent opener may have removed, or that no user has opened.
     """
-    opened = {one.path for one in closed if _is_opened(plan, one)}
+    opened = {one.path: one for one in closed if _is_opened(plan, one)}
     for theirs in merged:
         if theirs.kind is not _FILE:
             continue
-        mine = plan.standing(theirs.path)
-        # Of two merges of one write, the winner rule takes the one with the wider mode.
-        if mine is not None and mine.dot == theirs.dot and is_marked(plan.view(theirs.path) or mine):
-            _restrict(plan, theirs.path)
-        if not opened or opened.isdisjoint(ancestors(theirs.path)):
+        mine, target = plan.standing(theirs.path), plan.targets.get(theirs.path)
+        # Of two merges of one write, the winner rule takes the one with the wider mode, or else the greater owner.
+        if mine is not None and mine.dot == theirs.dot and target is not None:
+            _restrict(plan, target, as_marked(target, target))
+        if not (above := [opened[path] for path in ancestors(theirs.path) if path in opened] if opened else ()):
             continue
+        to_root = any(admits_owner(one, plan.view(one.path) or one, theirs) for one in above)
         winner = plan.view(theirs.path)
         if winner is None or winner.dot != theirs.dot:
-            _restrict(plan, copy_of(theirs).path)
-        elif is_copy(theirs) or theirs.path in unconfirmed or (mine is not None and _undoes(plan, mine, theirs)):
-            _restrict(plan, theirs.path)
+            target = plan.targets.get(copy_of(theirs).path)
+        elif is_copy(theirs) or theirs.path in unconfirmed or (mine and _undoes(plan, mine, theirs, to_root)):
+            target = plan.targets.get(theirs.path)
+        else:
+            continue
+        if target is not None:
+            _restrict(plan, target, root_only(target) if to_root else owner_only(target))
 
 
 def report_restricted(ctx: Context, shared: SharedTree, plan: MergePlan) -> None:
@@ -120,11 +135,13 @@ def _is_opened(plan: MergePlan, theirs: Entry) -> bool:
     return mine.dot == theirs.dot or plan.rule(as_written(mine), as_written(theirs)).winner.dot != theirs.dot
 
 
-def _undoes(plan: MergePlan, mine: Entry, theirs: Entry) -> bool:
+def _undoes(plan: MergePlan, mine: Entry, theirs: Entry, admits_its_owner: bool) -> bool:
     """Whether their file undoes a deletion, a replacement or a restriction. Their node may have merged both already."""
     concurrent = mine.version.compare(theirs.version) is Order.CONCURRENT
     if mine.deleted:
         return concurrent or has_beaten(theirs, mine) or not mine.version.dots
+    if admits_its_owner and theirs.uid != mine.uid:
+        return True
     if theirs.mode & ~mine.mode & NOT_OWNER or _users(theirs) != _users(mine):
         return True
     return not mine.same_content(theirs) and (concurrent or plan.view(copy_of(mine).path) is not None)
@@ -134,8 +151,8 @@ def _users(file: Entry) -> tuple[int, bytes | None]:
     return file.gid, dict(file.xattrs).get(ACCESS_ACL)
 
 
-def _restrict(plan: MergePlan, path: TreePath) -> None:
-    target = plan.targets.get(path)
-    if target is not None and target.kind is _FILE and target.mode & NOT_OWNER:
-        plan.targets[path] = owner_only(target)
-        plan.gave_way.add(path)
+def _restrict(plan: MergePlan, target: Entry, restricted: Entry) -> None:
+    """Replace a target by its restricted version, if that keeps out anybody else."""
+    if target.kind is _FILE and (target.mode, target.uid) != (restricted.mode, restricted.uid):
+        plan.targets[target.path] = restricted
+        plan.gave_way.add(target.path)

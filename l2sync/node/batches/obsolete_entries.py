@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 
 from l2sync.modtree import Entry, Kind, Resolution, TreePath, as_written
 from l2sync.modtree.generations import writes
-from l2sync.modtree.opened_directory import mark_of
+from l2sync.modtree.opened_directory import mark_of, root_mark_of
 from l2sync.node.api import SetAside
 from l2sync.node.base.context import Context
 from l2sync.node.tree.first_merge import is_obsolete, merge_deferring
@@ -85,4 +85,4 @@ def _defers(shared: SharedTree, mine: Entry) -> bool:
         return False
     is_own, inherited = shared.write_counter.is_own, shared.first_merge.inherited
     others = (replica for replica, counter in writes(mine.version) if counter > inherited.get(replica, 0))
-    return all(is_own(replica) or replica == mark_of(mine) for replica in others)
+    return all(is_own(replica) or replica in (mark_of(mine), root_mark_of(mine)) for replica in others)

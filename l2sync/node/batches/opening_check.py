@@ -20,9 +20,10 @@ from l2sync.modtree import (
     tree_path,
 )
 from l2sync.modtree import Piece as TreePiece
-from l2sync.modtree.opened_directory import NOT_OWNER, is_lifted, is_marked, opens, owner_only, root_only
+from l2sync.modtree.opened_directory import NOT_OWNER, admits_owner, is_lifted, is_marked, opens, owner_only, root_only
 from l2sync.node.tree.shared_tree import SharedTree
 
+from .closed_ancestors import as_directory
 from .merge_plan import MergePlan
 from .probe import MAX_PREFIX, Probe, digest_in_pieces, parts, place_of
 
@@ -184,7 +185,7 @@ class OpeningCheck:
     def _is_settled(self, entry: Entry | None, difference: _Difference) -> bool:
         if entry is None or entry.deleted:
             return True
-        if entry.kind is Kind.FILE and not entry.mode & NOT_OWNER:
+        if entry.kind is Kind.FILE and not entry.mode & NOT_OWNER and not self._admits_owner(entry):
             above = self.shared.tree.get(parent(entry.path))
             if entry.uid == 0 or (above is not None and above.uid == entry.uid) or is_marked(entry):
                 return True
@@ -229,9 +230,15 @@ class OpeningCheck:
             is_declined = not one.digest or (one.last is not None and is_lifted(mine, one.last))
             is_stuck = (is_overdue and may_deadlock) or (self.sends_only and is_declined)
             if (is_replaced or is_stuck) and not self._is_settled(mine, one):
-                yield root_only(mine) if self._must_keep_out_owner(mine) else owner_only(mine)
+                to_root = self._admits_owner(mine) or self._may_show_replaced(mine)
+                yield root_only(mine) if to_root else owner_only(mine)
 
-    def _must_keep_out_owner(self, file: Entry) -> bool:
+    def _admits_owner(self, file: Entry) -> bool:
+        """Whether an opening above a file lets in its owner."""
+        above = ((self.shared.tree.get(path), self.openings.get(path)) for path in ancestors(file.path))
+        return any(old and new and admits_owner(old, as_directory(new), file) for old, new in above)
+
+    def _may_show_replaced(self, file: Entry) -> bool:
         """Whether a withheld write replaces a file, and the opening may show the old content to the file's owner."""
         new = self.withheld.get(file.path)
         if file.uid == 0 or new is None or new.dot == file.dot or not _includes(new, file.dot):

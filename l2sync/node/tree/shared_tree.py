@@ -28,7 +28,7 @@ from l2sync.modtree import (
     to_entry,
 )
 from l2sync.modtree.generations import with_generation
-from l2sync.modtree.opened_directory import NOT_OWNER, lifted, opens, while_unreadable
+from l2sync.modtree.opened_directory import NOT_OWNER, admits_owner, lifted, opens, root_only, while_unreadable
 from l2sync.modtree.repeats import as_repeat
 from l2sync.node.api import NodeSettings, ScanParts, TreeSetup
 
@@ -285,22 +285,24 @@ class SharedTree:
                 self.on_change(list(zip(made, before, strict=True)), True)
         self.deletion_guard.born(born, now)
         if self.path_failures.unreadable:
-            opened = {new.path for new, old in zip(made, before, strict=True) if opens(old, new)}
+            opened = {new.path: (old, new) for new, old in zip(made, before, strict=True) if old and opens(old, new)}
             made += self._restrict_unreadable(opened)
         return made
 
-    def _restrict_unreadable(self, opened: set[TreePath]) -> list[Entry]:
+    def _restrict_unreadable(self, opened: dict[TreePath, tuple[Entry, Entry]]) -> list[Entry]:
         """Restrict the files at and below unreadable paths in opened directories. Returns the new entries.
 
         The user may have replaced their last versions, or taken rights away. The first scan that reads one ends that.
+        ``opened``: the old and the new entry of each directory.
         """
         restricted = list[Entry]()
         for top in sorted(self.path_failures.unreadable) if opened else ():
-            if not self.path_failures.without_content(top) or opened.isdisjoint((top, *ancestors(top))):
+            if not self.path_failures.without_content(top) or opened.keys().isdisjoint((top, *ancestors(top))):
                 continue
             for last in self.tree.entries(top):
-                if last.kind is Kind.FILE and last.mode & NOT_OWNER and last.version.dots:
-                    restricted.append(while_unreadable(last))
+                to_root = any(admits_owner(*opened[path], last) for path in ancestors(last.path) if path in opened)
+                if last.kind is Kind.FILE and (to_root or last.mode & NOT_OWNER) and last.version.dots:
+                    restricted.append(root_only(last) if to_root else while_unreadable(last))
                     self._written(restricted[-1])
         if self.replication_log is not None:
             self.replication_log.append(restricted)
