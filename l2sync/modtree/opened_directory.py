@@ -46,6 +46,15 @@ def admits_others(old: Observation, new: Observation, directory: Observation) ->
     return bool((gained if (new.gid, new_acl) == (old.gid, old_acl) else new.mode) & stat.S_IRWXG)
 
 
+def relies_on(directory: Entry, mine: Entry | None, theirs: Entry) -> bool:
+    """Whether an entry adds a path, makes or replaces a file, or admits a user whom a directory may keep out."""
+    if theirs.deleted:
+        return False
+    if mine is None or mine.deleted or (Kind.FILE in (mine.kind, theirs.kind) and not mine.same_content(theirs)):
+        return True
+    return mine.kind is theirs.kind is not Kind.LINK and admits_others(mine, theirs, directory)
+
+
 def admits_owner(old: Observation, new: Observation, file: Observation) -> bool:
     """Whether a directory's new attributes may let in a file's owner, whom its old ones kept out.
 

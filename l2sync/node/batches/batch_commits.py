@@ -146,12 +146,13 @@ class BatchCommits:
 
     def _stage_done(self, batch: IncomingBatch, rounds: CommitStages, event: Committed, now: int) -> None:
         """Begin the next stage of a commit, or end the batch after the last one."""
+        rounds.done(event)
         if event.changed:
             left_out = set(event.changed).difference(event.failed)
             entries = [one.entry for one in rounds.doing if one.entry.path in left_out]
+            entries += (one.entry for one in rounds.take_stranded())
             batch.shared.caught_up.skip((entry.path for entry in entries if not entry.deleted), now)
             batch.put_off.update((entry.path, CATCHING_UP) for entry in entries)  # so that the origin's flush waits
-        rounds.done(event)
         if rounds.waiting:
             self._commit_round(batch)
             return

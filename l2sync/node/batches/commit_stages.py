@@ -1,4 +1,8 @@
-"""The stages of a commit: conflict copies are durable before the files that they are copies of are replaced."""
+"""The stages of a commit.
+
+Conflict copies are durable before the files that they are copies of are replaced. A directory that keeps out other
+users than before has its new attributes before anything is put into it.
+"""
 
 from __future__ import annotations
 
@@ -7,6 +11,7 @@ from dataclasses import dataclass, field
 from functools import cache
 
 from l2sync.modtree import Kind, Target, TreePath, ancestors
+from l2sync.modtree.opened_directory import opens, relies_on
 from l2sync.node.api import Committed
 
 from .merge_plan import MergePlan
@@ -25,6 +30,8 @@ class CommitStages:
     """For each path, the conflict copies that must be in place before it may be replaced."""
     gave_way: Set[TreePath] = frozenset()
     """As in `MergePlan`. Other nodes are sent these paths once they are in place."""
+    closing: Set[TreePath] = frozenset()
+    """The directories that are closed in a stage before their new content."""
     changed: set[TreePath] = field(default_factory=set)
     failed: dict[TreePath, str] = field(default_factory=dict)
     lacking: set[TreePath] = field(default_factory=set)
@@ -34,9 +41,10 @@ class CommitStages:
 
     @classmethod
     def of(cls, plan: MergePlan) -> CommitStages:
-        """Divide a plan into stages. Without conflicts there is only one."""
+        """Divide a plan into stages. Mostly there is only one."""
         targets = plan.as_targets()
-        if not plan.conflict_copies:
+        closing = _closed_first(plan, targets)
+        if not (plan.conflict_copies or closing):
             return cls([targets], {}, plan.gave_way)
         by_path = {target.entry.path: target for target in targets}
         copies_of = {
@@ -44,6 +52,7 @@ class CommitStages:
         }
         copies = frozenset().union(*copies_of.values())
         above = {a for copy in copies for a in ancestors(copy) if a in by_path and _precedes_copies(by_path[a])}
+        above |= closing
 
         @cache
         def height(path: TreePath) -> int:
@@ -56,7 +65,7 @@ class CommitStages:
         for target in targets:
             path = target.entry.path
             rounds[height(path) if path in early else last].append(target)
-        return cls(rounds, copies_of, plan.gave_way)
+        return cls(rounds, copies_of, plan.gave_way, closing)
 
     def next(self) -> tuple[Target, ...]:
         """The targets of the next stage, without those whose conflict copies are missing."""
@@ -74,6 +83,22 @@ class CommitStages:
         self.doing = tuple(doing)
         return self.doing
 
+    def take_stranded(self) -> list[Target]:
+        """Remove the targets that must come again because a user has changed a directory that was to be closed.
+
+        Those are the ones below it, and the pointers and deletions, which would overtake them.
+        """
+        unclosed, stranded = self.changed.intersection(self.closing), list[Target]()
+        for stage in self.waiting if unclosed else ():
+            left = {one.entry.path for one in stage if one.entry.is_pointer or one.entry.deleted} | unclosed
+            late = {
+                one.entry.path for one in stage if not left.isdisjoint((one.entry.path, *ancestors(one.entry.path)))
+            }
+            stranded += (one for one in stage if one.entry.path in late)
+            stage[:] = [one for one in stage if one.entry.path not in late]
+            self.lacking |= late
+        return stranded
+
     def done(self, event: Committed) -> None:
         """Record the result of a stage."""
         made = {entry.path for entry in event.applied}
@@ -81,6 +106,28 @@ class CommitStages:
         self.lacking.update(target.entry.path for target in self.doing if target.entry.path not in made)
         self.changed.update(event.changed)
         self.failed.update(event.failed)
+
+
+def _closed_first(plan: MergePlan, targets: list[Target]) -> set[TreePath]:
+    """The directories that other targets rely on, and that a commit closes only at its end, if at all.
+
+    A commit narrows a mode at once. But owner, group and ACL change last, and if that fails, the old mode comes back.
+    One that also opens existing content is not among them: it can't go first, so `OpeningGate` withholds the others.
+    """
+    directories = (one for one in targets if one.entry.kind is Kind.DIR and opens(one.entry, one.expected))
+    closing = {one.entry.path: one.entry for one in directories if not _only_narrows(one)}
+    for path in [path for path, entry in closing.items() if opens(plan.standing(path), entry)]:
+        if any(plan.tree.undeleted_children(path)):
+            del closing[path]
+    others = (one for one in targets if not opens(one.entry, one.expected)) if closing else ()
+    below = ((one, top) for one in others for top in ancestors(one.entry.path) if top in closing)
+    return {top for one, top in below if relies_on(closing[top], one.expected, one.entry)}
+
+
+def _only_narrows(target: Target) -> bool:
+    new, old = target.entry, target.expected
+    same = old is not None and (old.uid, old.gid, old.xattrs) == (new.uid, new.gid, new.xattrs)
+    return old is not None and same and not new.mode & ~old.mode
 
 
 def _precedes_copies(target: Target) -> bool:

@@ -16,6 +16,7 @@ from l2sync.modtree import (
     VersionVector,
     ancestors,
     child_path,
+    cleared,
     parent,
     tree_path,
 )
@@ -190,7 +191,7 @@ class OpeningCheck:
             if entry.uid == 0 or (above is not None and above.uid == entry.uid) or is_marked(entry):
                 return True
         new = self.withheld.get(entry.path)
-        if new is not None and entry.kind is not Kind.FILE and not opens(new, entry):
+        if new is not None and entry.kind is not Kind.FILE and not (opens(new, entry) or self._is_replaced_link(entry)):
             return True  # its successor waits for the opening, and it has no content of its own
         if difference.theirs is not None and entry.version.covers(difference.theirs):
             return True
@@ -217,12 +218,17 @@ class OpeningCheck:
         Those are the ones whose replacements are withheld here, and those that the peer lacks, if it takes none: it is
         send-only, or may withhold them in turn. While this node joins, members withhold only pointers, and files
         that beat their deletions. A file whose deletion is merely late is not restricted: its owner may be let in.
+        A symbolic link can't be restricted, so one that a withheld file replaces is deleted.
         """
         is_overdue = self._is_overdue(now)
         is_refused = is_overdue or self.sends_only
         for path in sorted(self._differences if is_refused else self.withheld.keys() & self._differences.keys()):
             mine, one = self.shared.tree.get(path), self._differences[path]
-            if mine is None or mine.kind is not Kind.FILE or self.deferred.keys().isdisjoint(ancestors(path)):
+            if mine is None or self.deferred.keys().isdisjoint(ancestors(path)):
+                continue
+            if self._is_replaced_link(mine):
+                yield cleared(mine)
+            if mine.kind is not Kind.FILE:
                 continue
             is_replaced = path in self.withheld and (one.last is None or one.last.dot != mine.dot)
             is_deleted = one.last is not None and one.last.deleted
@@ -232,6 +238,10 @@ class OpeningCheck:
             if (is_replaced or is_stuck) and not self._is_settled(mine, one):
                 to_root = self._admits_owner(mine) or self._may_show_replaced(mine)
                 yield root_only(mine) if to_root else owner_only(mine)
+
+    def _is_replaced_link(self, entry: Entry) -> bool:
+        new = self.withheld.get(entry.path)
+        return entry.kind is Kind.LINK and new is not None and _includes(new, entry.dot)
 
     def _admits_owner(self, file: Entry) -> bool:
         """Whether an opening above a file lets in its owner."""

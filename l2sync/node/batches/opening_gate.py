@@ -10,11 +10,11 @@ from l2sync.base.display_path import display_path
 from l2sync.base.time_units import SECOND
 from l2sync.cluster import Event, Peer, PeerOffline
 from l2sync.frames import Ask, Digests, Kind, pack_updtree
-from l2sync.modtree import Entry, Target, TreePath, ancestors, as_written, directories_above, merge
+from l2sync.modtree import Entry, Target, TreePath, ancestors, as_written, merge
 from l2sync.modtree import Kind as EntryKind
 from l2sync.modtree.generations import is_deliberate
 from l2sync.modtree.merge import supersedes
-from l2sync.modtree.opened_directory import admits_others, opens
+from l2sync.modtree.opened_directory import opens, relies_on
 from l2sync.modtree.replicas import lineage
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context, TreeFlag
@@ -206,21 +206,22 @@ class OpeningGate(Component):
 def _without_blocked(
     check: OpeningCheck, batch: IncomingBatch, entries: list[Entry], plan: MergePlan, now: int
 ) -> list[Entry]:
-    """Leave out a check's openings that must wait. If one also keeps somebody out, so must its new content."""
+    """Leave out a check's openings that must wait, and the new content below those that also keep somebody out.
+
+    That content follows in another commit: this one may fail to close the directory.
+    """
     shared = batch.shared
     blocked = {path for path in check.deferred if not (plan.view(path) or check.deferred[path]).deleted}
     closing = {path for path in blocked if opens(as_directory(check.deferred[path]), shared.tree.get(path))}
     below = ((one, top) for one in entries if closing for top in closing.intersection(ancestors(one.path)))
-    new = {one.path for one, top in below if _relies_on(check.deferred[top], shared.tree.get(one.path), one)}
+    new = [(one, top) for one, top in below if relies_on(check.deferred[top], shared.tree.get(one.path), one)]
+    withheld = {one.path for one, _ in new}
     if check.is_listed and blocked:
-        # If this commit failed to update a file, the new content would stay with those who are to be kept out.
-        # A withheld directory can't be restricted meanwhile, so it has to go in the same commit.
-        along = {one.path for one in entries if one.kind is EntryKind.DIR and one.path in check.withheld}
-        risky = closing & directories_above(new)
-        risky &= check.blockers(MergePlan(shared.tree), along).keys() if risky else set()
-        blocked &= check.blockers(plan).keys() | risky
-    closing &= blocked
-    withheld = {path for path in new if not closing.isdisjoint(ancestors(path))}
+        blocked &= check.blockers(plan).keys()
+        # An opening waits for a subdirectory that closes, too. That goes along once nothing else can make it fail.
+        if along := {one.path for one, _ in new if opens(one, shared.tree.get(one.path))}:
+            waiting = blocked | check.blockers(MergePlan(shared.tree), along).keys()
+            withheld = {one.path for one, top in new if top in waiting or one.path not in along}
     check.withheld.update((one.path, one) for one in entries if one.path in withheld)
     # Links may rely on these. They don't wait for an opening that is blocked, which may itself wait for a rename.
     shared.caught_up.skip(sorted(withheld if check.is_listed else withheld | blocked), now)
@@ -247,12 +248,3 @@ def _opens(shared: SharedTree, entry: Entry) -> bool:
         return False
     may_yield = shared.withholds(entry.path) or entry.path in shared.local_only.known
     return may_yield or opens(mine, as_directory(merge(as_written(mine), as_written(entry)).winner))
-
-
-def _relies_on(directory: Entry, mine: Entry | None, theirs: Entry) -> bool:
-    """Whether an entry adds a path, makes or replaces a file, or admits a user whom a directory may keep out."""
-    if theirs.deleted:
-        return False
-    if mine is None or mine.deleted or (EntryKind.FILE in (mine.kind, theirs.kind) and not mine.same_content(theirs)):
-        return True
-    return mine.kind is theirs.kind is not EntryKind.LINK and admits_others(mine, theirs, directory)
