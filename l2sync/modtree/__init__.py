@@ -1,6 +1,7 @@
 """The model of a tree: entries, version vectors, digests, and the merge of two trees. It does no I/O."""
 
-from .bounds import MOST_CHUNK, MOST_ENTRY, MOST_SIZE, excess, excess_of_size, excess_of_xattrs, most_chunks
+from .bounds import MOST_ENTRY, MOST_SIZE, excess, excess_of_size, excess_of_xattrs, most_chunks
+from .chunk_lengths import MOST_CHUNK, SHORTEST_CHUNK
 from .codec import ENTRY, FORMAT, MalformedEntry, fault, pack_entry, unfit, unpack_entry
 from .compact.block import name_hash
 from .compact.packed import compact, expand
@@ -12,7 +13,6 @@ from .entry import (
     MOVED,
     OWNER_NAMES,
     POINTER_STRIDE,
-    SHORTEST_CHUNK,
     Chunk,
     Entry,
     Kind,

@@ -9,11 +9,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from .entry import CHUNK_RECORD, MOVED, SHORTEST_CHUNK, Kind, Observation
+from .chunk_lengths import MOST_CHUNK, SHORTEST_CHUNK
+from .entry import CHUNK_RECORD, MOVED, Kind, Observation
 from .paths import TOO_LONG, is_too_long
 
-MOST_CHUNK = 128 << 20
-"""The most bytes of a chunk, because chunks are assembled in memory. A power of two."""
 _MOST_CHUNKS = 1 << 17
 MOST_SIZE = _MOST_CHUNKS * MOST_CHUNK
 """The most bytes of a file: 16 TiB, as on ext4."""

@@ -12,7 +12,8 @@ from construct import Array, Bytes, Const, Int8ub, Int16ub, Int32ub, Int64sb, In
 
 from l2sync.base.time_units import SECOND
 
-from .bounds import MOST_CHUNK, excess
+from .bounds import excess
+from .chunk_lengths import MOST_CHUNK
 from .entry import CHUNK_RECORD, FILE, Entry, Kind, Observation
 from .paths import InvalidPath, TreePath, is_ordinary, tree_path
 from .version import MOST_COUNT, MOST_DOTS, VersionVector

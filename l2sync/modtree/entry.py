@@ -11,18 +11,12 @@ from typing import NamedTuple, TypeAlias
 import msgspec
 from blake3 import blake3
 
+from .chunk_lengths import SHORTEST_CHUNK
 from .paths import TreePath
 from .version import VersionVector
 
 _HASH = 32
 CHUNK_RECORD = _HASH + 4
-SHORTEST_CHUNK = 128 << 10
-"""The shortest chunk of a file (bytes), except for its end and for chunks that are cut by content.
-
-So a shorter chunk may be a whole small file. Receivers don't check such chunks for zeros, as that would gain nothing,
-and the sender has to send them. Longer chunks of zeros needn't be sent. The sender, the receivers and `is_zeros` must
-all use this number.
-"""
 _NOTHING = VersionVector()
 _FOUND = "?"
 _MOST_AUTHOR = 255

@@ -11,8 +11,8 @@ from functools import lru_cache
 
 from blake3 import blake3
 
-from l2sync.modtree.bounds import MOST_CHUNK
-from l2sync.modtree.entry import SHORTEST_CHUNK, Chunk
+from l2sync.modtree.chunk_lengths import MOST_CHUNK, SHORTEST_CHUNK
+from l2sync.modtree.entry import Chunk
 
 PIECE = 1 << 20
 """The bytes that are hashed together. If one block is written into a hole, each node has to hash so many bytes."""

@@ -41,6 +41,7 @@ from l2sync.modtree import (
     with_name,
     zeros_hash,
 )
+from l2sync.modtree.chunk_lengths import MOST_CHUNKS, equal_lengths, fresh_length
 
 from .cdc import Range, cut_by_content, usual_length
 from .sparse import SparseRegions, large_holes
@@ -48,8 +49,6 @@ from .stat import is_regular, owner_of, same_signature
 from .timestamp_granularity import wait_for_the_tick
 from .xattrs import Attributes, Xattrs
 
-MOST_CHUNKS = 8192
-"""Number of chunks that a file is cut into. A file of more than 1 TiB has more, since no chunk may be longer."""
 _BY_CONTENT = 8
 """From this many chunk lengths on, a changed range is cut by its content. A shorter one is cheap to send again."""
 MOST_CUTS = 4 * MOST_CHUNKS
@@ -106,26 +105,12 @@ def chunk_size(size: int, before: Observation | None = None) -> int:
     The length of the version before is kept if it gives at most twice the wanted number of chunks, and at least a
     sixteenth. So a growing file keeps the hashes of its chunks.
     """
-    best = SHORTEST_CHUNK
-    while best * MOST_CHUNKS < size and best < MOST_CHUNK:
-        best *= 2
+    best = fresh_length(size)
     if before is not None and before.kind is Kind.FILE and len(before.chunks) > CHUNK_RECORD:
         kept = _length_of(before.chunk_list())
         if best <= kept * 2 and kept <= best * 16 and 2 * size <= kept * most_chunks(size):
             return kept
     return best
-
-
-def equal_lengths(span: int, length: int) -> list[int]:
-    """The lengths of the chunks for ``span`` bytes: all equal, then ever half as long."""
-    found = [length] * (span // length)
-    rest = span % length
-    while rest > SHORTEST_CHUNK:
-        length //= 2
-        if length <= rest:
-            found.append(length)
-            rest -= length
-    return [*found, rest] if rest else found
 
 
 def common(some: list[int], others: list[int]) -> int:

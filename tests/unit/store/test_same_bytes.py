@@ -12,7 +12,7 @@ import msgspec
 import pytest
 
 from l2sync.modtree import CONTENT_NAME, Entry, TreePath, chunk_hash, merge, with_name
-from l2sync.store.fs import chunker
+from l2sync.modtree.chunk_lengths import equal_lengths
 from tests.rig.replica import Replica
 
 FILE = TreePath(b"f")
@@ -148,7 +148,7 @@ def append(file: Path) -> None:
 def test_what_only_grows_needs_no_second_reading(replica: Callable[..., Replica]) -> None:
     a = replica("a")
     entry = lived(a, [appended] * 5)
-    assert [chunk.length for chunk in entry.chunk_list()] == chunker.equal_lengths(entry.size, 128 << 10)
+    assert [chunk.length for chunk in entry.chunk_list()] == equal_lengths(entry.size, 128 << 10)
     data = (a.root / "f").read_bytes()
     assert entry.chunk_list()[-1].hash == chunk_hash(data[entry.size - entry.chunk_list()[-1].length :])
     assert not entry.xattrs

@@ -26,7 +26,8 @@ from l2sync.modtree import (
     most_chunks,
     pack_chunks,
 )
-from l2sync.store.fs.chunker import MOST_CHUNKS, chunk_size, equal_lengths
+from l2sync.modtree.chunk_lengths import MOST_CHUNKS, equal_lengths
+from l2sync.store.fs.chunker import chunk_size
 from l2sync.store.fs.openat import DIRECTORY
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.index.index import Index

@@ -11,7 +11,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from l2sync.modtree import CHUNK_RECORD, PIECE, Chunk, TreePath, chunk_hash, is_zeros, zeros_hash
-from l2sync.store.fs.chunker import Cutter, equal_lengths
+from l2sync.modtree.chunk_lengths import equal_lengths
+from l2sync.store.fs.chunker import Cutter
 from l2sync.store.fs.sparse import write_all
 from l2sync.store.scan import rewrite_limit
 from tests.rig.replica import Replica, differences
