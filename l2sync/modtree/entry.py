@@ -11,7 +11,7 @@ from typing import NamedTuple, TypeAlias
 import msgspec
 from blake3 import blake3
 
-from .chunk_lengths import SHORTEST_CHUNK
+from .chunk_lengths import SHORTEST_CHUNK, equal_lengths, fresh_length
 from .paths import TreePath
 from .version import VersionVector
 
@@ -30,7 +30,9 @@ only delay it.
 """
 _RECORD = struct.Struct(">32sI")
 CONTENT_NAME = b"user.l2sync.content"
-"""An extended attribute that exists only in entries, never on files: see `with_name`."""
+"""An extended attribute that exists only in entries, never on files: see `with_name` and `deleted_content`."""
+DELETED_NAME = 16
+"""The length of its value in a tombstone (bytes): the start of the deleted file's `Observation.data`."""
 OWNER_NAMES = b"trusted.l2sync.owners"
 """Another attribute that exists only in entries: the names of their users and groups. See `owner_names`."""
 _OF_LIST = 16
@@ -233,7 +235,8 @@ def to_entry(seen: Observation, old: Entry | None, replica: int, counter: int, a
     mode, uid, gid, mtime, xattrs = seen.mode, seen.uid, seen.gid, seen.mtime_ns, seen.xattrs
     if old is not None and seen.deleted:
         mode, uid, gid, mtime = old.mode, old.uid, old.gid, old.mtime_ns
-        xattrs = tombstone_xattrs(old)
+        # A move loses no content, so its tombstone needn't name any.
+        xattrs = owner_xattrs(old) if seen.size & MOVED and old.kind in (FILE, LINK) else tombstone_xattrs(old)
     return Entry(
         path=seen.path,
         kind=seen.kind,
@@ -256,11 +259,31 @@ def to_entry(seen: Observation, old: Entry | None, replica: int, counter: int, a
 def tombstone_xattrs(old: Observation) -> Xattrs:
     """The attributes that a path's tombstone keeps, since it may turn into a directory.
 
-    These are all of a directory: without its access list, the mode could allow too much. Else only the owners' names.
+    These are all of a directory: without its access list, the mode could allow too much. Else only the owners' names,
+    and the name of the content.
     """
     if old.kind is DIR or old.kind is TOMBSTONE:
         return old.xattrs
-    return owner_xattrs(old)
+    if old.kind is FILE and not _has_portable_hash(old):
+        return owner_xattrs(old)
+    return (*owner_xattrs(old), (CONTENT_NAME, old.data[:DELETED_NAME]))
+
+
+def _has_portable_hash(file: Observation) -> bool:
+    """Whether the bytes alone yield a file's `Observation.data`. One that changed while it was read may lack a name."""
+    if len(file.chunks) <= CHUNK_RECORD and file.size <= SHORTEST_CHUNK:
+        return True
+    lengths = [length for _, length in _RECORD.iter_unpack(file.chunks)]
+    return lengths == equal_lengths(file.size, fresh_length(file.size)) or file.data != file.content
+
+
+def deleted_content(tombstone: Observation) -> bytes | None:
+    """The start of the `Observation.data` of what a deletion took.
+
+    None for a directory, a move, a file without a portable hash, and the deletions of 0.2.0.
+    """
+    name = dict(tombstone.xattrs).get(CONTENT_NAME, b"")
+    return name if len(name) == DELETED_NAME else None
 
 
 def owner_xattrs(entry: Observation) -> Xattrs:
@@ -271,7 +294,7 @@ def owner_xattrs(entry: Observation) -> Xattrs:
 def only_time(one: Observation, other: Observation) -> bool:
     """Whether both look the same, or are directories of which only the time differs. Changes inside do that."""
     if one.kind is other.kind is Kind.DIR:
-        return (one.mode, one.uid, one.gid, one.xattrs) == (other.mode, other.uid, other.gid, other.xattrs)
+        return (one.mode, one.uid, one.gid, one.attributes) == (other.mode, other.uid, other.gid, other.attributes)
     return one.look() == other.look()
 
 

@@ -91,4 +91,4 @@ def writes(version: VersionVector) -> list[tuple[int, int]]:
 
 
 def _attributes(entry: Entry) -> tuple[object, ...]:
-    return entry.mode, entry.uid, entry.gid, entry.xattrs
+    return entry.mode, entry.uid, entry.gid, entry.attributes

@@ -2,8 +2,8 @@
 
 Many entries have the same kind, mode, owners, author and replicas. These common parts are stored only once. A short
 record needs about 30 bytes and the hash. It is possible for an entry with at most one chunk, no link target, no hard
-link label, no attributes, and few replicas in its version. Any other entry is stored in its packed form without the
-path, and compressed if that helps.
+link label, no attributes, and few replicas in its version. A tombstone has the name of the deleted content in place of
+the hash. Any other entry is stored in its packed form without the path, and compressed if that helps.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ import struct
 from typing import NamedTuple
 
 from l2sync.modtree.codec import CODED_HEAD, FORMAT, MalformedEntry, unpack_entry
-from l2sync.modtree.entry import CHUNK_RECORD, Entry, Kind
+from l2sync.modtree.entry import CHUNK_RECORD, CONTENT_NAME, DELETED_NAME, TOMBSTONE, Entry, Kind
 from l2sync.modtree.paths import TreePath
 from l2sync.modtree.version import VersionVector
 
@@ -33,6 +33,8 @@ _SMALL = b"\xff\xfe"
 """The same, but after its head the entry is compressed."""
 _MOST_COMMON = 0xFFFE
 _HASH = 32
+_BEFORE_NAME = struct.pack(">HI", len(CONTENT_NAME), DELETED_NAME) + CONTENT_NAME
+"""The packed attribute of a tombstone that names the deleted content, up to its value."""
 
 
 class _Common(NamedTuple):
@@ -80,12 +82,16 @@ class Records:
         seconds, ns, size, rdev, replica, counter, _, target_len, author_len, group_len, count, xattrs, chunks = fields[
             5:
         ]
-        if rdev or target_len or group_len or xattrs or chunks > 1 or not 0 < count <= _MOST_REPLICAS:
+        if rdev or target_len or group_len or xattrs > 1 or chunks > 1 or not 0 < count <= _MOST_REPLICAS:
             return None
         after = at + author_len
         version = _DOTS[count].unpack_from(packed, after)
         digest = packed[after + count * _DOT :]
-        if digest and int.from_bytes(digest[_HASH:], "big") != size:
+        if xattrs:
+            if fields[1] != TOMBSTONE or not digest.startswith(_BEFORE_NAME):
+                return None
+            digest = digest[len(_BEFORE_NAME) :]
+        elif digest and int.from_bytes(digest[_HASH:], "big") != size:
             return None
         if version == (replica, counter) and size | counter < _NARROWEST:  # one writer: the same as below, but faster
             number = self._numbers.get((packed[1:_OWNERS_END], 0, (replica,), packed[at:after], False))
@@ -113,10 +119,11 @@ class Records:
         kind, mode, uid, gid, writer, replicas, author, form = common
         _, seconds, ns, size, *counters = form.unpack_from(record)
         digest = record[form.size :]
-        chunks = digest + size.to_bytes(CHUNK_RECORD - _HASH, "big") if digest else b""
+        xattrs = ((CONTENT_NAME, digest),) if digest and kind is TOMBSTONE else ()
+        chunks = digest + size.to_bytes(CHUNK_RECORD - _HASH, "big") if digest and not xattrs else b""
         dots = ((replicas[0], counters[0]),) if len(replicas) == 1 else tuple(zip(replicas, counters, strict=True))
         return Entry(
-            path, kind, mode, uid, gid, seconds * 1_000_000_000 + ns, size, b"", 0, (), b"", chunks,
+            path, kind, mode, uid, gid, seconds * 1_000_000_000 + ns, size, b"", 0, xattrs, b"", chunks,
             VersionVector(dots), author, dots[writer],
         )  # fmt: skip
 

@@ -220,7 +220,7 @@ def undone(seen: Observation, old: Entry | None) -> bool:
     if opens(as_peers_have_it(old), seen):
         return True
     if seen.kind is old.kind is Kind.DIR:
-        return (seen.mode, seen.uid, seen.gid, seen.xattrs) == (old.mode, old.uid, old.gid, old.xattrs)
+        return (seen.mode, seen.uid, seen.gid, seen.attributes) == (old.mode, old.uid, old.gid, old.attributes)
     return fell_back(seen, old)
 
 

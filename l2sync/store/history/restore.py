@@ -17,6 +17,7 @@ import msgspec
 from l2sync.base.display_path import display_path
 from l2sync.base.time_units import SECOND
 from l2sync.modtree import Entry, Kind, TreePath, name, parent
+from l2sync.modtree.entry import deleted_content
 from l2sync.modtree.replicas import lineage
 from l2sync.store.fs.access import Access
 from l2sync.store.fs.chunker import READ
@@ -37,7 +38,7 @@ from l2sync.store.staging.swap import Raced, put
 from .ancestor_records import read_record
 from .exposure import OPEN, agent_only, grants_more, opened_level
 from .restore_directories import CannotRestore, Level, RestoreDirectories
-from .versions import Keeping, Kept, kept_versions
+from .versions import Keeping, Kept, content_of, kept_versions
 
 Absent: TypeAlias = Mapping[str, float]
 """The hosts whose changes of the tree don't arrive now, each with the time when it was last heard (s since 1970)."""
@@ -131,20 +132,27 @@ def restore_missing(
     """
     with Directories(beneath) as directories:
         gone = {path for path in paths if directories.stat(path) is None}
-    found = sorted(kept_versions(beneath, directories=True), key=lambda kept: kept.kept_ns)
-    newest = {kept.path: kept for kept in found if kept.path in gone and _was_deleted(kept, index, beneath)}
+    newest = dict[TreePath, Kept]()
+    for kept in sorted(kept_versions(beneath, directories=True), key=lambda kept: -kept.kept_ns):
+        if kept.path in gone and kept.path not in newest and _was_deleted(kept, index, beneath):
+            newest[kept.path] = kept
     result = restore(beneath, index, keeping, [newest[path] for path in sorted(newest)], trust, absent)
     return result, sorted((gone - newest.keys()) | result.failed.keys())
 
 
 def _was_deleted(kept: Kept, index: Index, beneath: Beneath) -> bool:
     """Whether a path's deletion has taken this version. An earlier one must not forestall the host that keeps that."""
-    row = index.row(kept.path)
-    if kept.kind is Kind.DIR or row is None:
+    if (row := index.row(kept.path)) is None:
         return True
     last = row.entry()
+    content = deleted_content(last)
+    if kept.kind is Kind.DIR:
+        return content is None
     is_local = lineage(last.dot[0]) == lineage(index.replica)  # what a user deletes here is kept only elsewhere
-    return not is_local and beneath.system(kept.path).times.same(last.mtime_ns, kept.mtime_ns)
+    if is_local or not beneath.system(kept.path).times.same(last.mtime_ns, kept.mtime_ns):
+        return False
+    # An edit may keep the time, so that decides alone only if the tombstone names no content.
+    return content is None or content_of(beneath, kept).startswith(content)
 
 
 class _Restorer:

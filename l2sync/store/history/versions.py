@@ -21,8 +21,8 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 
-from l2sync.modtree import PRIVATE, InvalidPath, Kind, Target, TreePath, name, parent, tree_path
-from l2sync.store.fs.chunker import READ
+from l2sync.modtree import PRIVATE, InvalidPath, Kind, Observation, Target, TreePath, name, parent, tree_path
+from l2sync.store.fs.chunker import READ, Unsettled, hash_file
 from l2sync.store.fs.copy import Copy
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.file_handle import keep_private
@@ -342,6 +342,16 @@ def kept_versions(
         except OSError as error:
             if errors is not None:
                 errors.append(error)
+
+
+def content_of(beneath: Beneath, kept: Kept) -> bytes:
+    """The `Observation.data` of a kept file or link, which is read for that; empty if it can't be read."""
+    with contextlib.suppress(OSError, Unsettled), opened(beneath.open(parent(kept.place), DIRECTORY)) as place:
+        if kept.kind is Kind.LINK:
+            return Observation(path=kept.path, kind=kept.kind, target=os.readlink(kept.id, dir_fd=place)).data
+        read = hash_file(kept.id, place, beneath.home.xattrs, wait=False)
+        return Observation(path=kept.path, kind=kept.kind, size=read.status.st_size, chunks=read.chunks).data
+    return b""
 
 
 def deletions_of(beneath: Beneath, path: TreePath) -> list[Kept]:

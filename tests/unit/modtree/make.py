@@ -5,7 +5,17 @@ from __future__ import annotations
 from blake3 import blake3
 from hypothesis import strategies as st
 
-from l2sync.modtree import Chunk, Entry, Kind, Observation, VersionVector, pack_chunks, to_entry, tree_path
+from l2sync.modtree import (
+    CONTENT_NAME,
+    Chunk,
+    Entry,
+    Kind,
+    Observation,
+    VersionVector,
+    pack_chunks,
+    to_entry,
+    tree_path,
+)
 
 
 def file(path: bytes, data: bytes = b"", mtime: int = 1, mode: int = 0o644) -> Observation:
@@ -40,6 +50,7 @@ def entries(draw: st.DrawFn, path: bytes | None = None) -> Entry:
     data = draw(st.binary(max_size=20)) if kind is Kind.FILE else b""
     dots = draw(st.dictionaries(st.integers(1, 4), st.integers(1, 5), min_size=1))
     writer = draw(st.sampled_from(sorted(dots)))
+    name = draw(st.sampled_from([b"", b"n" * 16, b"n" * 48]))
     return Entry(
         path=tree_path(place),
         kind=kind,
@@ -50,6 +61,7 @@ def entries(draw: st.DrawFn, path: bytes | None = None) -> Entry:
         size=len(data),
         target=draw(st.binary(min_size=1, max_size=9)).replace(b"\0", b"n") if kind is Kind.LINK else b"",
         chunks=pack_chunks([Chunk(blake3(data).digest(), len(data))]) if data else b"",
+        xattrs=((CONTENT_NAME, name),) if name and kind is Kind.TOMBSTONE else (),
         version=VersionVector(dots.items()),
         author=draw(st.sampled_from(["web1", "db-2", "näm"])),
         dot=(writer, dots[writer]),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import shutil
 import stat
@@ -19,7 +20,8 @@ import pytest
 from l2sync.agent.control.kept_versions import kept_versions
 from l2sync.agent.runtime.tree_executor import TreeExecutor
 from l2sync.base.time_units import DAY
-from l2sync.modtree import Entry, TreePath, VersionVector
+from l2sync.modtree import SHORTEST_CHUNK, Entry, TreePath, VersionVector
+from l2sync.store.fs import chunker
 from l2sync.store.fs.openat import RENAME_EXCHANGE, rename_beneath
 from l2sync.store.history import versions
 from l2sync.store.history.restore_directories import CannotRestore
@@ -132,6 +134,7 @@ def test_nothing_is_kept_unless_asked_for(pair: Pair) -> None:
 
 
 MINUTE_NS = 60 * 10**9
+LARGE = "x" * 2 * SHORTEST_CHUNK
 
 
 @pytest.fixture
@@ -202,6 +205,85 @@ def test_a_host_that_has_missed_the_last_edit_gives_nothing_back(braked: Pair) -
     (a.root / "d/f").unlink()
     b.receive(a, [msgspec.structs.replace(one, size=2) if one.deleted else one for one in a.scan()])  # long ago
     assert len(kept(b)) == 1 and b.store.history.give_back([b"d/f"]) == ([], [b"d/f"])
+
+
+def save(path: Path, text: str, link: bool = False) -> None:
+    """Replace a file or link, always with the same modification time."""
+    path.unlink(missing_ok=True)
+    if link:
+        path.symlink_to(text)
+    else:
+        path.write_text(text)
+    os.utime(path, (1, 1), follow_symlinks=False)
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "link"),
+    [
+        ("old", "new", False),
+        ("", "new", False),
+        ("old", "", False),
+        ("old", "new", True),
+        (LARGE + "o", LARGE + "n", False),
+    ],
+    ids=["small", "filled", "emptied", "link", "large"],
+)
+def test_an_edit_that_kept_the_time_is_not_undone_by_a_host_that_missed_it(
+    replica: Make, old: str, new: str, link: bool
+) -> None:
+    a, b, away = (replica(name, keep_deleted_ns=10 * MINUTE_NS, keep_versions_bytes=1 << 20) for name in "abc")
+    save(a.root / "f", old, link)
+    first = a.scan()
+    b.receive(a, first)
+    away.receive(a, first)
+    save(a.root / "f", new, link)
+    b.mirror(a)
+    (a.root / "f").unlink()
+    deletion = a.scan()
+    b.receive(a, deletion)
+    away.receive(a, deletion)
+    assert len(kept(away)) == 1 and away.store.history.give_back([b"f"]) == ([], [b"f"])
+    assert b.store.history.give_back([b"f"]) == ([b"f"], [])
+    assert (os.readlink(b.root / "f") if link else (b.root / "f").read_text()) == new
+
+
+def test_a_directory_is_not_given_back_for_the_file_that_replaced_it(braked: Pair) -> None:
+    a, b = braked
+    (a.root / "d/empty").rmdir()
+    b.mirror(a)
+    save(a.root / "d/empty", "missed")
+    a.scan()
+    (a.root / "d/empty").unlink()
+    b.mirror(a)
+    assert b.store.history.give_back([b"d/empty"]) == ([], [b"d/empty"])
+
+
+@pytest.mark.parametrize("named", [True, False], ids=["at rest", "read while written"])
+def test_a_deleted_file_is_given_back_however_it_was_cut(braked: Pair, named: bool) -> None:
+    a, b = braked
+    text = "".join(map(str, range(100_000)))
+    save(a.root / "f", text)
+    b.mirror(a)
+    save(a.root / "f", "inserted" + text)
+    with contextlib.nullcontext() if named else mock.patch.object(chunker, "named", return_value=()):
+        b.mirror(a)
+    entry = b.store.index.entry(TreePath(b"f"))
+    assert entry is not None and entry.chunk_list()[0].length != SHORTEST_CHUNK
+    assert (entry.data != entry.content) == named
+    (a.root / "f").unlink()
+    b.mirror(a)
+    assert b.store.history.give_back([b"f"]) == ([b"f"], []) and (b.root / "f").read_text() == "inserted" + text
+
+
+@pytest.mark.parametrize("missed", [False, True])
+def test_what_an_earlier_release_has_deleted_is_known_by_its_time(braked: Pair, missed: bool) -> None:
+    a, b = braked
+    if missed:
+        save(a.root / "d/f", "second")
+        a.scan()
+    (a.root / "d/f").unlink()
+    b.receive(a, [msgspec.structs.replace(one, xattrs=one.attributes) for one in a.scan()])
+    assert b.store.history.give_back([b"d/f"]) == (([], [b"d/f"]) if missed else ([b"d/f"], []))
 
 
 def test_a_file_that_a_restore_undoes_is_kept_for_some_minutes(braked: Pair) -> None:
