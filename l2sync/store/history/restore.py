@@ -96,20 +96,27 @@ def wanted(beneath: Beneath, path: TreePath, version: bytes | None) -> list[Kept
 
 
 def restore(
-    beneath: Beneath, index: Index, keeping: Keeping, versions: Sequence[Kept], trust: Privileges, absent: Absent
+    beneath: Beneath,
+    index: Index,
+    keeping: Keeping,
+    versions: Sequence[Kept],
+    trust: Privileges,
+    absent: Absent,
+    as_deleted: bool = False,
 ) -> RestoreResult:
     """Put copies of these versions in place. What stands there becomes a kept version.
 
+    ``as_deleted``: they get no rights that their tombstones lack, since this host may have missed a chmod or chown.
     Raises OSError if the whole tree has a problem.
     """
     batch, result = StagedBatch(beneath, _LABEL), RestoreResult()
     try:
         with Directories(beneath, fixed=True) as directories:
-            above = RestoreDirectories(batch, index, directories, trust, versions)
+            above = RestoreDirectories(batch, index, directories, trust, versions, as_deleted)
             restorer = _Restorer(keeping, batch, directories, above, trust, absent)
             for kept in versions:
                 try:
-                    restorer.bring_back(kept, result)
+                    restorer.bring_back(kept, index.entry(kept.path) if as_deleted else None, result)
                 except CannotRestore as error:
                     result.failed[kept.path] = str(error)
                 except OSError as error:
@@ -136,7 +143,7 @@ def restore_missing(
     for kept in sorted(kept_versions(beneath, directories=True), key=lambda kept: -kept.kept_ns):
         if kept.path in gone and kept.path not in newest and _was_deleted(kept, index, beneath):
             newest[kept.path] = kept
-    result = restore(beneath, index, keeping, [newest[path] for path in sorted(newest)], trust, absent)
+    result = restore(beneath, index, keeping, [newest[path] for path in sorted(newest)], trust, absent, True)
     return result, sorted((gone - newest.keys()) | result.failed.keys())
 
 
@@ -168,7 +175,7 @@ class _Restorer:
         self._beneath, self._keeping, self._trust, self._absent = batch.beneath, keeping, trust, absent
         self._batch, self._directories, self._above = batch, directories, above
 
-    def bring_back(self, kept: Kept, result: RestoreResult) -> None:
+    def bring_back(self, kept: Kept, tombstone: Entry | None, result: RestoreResult) -> None:
         """Restore one version, and add the paths that have changed to the result. Raises CannotRestore, OSError."""
         levels = self._above.plan(kept)
         if kept.kind is Kind.DIR:
@@ -182,7 +189,7 @@ class _Restorer:
         if standing is not None and self._keeping.too_large(standing):
             raise CannotRestore("the file there is larger than keep_versions_size: move it away first")
         with opened(self._beneath.open(parent(kept.place), DIRECTORY)) as place:
-            entry = self._entry(kept, place)
+            entry = _within(self._entry(kept, place), tombstone)
             if (why := self._trust.refuses(entry, self._beneath)) is not None:
                 raise CannotRestore(f"{why}; the kept version is {_text(kept.place)}")
             doubt = self._check(kept, levels, Access.of(entry))
@@ -288,6 +295,16 @@ class _Restorer:
             target=target,
             xattrs=xattrs,
         )
+
+
+def _within(entry: Entry, tombstone: Entry | None) -> Entry:
+    """The entry with the owner and group that a tombstone has, and with no mode bit that it lacks."""
+    if tombstone is None:
+        return entry
+    mode = entry.mode & tombstone.mode if entry.kind is Kind.FILE else entry.mode
+    if (entry.uid, entry.gid) != (tombstone.uid, tombstone.gid):
+        mode &= ~(stat.S_ISUID | stat.S_ISGID)
+    return msgspec.structs.replace(entry, mode=mode, uid=tombstone.uid, gid=tombstone.gid)
 
 
 def _for_owner(entry: Entry) -> Entry:

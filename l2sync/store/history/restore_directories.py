@@ -26,7 +26,7 @@ from l2sync.store.staging.staging import StagedBatch
 from l2sync.store.staging.swap import Raced, put
 
 from .ancestor_records import read_record
-from .exposure import agent_only
+from .exposure import agent_only, stricter
 from .versions import Kept, deletions_of, is_by
 
 
@@ -51,8 +51,16 @@ class RestoreDirectories:
     """The directories of one restore of ``versions``. Its methods raise CannotRestore, OSError."""
 
     def __init__(
-        self, batch: StagedBatch, index: Index, directories: Directories, trust: Privileges, versions: Sequence[Kept]
+        self,
+        batch: StagedBatch,
+        index: Index,
+        directories: Directories,
+        trust: Privileges,
+        versions: Sequence[Kept],
+        as_deleted: bool,
     ) -> None:
+        """``as_deleted``: a directory gets no rights that its tombstone lacks."""
+        self._as_deleted = as_deleted
         self._batch, self._beneath, self._index = batch, batch.beneath, index
         self._directories, self._trust = directories, trust
         self._vouched: set[TreePath] = set()
@@ -111,6 +119,8 @@ class RestoreDirectories:
             entry = _directory(path, Access.of(last)._replace(mode=mode), last.mtime_ns)
             entry = msgspec.structs.replace(entry, xattrs=last.xattrs)
         else:
+            if self._as_deleted and access and last is not None:
+                access = stricter(access, Access.of(last))
             entry = _directory(path, access or agent_only(), time.time_ns() if last is None else last.mtime_ns)
         refused = self._trust.refuses(entry, self._beneath) is not None
         return _directory(path, agent_only(), entry.mtime_ns) if refused else entry

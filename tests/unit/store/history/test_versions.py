@@ -511,3 +511,40 @@ def test_versions_are_no_part_of_the_tree(keeping: Pair, tmp_path: Path) -> None
     assert b.scan() == [] and b.scan(b".l2sync/versions/d/f", b".l2sync") == []
     assert b.store.ignored(TreePath(b".l2sync/versions"))
     assert kept(b) == [(b"d/f", "first")]
+
+
+def delete_unseen(a: Replica, b: Replica) -> None:
+    """``b`` misses what has changed in ``d``, and gets only its deletion."""
+    a.scan()
+    shutil.rmtree(a.root / "d")
+    b.mirror(a)
+
+
+def test_a_file_is_not_given_back_with_rights_that_it_had_lost(braked: Pair) -> None:
+    a, b = braked
+    (a.root / "d/f").chmod(0o600)
+    delete_unseen(a, b)
+    assert b.store.history.give_back([b"d", b"d/f"])[1] == []
+    assert stat.S_IMODE((b.root / "d/f").stat().st_mode) == 0o600
+
+
+@pytest.mark.root
+def test_a_file_is_given_back_to_its_last_owner(braked: Pair) -> None:
+    a, b = braked
+    os.chown(a.root / "d/f", 1001, 1002)
+    delete_unseen(a, b)
+    assert b.store.history.give_back([b"d", b"d/f"])[1] == []
+    assert ((b.root / "d/f").stat().st_uid, (b.root / "d/f").stat().st_gid) == (1001, 1002)
+
+
+@pytest.mark.root
+def test_a_directory_is_not_given_back_to_a_former_owner(braked: Pair) -> None:
+    a, b = braked
+    (a.root / "d/e").mkdir(0o700)
+    save(a.root / "d/e/f", "private")
+    os.chown(a.root / "d/e", 1001, 1001)
+    b.mirror(a)
+    os.chown(a.root / "d/e", 1002, 1002)
+    delete_unseen(a, b)
+    assert b.store.history.give_back([b"d", b"d/e", b"d/e/f"])[1] == []
+    assert (b.root / "d/e").stat().st_uid == 0
