@@ -139,7 +139,7 @@ class Outcome(Judge):
         for path, state in view.items():
             if is_copy(path):
                 continue
-            acts = [act for act in self.record.by_path[path] if act.after is not None and _gives(act.after, state)]
+            acts = [act for act in self.record.by_path[path] if act.after and self._gives(path, act.after, state)]
             replacers = [list(self.record.replacers(act)) for act in acts]
             if state.kind == "dir" and self._kept_for_content(path):
                 gave_way = [act for act in self.record.by_path[path] if _as_directory(act.after) == state]
@@ -151,6 +151,15 @@ class Outcome(Judge):
                 doubts.append("chown -R or chmod -R has changed a kept version (decision 49)")
             replaced = f", which {replacers[-1][0]} has replaced" if acts and replacers[-1] else ", which nobody made"
             self.check(not all(replacers), f"{path or '.'} is {state}{replaced}", next(filter(None, doubts), None))
+
+    def _gives(self, path: str, written: State, state: State) -> bool:
+        """Whether a state is what a user wrote, or that restricted: to its owner, or to root if he was kept out."""
+        if state == written or state.kind != "file":
+            return state == written
+        private = written._replace(mode=written.mode & 0o700)
+        above = (act.after for one in ancestors(path) for act in self.record.by_path[one] if act.after)
+        kept_out = any(one.kind == "dir" and not _permits(one, written.uid, 1) for one in above)
+        return state == private or (kept_out and state == private._replace(uid=0, gid=0))
 
     def _doubt(self, replacers: list[Act]) -> str | None:
         reasons = [self.record.void.get(act) for act in replacers]
@@ -176,11 +185,6 @@ class Outcome(Judge):
         brought = any(self.record.void.get(act) == NOT_JOINED for act in inside)
         has_copy = any(is_copy(one) and self._is_in(one, path) for one in self.record.disks[0].view)
         return any(brought or has_copy or removal.is_concurrent(act) for removal in removals for act in inside)
-
-
-def _gives(written: State, state: State) -> bool:
-    """Whether a state is what a user wrote, or that with the rights of its owner only."""
-    return state == written or (state.kind == "file" and state == written._replace(mode=written.mode & 0o700))
 
 
 def _as_directory(state: State | None) -> State | None:
