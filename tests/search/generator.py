@@ -9,6 +9,7 @@ from random import Random
 
 from msgspec.structs import replace
 
+from .disk import ancestors
 from .scenario import Operation, Scenario
 
 FILES = ("a", "b", "d/f", "d/g", "d/s/h", "e/f")
@@ -49,6 +50,7 @@ FAULTS = {
 """The operations, each with its weight."""
 _MODES = (0o700, 0o700, 0o755, 0o755, 0o750)
 _OWNERS = (0, 1001, 1002)
+_USERS = (1001, 1002, 1003)
 _GAPS_MS = (0, 0, 1, 5, 20, 45, 52, 55, 60, 100, 130, 300, 300, 1000, 2500)
 """Most are near the time in which a change is scanned and sent."""
 _OUTAGES_MS = (1, 1, 50, 300, 300, 1000, 2500, 2500, 4000, 4000, 4000, 6000, 12_000, 22_000)
@@ -132,6 +134,9 @@ class _Chooser:
         made += [Operation("write", path=path) for path in self._files if rng.random() < 0.75]
         if self._permissions:
             made += [self._with_arguments(Operation(do)) for do in ("chmod", "chown") * 2]
+        if self._permissions and rng.random() < 0.5:  # below a user's directory, a new owner may be refused
+            paths = sorted({above for op in made for above in (op.path, *ancestors(op.path)) if above})
+            made += [Operation("chown", path=path, n=rng.choice(_USERS)) for path in paths if rng.random() < 0.7]
         return made + [Operation("unpack", path="d", n=rng.randint(18, 30))] * self.bulk
 
     def next(self) -> list[Operation]:
