@@ -32,7 +32,7 @@ def test_a_peer_never_has_a_part_of_an_upload_while_a_log_grows_there(tmp_path: 
             status = origin.status()
             assert status is not None and not status["in_sync"] and any(waits in one for one in status["reasons"])
             assert status["trees"][0]["pending"] >= 1
-            peer.ask_until(["It is still open for writing"], "why", str(copy))
+            assert peer.ask_until(["It is still open for writing"], "why", str(copy)).returncode == 1
             flushed = origin.ask("flush", "--timeout", "0.5")
             assert flushed.returncode != 0 and waits in flushed.stderr
         # When it is closed, it arrives whole

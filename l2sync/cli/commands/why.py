@@ -35,13 +35,14 @@ def why(path: str, as_json: bool, timeout: float, socket: Path | None) -> None:
 
     PATH is a path in a tree, TREE:PATH, or a tree's name. It need not exist any more.
 
-    Exit status 0: all online nodes have the same version, and nothing fails; 1: they do not, or something fails; 3: a
-    node did not answer in time; 64: the path is in no tree.
+    Exit status 0: all online nodes have the same version, and nothing fails; 1: they do not, something fails, or a
+    change of the file is pending; 3: a node did not answer in time; 64: the path is in no tree.
     \f
     The answer names the newest version, who wrote it, and which nodes have it, an older one or a concurrent one. It
     also says whether the path is being sent, ignored, locked, failing or paused. For a directory it lists the failing
-    paths below it, so `l2sync why TREE:` lists all of a tree. A relative PATH is resolved from the working directory.
-    Times are local. --json has them in nanoseconds, and the ids of the versions.
+    paths below it, so `l2sync why TREE:` lists all of a tree. Pending changes below it don't affect the exit status.
+    A relative PATH is resolved from the working directory. Times are local. --json has them in nanoseconds, and the ids
+    of the versions.
     """
     query = WhyQuery(named(path), timeout)
     with agent(socket) as client:
@@ -53,9 +54,16 @@ def why(path: str, as_json: bool, timeout: float, socket: Path | None) -> None:
         show(paragraphs(seen))
     if any(node.state == "silent" for node in seen.nodes):
         raise click.exceptions.Exit(Code.TIMEOUT)
-    if not seen.same_everywhere or any(map(_troubled, seen.nodes)):
+    if not seen.same_everywhere or any(_troubled(node) or _is_pending(node) for node in seen.nodes):
         raise click.exceptions.Exit(Code.NO)
 
 
 def _troubled(node: NodeAccount) -> bool:
     return bool(node.in_trouble) or any(remark.about in ("failing", "unreadable", "paused") for remark in node.remarks)
+
+
+def _is_pending(node: NodeAccount) -> bool:
+    """Whether a node has a change of the file that the others lack. One that is being hashed has no version yet."""
+    if node.version is not None and node.version.kind == "dir":
+        return False  # its remarks cover all below it, and a monitor of a busy tree must not flap
+    return any(remark.about == "pending" for remark in node.remarks)

@@ -85,6 +85,25 @@ def test_each_state_is_a_sentence(agent: FakeAgent, l2sync: Run, state: str, sen
     assert status == exit_status and f"  {sentence}" in out
 
 
+@pytest.mark.parametrize("flags", [[], ["--json"]], ids=["text", "json"])
+@pytest.mark.parametrize(
+    ("version", "text", "exit_status"),
+    [
+        (VERSION, "being hashed", 1),
+        (None, "still open for writing", 1),
+        ({**VERSION, "kind": "tombstone"}, "being hashed", 1),
+        ({**VERSION, "kind": "dir"}, "incomplete; being hashed: html/film", 0),
+    ],
+    ids=["changed", "new", "made again", "below a directory"],
+)
+def test_a_pending_change_is_not_in_sync_although_the_versions_are_equal(
+    agent: FakeAgent, l2sync: Run, version: object, text: str, exit_status: int, flags: list[str]
+) -> None:
+    other = node("same", version=version, remarks=[{"about": "pending", "text": text}])
+    agent.answer = lambda query: success(told(other))
+    assert l2sync("why", *flags, "x")[0] == exit_status
+
+
 def test_reasons_troubles_below_and_locks_are_told(agent: FakeAgent, l2sync: Run) -> None:
     other = node(
         "same",
