@@ -395,7 +395,7 @@ class TreeStore:
     def _run(self, request: ScanRequest) -> tuple[list[Observation], bool]:
         """Scan for a caller that keeps no deferrals."""
         before, scanned = self._last.deferred, frozenset() if request.continues else request.paths
-        report = self._scan(replace(request, deferred=before))
+        report = self._scan(replace(request, deferred=before, logs=self._last.logs))
         left: dict[TreePath, Deferral] = {} if scanned is None else {p: before[p] for p in before.keys() - scanned}
         self._last = report._replace(deferred={**left, **report.deferred})
         return report.observations, report.more

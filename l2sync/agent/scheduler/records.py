@@ -16,7 +16,7 @@ from l2sync.base.time_units import MS, SECOND
 from l2sync.base.transitions import Transitions
 from l2sync.modtree import TreePath, ancestors
 from l2sync.store import Debouncer, Naming
-from l2sync.store.scan.scan_result import Deferral, Delay
+from l2sync.store.scan.scan_result import Deferral, Delay, Logs
 
 WHOLE = TreePath(b"/")
 """The key of the record that stands for every path of the tree. It is no valid path."""
@@ -115,6 +115,8 @@ class PendingPaths:
     def __init__(self, timers: Debouncer) -> None:
         self.records: dict[TreePath, Record] = {}
         self.timers = timers
+        self.logs: Logs = {}
+        """As the last scan has returned them. A log has no record between its writes, because it is in sync then."""
         self._name_events = 0
         self.max_paths: int | None = None
         """The most paths in one scan, after a scan of more has failed. So the path that causes it is isolated."""

@@ -187,7 +187,7 @@ class Scheduler:
         if not self.held.changes:
             self.held.began, self.held.epoch = scan.began, epoch
         scan.enter(Phase.RETURNED)
-        scan.report = report
+        scan.report, self.pending.logs = report, report.logs
         if report.observations:
             self._effects.append(ReadEvents(scan))
         else:
@@ -277,7 +277,7 @@ class Scheduler:
             if scan.phase is Phase.PACED and not self._waits_for_sending(scan, now):
                 scan.enter(Phase.RUNNING)
                 deferred = self.pending.deferrals() | scan.deferred
-                self._effects.append(ScanRequest(scan.paths, continues=True, deferred=deferred))
+                self._effects.append(ScanRequest(scan.paths, continues=True, deferred=deferred, logs=self.pending.logs))
         elif self._recheck:
             self._recheck = False
             self._release(now)
@@ -347,8 +347,9 @@ class Scheduler:
         self._scan = _Scan(now, wanted, records, requests, at_once, now)
         if wanted is None:
             self._blind_since = now if self._view.blind() else None
-        deferred = self.pending.deferrals()
-        self._effects.append(ScanRequest(wanted, at_once=at_once, attributes_only=unlisted, deferred=deferred))
+        deferred, logs = self.pending.deferrals(), self.pending.logs
+        request = ScanRequest(wanted, at_once=at_once, attributes_only=unlisted, deferred=deferred, logs=logs)
+        self._effects.append(request)
 
     def _take(self, scan: _Scan, now: int) -> None:
         """Pass on a result, now that the watcher's events up to its end are known."""

@@ -17,9 +17,10 @@ from .conclusions import Conclusions
 from .file_hasher import Deferred
 from .file_reader import FileReader
 from .hard_links import LinkedNames, Sighting
+from .open_files import LOG
 from .rewrite_limit import being_copied
 from .scan_options import ScanOptions
-from .scan_result import Deferral, Delay, ScanResult
+from .scan_result import Deferral, Delay, ScanResult, met_logs
 from .small_files import SmallFiles
 
 MOST_LISTS = 256 << 20
@@ -70,8 +71,10 @@ class ChangedPaths:
         told = self._told(path, kind, status, row)
         is_overdue = before is not None and self._conclusions.is_overdue(path)
         if kind is Kind.FILE and told is None and not is_overdue and (open_files := self._options.open_files):
-            wait = open_files.wait(path, status, directory, row, self._options.deferred.get(path))
-            if wait is not None:
+            wait = open_files.wait(path, status, directory, row, self._options.deferred.get(path), self._options.logs)
+            if wait is LOG:
+                met_logs(self._conclusions.found).add(path)
+            elif wait is not None:
                 self._conclusions.defer(path, wait, replaces=before is not None)
                 return
         if kind is Kind.FILE and self._list_bytes > MOST_LISTS and status.st_size > _LARGE and not is_overdue:

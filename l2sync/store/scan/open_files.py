@@ -8,8 +8,8 @@ from __future__ import annotations
 import os
 import time
 from collections.abc import Callable, Set
+from contextlib import suppress
 
-from l2sync.base.bounded_dict import BoundedDict
 from l2sync.modtree import Kind, TreePath, name
 from l2sync.store.fs.chunker import READ
 from l2sync.store.fs.open_directories import Directories
@@ -19,15 +19,18 @@ from l2sync.store.fs.writers import WriterTest, is_open_for_writing
 from l2sync.store.index.index import Index, Row
 from l2sync.store.root.root_identity import birth_time
 
-from .scan_result import Deferral, Delay
+from .scan_result import Deferral, Delay, Logs
 
+LOG = Deferral(Delay.OPEN)
+"""The outcome of a log: it is open, but its wait is over."""
 _MAX_LOGS = 4096
+_WHILE_OPEN = 1 << 63
 _REOPEN_NS = 10_000_000_000
 """For how long the name of a rotated log may be vacant, and its next file still counts as that log."""
 
 
 class OpenFiles:
-    """Tells which open files of one tree are new, and which are logs.
+    """Tells which open files of one tree are new, and which are logs. It remembers neither.
 
     A file with new content waits until it is closed, or for ``limit_ns``: one that was just created, also in place of
     another, or truncated. Any other open file is a *log*: it is read as it is, and so are its successors after a
@@ -42,56 +45,27 @@ class OpenFiles:
         """The tree's test for writers, with its warning."""
         self._index = index
         self._reported = reported
-        self._logs = BoundedDict[TreePath, int | None](_MAX_LOGS)
-        """For each log: None, or since when its name has been vacant (ns)."""
 
     def is_recent(self, status: os.stat_result) -> bool:
         """Whether a file was written so lately that it waits if it is open."""
         return bool(self.limit_ns) and time.time_ns() - status.st_mtime_ns < self.limit_ns
 
     def wait(
-        self, path: TreePath, status: os.stat_result, directory: int, row: Row | None, last: Deferral | None
+        self, path: TreePath, status: os.stat_result, directory: int, row: Row | None, last: Deferral | None, logs: Logs
     ) -> Deferral | None:
-        """The deferral of a changed regular file; None if it is to be read. Raises sqlite3.Error.
+        """The deferral of a changed regular file; `LOG` or None if it is to be read. Raises sqlite3.Error.
 
         ``directory``: descriptor of its directory. ``row``: the path's row in the index. ``last``: its last outcome.
         """
         waited = last if last is not None and last.delay is Delay.OPEN and self.limit_ns else None
         if not (waited or self.is_recent(status)) or (birth := _birth_if_open(path, directory)) is None:
             return None
-        if self._is_log(path):
-            since = None
-        elif waited is not None and waited.inode == status.st_ino:
-            since = waited.since
-        else:
-            since = self._new_since(path, status, birth, row)
+        if time.monotonic_ns() < logs.get(path, 0):
+            return LOG
+        since = waited.since if waited and waited.inode == status.st_ino else self._new_since(path, status, birth, row)
         if since is None or time.monotonic_ns() - since >= self.limit_ns:
-            self._logs[path] = None
-            return None
+            return LOG
         return Deferral(Delay.OPEN, since, status.st_ino, since + self.limit_ns)
-
-    def scanned(self, paths: Set[TreePath] | None, beneath: Beneath) -> None:
-        """End a scan of these paths (None: of the whole tree): forget the logs among them that are closed or gone."""
-        if logs := list(self._logs if paths is None else self._logs.keys() & paths):
-            with Directories(beneath) as directories:
-                for path in logs:
-                    self._check_log(path, directories)
-
-    def _is_log(self, path: TreePath) -> bool:
-        if path not in self._logs:
-            return False
-        vacant = self._logs[path]
-        return vacant is None or time.monotonic_ns() - vacant < _REOPEN_NS
-
-    def _check_log(self, path: TreePath, directories: Directories) -> None:
-        try:
-            status = directories.stat(path)
-            if status is None and self._is_log(path):
-                self._logs[path] = self._logs[path] or time.monotonic_ns()
-            elif status is None or not is_regular(status) or _birth_if_open(path, directories.holder(path)) is None:
-                del self._logs[path]
-        except OSError:
-            del self._logs[path]
 
     def _new_since(self, path: TreePath, status: os.stat_result, birth: int, row: Row | None) -> int | None:
         """When the file's content began, on the monotonic clock (ns); None if it continues content that is known."""
@@ -104,6 +78,23 @@ class OpenFiles:
             return None
         age = max(0, time.time_ns() - birth) if birth and not same else 0
         return time.monotonic_ns() - age
+
+
+def logs_after(before: Logs, met: Set[TreePath], paths: Set[TreePath] | None, beneath: Beneath) -> Logs:
+    """The logs after a scan of these paths (None: the whole tree), which has ``met`` some. Closed files are none."""
+    now = time.monotonic_ns()
+    logs = {path: until for path, until in before.items() if now < until and path not in met}
+    logs |= dict.fromkeys(met, _WHILE_OPEN)
+    if scanned := set(logs) if paths is None else logs.keys() & paths:
+        with Directories(beneath) as directories:
+            for path in sorted(scanned):
+                until = logs.pop(path)
+                with suppress(OSError):
+                    if (status := directories.stat(path)) is None:
+                        logs[path] = min(until, now + _REOPEN_NS)
+                    elif is_regular(status) and _birth_if_open(path, directories.holder(path)) is not None:
+                        logs[path] = until
+    return logs if len(logs) <= _MAX_LOGS else dict(list(logs.items())[-_MAX_LOGS:])
 
 
 def _birth_if_open(path: TreePath, directory: int) -> int | None:

@@ -11,7 +11,7 @@ from l2sync.modtree import Observation, TreePath
 from .file_hasher import FileHasher
 from .file_identities import RenameTargets
 from .open_files import OpenFiles
-from .scan_result import Deferral
+from .scan_result import Deferral, Logs
 
 Told: TypeAlias = Mapping[TreePath, tuple[bytes, Observation]]
 """What earlier scans have reported, each with its signature."""
@@ -28,7 +28,8 @@ class ScanOptions:
     ahead: Told = field(default_factory=dict)
     """What earlier scans have reported, and the index doesn't have yet."""
     deferred: Mapping[TreePath, Deferral] = field(default_factory=dict)
-    """See `ScanRequest`."""
+    logs: Logs = field(default_factory=dict)
+    """For both, see `ScanRequest`."""
     restless: Container[TreePath] = ()
     """Files that have changed during every scan for long. They are read as they are (decision 76)."""
     overdue: Container[TreePath] = ()

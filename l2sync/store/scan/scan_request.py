@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass, field
+from types import MappingProxyType
 from typing import NamedTuple
 
 from l2sync.modtree import Entry, Observation, TreePath
 
-from .scan_result import Deferral, ScanResult
+from .scan_result import Deferral, Logs, ScanResult
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,6 +26,8 @@ class ScanRequest:
     """The directories among the paths that need not be listed."""
     deferred: Mapping[TreePath, Deferral] = field(default_factory=dict)
     """The last outcome of each path that earlier scans have deferred. A scan defers none for ever."""
+    logs: Logs = field(default_factory=dict)
+    """Those of the last `ScanReport`."""
     being_sent: Sequence[Sequence[Entry]] | None = None
     """The entries of the batches that a peer has yet to commit; None: as before."""
 
@@ -42,3 +45,5 @@ class ScanReport(NamedTuple):
     unwitnessed: frozenset[TreePath]
     """Missing paths that were ignored or unreadable before. Nobody saw a user delete them (decision 73)."""
     details: ScanResult
+    logs: Logs = MappingProxyType({})
+    """All known logs, whichever scan has met them."""

@@ -5,10 +5,13 @@ from __future__ import annotations
 from collections.abc import Mapping, Set
 from dataclasses import dataclass, field
 from enum import Enum, auto
-from typing import NamedTuple
+from typing import NamedTuple, TypeAlias
 
 from l2sync.modtree import Observation, TreePath, ancestors
 from l2sync.store.fs.stat import signed_ctime
+
+Logs: TypeAlias = Mapping[TreePath, int]
+"""The paths at which an open file doesn't wait, each with the time until which that holds (monotonic, ns)."""
 
 
 class Delay(Enum):
@@ -72,6 +75,8 @@ class ScanResult:
     """See `rewritten_paths`. It is private because the class is exported."""
     _deferred: dict[TreePath, Deferral] = field(default_factory=dict, init=False)
     """See `defer`."""
+    _logs: set[TreePath] = field(default_factory=set, init=False)
+    """See `met_logs`."""
 
     def ctime(self, path: TreePath) -> int | None:
         """The ctime of an observed path, in ns since 1970; None for any other."""
@@ -91,6 +96,11 @@ class ScanResult:
 def rewritten_paths(found: ScanResult) -> set[TreePath]:
     """The observed paths that an identical file was renamed onto, as the result's own mutable set."""
     return found._rewritten  # noqa: SLF001
+
+
+def met_logs(found: ScanResult) -> set[TreePath]:
+    """The changed files that were open and did not wait, as the result's own mutable set."""
+    return found._logs  # noqa: SLF001
 
 
 def defer(found: ScanResult, path: TreePath, deferral: Deferral) -> None:

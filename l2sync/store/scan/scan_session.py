@@ -28,11 +28,11 @@ from .file_hasher import FileHasher, Hashing
 from .file_identities import RenameTargets, moved_paths
 from .incremental_scan import IncrementalScan
 from .inode_spaces import recheck_old_links
-from .open_files import OpenFiles
+from .open_files import OpenFiles, logs_after
 from .recent_commits import RecentCommits
 from .scan_options import ScanOptions
 from .scan_request import ScanReport, ScanRequest
-from .scan_result import ScanResult, deferrals
+from .scan_result import ScanResult, deferrals, met_logs
 from .scanner import Scanner
 
 
@@ -59,7 +59,7 @@ class ScanSession:
         self.placed = RecentCommits()
         """What recent commits have put in place."""
         self.open_files = OpenFiles(index, lambda path: self.seen.get(path, (b"",))[0])
-        """The files that are open for writing."""
+        """Tells which open files wait."""
         self.hashing = Hashing()
         """Busy files, and readings in the background."""
         self._index = index
@@ -128,7 +128,6 @@ class ScanSession:
         self._versions.recount()
         self._versions.thin(beneath, time.time_ns())
         self._report_gone(None, found, beneath)
-        self.open_files.scanned(None, beneath)
         report = self._recorded(beneath, request, None, found)
         self._index.set_blind(blind)
         place_all_copies(beneath, self._index, (path for path, (_, seen) in self.seen.items() if not seen.deleted))
@@ -162,7 +161,6 @@ class ScanSession:
             return self._in_one(beneath, request, names.union(paths))
         self._report_gone(paths, found, beneath)
         self._note_errors(paths, found)
-        self.open_files.scanned(paths, beneath)
         self._look = rest or self._look
         return self._recorded(beneath, request, paths, found, more=rest is not None)
 
@@ -229,6 +227,7 @@ class ScanSession:
             told=self.seen if self.receive else {},
             ahead={} if self.receive else self.seen,
             deferred=request.deferred,
+            logs=request.logs,
             restless=rewrite_limit.deferred_for(request.deferred, rewrite_limit.PATIENCE),
             overdue=rewrite_limit.deferred_for(request.deferred, rewrite_limit.WITHHELD),
             hasher=FileHasher(self._index, self.hashing, request.at_once, partial_scan, sends=not self.receive),
@@ -287,6 +286,7 @@ class ScanSession:
     def _recorded(
         self, beneath: Beneath, request: ScanRequest, paths: Set[TreePath] | None, found: ScanResult, more: bool = False
     ) -> ScanReport:
+        logs = logs_after(request.logs, met_logs(found), paths, beneath)
         if tick := beneath.long_tick:
             since = self._reading_since
             found.signatures = {
@@ -317,7 +317,7 @@ class ScanSession:
         deferred = deferrals(found, request.deferred, time.monotonic_ns())
         waits = deferred or (paths is not None and request.deferred.keys() - paths)
         self._rename_targets.scanned(found, complete=not (self.unreadable or waits))
-        return ScanReport(portable, more, deferred, dict(self.unreadable), self._unwitnessed(found), found)
+        return ScanReport(portable, more, deferred, dict(self.unreadable), self._unwitnessed(found), found, logs)
 
     def _update_carried(self, beneath: Beneath) -> None:
         self.carried = sorted({one for system in beneath.systems for one in system.xattrs.lacking})
