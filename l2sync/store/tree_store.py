@@ -198,7 +198,7 @@ class TreeStore:
         """Check the tree. Returns why it is paused, or None."""
         self.held, self.guard.suspended = False, None
         self.freeing.finish()
-        self.hashing.expire()
+        self.hashing.busy.expire()
         try:
             with self._access.index_errors():
                 beneath = self._access.check()

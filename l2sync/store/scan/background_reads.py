@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import os
 import threading
-import time
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from concurrent.futures import Future, wait
 from dataclasses import dataclass, field
 from typing import TypeAlias
@@ -15,8 +14,6 @@ from l2sync.store.fs.chunker import READ, Read, Unsettled
 from l2sync.store.fs.descriptor import opened
 
 MAX_RUNNING = 2
-_UNCLAIMED_NS = 30_000_000_000
-"""A result is dropped if no scan has asked for it for this long: its file is gone."""
 
 Reading: TypeAlias = Callable[[int, threading.Event | None], Read]
 """Reads a file in the open directory. Raises Unsettled as soon as the event is set."""
@@ -26,11 +23,13 @@ Reading: TypeAlias = Callable[[int, threading.Event | None], Read]
 class _Job:
     result: Future[Read] = field(default_factory=Future)
     stop: threading.Event = field(default_factory=threading.Event)
-    asked_at: int = field(default_factory=time.monotonic_ns)
 
 
 class BackgroundReads:
-    """The readings of one tree that are under way, or whose results no scan has taken. Used in the tree's thread."""
+    """The running jobs of one tree, and their results. Used in the tree's thread.
+
+    It has no timers: the scheduler decides when a scan takes a result, and for how long one is wanted.
+    """
 
     def __init__(self) -> None:
         self.on_done: Callable[[TreePath], None] | None = None
@@ -40,10 +39,8 @@ class BackgroundReads:
     def __contains__(self, path: TreePath) -> bool:
         return path in self._jobs
 
-    @property
-    def paths(self) -> frozenset[TreePath]:
-        """The paths that are being read, or whose results wait."""
-        return frozenset(self._jobs)
+    def __len__(self) -> int:
+        return len(self._jobs)
 
     @property
     def full(self) -> bool:
@@ -70,14 +67,11 @@ class BackgroundReads:
 
     def take(self, path: TreePath, block: bool) -> Future[Read] | None:
         """The outcome of a path's reading, which is then forgotten; None if it has not ended. ``block``: await it."""
-        job = self._jobs[path]
-        job.asked_at = time.monotonic_ns()
-        return self._jobs.pop(path).result if wait([job.result], None if block else 0).done else None
+        return self._jobs.pop(path).result if wait([self._jobs[path].result], None if block else 0).done else None
 
-    def expire(self) -> None:
-        """Drop the results that no scan asks for."""
-        oldest = time.monotonic_ns() - _UNCLAIMED_NS
-        self._jobs = {path: job for path, job in self._jobs.items() if job.asked_at > oldest or not job.result.done()}
+    def retain(self, deferred: Container[TreePath]) -> None:
+        """Drop the results of all paths but these. No scan will ask for them: their files are gone."""
+        self._jobs = {path: job for path, job in self._jobs.items() if path in deferred or not job.result.done()}
 
     def cancel(self) -> None:
         """End all readings. One that waits for the disk ends later, and holds only descriptors of its own."""

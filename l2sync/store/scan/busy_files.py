@@ -5,10 +5,10 @@ from __future__ import annotations
 import os
 import time
 from collections import deque
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 
-from l2sync.modtree import CHUNK_RECORD, Entry, TreePath, chunk_hash
+from l2sync.modtree import CHUNK_RECORD, TreePath, chunk_hash
 from l2sync.store.fs.chunker import Keep
 from l2sync.store.fs.kept_chunks import KeptChunks
 from l2sync.store.fs.tree_root import System
@@ -39,11 +39,9 @@ class _BusyFile:
 
 
 class BusyFiles:
-    """The busy files of one tree, and their kept chunks. Nothing of it survives the process."""
+    """A cache of the content of one tree's busy files. No path waits in it, and it doesn't survive the process."""
 
     def __init__(self) -> None:
-        self.under_way: Sequence[Sequence[Entry]] = ()
-        """The entries of the batches that a peer has yet to commit. Any thread may replace it."""
         self._files: dict[TreePath, _BusyFile] = {}
 
     def __contains__(self, path: TreePath) -> bool:
@@ -53,10 +51,6 @@ class BusyFiles:
     def kept_bytes(self) -> int:
         """The space that the kept chunks take."""
         return sum(file.chunks.size for file in self._files.values() if file.chunks is not None)
-
-    def being_sent(self, path: TreePath) -> list[bytes]:
-        """The chunk lists of a path's versions that a peer has yet to commit."""
-        return [entry.chunks for batch in self.under_way for entry in batch if entry.path == path]
 
     def note_rewritten(self, path: TreePath, status: os.stat_result) -> None:
         """A file has changed while a scan read it."""
@@ -85,12 +79,19 @@ class BusyFiles:
         return (file := self._find(path, status)) is not None and file.chunks is not None
 
     def keeper(
-        self, path: TreePath, status: os.stat_result, system: System, known: bytes, restless: bool
+        self,
+        path: TreePath,
+        status: os.stat_result,
+        system: System,
+        known: bytes,
+        sent: Iterable[bytes],
+        restless: bool,
     ) -> Keep | None:
         """What keeps the chunks of the version that is read next; None if the file isn't busy, or nothing can be kept.
 
-        ``known``: the chunk list in the index. ``restless``: the file has changed during every scan for long.
-        A large file that was overwritten once isn't busy. No other reading of the file may be under way.
+        ``known``: the chunk list in the index. ``sent``: those that a peer has yet to commit. ``restless``: the
+        file has changed during every scan for long. A large file that was overwritten once isn't busy. No other
+        reading of the file may be under way.
         """
         file = self._find(path, status)
         if file is None:
@@ -106,7 +107,7 @@ class BusyFiles:
             return None
         file.used_at, total = time.monotonic_ns(), self.kept_bytes
         kept.limit = (space.f_bavail * space.f_frsize + total) // _SHARE_OF_FREE - (total - kept.size)
-        kept.retain(_hashes([*file.recent, *self.being_sent(path)]))
+        kept.retain(_hashes([*file.recent, *sent]))
         if (whole or status.st_size < SMALL) and status.st_blocks * 512 <= kept.limit:
             return kept.add
         unchanged = _hashes([known])

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import threading
-from collections.abc import Set
+from collections.abc import Iterator, Set
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -19,6 +19,7 @@ from l2sync.store.index.index import Index
 from . import rewrite_limit
 from .background_reads import BackgroundReads, Reading
 from .busy_files import BusyFiles
+from .scan_request import ScanRequest
 from .scan_result import Delay
 
 BACKGROUND = 128 << 20
@@ -42,11 +43,6 @@ class Hashing:
     busy: BusyFiles = field(default_factory=BusyFiles)
     background: BackgroundReads = field(default_factory=BackgroundReads)
 
-    def expire(self) -> None:
-        """Free what has not been used for a while."""
-        self.busy.expire()
-        self.background.expire()
-
     def clear(self) -> None:
         """Free everything."""
         self.background.cancel()
@@ -56,20 +52,22 @@ class Hashing:
 class FileHasher:
     """Hashes the files of one scan."""
 
-    def __init__(self, index: Index, shared: Hashing, at_once: bool, partial_scan: bool, sends: bool) -> None:
-        """``at_once``: nothing is put off. ``partial_scan``: the scan is of some paths, so that any large file may be
-        left to another. ``sends``: whether what is found is sent to other nodes.
-        """
+    def __init__(self, index: Index, shared: Hashing, request: ScanRequest, partial_scan: bool, sends: bool) -> None:
+        """``partial_scan``: any large file may be left to another scan. ``sends``: the result goes to other nodes."""
         self._index = index
         self._busy, self._background = shared.busy, shared.background
-        self._at_once, self._partial_scan, self._sends = at_once, partial_scan, sends
+        self._request, self._partial_scan, self._sends = request, partial_scan, sends
         self.outdated: set[TreePath] = set()
         """Files that are reported as a background reading found them, and have changed since."""
         self.opened: Set[TreePath] = frozenset()
         """The opened directories of the scan. They are reported only with their files, so those are not put off."""
 
     def _is_urgent(self, path: TreePath) -> bool:
-        return self._at_once or (bool(self.opened) and not self.opened.isdisjoint(ancestors(path)))
+        return self._request.at_once or (bool(self.opened) and not self.opened.isdisjoint(ancestors(path)))
+
+    def _being_sent(self, path: TreePath) -> Iterator[bytes]:
+        """The chunk lists of a path's uncommitted versions. It is lazy, because few files need them."""
+        return (entry.chunks for batch in self._request.being_sent for entry in batch if entry.path == path)
 
     def tracks(self, path: TreePath) -> bool:
         """Whether a file is busy, or is being read in the background. Then only `hash` may read it."""
@@ -91,7 +89,7 @@ class FileHasher:
         if self._is_urgent(path) or (status.st_size < rewrite_limit.LARGE and not self._busy.keeps(path, status)):
             return False
         row = self._index.row(path)
-        return row is not None and rewrite_limit.too_soon(row.signature, status, bool(self._busy.being_sent(path)))
+        return row is not None and rewrite_limit.too_soon(row.signature, status, any(self._being_sent(path)))
 
     def _read(
         self, path: TreePath, status: os.stat_result, directory: int, system: System, before: Entry | None, may: May
@@ -99,7 +97,8 @@ class FileHasher:
         aside = status.st_size >= BACKGROUND and self._goes_to_background(path, status)
         if aside and self._background.full:
             raise Deferred(Delay.HASHING)
-        keep = self._busy.keeper(path, status, system, before.chunks if before else b"", may is May.CHANGE)
+        known = before.chunks if before else b""
+        keep = self._busy.keeper(path, status, system, known, self._being_sent(path), may is May.CHANGE)
         reading: Reading = partial(_hash, name(path), status, system.xattrs, not system.fine_times, before, may, keep)
         if aside:
             self._background.start(path, directory, reading)

@@ -19,13 +19,16 @@ from l2sync.store.index.index import Index
 
 from .file_hasher import FileHasher, Hashing
 from .inode_spaces import InodeSpaces
+from .scan_request import ScanRequest
+
+_AT_ONCE = ScanRequest(None, at_once=True)
 
 
 class FileReader:
     """Reads files for one scan."""
 
     def __init__(self, beneath: Beneath, index: Index, hasher: FileHasher | None = None) -> None:
-        self._hasher = hasher or FileHasher(index, Hashing(), at_once=True, partial_scan=False, sends=False)
+        self._hasher = hasher or FileHasher(index, Hashing(), _AT_ONCE, partial_scan=False, sends=False)
         self._beneath = beneath
         self._index = index
         self._spaces = InodeSpaces(beneath)

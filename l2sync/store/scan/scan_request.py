@@ -28,8 +28,8 @@ class ScanRequest:
     """The last outcome of each path that earlier scans have deferred. A scan defers none for ever."""
     logs: Logs = field(default_factory=dict)
     """Those of the last `ScanReport`."""
-    being_sent: Sequence[Sequence[Entry]] | None = None
-    """The entries of the batches that a peer has yet to commit; None: as before."""
+    being_sent: Sequence[Sequence[Entry]] = ()
+    """The entries of the batches that a peer has yet to commit."""
 
 
 class ScanReport(NamedTuple):

@@ -90,8 +90,7 @@ class ScanSession:
 
         Call `begin` before a scan of the whole tree in parts.
         """
-        if request.being_sent is not None:
-            self.hashing.busy.under_way = request.being_sent
+        self.hashing.background.retain(request.deferred)
         if request.in_parts and request.paths is None and not request.continues and self._fresh:
             self._ignore.refresh(beneath)
             self.unreadable = {}
@@ -220,7 +219,7 @@ class ScanSession:
         """The options of a scan that starts now. ``settle_ns``: given if any large file may be left to another scan."""
         partial_scan = settle_ns is not None
         # A scan in portions and a background read deliver later what they have read before.
-        if self._look is None and not self.hashing.background.paths:
+        if self._look is None and not self.hashing.background:
             self._reading_since = time.time_ns()
         return ScanOptions(
             self.devices,
@@ -230,7 +229,7 @@ class ScanSession:
             logs=request.logs,
             restless=rewrite_limit.deferred_for(request.deferred, rewrite_limit.PATIENCE),
             overdue=rewrite_limit.deferred_for(request.deferred, rewrite_limit.WITHHELD),
-            hasher=FileHasher(self._index, self.hashing, request.at_once, partial_scan, sends=not self.receive),
+            hasher=FileHasher(self._index, self.hashing, request, partial_scan, sends=not self.receive),
             settle_ns=0 if request.at_once else settle_ns or 0,
             open_files=None if self.receive else self.open_files,
             rename_targets=None if self.receive else self._rename_targets,

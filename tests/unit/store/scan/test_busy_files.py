@@ -13,6 +13,8 @@ import pytest
 
 from l2sync.modtree import Entry, TreePath
 from l2sync.store.scan import busy_files, file_hasher, rewrite_limit
+from l2sync.store.scan.scan_request import ScanRequest
+from l2sync.store.tree_store import run_scan
 from tests.rig.replica import Replica, chunk_table
 
 from .test_growing import meanwhile
@@ -50,6 +52,10 @@ def miss(a: Replica) -> None:
     assert content(a, entry) is None
 
 
+def scan_while_sending(a: Replica, sent: list[Entry]) -> list[Entry]:
+    return a.take(run_scan(a.store, ScanRequest({IMAGE}, in_parts=False, being_sent=[sent])).observations)
+
+
 def test_nothing_is_kept_of_a_file_that_is_changed_and_sent_in_turn(a: Replica) -> None:
     for _ in range(3):
         overwrite(a.root / "image", 0)
@@ -73,10 +79,9 @@ def test_a_version_is_kept_while_it_is_sent_and_the_space_is_bounded(a: Replica)
     miss(a)
     (sent,) = a.scan(IMAGE)
     hashed = (a.root / "image").read_bytes()
-    a.store.hashing.busy.under_way = [[sent]]
     for _ in range(12):
         overwrite(a.root / "image", 1, 2)
-        a.scan(IMAGE)
+        scan_while_sending(a, [sent])
     assert content(a, sent) == hashed
     assert a.store.hashing.busy.kept_bytes == SIZE + 3 * 2 * CHUNK
 
@@ -146,11 +151,10 @@ def test_a_large_file_waits_longer_while_a_peer_has_not_committed_it(
     monkeypatch.setattr(rewrite_limit, "MIN_PAUSE", 0)
     monkeypatch.setattr(rewrite_limit, "HASHED", 1 << 60)
     (a.root / "image").write_bytes(os.urandom(rewrite_limit.BULK))
-    a.store.hashing.busy.under_way = [a.scan()]
+    sent = a.scan()
     overwrite(a.root / "image", 0)
-    assert a.scan(IMAGE) == []
-    a.store.hashing.busy.under_way = []
-    assert len(a.scan(IMAGE)) == 1
+    assert scan_while_sending(a, sent) == []
+    assert len(scan_while_sending(a, [])) == 1
 
 
 @pytest.fixture
@@ -198,6 +202,20 @@ def test_a_write_after_the_hash_is_not_missed(
     scanned(a, IMAGE)
     scanned(a, *a.store.unsettled, at_once=True)
     assert content(a, a.entries[IMAGE]) == (a.root / "image").read_bytes()
+
+
+@pytest.mark.parametrize("removed", [False, True])
+def test_a_hash_is_kept_for_as_long_as_its_path_is_deferred(
+    a: Replica, hashed: SimpleQueue[TreePath], removed: bool
+) -> None:
+    overwrite(a.root / "image", 0)
+    scanned(a, IMAGE)
+    hashed.get(timeout=60)
+    if removed:
+        (a.root / "image").unlink()
+        scanned(a, IMAGE)
+    scanned(a, b"other")
+    assert (IMAGE in a.store.hashing.background) != removed
 
 
 def test_a_renamed_file_is_reported_together_with_its_old_path(a: Replica, hashed: SimpleQueue[TreePath]) -> None:
