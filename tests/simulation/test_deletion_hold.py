@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from itertools import pairwise
+
 import pytest
 
 from l2sync.frames import Verdict
-from l2sync.node.api import Answer, TreePaused
+from l2sync.modtree import Kind, Observation, TreePath
+from l2sync.node.api import Answer, Observed, TreePaused
 from tests.rig.world import SECOND
 
 from .mass_deletions import FILES, decide, filled, flushed, held, lose, state, tree
@@ -179,3 +182,15 @@ def test_a_directory_that_is_moved_away_and_back_is_no_old_snapshot() -> None:
         world.touch(a, *a.disk.rename(source, target))
         world.run(5 * SECOND)
     assert state(world) == {"in sync"}
+
+
+def test_a_held_tree_keeps_no_marks_of_renamed_paths_that_are_gone() -> None:
+    world = filled(2)
+    host = world.hosts[0]
+    world.report(host, TreePaused("www", "its marker is missing", True))
+    releases = [TreePath(b"release-%d" % number) for number in range(50)]
+    for old, new in pairwise(releases):
+        seen = Observation(path=old, kind=Kind.TOMBSTONE), Observation(path=new, kind=Kind.DIR)
+        world.report(host, Observed("www", seen, renamed=frozenset({new})))
+    assert host.node is not None and state(world, host) == {"held"}
+    assert host.node.ctx.trees["www"].renamed == {releases[-1]}

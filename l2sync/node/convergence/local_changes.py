@@ -99,6 +99,8 @@ class LocalChanges(Component):
         unguarded = self._is_private(shared, event)
         admitted = event.observations if unguarded else self._hold_manager.admit(shared, event, now)
         shared.found.extend(_in_order(shared, admitted))
+        if shared.holds.whole_tree is not None and not shared.found:  # so no more marks are held than paths exist
+            shared.renamed -= {one.path for one in event.observations if one.deleted}
         if event.whole and shared.initial_scan is InitialScan.SCANNING:
             shared.initial_scan = INITIAL_SCAN.enter(shared.initial_scan, InitialScan.REPORTED)
         if event.more:
