@@ -1,13 +1,13 @@
 """Recognises the renames for which the kernel has reported no pair of events.
 
-By inode, within one scan: that makes the new name a pointer. By content, across scans: a path that vanished is not lost
-if the same thing appears elsewhere, even as a copy.
+By inode: that makes the new name a pointer, or a write if it replaces a file of equal state. By content, across scans:
+a path that vanished is not lost if the same thing appears elsewhere, even as a copy.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping
-from itertools import takewhile
+from itertools import islice, takewhile
 from typing import TypeAlias, TypeVar
 
 from .entry import Entry, Observation
@@ -16,7 +16,7 @@ from .paths import ROOT, TreePath, name, parent
 _Key = TypeVar("_Key")
 _Value = TypeVar("_Value")
 _REMEMBERED = 1 << 16
-"""Limit of the arrivals and of the losses that are remembered. Beyond it some moves count as losses."""
+"""Limit of the arrivals, losses and departed files that are remembered, each. Beyond it some moves count as losses."""
 _WHILE = 10_000_000_000
 """ns for which an arrival or a loss is remembered."""
 
@@ -39,6 +39,34 @@ def renamed_by_inode(
                 break
         renamed.add(new)
     return renamed
+
+
+class RenameTargets:
+    """Recognises a rename onto a file of equal state.
+
+    It changes nothing at its target, but has to be a write there. Else it would be a mere deletion of its source, and
+    two hosts that rename in opposite directions would delete both names.
+    """
+
+    def __init__(self) -> None:
+        self._departed: set[Identity] = set()
+        """The files that were deleted while other paths could not be scanned, until they turn up."""
+
+    def is_target(self, identity: Identity, at_sources: Iterable[Identity | None]) -> bool:
+        """Whether a file has come from another path. ``at_sources``: what is now where the index has that file.
+
+        The inode doesn't tell whether it has left such a path: a restore from a backup shuffles inodes.
+        """
+        return identity in self._departed or any(now is None or now[1:] != identity[1:] for now in at_sources)
+
+    def scanned(self, gone: Collection[Identity], found: Iterable[Identity], complete: bool) -> None:
+        """A scan has ended. ``complete``: no path is left to a later one."""
+        if complete or len(self._departed) + len(gone) > _REMEMBERED:
+            self._departed.clear()
+        if not complete:
+            self._departed.update(islice(gone, _REMEMBERED))
+        if self._departed:
+            self._departed.difference_update(found)
 
 
 class Moves:

@@ -34,7 +34,7 @@ class _Classifier:
         if seen.kind is _TOMBSTONE:
             return Change(seen, self._deletion(path), rank=2)
         above = self._last_rename(parent(path)) if path else None
-        own = self._rename(path)
+        own = self._renamed_at(path)
         renamed = own is not None or above is not None
         if own is None and seen.kind is _LINK:
             event = self._event(path)
@@ -54,10 +54,11 @@ class _Classifier:
             directory = parent(directory)
         last = self._renames[directory]
         for path in reversed(unknown):
-            last = self._renames[path] = _later(self._rename(path), last)
+            last = self._renames[path] = _later(self._renamed_at(path), last)
         return last
 
-    def _rename(self, path: TreePath) -> Moment | None:
+    def _renamed_at(self, path: TreePath) -> Moment | None:
+        """The moment of a rename that the kernel has reported, or that `modtree.renames` has recognised."""
         event = self._event(path)
         if event is not None and event.naming is Naming.RENAMED:
             return self._moment(path, event)

@@ -31,7 +31,7 @@ class Conclusions:
         self._index = index
         self._ahead = options.ahead
         self._overdue = options.overdue
-        self._rename_targets = options.rename_targets
+        self._identities = options.identities
         self.found = ScanResult()
         """The result so far."""
         self.gone: set[TreePath] = set()
@@ -66,9 +66,9 @@ class Conclusions:
 
     def _is_rename_target(self, sighting: Sighting) -> bool:
         # A hard link shares its inode with a deleted path without any rename.
-        if self._rename_targets is None or sighting.seen.kind is Kind.DIR or sighting.seen.link_group:
+        if self._identities is None or sighting.seen.kind is Kind.DIR or sighting.seen.link_group:
             return False
-        return self._rename_targets.is_target(sighting.signature, self._beneath)
+        return self._identities.is_target(sighting.signature, self._beneath)
 
     def conclude_new(self, seen: Observation, sig: bytes) -> None:
         """Report what stands at a path that the index lacks."""

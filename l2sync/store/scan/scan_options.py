@@ -9,7 +9,7 @@ from typing import TypeAlias
 from l2sync.modtree import Observation, TreePath
 
 from .file_hasher import FileHasher
-from .file_identities import RenameTargets
+from .file_identities import FileIdentities
 from .open_files import OpenFiles
 from .scan_result import Deferral, Logs
 
@@ -40,5 +40,5 @@ class ScanOptions:
     """For how long a large file with new content must not have been written."""
     open_files: OpenFiles | None = None
     """Decides which files wait until they are closed; None: none do."""
-    rename_targets: RenameTargets | None = None
+    identities: FileIdentities | None = None
     """Recognises renames onto files of equal state; None: they are not reported."""

@@ -25,7 +25,7 @@ from l2sync.store.root.root_guard import RootGuard
 from . import rewrite_limit
 from .conclusions import PASSING
 from .file_hasher import FileHasher, Hashing
-from .file_identities import RenameTargets, moved_paths
+from .file_identities import FileIdentities
 from .incremental_scan import IncrementalScan
 from .inode_spaces import recheck_old_links
 from .open_files import OpenFiles, logs_after
@@ -74,7 +74,7 @@ class ScanSession:
 
         Then what is found never gets into the index: each scan finds it again, but doesn't read it again.
         """
-        self._rename_targets = RenameTargets(index, ignore)
+        self._identities = FileIdentities(index, ignore)
         self._look: IncrementalScan | None = None
         """A scan in portions that isn't finished."""
         self._fresh = False
@@ -232,7 +232,7 @@ class ScanSession:
             hasher=FileHasher(self._index, self.hashing, request, partial_scan, sends=not self.receive),
             settle_ns=0 if request.at_once else settle_ns or 0,
             open_files=None if self.receive else self.open_files,
-            rename_targets=None if self.receive else self._rename_targets,
+            identities=None if self.receive else self._identities,
         )
 
     def _note_errors(self, paths: Set[TreePath], found: ScanResult) -> None:
@@ -312,10 +312,9 @@ class ScanSession:
         make_durable(fresh, beneath)
         self.seen.update(found.signatures)
         self._index.set_signatures(found.refreshed)
-        found.moved = moved_paths(found, self._index)
         deferred = deferrals(found, request.deferred, time.monotonic_ns())
         waits = deferred or (paths is not None and request.deferred.keys() - paths)
-        self._rename_targets.scanned(found, complete=not (self.unreadable or waits))
+        found.moved = self._identities.scanned(found, complete=not (self.unreadable or waits))
         return ScanReport(portable, more, deferred, dict(self.unreadable), self._unwitnessed(found), found, logs)
 
     def _update_carried(self, beneath: Beneath) -> None:
