@@ -34,6 +34,7 @@ from .scan.explain import Seen, look_at
 from .scan.scan_request import ScanReport, ScanRequest
 from .scan.scan_result import Deferral, Delay, ScanResult
 from .scan.scan_session import ScanSession
+from .scan.stat_sweep import differing
 from .staging.prepare import StagingResult
 from .tree_access import TreeAccess
 from .tree_history import TreeHistory
@@ -540,6 +541,13 @@ def run_scan(store: TreeStore, request: ScanRequest) -> ScanReport:
     report = store._scan(request)  # noqa: SLF001
     store.note_databases([*(one.path for one in report.observations), *report.deferred])
     return report
+
+
+def unreported_paths(store: TreeStore) -> set[TreePath] | None:
+    """The paths at which a scan of the whole tree could find something new; None if only that scan can tell."""
+    with suppress(Paused), store._access.trusted() as beneath, suppress(OSError):  # noqa: SLF001
+        return differing(beneath, store.index, store._scans.seen) if beneath.plain else None  # noqa: SLF001
+    return None
 
 
 def index_place(state_dir: Path, name: str, owners_by_name: bool = False) -> Path:

@@ -20,9 +20,7 @@ from .path_names import Refusal
 
 _AGAIN_S = 0.25
 _FEW = 10_000
-"""A flush scans the whole tree if it has at most so many entries, because the kernel doesn't report every write.
-
-That compares signatures only, and takes about 0.1 s."""
+"""A flush checks every path by stat if the tree has at most so many, because the kernel doesn't report every write."""
 
 
 async def flush(

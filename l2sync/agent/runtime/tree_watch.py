@@ -20,6 +20,7 @@ from l2sync.base.wakeups import Wake
 from l2sync.modtree import Entry, TreePath
 from l2sync.store import Debouncer, Touched, Watcher
 from l2sync.store.fs.writers import LeaseWarning
+from l2sync.store.tree_store import unreported_paths
 
 from .disk_jobs import DiskJobs
 from .tree_executor import TreeExecutor
@@ -131,7 +132,7 @@ class TreeWatch:
 
     async def catch_up(self) -> int:
         """Scan all changes that were reported up to now; returns the number of differences. Raises a scan's error."""
-        found = await self._hear_all(False)
+        found = await self._hear_all()
         if (due := self.scheduler.pending.whole_at()) is not None and due <= self._clock():
             found += await self.scan(None)
         return found + await self._wait(self.scheduler.catch_up)
@@ -139,17 +140,21 @@ class TreeWatch:
     async def see_all(self, unreported: bool = False) -> None:
         """Return when the node has all changes that were reported up to now. Raises an error if the tree is paused.
 
-        ``unreported``: scan the whole tree, because the kernel doesn't report every write. It reports a write through a
-        memory mapping only when that is closed, and a write through a name outside of the tree never.
+        ``unreported``: also check every path by stat. The kernel reports a write through a memory mapping only when
+        that is closed, and a write through a name outside of the tree never.
         """
-        await self._hear_all(unreported)
+        await self._hear_all()
+        if unreported and not self.blind:
+            paths = await self.tree_executor.worker.run(lambda: unreported_paths(self.tree_executor.store))
+            if paths is None or paths:
+                await self.scan(paths)
         await self._wait(lambda done: self.scheduler.flush(done, self._clock()))
 
-    async def _hear_all(self, unreported: bool) -> int:
+    async def _hear_all(self) -> int:
         """Make all changes up to now pending, or scan them; returns the number of differences. Raises as `see_all`."""
         if (reason := self.tree_executor.jobs.paused_reason) is not None:
             raise RuntimeError(f"{self.tree_executor.name} is paused: {reason}")
-        found = await self.scan(None) if self.blind or unreported else 0
+        found = await self.scan(None) if self.blind else 0
         if not self.blind:
             await self._drain()
         return found

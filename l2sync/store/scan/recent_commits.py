@@ -12,11 +12,13 @@ from collections.abc import Iterable, Mapping, Set
 from typing import NamedTuple
 
 from l2sync.modtree import Entry, Kind, TreePath, name, parent
-from l2sync.native import lstat_signatures, read_signatures
+from l2sync.native import read_signatures
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.stat import signature
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.index.index import Row
+
+from .stat_sweep import signatures_in
 
 _MOST = 10_000
 """Number of paths that are remembered. The oldest commits are forgotten first."""
@@ -35,10 +37,8 @@ class RecentCommits:
 
     def __init__(self) -> None:
         self._signatures: dict[TreePath, bytes] = {}
-        self._names: dict[TreePath, set[bytes]] = {}
-        """All names in a directory, for directories that a commit has made and in which no scan has found anything
-        else.
-        """
+        self._names: dict[TreePath, set[TreePath]] = {}
+        """All children of each directory that a commit has made, and in which no scan has found anything else."""
         self._folders: set[TreePath] = set()
         """The directories among these paths. Their signature says nothing about what is in them."""
         self._commits: deque[list[TreePath]] = deque()
@@ -57,15 +57,14 @@ class RecentCommits:
             if path and ((row := known.get(path)) is None or not row.alive):
                 self._names[path] = set()
         for entry, sig in records:
-            above, _, child = entry.path.rpartition(b"/")
-            siblings = self._names.get(TreePath(above))
+            siblings = self._names.get(TreePath(entry.path.rpartition(b"/")[0]))
             if entry.kind is not tombstone:
                 self._signatures[entry.path] = sig
                 paths.append(entry.path)
                 if siblings is not None:
-                    siblings.add(child)
+                    siblings.add(entry.path)
             elif siblings is not None:
-                siblings.discard(child)
+                siblings.discard(entry.path)
         self._commits.append(paths)
         self._held += len(paths)
         while self._held > _MOST:
@@ -115,19 +114,14 @@ class RecentCommits:
         """
         try:
             fd = directories.get(directory)
-            listed = os.fsencode("/".join(os.listdir(fd)))  # one call encodes all names
+            children = signatures_in(directory, fd)
             own = signature(os.fstat(fd))
         except OSError:
             return []
-        children, prefix = listed.split(b"/") if listed else [], directory + b"/"
-        if self._names[directory] != set(children):
+        changed = [path for path, sig in children.items() if not sig or sig != self._signatures.get(path)]
+        if self._names[directory] != children.keys() or not self._folders.issuperset(changed):
             return []
-        paths = [TreePath(prefix + child) for child in children]
-        signed = zip(paths, lstat_signatures(fd, children), strict=True)
-        changed = [path for path, sig in signed if not sig or sig != self._signatures.get(path)]
-        if not self._folders.issuperset(changed):
-            return []
-        found.paths.update(set(paths) - self._folders)
+        found.paths.update(children.keys() - self._folders)
         (found.paths if own == self._signatures.get(directory) else found.inside).add(directory)
         return changed
 

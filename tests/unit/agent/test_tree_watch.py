@@ -481,6 +481,7 @@ async def test_who_asks_has_also_what_the_kernel_reports_to_nobody(
         write()
         await t.watch.see_all(unreported=True)
         assert t.seen[b"there"].chunks != before.chunks
+        assert t.whole() == 1
 
 
 async def test_catching_up_after_an_overflow_scans_the_whole_tree(tmp_path: Path):

@@ -1,0 +1,37 @@
+"""Compares whole directories with known signatures, in a fraction of the time that a scan takes."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping
+
+from l2sync.modtree import PRIVATE, ROOT, Observation, TreePath, directories_above
+from l2sync.native import lstat_signatures
+from l2sync.store.fs.descriptor import opened
+from l2sync.store.fs.openat import DIRECTORY
+from l2sync.store.fs.stat import signature, signed_inode
+from l2sync.store.fs.tree_root import Beneath
+from l2sync.store.index.index import Index
+
+
+def signatures_in(directory: TreePath, fd: int) -> dict[TreePath, bytes]:
+    """The signatures of an open directory's children; empty for one that can't be reached. Raises OSError."""
+    listed = os.fsencode("/".join(os.listdir(fd)))  # one call encodes all names
+    names, prefix = listed.split(b"/") if listed else [], directory and directory + b"/"
+    return dict(zip([TreePath(prefix + name) for name in names], lstat_signatures(fd, names), strict=True))
+
+
+def differing(beneath: Beneath, index: Index, seen: Mapping[TreePath, tuple[bytes, Observation]]) -> set[TreePath]:
+    """The known paths that have another signature or none, and the directories with unknown children. Raises OSError.
+
+    ``seen``: what was reported, and is not in the index yet. Nothing may be mounted within the tree.
+    """
+    known = dict.fromkeys(index.alive(ROOT), b"") | dict(index.seen()) | {path: one[0] for path, one in seen.items()}
+    found, unlisted = {ROOT: signature(os.fstat(beneath.fd))}, set[TreePath]()
+    for path in directories_above(known).union(one for one, sig in known.items() if sig and not signed_inode(sig)):
+        with opened(beneath.open(path, DIRECTORY)) as fd:
+            children = signatures_in(path, fd)
+        found |= {child: sig for child, sig in children.items() if child in known}
+        if any(child != PRIVATE for child in children if child not in known):
+            unlisted.add(path)
+    return unlisted.union(path for path, sig in known.items() if not sig or sig != found.get(path))
