@@ -36,11 +36,13 @@ class Transitions(Generic[S]):
     def __init__(self, name: str, table: Mapping[S, Set[S]]) -> None:
         self.name = name
         self.table: dict[Enum, frozenset[Enum]] = {state: frozenset(following) for state, following in table.items()}
+        # By name, because hashing a member of an enum is a Python call, and each changed path makes three transitions.
+        self._pairs = {(state.name, after.name) for state, following in table.items() for after in following}
         self.tables.append(self)
 
     def allows(self, before: Enum, after: Enum) -> bool:
         """Whether the table lists this transition."""
-        return after in self.table.get(before, ())
+        return (before._name_, after._name_) in self._pairs
 
     def enter(self, before: S, after: S) -> S:
         """Make a transition: returns the new state. To stay in a state is none."""
