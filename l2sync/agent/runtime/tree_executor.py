@@ -289,7 +289,7 @@ class TreeExecutor:
     def _commit(self, effect: api.Commit) -> None:
         """Queue a commit, as one job with the staging that waits for it: the tree is then checked once."""
         staging, self._staging = self._staging, []
-        placing = self._scheduler.own_writes.begin((target.entry.path for target in effect.targets), self._clock())
+        placing = self._scheduler.own_writes.begin([target.entry.path for target in effect.targets], self._clock())
         quiet = effect.urgency is Urgency.SOON
         staged: list[api.DiskEvent] = []
 

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 
-from l2sync.modtree import TreePath, parent
+from l2sync.modtree import TreePath
 
 _LONGEST_COMMIT = 60_000_000_000
 _ECHO = 20_000_000
@@ -34,10 +34,9 @@ class OwnWrites:
     def __init__(self) -> None:
         self._under_way: list[Placing] = []
 
-    def begin(self, paths: Iterable[TreePath], now: int) -> Placing:
+    def begin(self, paths: Collection[TreePath], now: int) -> Placing:
         """Note the start of a commit."""
-        written = set(paths)
-        placing = Placing(written | {parent(path) for path in written}, now + _LONGEST_COMMIT)
+        placing = Placing({*paths, *[TreePath(path.rpartition(b"/")[0]) for path in paths]}, now + _LONGEST_COMMIT)
         self._current(now).append(placing)
         return placing
 

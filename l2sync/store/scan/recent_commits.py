@@ -12,7 +12,7 @@ from collections.abc import Iterable, Mapping, Set
 from typing import NamedTuple
 
 from l2sync.modtree import Entry, Kind, TreePath, name, parent
-from l2sync.native import read_signatures
+from l2sync.native import lstat_signatures
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.stat import signature
 from l2sync.store.fs.tree_root import Beneath
@@ -128,7 +128,7 @@ class RecentCommits:
     def _same_in(self, directory: TreePath, paths: list[TreePath], directories: Directories) -> list[TreePath]:
         """Those of a directory's children that are as a commit has left them."""
         try:
-            found = read_signatures(directories.get(directory), [name(path) for path in paths])
+            found = lstat_signatures(directories.get(directory), [name(path) for path in paths])
         except OSError:
             return []
         return [path for path, sig in zip(paths, found, strict=True) if sig and sig == self._signatures.get(path)]

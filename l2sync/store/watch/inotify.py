@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import errno
 import os
+import struct
 from collections.abc import Callable
-from itertools import chain
 from pathlib import Path
 
-from inotify_simple import Event, INotify, flags
+from inotify_simple import INotify, flags
 
 from l2sync.base.bounded_dict import BoundedDict
 from l2sync.modtree import ROOT, TreePath, parent
@@ -37,6 +37,9 @@ _MAX_MOVES = 1024
 _OPENS = flags.CREATE | flags.MODIFY
 _ALTERS = (flags.ISDIR | flags.ATTRIB, flags.ISDIR | flags.MODIFY)
 """Events of a directory's attributes. Setting its modification time alone is reported as MODIFY."""
+_HEAD = struct.Struct("iIII")
+_Event = tuple[int, int, int, bytes]
+"""Watch descriptor, mask, cookie and name."""
 
 
 class InotifyWatcher(Watcher):
@@ -64,7 +67,7 @@ class InotifyWatcher(Watcher):
             super().close()
             raise
         self._listen_to(self._inotify.fileno())
-        self._held: list[Event] = []
+        self._held: list[_Event] = []
         """Events that were read, but not handled yet."""
         self._sources = BoundedDict[int, TreePath](_MAX_MOVES)
         """The old paths of renames whose second event has not come, by cookie."""
@@ -123,8 +126,8 @@ class InotifyWatcher(Watcher):
         """As `read`, if that is quick. None if there are many events, or directories must be read."""
         if any(fd == self._again for fd, _ in self._either.poll(0)) or self._queued_bytes() > FEW:
             return None
-        self._held += self._inotify.read(timeout=0)
-        if any(_takes_long(event.mask) for event in self._held):
+        self._held += self._read_events()
+        if any(_takes_long(mask) for _, mask, _, _ in self._held):
             return None
         return self.read()
 
@@ -137,7 +140,7 @@ class InotifyWatcher(Watcher):
             if self._told_of_patterns():
                 touched.update(self._watch_anew())
             held, self._held = self._held, []
-            for event in chain(held, self._inotify.read(timeout=0)):
+            for event in held + self._read_events():
                 overflow |= self._take(event, touched, writing)
             if overflow:
                 self.watch()
@@ -152,21 +155,32 @@ class InotifyWatcher(Watcher):
         super().close()
         self._inotify.close()
 
-    def _take(self, event: Event, touched: set[TreePath], writing: set[TreePath]) -> bool:
+    def _read_events(self) -> list[_Event]:
+        """The queued events. The library would decode each name, which would have to be encoded again."""
+        raw = os.read(self._events, size) if (size := self._queued_bytes()) else b""
+        events, at, end = list[_Event](), 0, len(raw)
+        while at < end:
+            number, mask, cookie, length = _HEAD.unpack_from(raw, at)
+            at += _HEAD.size + length
+            events.append((number, mask, cookie, raw[at - length : at].rstrip(b"\0")))
+        return events
+
+    def _take(self, event: _Event, touched: set[TreePath], writing: set[TreePath]) -> bool:
         """Handle one event. Returns True if it says that others were lost."""
-        mask = event.mask
+        number, mask, cookie, child = event
         if mask & _OVERFLOW:
             return True
         if mask & _ENDS:
-            self._ended(event.wd)
+            self._ended(number)
             return False
-        path = self._path_of(event.wd, os.fsencode(event.name), touched)
+        directory = self._paths.get(number)
+        path = child_in(directory, child, touched) if child and directory is not None else directory
         if path is not None and mask in _ALTERS:
             self._altered.add(path)
         elif path is not None:
             touched.add(path)
             if mask & _NAMES:
-                self._take_name(event, path, touched)
+                self._take_name(mask, cookie, path, touched)
             if mask & _ISDIR:
                 self._directory_moved(path, mask, touched)
             elif mask & _OPENS:
@@ -175,14 +189,14 @@ class InotifyWatcher(Watcher):
                 writing.discard(path)
         return False
 
-    def _take_name(self, event: Event, path: TreePath, touched: set[TreePath]) -> None:
-        if not event.cookie:
-            self._name(path, Naming.CREATED if event.mask & _CREATE else Naming.REMOVED)
-        elif (source := self._sources.pop(event.cookie, None)) is not None:
+    def _take_name(self, mask: int, cookie: int, path: TreePath, touched: set[TreePath]) -> None:
+        if not cookie:
+            self._name(path, Naming.CREATED if mask & _CREATE else Naming.REMOVED)
+        elif (source := self._sources.pop(cookie, None)) is not None:
             self._rename(source, path)
             touched.add(source)
-        elif event.mask & _MOVED_FROM:
-            self._sources[event.cookie] = path
+        elif mask & _MOVED_FROM:
+            self._sources[cookie] = path
             self._name(path, Naming.REMOVED)
         else:
             self._name(path, Naming.CREATED)
@@ -215,10 +229,6 @@ class InotifyWatcher(Watcher):
             self._below.setdefault(parent(path), set()).add(path)
         self.outgrown |= self.many is not None and len(self._paths) > self.many
         return True
-
-    def _path_of(self, number: int, child: bytes, touched: set[TreePath]) -> TreePath | None:
-        directory = self._paths.get(number)
-        return child_in(directory, child, touched) if child and directory is not None else directory
 
     def _forget(self, top: TreePath) -> None:
         """Remove the watches of a moved directory: their paths are wrong now."""

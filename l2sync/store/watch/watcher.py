@@ -16,7 +16,7 @@ from fcntl import ioctl
 from pathlib import Path
 from typing import ClassVar
 
-from l2sync.modtree import PRIVATE, ROOT, InvalidPath, TreePath, is_too_long, join_path
+from l2sync.modtree import PRIVATE, ROOT, InvalidPath, TreePath, is_too_long, tree_path
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.libc import suppress_errno
 from l2sync.store.fs.openat import DIRECTORY
@@ -59,7 +59,7 @@ def child_in(directory: TreePath, name: bytes, touched: set[TreePath]) -> TreePa
     If the path is too long, the directory counts as changed, so that a scan of it reports the child.
     """
     try:
-        return join_path(directory, name)
+        return tree_path(directory + b"/" + name if directory else name)
     except InvalidPath:
         if is_too_long(directory + b"/" + name):
             touched.add(directory)

@@ -6,12 +6,13 @@ import errno
 import os
 import select
 import shutil
+import struct
 import subprocess
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from inotify_simple import INotify
+from inotify_simple import INotify, flags
 
 from l2sync.store import Touched, Watcher
 from l2sync.store.watch.fanotify_watcher import FileSystemWatcher
@@ -111,10 +112,11 @@ def test_a_link_to_a_directory_is_not_followed(watcher: Watcher, root: Path) -> 
     assert watcher.read().paths == frozenset()
 
 
-def test_lost_events_are_owned_up_to(each: InotifyWatcher, monkeypatch: pytest.MonkeyPatch) -> None:
-    lost = type("Event", (), {"wd": -1, "mask": 0x4000, "cookie": 0, "name": ""})()
-    monkeypatch.setattr(INotify, "read", lambda self, timeout: [lost])
-    assert each.read().overflow
+def test_lost_events_are_owned_up_to(each: InotifyWatcher, root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (root / "f").touch()
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "read", lambda fd, size: struct.pack("iIII", -1, flags.Q_OVERFLOW, 0, 0))
+        assert each.read().overflow
 
 
 def test_exhausted_watches_are_told_with_their_remedy(root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
