@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import os
+import stat
 from collections.abc import Callable, Container, Iterable, Iterator
 from itertools import islice
 from typing import NamedTuple
@@ -339,7 +340,7 @@ class Scanner:
                     self.compare(child, status, fd)
                 elif child in self._directories and self._directories[child] != owned(status):
                     self._conclusions.note_error(child, Swapped(os.fsdecode(child)))
-                if kind_of(status) is not Kind.DIR or self._cannot_report(child):
+                if not stat.S_ISDIR(status.st_mode) or self._cannot_report(child):
                     continue
                 if into is None or into(child, owned(status)):
                     waiting.append(_Unlisted(child, owned(status)))
@@ -394,8 +395,8 @@ class Scanner:
             return
         if has_copy_name(path) and directory >= 0:
             directory = self._listing.holder(path, directory)
-        sig = signature(status)
-        if self._known.get(path) == sig and not self._conclusions.reported_otherwise(path):
+        known = self._known.get(path)
+        if known and known == signature(status) and not self._conclusions.reported_otherwise(path):
             return
         row = None if self._index_empty_here else self._row(path)
         if row is not None and row.alive and row.kind is not kind:
