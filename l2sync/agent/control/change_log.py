@@ -158,13 +158,13 @@ class ChangeLog:
         """Write all waiting changes. Never raises OSError: changes that can't be written are lost, and logged so."""
         with self._lock:
             with self._guard:
-                waiting, self._waiting = self._waiting, _Some()
+                waiting, self._waiting = self._waiting.records, _Some()
                 missed, self._missed = self._missed, 0
             log, left = structlog.get_logger(), 0
             if missed:
                 log.info("changes_not_noted", count=missed, reason="there were too many at once")
             try:
-                while left := len(waiting.records):
+                while left := len(waiting):
                     self._append(_piece(waiting))
                 self._failed = False
             except OSError as error:
@@ -249,10 +249,10 @@ def check_version(file: Path) -> None:
         return  # reported when the log is read
 
 
-def _piece(waiting: _Some) -> bytes:
+def _piece(waiting: deque[ChangeRecord]) -> bytes:
     """Take the next waiting changes, and encode them as about `PIECE` bytes of lines."""
     lines = bytearray()
-    while waiting.records and len(lines) < PIECE:
-        _encoder.encode_into(waiting.take(), lines, -1)
+    while waiting and len(lines) < PIECE:
+        _encoder.encode_into(waiting.popleft(), lines, -1)
         lines += b"\n"
     return bytes(lines)
