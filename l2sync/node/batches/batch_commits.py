@@ -181,8 +181,8 @@ class BatchCommits:
                 taken.append((entry, mine))
             else:
                 since.append(mine)
-        is_own = shared.write_counter.is_own
-        own = [entry.path for entry, mine in taken if is_own(entry.dot[0]) and _is_own_deletion(entry, mine)]
+        writers = set(filter(shared.write_counter.is_own, {entry.dot[0] for entry, _ in taken}))
+        own = [entry.path for entry, mine in taken if entry.dot[0] in writers and _is_own_deletion(entry, mine)]
         author = shared.author(self.ctx.name)
         if again := tuple(entry for entry, mine in taken if mine is not None and not mine.version.dots):
             self.ctx.emit(Persist(shared.name, again, shared.counter, silent=True))

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from l2sync.modtree import ROOT, Entry, TreePath, parent
+from l2sync.modtree import ROOT, Entry, Kind, TreePath, parent
 from l2sync.node.tree.path_failures import version_digest
 from l2sync.node.tree.shared_tree import SharedTree
 
@@ -24,8 +24,8 @@ def without_orphans(batch: IncomingBatch, entries: list[Entry], now: int) -> lis
     An entry whose directory has failed here is no orphan: the disk reports its failure.
     """
     shared, failures = batch.shared, batch.shared.path_failures
-    above = {parent(entry.path) for entry in entries if entry.path != ROOT and not entry.deleted}
-    above.difference_update((ROOT,), (entry.path for entry in entries), batch.failed)
+    above = {TreePath(entry.path.rpartition(b"/")[0]) for entry in entries if entry.kind is not Kind.TOMBSTONE}
+    above.difference_update((ROOT,), [entry.path for entry in entries], batch.failed)
     absent = {path for path in above if shared.tree.get(path) is None and not _has_failed(shared, path)}
     if not absent:
         return entries
