@@ -10,6 +10,7 @@ from collections.abc import Iterable
 
 from l2sync.cluster import Event, Outworn, Peer, PeerOffline
 from l2sync.modtree import Entry
+from l2sync.modtree.replicas import lineage
 from l2sync.node.api import Persist, ReplaceReplicaId
 from l2sync.node.api.effects import RecordLastFinal
 from l2sync.node.base.component import Component
@@ -50,11 +51,11 @@ def note_reply(ctx: Context, shared: SharedTree, peer: Peer, last_write: int, wi
 
 def check_incoming(ctx: Context, shared: SharedTree, entries: Iterable[Entry]) -> None:
     """Make sure that a peer's entries are compared with no version whose dot may name another write."""
-    counter, rolled_back = shared.write_counter, False
+    counter, rolled_back, own = shared.write_counter, False, lineage(shared.write_counter.replica)
     for entry in entries:
         counter.pass_version(entry.version)
         for replica, count in entry.version.dots:
-            rolled_back = rolled_back or counter.was_rolled_back(replica, count)
+            rolled_back = rolled_back or (lineage(replica) == own and counter.was_rolled_back(replica, count))
             if replica == counter.replica and count > counter.final and not counter.retired:
                 reissue(ctx, shared)
     # A running copy of this host writes in the same lineage. `DuplicateIdentities` reports that.
