@@ -61,9 +61,8 @@ def admits_owner(old: Observation, new: Observation, file: Observation) -> bool:
     Entries don't tell a user's groups. He counts as a member of the old group if the file has that group, or if the
     group may write: he may have made the file himself then, and `root_only` would turn his content into root's.
     """
-    if file.uid in (0, old.uid) or old.mode & stat.S_IXOTH:
-        return False
-    if old.mode & stat.S_IXGRP and (file.gid == old.gid or old.mode & stat.S_IWGRP):
+    is_member = file.gid == old.gid or bool(old.mode & stat.S_IWGRP)
+    if file.uid in (0, old.uid) or old.mode & (stat.S_IXGRP if is_member else stat.S_IXOTH):
         return False
     return opens(old, new) and (file.uid == new.uid or bool(new.mode & (stat.S_IXGRP | stat.S_IXOTH)))
 
@@ -78,24 +77,21 @@ def owner_only(file: Entry) -> Entry:
 
 def root_only(file: Entry) -> Entry:
     """As `owner_only`, which it supersedes, but it keeps out the owner too. A second mark in its vector shows that."""
-    restricted = owner_only(file)
-    xattrs = tuple(one for one in restricted.xattrs if one[0] != OWNER_NAMES)
-    version = restricted.version.advance(root_mark_of(file), 1)
-    mode = file.mode & stat.S_IRWXU
-    return msgspec.structs.replace(restricted, mode=mode, uid=0, gid=0, xattrs=xattrs, version=version)
+    return _for_root(owner_only(file))
 
 
 def as_marked(file: Entry, marked: Entry) -> Entry:
     """A file with the restriction that the vector of ``marked`` shows, if any."""
-    if marked.version.counter(root_mark_of(marked)):
+    if marked.version.counter(root_mark_of(marked)) % 2:
         return root_only(file)
     return owner_only(file) if is_marked(marked) else file
 
 
-def while_unreadable(file: Entry) -> Entry:
-    """As `owner_only`, but `lifted` can undo it: the mark's counter ends in a fingerprint of the former rights."""
+def while_unreadable(file: Entry, to_root: bool = False) -> Entry:
+    """As `owner_only` or `root_only`, but `lifted` can undo it: the mark's counter ends in the rights' fingerprint."""
     rounds = file.version.counter(mark_of(file)) // _FINGERPRINTS + 1
-    return _restricted(file, rounds * _FINGERPRINTS + _fingerprint(file))
+    restricted = _restricted(file, rounds * _FINGERPRINTS + _fingerprint(file))
+    return _for_root(restricted) if to_root else restricted
 
 
 def lifted(restricted: Entry, seen: Observation) -> Entry | None:
@@ -103,24 +99,38 @@ def lifted(restricted: Entry, seen: Observation) -> Entry | None:
 
     It keeps the dot. As a new write, it would undo a concurrent deletion, and conflict with a concurrent edit.
     """
-    if restricted.kind is not Kind.FILE or restricted.mode & NOT_OWNER or not seen.mode & NOT_OWNER:
+    is_wider = seen.mode & NOT_OWNER or seen.uid != restricted.uid
+    if restricted.kind is not Kind.FILE or restricted.mode & NOT_OWNER or not is_wider:
         return None
-    mark = mark_of(restricted)
-    counter = restricted.version.counter(mark)
-    file = msgspec.structs.replace(restricted, mode=seen.mode, xattrs=seen.xattrs, link_group=seen.link_group)
+    mark, root_mark = mark_of(restricted), root_mark_of(restricted)
+    counter, of_root = restricted.version.counter(mark), restricted.version.counter(root_mark)
+    file = msgspec.structs.replace(
+        restricted, mode=seen.mode, uid=seen.uid, gid=seen.gid, xattrs=seen.xattrs, link_group=seen.link_group
+    )
     if not _FINGERPRINTS < counter < MOST_COUNT or counter % _FINGERPRINTS != _fingerprint(file):
         return None
-    return (
-        msgspec.structs.replace(file, version=file.version.advance(mark, counter + 1))
-        if file.same_state(seen)
-        else None
-    )
+    version = file.version.advance(mark, counter + 1)
+    if of_root % 2:
+        version = version.advance(root_mark, min(of_root + 1, MOST_COUNT))
+    return msgspec.structs.replace(file, version=version) if file.same_state(seen) else None
 
 
 def _fingerprint(file: Entry) -> int:
     """An odd number below `_FINGERPRINTS` for all that a restriction changes."""
-    rights = msgspec.msgpack.encode((file.mode, file.xattrs, file.link_group))
+    rights = msgspec.msgpack.encode((file.mode, file.uid, file.gid, file.xattrs, file.link_group))
     return int.from_bytes(blake3(rights).digest(length=8), "big") % _FINGERPRINTS | 1
+
+
+def _for_root(restricted: Entry) -> Entry:
+    mark = root_mark_of(restricted)
+    return msgspec.structs.replace(
+        restricted,
+        mode=restricted.mode & stat.S_IRWXU,
+        uid=0,
+        gid=0,
+        xattrs=tuple(one for one in restricted.xattrs if one[0] != OWNER_NAMES),
+        version=restricted.version.advance(mark, restricted.version.counter(mark) | 1),
+    )
 
 
 def _restricted(file: Entry, counter: int) -> Entry:
@@ -151,5 +161,5 @@ def mark_of(file: Entry) -> int:
 
 
 def root_mark_of(file: Entry) -> int:
-    """The replica id by which a vector shows `root_only`. Only a user's next write ends that."""
+    """The replica id by which a vector shows `root_only`. Its counter is odd while that is in force."""
     return int.from_bytes(blake3(b"root only %d %d" % file.dot).digest(length=8), "big")

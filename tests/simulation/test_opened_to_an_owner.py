@@ -88,3 +88,34 @@ def test_the_last_version_of_an_unreadable_file_goes_to_root_until_it_is_read(wo
     world.converge()
     assert [(closed / "sub/key").stat().st_uid for closed in world.closed] == [USER] * 3
     assert world.contents() == {b"public", b"page"}
+
+
+def test_an_unreadable_file_that_is_unchanged_undoes_no_deletion(world, broken):
+    broken.add(key := give_away(world, 0o644))
+    world.hidden.clear()
+    os.utime(key, ns=(key.stat().st_atime_ns, key.stat().st_mtime_ns))
+    world.closed[0].chmod(0o755)
+    world.scan(0)
+    world.run(10 * SECOND)
+    assert owners(world)[1:] == [(0, 0o600)] * 2
+    (world.closed[1] / "sub/key").unlink()
+    world.away(0)
+    world.scan(1)
+    world.run(2 * SECOND)
+    broken.clear()
+    world.start(world.hosts[0])
+    world.converge()
+    assert world.contents() == {b"page"}
+
+
+@pytest.mark.parametrize("bits", [0o644, 0o600], ids=oct)
+def test_an_unreadable_file_that_is_unchanged_gets_its_owner_back(world, broken, bits):
+    broken.add(key := give_away(world, bits))
+    world.hidden.clear()
+    os.utime(key, ns=(key.stat().st_atime_ns, key.stat().st_mtime_ns))
+    world.closed[0].chmod(0o755)
+    world.scan(0)
+    world.run(10 * SECOND)
+    broken.clear()
+    world.converge()
+    assert owners(world) == [(USER, bits)] * 3

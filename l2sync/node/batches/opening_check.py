@@ -188,7 +188,9 @@ class OpeningCheck:
             return True
         if entry.kind is Kind.FILE and not entry.mode & NOT_OWNER and not self._admits_owner(entry):
             above = self.shared.tree.get(parent(entry.path))
-            if entry.uid == 0 or (above is not None and above.uid == entry.uid) or is_marked(entry):
+            is_private = entry.uid == 0 or (above is not None and above.uid == entry.uid)
+            # The store gives a private directory to a new owner only if the other files in it are marked.
+            if is_marked(entry) or (is_private and self.withheld.get(entry.path, entry).uid == entry.uid):
                 return True
         new = self.withheld.get(entry.path)
         if new is not None and entry.kind is not Kind.FILE and not (opens(new, entry) or self._is_replaced_link(entry)):
@@ -196,6 +198,22 @@ class OpeningCheck:
         if difference.theirs is not None and entry.version.covers(difference.theirs):
             return True
         return digest_in_pieces(entry) == difference.digest
+
+    def followers(self, entries: Iterable[Entry], now: int) -> set[TreePath]:
+        """The pointers and deletions that must not overtake withheld content. After a deadlock's timeout, they may.
+
+        Those that the openings wait for are not among them, except a link with a new target: that is withheld, too.
+        """
+        found = set[TreePath]()
+        for entry in entries if self.withheld and not self._is_overdue(now) else ():
+            if entry.path in self.openings or not (entry.is_pointer or entry.deleted):
+                continue
+            mine = self.shared.tree.get(entry.path) if entry.path in self._differences else None
+            if mine is not None and mine.kind is entry.kind is Kind.LINK and mine.target != entry.target:
+                self.withheld[entry.path] = entry
+            if mine is None or entry.path in self.withheld:
+                found.add(entry.path)
+        return found
 
     def unheard(self) -> list[TreePath]:
         """The differing paths of which the peer has yet to send a version that includes this node's."""
@@ -218,7 +236,7 @@ class OpeningCheck:
         Those are the ones whose replacements are withheld here, and those that the peer lacks, if it takes none: it is
         send-only, or may withhold them in turn. While this node joins, members withhold only pointers, and files
         that beat their deletions. A file whose deletion is merely late is not restricted: its owner may be let in.
-        A symbolic link can't be restricted, so one that a withheld file replaces is deleted.
+        A symbolic link can't be restricted, so one that a withheld entry replaces is deleted.
         """
         is_overdue = self._is_overdue(now)
         is_refused = is_overdue or self.sends_only

@@ -124,6 +124,8 @@ class OpeningGate(Component):
             for path, entry in list(check.deferred.items()):
                 if path in paths or not is_news(shared.tree.get(path), entry):
                     _end(check, path)
+                    if check.withheld:  # later pointers wait for a catch-up, which brings that content
+                        shared.caught_up.missed(now)
         self._drop_ended(now)
         return admitted
 
@@ -218,16 +220,22 @@ def _without_blocked(
     withheld = {one.path for one, _ in new}
     if check.is_listed and blocked:
         blocked &= check.blockers(plan).keys()
-        # An opening waits for a subdirectory that closes, too. That goes along once nothing else can make it fail.
-        if along := {one.path for one, _ in new if opens(one, shared.tree.get(one.path))}:
+        # An opening needs the subdirectories that close or get a new owner. They go along once nothing else blocks it.
+        if along := {one.path for one, _ in new if _is_needed(shared.tree.get(one.path), one)}:
             waiting = blocked | check.blockers(MergePlan(shared.tree), along).keys()
             withheld = {one.path for one, top in new if top in waiting or one.path not in along}
     check.withheld.update((one.path, one) for one in entries if one.path in withheld)
+    withheld |= check.followers(entries, now)
     # Links may rely on these. They don't wait for an opening that is blocked, which may itself wait for a rename.
     shared.caught_up.skip(sorted(withheld if check.is_listed else withheld | blocked), now)
     left_out = blocked | withheld
     batch.put_off.update((one.path, CATCHING_UP) for one in batch.relevant if one.path in left_out)
     return [one for one in entries if one.path not in left_out]
+
+
+def _is_needed(mine: Entry | None, theirs: Entry) -> bool:
+    is_directory = mine is not None and mine.kind is theirs.kind is EntryKind.DIR
+    return mine is not None and is_directory and (opens(theirs, mine) or theirs.uid != mine.uid)
 
 
 def _is_behind(batch: IncomingBatch, check: OpeningCheck) -> bool:

@@ -28,7 +28,7 @@ from l2sync.modtree import (
     to_entry,
 )
 from l2sync.modtree.generations import with_generation
-from l2sync.modtree.opened_directory import NOT_OWNER, admits_owner, lifted, opens, root_only, while_unreadable
+from l2sync.modtree.opened_directory import NOT_OWNER, admits_owner, lifted, opens, while_unreadable
 from l2sync.modtree.repeats import as_repeat
 from l2sync.node.api import NodeSettings, ScanParts, TreeSetup
 
@@ -302,7 +302,7 @@ class SharedTree:
             for last in self.tree.entries(top):
                 to_root = any(admits_owner(*opened[path], last) for path in ancestors(last.path) if path in opened)
                 if last.kind is Kind.FILE and (to_root or last.mode & NOT_OWNER) and last.version.dots:
-                    restricted.append(root_only(last) if to_root else while_unreadable(last))
+                    restricted.append(while_unreadable(last, to_root))
                     self._written(restricted[-1])
         if self.replication_log is not None:
             self.replication_log.append(restricted)

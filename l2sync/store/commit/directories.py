@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator, Mapping
 import msgspec
 
 from l2sync.modtree import Kind, TreePath, name
+from l2sync.modtree.opened_directory import NOT_OWNER, is_marked
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.file_handle import give_open, make, narrowed, restrict, same_thing, set_time
 from l2sync.store.fs.open_directories import Directories
@@ -148,13 +149,19 @@ class CommitDirectories:
         for child, found, known in self._children(job.path, directory):
             if child in ended and not stat.S_ISDIR(found.st_mode):
                 continue
-            if child not in ended and (known is None or (owner is not None and found.st_uid != owner)):
+            is_anothers = owner not in (None, found.st_uid) and not self._is_restricted(child)
+            if child not in ended and (known is None or is_anothers):
                 return True
             if not stat.S_ISDIR(found.st_mode) and not _is_known(found, known):
                 raise Raced
             if closed and stat.S_ISDIR(found.st_mode) and self._hides(child, found, ended):
                 return True
         return False
+
+    def _is_restricted(self, path: TreePath) -> bool:
+        """Whether a file is restricted. Its successor may be waiting for the directory's new owner (decision 135)."""
+        entry = self._index.entry(path)
+        return entry is not None and entry.kind is Kind.FILE and not entry.mode & NOT_OWNER and is_marked(entry)
 
     def _hides(self, path: TreePath, seen: os.stat_result, ended: set[TreePath]) -> bool:
         """Whether a directory holds, at any depth, something that the index doesn't know."""

@@ -27,7 +27,7 @@ from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import DIRECTORY
 from l2sync.store.fs.stat import kind_of
 from l2sync.store.fs.tree_root import Beneath
-from l2sync.store.fs.xattrs import ACCESS_ACL
+from l2sync.store.fs.xattrs import ACCESS_ACL, CAPABILITY
 from l2sync.store.index.index import Index
 from l2sync.store.root.privileges import Privileges
 from l2sync.store.root.root_guard import pausing
@@ -298,13 +298,20 @@ class _Restorer:
 
 
 def _within(entry: Entry, tombstone: Entry | None) -> Entry:
-    """The entry with the owner and group that a tombstone has, and with no mode bit that it lacks."""
+    """The entry with the owner and group that a tombstone has, and with no mode bit that it lacks.
+
+    Raises CannotRestore.
+    """
     if tombstone is None:
         return entry
     mode = entry.mode & tombstone.mode if entry.kind is Kind.FILE else entry.mode
-    if (entry.uid, entry.gid) != (tombstone.uid, tombstone.gid):
-        mode &= ~(stat.S_ISUID | stat.S_ISGID)
-    return msgspec.structs.replace(entry, mode=mode, uid=tombstone.uid, gid=tombstone.gid)
+    if (entry.uid, entry.gid) == (tombstone.uid, tombstone.gid):
+        return msgspec.structs.replace(entry, mode=mode)
+    if deleted_content(tombstone) is None:
+        raise CannotRestore("it was deleted with another owner, and may have had other content: try another host")
+    mode &= ~(stat.S_ISUID | stat.S_ISGID)  # as chown does
+    xattrs = tuple(one for one in entry.xattrs if one[0] != CAPABILITY)
+    return msgspec.structs.replace(entry, mode=mode, uid=tombstone.uid, gid=tombstone.gid, xattrs=xattrs)
 
 
 def _for_owner(entry: Entry) -> Entry:

@@ -26,7 +26,7 @@ from l2sync.store.staging.staging import StagedBatch
 from l2sync.store.staging.swap import Raced, put
 
 from .ancestor_records import read_record
-from .exposure import agent_only, stricter
+from .exposure import agent_only, lets_more_through
 from .versions import Kept, deletions_of, is_by
 
 
@@ -120,7 +120,8 @@ class RestoreDirectories:
             entry = msgspec.structs.replace(entry, xattrs=last.xattrs)
         else:
             if self._as_deleted and access and last is not None:
-                access = stricter(access, Access.of(last))
+                deleted = Access.of(last)._replace(mode=access.mode & last.mode)
+                access = agent_only() if lets_more_through(access, deleted) else deleted
             entry = _directory(path, access or agent_only(), time.time_ns() if last is None else last.mtime_ns)
         refused = self._trust.refuses(entry, self._beneath) is not None
         return _directory(path, agent_only(), entry.mtime_ns) if refused else entry

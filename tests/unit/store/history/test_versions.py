@@ -548,3 +548,20 @@ def test_a_directory_is_not_given_back_to_a_former_owner(braked: Pair) -> None:
     delete_unseen(a, b)
     assert b.store.history.give_back([b"d", b"d/e", b"d/e/f"])[1] == []
     assert (b.root / "d/e").stat().st_uid == 0
+
+
+@pytest.mark.root
+@pytest.mark.parametrize(
+    ("before", "after", "owner"), [(0o777, 0o755, 1001), (0o755, 0o755, 1002), (0o777, 0o755, 1002)]
+)
+def test_an_open_directory_is_given_back_as_it_was_deleted(braked: Pair, before: int, after: int, owner: int) -> None:
+    a, b = braked
+    (a.root / "d/e").mkdir()
+    save(a.root / "d/e/f", "public")
+    for bits, user in (before, 1001), (after, owner):
+        b.mirror(a)
+        os.chown(a.root / "d/e", user, user)
+        (a.root / "d/e").chmod(bits)
+    delete_unseen(a, b)
+    assert b.store.history.give_back([b"d", b"d/e", b"d/e/f"])[1] == []
+    assert ((b.root / "d/e").stat().st_uid, stat.S_IMODE((b.root / "d/e").stat().st_mode)) == (owner, after)
