@@ -297,6 +297,8 @@ class TreeStore:
     def forget(self, digests: Mapping[TreePath, bytes]) -> None:
         """Remove these paths from the index, each only if its entry still has this digest."""
         with self._access.index_errors():
+            if any(row.alive for row in self.index.rows(digests).values()):
+                drop_positions(self.index)
             self.index.forget(digests, digests)
 
     def set_aside(

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import stat
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from functools import cached_property, partial
 from itertools import islice
 from typing import NamedTuple
@@ -95,6 +95,8 @@ class TreeExecutor:
         self.in_use.set()
         self.not_set_aside: dict[TreePath, str] = {}
         """The paths that the last `SetAside` has left in the tree, with the reason. Set in the tree's thread."""
+        self._dropped: dict[TreePath, bytes] = {}
+        """The digests of the entries that the node has dropped, and the index may still have. In the tree's thread."""
         self._long_preparations = LongPreparations(self.jobs, self.carry_out)
         self._staging: list[_Step] = []
         """The staging of a small batch. It waits for the commit, which follows at once."""
@@ -166,7 +168,7 @@ class TreeExecutor:
             case api.AcceptRoot():
                 self.jobs.attempt("accept", self.store.accept)
             case api.Forget():
-                self.jobs.attempt("forget", lambda: self.store.forget(effect.digests))
+                self.jobs.attempt("forget", partial(self.forget, effect.digests))
             case api.RecordInSync(_, wall):
                 self.jobs.attempt("note_together", lambda: self.store.note_together(wall))
             case api.RememberKept(_, kept):
@@ -181,6 +183,16 @@ class TreeExecutor:
                 self._give_back(effect)
             case api.KeepDeleted(_, on):
                 self.jobs.attempt("keep_deleted", lambda: self.store.history.keep_deleted(on))
+
+    def forget(self, digests: Mapping[TreePath, bytes]) -> None:
+        """Remove entries from the index, and those for which that has failed before. In the tree's thread.
+
+        An entry that only the index has would make each commit of its path fail. Raises the store's errors.
+        """
+        self._dropped.update(digests)
+        if self._dropped:
+            self.store.forget(self._dropped)
+            self._dropped = {}
 
     def _rescanned(self, number: int, result: int | Exception) -> None:
         if not isinstance(result, Exception) and self.jobs.paused_reason is None:
@@ -218,6 +230,7 @@ class TreeExecutor:
         def read() -> api.TakenUp:
             store = self.store
             store.start_over()
+            self._dropped = {}
             known = store.known()
             return api.TakenUp(
                 self.name,
@@ -333,7 +346,11 @@ class TreeExecutor:
 
     def _set_aside(self, effect: api.SetAside) -> None:
         def work() -> dict[TreePath, str]:
-            places, left = self.store.set_aside(effect.digests, effect.buried)
+            try:
+                places, left = self.store.set_aside(effect.digests, effect.buried)
+            except Exception:  # once these are forgotten, a scan finds what is still there as new
+                self._dropped.update({path: effect.digests[path] for path in effect.digests.keys() - effect.buried})
+                raise
             self.not_set_aside = left
             self.jobs.log.warning("set_aside", count=len(effect.digests) - len(left), place=", ".join(map(str, places)))
             for path, reason in sorted(left.items()):

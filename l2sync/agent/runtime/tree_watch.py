@@ -15,10 +15,11 @@ from l2sync.agent.scheduler.api import Done, TreeView
 from l2sync.agent.scheduler.scheduler import BLIND_INTERVAL, Scheduler
 from l2sync.agent.scheduler.wording import summary
 from l2sync.base.backoff import Backoff
+from l2sync.base.error_text import reason_of
 from l2sync.base.time_units import SECOND
 from l2sync.base.wakeups import Wake
 from l2sync.modtree import Entry, TreePath
-from l2sync.store import Debouncer, Touched, Watcher
+from l2sync.store import Debouncer, Paused, Touched, Watcher
 from l2sync.store.fs.writers import LeaseWarning
 from l2sync.store.tree_store import unreported_paths
 
@@ -355,5 +356,9 @@ class TreeWatch:
         account has appeared, and what was repaired in the private directory.
         """
         store = self.tree_executor.store
-        reason = store.health()
+        if (reason := store.health()) is None:
+            try:
+                self.tree_executor.forget({})
+            except Paused as error:
+                reason = reason_of(error)
         return reason, reason is None and (store.remounted() or store.accounts_added()), store.take_news()
