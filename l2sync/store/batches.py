@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import suppress
 from typing import TypeAlias
 
+from l2sync.base.bounded_dict import BoundedDict
 from l2sync.modtree import Chunk, Entry, Target, TreePath
 
 from .commit.applier import Applier
@@ -34,6 +35,7 @@ from .staging.spare_files import SpareFiles
 from .staging.staging import StagedBatch
 
 BatchKey: TypeAlias = tuple[int, int]
+_MAX_SESSIONS = 256
 _REST = "~rest"
 """Ends the label of a second journal. It names the paths of a batch at which an error ended the commit."""
 
@@ -63,7 +65,8 @@ class Batches:
         self._staged: dict[BatchKey, StagedBatch] = {}
         self._reusable_staging = ReusableStaging(index)
         self._unclosed = UnclosedDirectories(index)
-        self._outdated = OutdatedFiles(index)
+        self._outdated = BoundedDict[int, OutdatedFiles](_MAX_SESSIONS)
+        """By the origin's session. In its next one, the origin may have lost a version in a rollback."""
         self.waiting = WaitingPaths(index, scans.placed)
         """The paths that wait for a file to be closed."""
         self.spares = SpareFiles(index)
@@ -89,7 +92,7 @@ class Batches:
         self._end(key, keep=False)
         batch = self._staged[key] = StagedBatch(beneath, _label(key))
         refused = self._trust.refused(entries, beneath)
-        self._note_unapplied(entries, refused)
+        self._note_unapplied(key, entries, refused)
         entries = [entry for entry in entries if entry.path not in refused]
         batch.journaled = self._index.journal.write(batch.label, entries)
         directories = Directories(beneath)
@@ -104,7 +107,7 @@ class Batches:
                     next(steps)
             except StopIteration as end:
                 self._check_room(batch)
-                self._note_unapplied(entries, end.value.failed)
+                self._note_unapplied(key, entries, end.value.failed)
                 return StagingResult(end.value.missing, end.value.failed | refused)
             return None
 
@@ -135,7 +138,8 @@ class Batches:
         # Before the journal is written, because recovery would adopt what the journal names (decision 61).
         entries = [target.entry for target in targets]
         refused = self._trust.refused(entries, beneath)
-        self._note_unapplied(entries, refused)
+        self._note_unapplied(key, entries, refused)
+        outdated = self._outdated_for(key)
         refused |= self._unclosed.refused([entry for entry in entries if entry.path not in refused])
         targets = [target for target in targets if target.entry.path not in refused]
         self._guard.before_commit(beneath)
@@ -152,7 +156,7 @@ class Batches:
             with self._versions.keeping(beneath, targets) as keeping:
                 rules, note, receive = self._ignore, self._guard.note, self._scans.receive
                 applier = Applier(
-                    beneath, self._index, rules, special, batch, note, self._outdated, keeping, self.freeing, receive
+                    beneath, self._index, rules, special, batch, note, outdated, keeping, self.freeing, receive
                 )
                 result, records = applier.run(targets)
             refreshed = applier.refreshed
@@ -173,8 +177,9 @@ class Batches:
         except BaseException:
             interrupted.add(batch.label)
             raise
-        self._outdated.forget(result.applied)
-        self._note_unapplied(entries, {*result.failed, *result.changed})
+        for one in self._outdated.values():
+            one.forget(result.applied)
+        self._note_unapplied(key, entries, {*result.failed, *result.changed})
         result.failed.update(refused)
         self._scans.placed.note(records, applier.known)
         with suppress(Paused):  # the next operation raises it
@@ -192,11 +197,15 @@ class Batches:
         self._versions.thin(beneath, time.time_ns())
         return result
 
-    def _note_unapplied(self, entries: list[Entry], paths: Collection[TreePath]) -> None:
+    def _note_unapplied(self, key: BatchKey, entries: list[Entry], paths: Collection[TreePath]) -> None:
         """Other hosts rely on the entries at these paths, which are not in place here."""
         unapplied = [entry for entry in entries if entry.path in paths] if paths else []
         self._unclosed.note(unapplied)
-        self._outdated.note(unapplied)
+        self._outdated_for(key).note(unapplied)
+
+    def _outdated_for(self, key: BatchKey) -> OutdatedFiles:
+        self._outdated[key[0]] = found = self._outdated.get(key[0]) or OutdatedFiles(self._index)
+        return found
 
     def _close_committed(self, batch: StagedBatch) -> None:
         """What was received of withdrawn entries is kept: their next versions need most of it."""

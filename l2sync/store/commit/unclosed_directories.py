@@ -6,15 +6,21 @@ file fails, also in later batches. After a restart, the comparison of trees brin
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterable, Sequence
 
 from l2sync.base.display_path import display_path
+from l2sync.base.time_units import SECOND
 from l2sync.modtree import ROOT, Entry, Kind, TreePath, ancestors
 from l2sync.modtree.opened_directory import admits_others
 from l2sync.store.fs.access import Access
 from l2sync.store.history.exposure import OPEN, opened_level
 from l2sync.store.index.index import Index
 from l2sync.store.staging.checked_directories import indexed_access
+
+LIFETIME = 900 * SECOND
+"""For how long a version counts after its last failure. Peers repeat one at least every five minutes, so by then none
+has it: it was lost with its host's disk."""
 
 
 class UnclosedDirectories:
@@ -23,6 +29,7 @@ class UnclosedDirectories:
     def __init__(self, index: Index) -> None:
         self._index = index
         self._wanted: dict[TreePath, Entry] = {}
+        self._failed_at: dict[TreePath, int] = {}
 
     def note(self, unapplied: Iterable[Entry]) -> None:
         """Remember entries that were refused, have failed, or met a user's change.
@@ -31,13 +38,17 @@ class UnclosedDirectories:
         """
         for entry in unapplied:
             if entry.kind is Kind.DIR and entry.path != ROOT and self._exposes(entry, OPEN):
-                self._wanted[entry.path] = entry
+                self._wanted[entry.path], self._failed_at[entry.path] = entry, time.monotonic_ns()
 
     def refused(self, entries: Sequence[Entry]) -> dict[TreePath, str]:
         """Those of a commit's entries that would be open to more users here than on their host, with the reason."""
         if not self._wanted:
             return {}
+        oldest = time.monotonic_ns() - LIFETIME
+        for path in [path for path, at in self._failed_at.items() if at < oldest]:
+            del self._wanted[path], self._failed_at[path]
         self._wanted = {path: entry for path, entry in self._wanted.items() if self._exposes(entry, OPEN)}
+        self._failed_at = {path: self._failed_at[path] for path in self._wanted}
         # The commit itself checks the directories of which it has a version.
         unclosed = self._wanted.keys() - {entry.path for entry in entries}
         found = dict[TreePath, str]()

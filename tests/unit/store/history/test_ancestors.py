@@ -17,6 +17,7 @@ from msgspec.structs import replace
 from l2sync.base.time_units import DAY
 from l2sync.modtree import Entry, TreePath
 from l2sync.store import CannotResolve
+from l2sync.store.commit import unclosed_directories
 from l2sync.store.fs.openat import RENAME_EXCHANGE, rename_beneath
 from l2sync.store.fs.xattrs import Xattrs
 from l2sync.store.history import versions
@@ -384,6 +385,22 @@ def test_it_reaches_no_host_that_could_not_close_the_directory(two: Pair) -> Non
     a.scan()
     assert not a.receive(b, closing).failed and not a.receive(b, restored).failed
     assert (a.root / KEY.decode()).exists() and not can_read(a)
+
+
+def test_a_closing_that_no_host_repeats_holds_up_no_file_for_ever(two: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
+    a, b = two
+    make_directory(b.root / "top/open", 0o755)
+    (b.root / "top/open/f").write_text("first")
+    a.mirror(b)
+    (b.root / "top/open").chmod(0o700)
+    os.utime(a.root / "top/open", ns=(5, 5))
+    assert a.receive(b, b.scan()).changed == [b"top/open"]
+    a.scan()
+    (b.root / "top/open/f").write_text("second")
+    edit = b.scan()
+    assert a.receive(b, edit).failed
+    monkeypatch.setattr(unclosed_directories, "LIFETIME", 0)
+    assert not a.receive(b, edit).failed and (a.root / "top/open/f").read_text() == "second"
 
 
 def test_it_is_private_while_an_absent_host_may_have_made_the_directory_again(two: Pair) -> None:
