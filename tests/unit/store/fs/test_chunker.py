@@ -13,7 +13,7 @@ from blake3 import blake3
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from l2sync.modtree import Kind, Observation, TreePath, unpack_chunks
+from l2sync.modtree import Kind, Observation, TreePath, chunk_lengths, unpack_chunks
 from l2sync.store.fs import chunker
 from l2sync.store.fs.chunker import Cutter, Unsettled, cut
 
@@ -23,6 +23,7 @@ LENGTH = 1024
 @pytest.fixture(autouse=True, params=[1 << 30, 5 * LENGTH], ids=["one thread", "several"])
 def _short_chunks(monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> None:
     monkeypatch.setattr(chunker, "SHORTEST_CHUNK", LENGTH)
+    monkeypatch.setattr(chunk_lengths, "SHORTEST_CHUNK", LENGTH)
     monkeypatch.setattr(chunker, "most_chunks", lambda size: size // (LENGTH // 4) + 16)
     monkeypatch.setattr(chunker, "LEAST_PART", request.param)
     monkeypatch.setattr(os, "sched_getaffinity", lambda _: range(4))
