@@ -230,4 +230,4 @@ def test_kinds_without_a_directory_keep_no_attributes_in_death(pair: Pair) -> No
     a.scan()
     os.unlink(a.root / "empty")
     gone: list[Entry] = [entry for entry in a.scan() if entry.path == b"empty"]
-    assert [(entry.kind, entry.xattrs) for entry in gone] == [(Kind.TOMBSTONE, ())]
+    assert [(entry.kind, entry.attributes) for entry in gone] == [(Kind.TOMBSTONE, ())]
