@@ -169,5 +169,5 @@ def test_each_row_of_each_table_occurs() -> None:
 
 @pytest.mark.slow
 def test_the_swarm_fails_on_a_transition_that_its_table_lacks(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setitem(COMMIT.table, CommitState.LOCKED, frozenset())
+    monkeypatch.setattr(COMMIT, "allows", lambda before, after: before is not CommitState.LOCKED)
     assert run(make(0)).promise == "unlisted"
