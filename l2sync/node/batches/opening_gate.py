@@ -217,13 +217,15 @@ def _without_blocked(
     closing = {path for path in blocked if opens(as_directory(check.deferred[path]), shared.tree.get(path))}
     below = ((one, top) for one in entries if closing for top in closing.intersection(ancestors(one.path)))
     new = [(one, top) for one, top in below if relies_on(check.deferred[top], shared.tree.get(one.path), one)]
-    withheld = {one.path for one, _ in new}
-    if check.is_listed and blocked:
+    # An opening needs the subdirectories that close or get a new owner. They go along once nothing else blocks it.
+    along = {one.path for one, _ in new if _is_needed(shared.tree.get(one.path), one)}
+    withheld = {one.path for one, _ in new if not check.is_listed or one.path not in along}
+    if check.is_listed and withheld:
+        blocked = set()  # the caller plans again without that content, whose conflicts must not block its opening
+    elif check.is_listed and blocked:
         blocked &= check.blockers(plan).keys()
-        # An opening needs the subdirectories that close or get a new owner. They go along once nothing else blocks it.
-        if along := {one.path for one, _ in new if _is_needed(shared.tree.get(one.path), one)}:
-            waiting = blocked | check.blockers(MergePlan(shared.tree), along).keys()
-            withheld = {one.path for one, top in new if top in waiting or one.path not in along}
+        waiting = blocked | check.blockers(MergePlan(shared.tree), along).keys() if along else blocked
+        withheld = {one.path for one, top in new if top in waiting}
     check.withheld.update((one.path, one) for one in entries if one.path in withheld)
     withheld |= check.followers(entries, now)
     # Links may rely on these. They don't wait for an opening that is blocked, which may itself wait for a rename.
