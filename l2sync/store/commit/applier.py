@@ -147,12 +147,12 @@ class Applier:
             self._outdated.forget(job.entry for job in self._ended)
             if unapplied := {*self._result.failed, *self._result.changed}:
                 self._outdated.note(entry for entry in entries if entry.path in unapplied)
-            # Directories get their attributes last and from the deepest up, because every change in them sets their
-            # times.
-            self._outcomes.each(
-                (job for job in reversed(self._outcomes.in_order()) if job.entry.kind is Kind.DIR),
-                self._finish_directory,
-            )
+            # Directories get their attributes last, because every change in them sets their times. They close from
+            # the deepest up; those that have to wait for one above then open from the top down.
+            directories = [job for job in self._outcomes.in_order() if job.entry.kind is Kind.DIR]
+            self._outcomes.each(reversed(directories), self._finish_directory)
+            suspended = self._commit_directories.suspended
+            self._outcomes.each((job for job in directories if job.path in suspended), self._finish_directory)
             self._written.restore({job.path for job in self._ended})
             if self._keeping is not None:
                 self._keeping.sync()
@@ -440,12 +440,11 @@ class Applier:
 
     def _finish_directory(self, job: Job) -> None:
         try:
-            self._commit_directories.finish(job, partial(self._check_emptied, job))
+            if self._commit_directories.finish(job, partial(self._check_emptied, job)):
+                self._written.note(job.path)
+                self._ended.append(job)
         except Unsynced as error:
             self._outcomes.fail(job, str(error))
-            return
-        self._written.note(job.path)
-        self._ended.append(job)
 
     def _check_emptied(self, job: Job) -> None:
         """Raise OSError or Unsynced if a directory's new permissions would show what should be gone or closed."""

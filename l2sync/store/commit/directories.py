@@ -10,8 +10,10 @@ from collections.abc import Callable, Iterator, Mapping
 
 import msgspec
 
-from l2sync.modtree import Kind, TreePath, name
+from l2sync.base.display_path import display_path
+from l2sync.modtree import Kind, TreePath, ancestors, name
 from l2sync.modtree.opened_directory import NOT_OWNER, is_marked
+from l2sync.store.fs.access import Access
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.file_handle import give_open, make, narrowed, restrict, same_thing, set_time
 from l2sync.store.fs.open_directories import Directories
@@ -19,6 +21,7 @@ from l2sync.store.fs.openat import DIRECTORY, rewound, stat_beneath
 from l2sync.store.fs.stat import kind_of, owner_of, signature, without_ctime
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.fs.xattrs import access_list
+from l2sync.store.history.exposure import lets_more_through, opened_level
 from l2sync.store.ignore.matcher import IgnoreMatcher
 from l2sync.store.index.index import Index
 from l2sync.store.staging.checked_directories import Checked
@@ -64,6 +67,10 @@ class CommitDirectories:
         self._special = special
         changing = [path for path, job in jobs.items() if job.entry.kind is Kind.DIR]
         self._inplace = InPlace(index, changing, {path: job.entry for path, job in jobs.items()})
+        self._unclosed: dict[TreePath, tuple[Access, Access]] = {}
+        """The directories that still admit a user whom they are to keep out: their new and present permissions."""
+        self.suspended: set[TreePath] = set()
+        """The directories that wait for one of those."""
 
     def make(self, job: Job, directory: Checked, keep: Keep | None) -> None:
         """Make a directory, in place of what stands there.
@@ -90,6 +97,9 @@ class CommitDirectories:
         if job.before is not None and access_list(job.before) not in (None, access_list(entry)):
             kept &= ~stat.S_IRWXG  # the mask of the list
         early = owner != wanted and entry.uid in (0, os.geteuid())
+        now = Access.of(job.before or entry)._replace(mode=kept, uid=owner[0], gid=owner[1])
+        if not early and lets_more_through(Access.of(entry), now):
+            self._unclosed[job.path] = Access.of(entry), now
         if kept == mode and not early:
             return
         if not self._directories.leads(job.path):
@@ -100,10 +110,12 @@ class CommitDirectories:
         restrict(directory, kept, (entry.uid, entry.gid) if early else None)
         job.narrowed = os.fstat(directory)
 
-    def finish(self, job: Job, check: Callable[[], None]) -> None:
+    def finish(self, job: Job, check: Callable[[], None]) -> bool:
         """Set the attributes of a directory, after everything is put into it. Raises Unsynced, too.
 
         ``check`` is called before the permissions of an existing directory change, and raises if they must not.
+        Returns False if the new ones would admit a user whom a directory above has yet to keep out. It then admits
+        only users whom both the old and the new ones do, or its new owner. Call again when those above are finished.
         """
         xattrs = self._beneath.system(job.path).xattrs
         entry = xattrs.shown(job.entry)
@@ -119,21 +131,48 @@ class CommitDirectories:
         there = xattrs.read(directory)
         if owner_of(status) == wanted and there == xattrs.kept(entry.xattrs):
             set_time(directory, entry.mtime_ns)
-            return
+            self._unclosed.pop(job.path, None)
+            return True
         if job.made:
             raise Raced
         assert job.status is not None, "what was not made was seen"
         mode, uid, gid = owner_of(job.status)
         before = msgspec.structs.replace(entry, mode=mode, uid=uid, gid=gid, xattrs=xattrs.seen(there, entry.xattrs))
+        is_suspended = job.path in self.suspended
         try:
-            check()
-            if not self._inplace.directory(entry, before) and self._holds_more(job, directory):
-                raise Unsynced(_HOLDS_MORE)
+            if not is_suspended:
+                check()
+                if not self._inplace.directory(entry, before) and self._holds_more(job, directory):
+                    raise Unsynced(_HOLDS_MORE)
+            above = self._exposed_by(job.path, Access.of(entry))
+            if above is not None and lets_more_through(Access.of(before), Access.of(entry)):
+                if is_suspended:
+                    raise Unsynced(f"it is not opened to more users until {display_path(above)} is closed")
+                self._suspend(job, directory, gid)
+                return False
             give_open(entry, directory, xattrs)
         except (Unsynced, OSError, ValueError, OverflowError):
             with contextlib.suppress(OSError):
-                give_open(before, directory, xattrs)  # undo `narrow`
+                give_open(before, directory, xattrs)  # undo `narrow` and `_suspend`
             raise
+        self._unclosed.pop(job.path, None)
+        return True
+
+    def _exposed_by(self, path: TreePath, access: Access) -> TreePath | None:
+        """A directory above that still lets a user get to these permissions, and is to keep him out."""
+        for above in ancestors(path) if self._unclosed else ():
+            if (both := self._unclosed.get(above)) and opened_level(both[:1], both[1:], access) is not None:
+                return above
+        return None
+
+    def _suspend(self, job: Job, directory: int, former_gid: int) -> None:
+        """Close a directory to its former users. The owner changes now, since that may fail, as by a quota."""
+        mode, entry = stat.S_IMODE(os.fstat(directory).st_mode), job.entry
+        is_exposed = self._exposed_by(job.path, Access(stat.S_IRWXU, entry.uid, entry.gid)) is not None
+        kept = mode if entry.gid == former_gid else mode & ~stat.S_IRWXG
+        restrict(directory, kept, (os.geteuid() if is_exposed else entry.uid, entry.gid))
+        job.narrowed = os.fstat(directory)
+        self.suspended.add(job.path)
 
     def _holds_more(self, job: Job, directory: int) -> bool:
         """Whether a directory holds anything that the index lacks or that isn't its new owner's. What this commit put
@@ -143,7 +182,7 @@ class CommitDirectories:
         a file directly in it isn't the one that the index knows: a user may have exchanged the directory to have
         another one opened.
         """
-        ended, status = self._ended(), job.status
+        ended, status = self._ended() | self.suspended, job.status
         closed = status is not None and status.st_mode & FOR_ALL != FOR_ALL
         owner = job.entry.uid if closed and status is not None and status.st_uid != job.entry.uid else None
         for child, found, known in self._children(job.path, directory):
