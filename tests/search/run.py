@@ -22,6 +22,7 @@ import trio
 from l2sync.schema.status import Status
 
 from . import kernel
+from .disk import View
 from .host import CURRENT, Host, current_agent, replace_io
 from .judges import REFUSED_OWNER
 from .kernel import SECOND
@@ -174,14 +175,22 @@ async def _attend(world: World, host: Host) -> Status | None:
 
 
 def _set_by_hand(host: Host, path: str) -> None:
-    """Give a directory the attributes that its agent refuses to set, if another user could have put it there."""
+    """Give a directory the attributes that its agent refuses to set, if another user could have put it there.
+
+    If it holds only its owner's files where it has those attributes, the agents must get there by themselves.
+    """
     world, views = host.world, [disk.view for disk in host.world.record.disks]
     own = views[host.number].get(path)
-    wanted = next((view[path] for view in views if view.get(path, own) != own), None)
+    wanted = next((view[path] for view in views if view.get(path, own) != own and _is_mixed(view, path)), None)
     if wanted is not None and world.record.is_below_a_user(path):
         world.exempt[f"convergence: {REFUSED_OWNER}"] += 1
         act_at_once(host, Operation("chown", path=path, n=wanted.uid))
         act_at_once(host, Operation("chmod", path=path, n=wanted.mode))
+
+
+def _is_mixed(view: View, directory: str) -> bool:
+    """Whether something directly in a directory has another owner."""
+    return any(state.uid != view[directory].uid for path, state in view.items() if path.rpartition("/")[0] == directory)
 
 
 def _not_in_sync(host: Host, status: Status | None) -> str | None:
