@@ -32,7 +32,9 @@ _RECORD = struct.Struct(">32sI")
 CONTENT_NAME = b"user.l2sync.content"
 """An extended attribute that exists only in entries, never on files: see `with_name` and `deleted_content`."""
 DELETED_NAME = 16
-"""The length of its value in a tombstone (bytes): the start of the deleted file's `Observation.data`."""
+"""The length of the name in a tombstone (bytes): the start of the deleted file's `Observation.data`."""
+_UNNAMED = bytes(DELETED_NAME)
+ACCESS_ACL = b"system.posix_acl_access"
 OWNER_NAMES = b"trusted.l2sync.owners"
 """Another attribute that exists only in entries: the names of their users and groups. See `owner_names`."""
 _OF_LIST = 16
@@ -260,13 +262,19 @@ def tombstone_xattrs(old: Observation) -> Xattrs:
     """The attributes that a path's tombstone keeps, since it may turn into a directory.
 
     These are all of a directory: without its access list, the mode could allow too much. Else only the owners' names,
-    and the name of the content.
+    the name of the content, and the digest of the list.
     """
     if old.kind is DIR or old.kind is TOMBSTONE:
         return old.xattrs
-    if old.kind is FILE and not _has_portable_hash(old):
-        return owner_xattrs(old)
-    return (*owner_xattrs(old), (CONTENT_NAME, old.data[:DELETED_NAME]))
+    name = old.data[:DELETED_NAME] if old.kind is not FILE or _has_portable_hash(old) else _UNNAMED
+    return (*owner_xattrs(old), (CONTENT_NAME, name + _acl_digest(old)))
+
+
+def _acl_digest(file: Observation) -> bytes:
+    """Empty without an access control list. The order of its entries depends on a host's ids, and doesn't count."""
+    if not file.xattrs or (acl := dict(file.xattrs).get(ACCESS_ACL)) is None:
+        return b""
+    return _digest(b"".join(sorted(acl[at : at + 8] for at in range(4, len(acl), 8))))
 
 
 def _has_portable_hash(file: Observation) -> bool:
@@ -282,8 +290,14 @@ def deleted_content(tombstone: Observation) -> bytes | None:
 
     None for a directory, a move, a file without a portable hash, and the deletions of 0.2.0.
     """
-    name = dict(tombstone.xattrs).get(CONTENT_NAME, b"")
-    return name if len(name) == DELETED_NAME else None
+    name = dict(tombstone.xattrs).get(CONTENT_NAME, _UNNAMED)[:DELETED_NAME]
+    return None if name == _UNNAMED else name
+
+
+def had_other_acl(tombstone: Observation, file: Observation) -> bool:
+    """Whether a deletion is known to have taken a file with another ACL. Both have the portable form."""
+    value = dict(tombstone.xattrs).get(CONTENT_NAME)
+    return value is not None and value[DELETED_NAME:] != _acl_digest(file)
 
 
 def owner_xattrs(entry: Observation) -> Xattrs:

@@ -7,10 +7,9 @@ import stat
 import msgspec
 from blake3 import blake3
 
-from .entry import OWNER_NAMES, Entry, Kind, Observation
+from .entry import ACCESS_ACL, OWNER_NAMES, Entry, Kind, Observation
 from .version import MOST_COUNT
 
-ACCESS_ACL = b"system.posix_acl_access"
 NOT_OWNER = 0o077
 """The mode bits of group and others."""
 _GROUP_AND_OTHERS = 0o055

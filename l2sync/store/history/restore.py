@@ -17,7 +17,7 @@ import msgspec
 from l2sync.base.display_path import display_path
 from l2sync.base.time_units import SECOND
 from l2sync.modtree import Entry, Kind, TreePath, name, parent
-from l2sync.modtree.entry import deleted_content
+from l2sync.modtree.entry import deleted_content, had_other_acl
 from l2sync.modtree.replicas import lineage
 from l2sync.store.fs.access import Access
 from l2sync.store.fs.chunker import READ
@@ -29,6 +29,7 @@ from l2sync.store.fs.stat import kind_of
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.fs.xattrs import ACCESS_ACL, CAPABILITY
 from l2sync.store.index.index import Index
+from l2sync.store.owners.owner_map import OwnerMap
 from l2sync.store.root.privileges import Privileges
 from l2sync.store.root.root_guard import pausing
 from l2sync.store.staging.checked_directories import directory_name
@@ -113,7 +114,7 @@ def restore(
     try:
         with Directories(beneath, fixed=True) as directories:
             above = RestoreDirectories(batch, index, directories, trust, versions, as_deleted)
-            restorer = _Restorer(keeping, batch, directories, above, trust, absent)
+            restorer = _Restorer(keeping, batch, directories, above, trust, absent, index.owners)
             for kept in versions:
                 try:
                     restorer.bring_back(kept, index.entry(kept.path) if as_deleted else None, result)
@@ -171,9 +172,10 @@ class _Restorer:
         above: RestoreDirectories,
         trust: Privileges,
         absent: Absent,
+        owners: OwnerMap,
     ) -> None:
         self._beneath, self._keeping, self._trust, self._absent = batch.beneath, keeping, trust, absent
-        self._batch, self._directories, self._above = batch, directories, above
+        self._batch, self._directories, self._above, self._owners = batch, directories, above, owners
 
     def bring_back(self, kept: Kept, tombstone: Entry | None, result: RestoreResult) -> None:
         """Restore one version, and add the paths that have changed to the result. Raises CannotRestore, OSError."""
@@ -192,7 +194,7 @@ class _Restorer:
             entry = _within(self._entry(kept, place), tombstone)
             if (why := self._trust.refuses(entry, self._beneath)) is not None:
                 raise CannotRestore(f"{why}; the kept version is {_text(kept.place)}")
-            doubt = self._check(kept, levels, Access.of(entry))
+            doubt = self._check(kept, levels, Access.of(entry)) or self._check_acl(entry, tombstone)
             self._make_missing(levels, result)
             directory = self._above.checked.enter_for(kept.path)
             staged = self._copy(_for_owner(entry) if doubt else entry, kept.id, place)
@@ -230,6 +232,12 @@ class _Restorer:
         if len(record) > len(levels) and not file.acl and grants_more(record[-1], file):
             return "this host could not keep its access control list"
         return None
+
+    def _check_acl(self, entry: Entry, tombstone: Entry | None) -> str | None:
+        """As `_check`: this host may have missed a setfacl. Raises NoAccount."""
+        if tombstone is None or not had_other_acl(tombstone, self._owners.portable(entry) if entry.xattrs else entry):
+            return None
+        return "it was deleted with another access control list"
 
     def _check_recorded(self, kept: Kept, record: list[Access], levels: list[Level], file: Access) -> None:
         """Raise CannotRestore if the directories would let in a user whom the recorded ones kept out."""

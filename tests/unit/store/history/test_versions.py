@@ -565,3 +565,23 @@ def test_an_open_directory_is_given_back_as_it_was_deleted(braked: Pair, before:
     delete_unseen(a, b)
     assert b.store.history.give_back([b"d", b"d/e", b"d/e/f"])[1] == []
     assert ((b.root / "d/e").stat().st_uid, stat.S_IMODE((b.root / "d/e").stat().st_mode)) == (owner, after)
+
+
+@pytest.mark.parametrize(
+    ("seen", "missed", "mode"),
+    [
+        ("u:1001:r,u:1002:r", "u:1001:r,u:1002:r", 0o640),
+        ("u:1001:r,u:1002:r", "u:1001:r", 0o600),
+        ("u:1001:r", "", 0o600),
+        ("", "u:1001:-", 0o600),
+    ],
+)
+def test_a_file_is_given_back_with_no_other_acl_than_its_last(braked: Pair, seen: str, missed: str, mode: int) -> None:
+    a, b = braked
+    subprocess.run(["setfacl", "--set", f"u::rw,g::r,o::-,{seen}", a.root / "d/f"], check=True)
+    b.mirror(a)
+    subprocess.run(["setfacl", "--set", f"u::rw,g::r,o::-,{missed}", a.root / "d/f"], check=True)
+    delete_unseen(a, b)
+    result, missing = b.store.history.restore_deleted([b"d", b"d/f"], {})
+    assert not missing and stat.S_IMODE((b.root / "d/f").stat().st_mode) == mode
+    assert ("access control list" in result.narrowed.get(b"d/f", "")) == (seen != missed)
