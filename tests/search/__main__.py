@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import re
+import signal
 import sys
 import tempfile
 import threading
@@ -25,6 +26,8 @@ _MUTATED = 0.3
 """The share of scenarios that are mutations of those which reached new code."""
 _UNMUTATED = 200
 """So many scenarios are all new ones, since most of them still reach new code."""
+_PROGRESS_INTERVAL = 1000
+"""A line of progress is printed after so many scenarios."""
 
 
 def _arguments(given: Sequence[str] | None) -> argparse.Namespace:
@@ -106,6 +109,8 @@ class Search:
                 self.failures[outcome.judge] += 1
             elif is_new and not self._arguments.unguided:
                 self._corpus.append(scenario)
+            if self._ran % _PROGRESS_INTERVAL == 0:
+                print(f"{self._ran} scenarios so far: {self.failures.total()} failed", flush=True)
 
     def _report(self, runner: Runner, scenario: Scenario, outcome: Outcome) -> None:
         found = f"seed {scenario.seed}, after {self._ran} scenarios and {self._cpu_s:.0f} CPU seconds"
@@ -162,11 +167,13 @@ def _replay(file: Path, plant: str | None, shrinking: bool, effects: bool) -> in
 def _search(arguments: argparse.Namespace) -> int:
     search = Search(arguments)
     with ThreadPoolExecutor(arguments.jobs) as pool:
+        former = signal.signal(signal.SIGTERM, lambda *_: search.stop())
         try:
             for job in [pool.submit(search.work) for _ in range(arguments.jobs)]:
                 job.result()
         finally:
             search.stop()
+            signal.signal(signal.SIGTERM, former)
     search.summarize()
     return int(bool(search.failures))
 
