@@ -11,6 +11,7 @@ from typing import NamedTuple, TypeAlias
 import msgspec
 from blake3 import blake3
 
+from .acl import ACCESS_ACL, acl_entries, with_entries
 from .chunk_lengths import SHORTEST_CHUNK, equal_lengths, fresh_length
 from .paths import TreePath
 from .version import VersionVector
@@ -34,7 +35,6 @@ CONTENT_NAME = b"user.l2sync.content"
 DELETED_NAME = 16
 """The length of the name in a tombstone (bytes): the start of the deleted file's `Observation.data`."""
 _UNNAMED = bytes(DELETED_NAME)
-ACCESS_ACL = b"system.posix_acl_access"
 OWNER_NAMES = b"trusted.l2sync.owners"
 """Another attribute that exists only in entries: the names of their users and groups. See `owner_names`."""
 _OF_LIST = 16
@@ -274,7 +274,7 @@ def _acl_digest(file: Observation) -> bytes:
     """Empty without an access control list. The order of its entries depends on a host's ids, and doesn't count."""
     if not file.xattrs or (acl := dict(file.xattrs).get(ACCESS_ACL)) is None:
         return b""
-    return _digest(b"".join(sorted(acl[at : at + 8] for at in range(4, len(acl), 8))))
+    return _digest(with_entries(acl, sorted(acl_entries(acl))))
 
 
 def _has_portable_hash(file: Observation) -> bool:

@@ -7,7 +7,8 @@ import stat
 import msgspec
 from blake3 import blake3
 
-from .entry import ACCESS_ACL, OWNER_NAMES, Entry, Kind, Observation
+from .acl import ACCESS_ACL, GROUP_OBJ, USER, effective_entries
+from .entry import OWNER_NAMES, Entry, Kind, Observation
 from .version import MOST_COUNT
 
 NOT_OWNER = 0o077
@@ -55,15 +56,25 @@ def relies_on(directory: Entry, mine: Entry | None, theirs: Entry) -> bool:
 
 
 def admits_owner(old: Observation, new: Observation, file: Observation) -> bool:
-    """Whether a directory's new attributes may let in a file's owner, whom its old ones kept out.
-
-    Entries don't tell a user's groups. He counts as a member of the old group if the file has that group, or if the
-    group may write: he may have made the file himself then, and `root_only` would turn his content into root's.
-    """
-    is_member = file.gid == old.gid or bool(old.mode & stat.S_IWGRP)
-    if file.uid in (0, old.uid) or old.mode & (stat.S_IXGRP if is_member else stat.S_IXOTH):
+    """Whether a directory's new attributes may let in a file's owner, whom its old ones kept out."""
+    if file.uid in (0, old.uid) or _lets_owner_search(old, file):
         return False
     return opens(old, new) and (file.uid == new.uid or bool(new.mode & (stat.S_IXGRP | stat.S_IXOTH)))
+
+
+def _lets_owner_search(directory: Observation, file: Observation) -> bool:
+    """The access check of acl(5) for a file's owner.
+
+    Entries don't tell a user's groups. He counts as a member of a group if the file has that group, or if the group
+    may write: he may have made the file himself then, and `root_only` would turn his content into root's.
+    """
+    own, groups = list[int](), list[int]()
+    for tag, bits, number in effective_entries(directory.mode, dict(directory.xattrs).get(ACCESS_ACL, b"")):
+        if tag == USER:
+            own += [bits] * (number == file.uid)
+        elif bits & stat.S_IWOTH or file.gid == (directory.gid if tag == GROUP_OBJ else number):
+            groups.append(bits)
+    return any(bits & stat.S_IXOTH for bits in own or groups or [directory.mode])
 
 
 def owner_only(file: Entry) -> Entry:

@@ -6,7 +6,6 @@ attribute `OWNER_NAMES` lists the names. Id 0 stays 0 and has no name, as in rsy
 
 from __future__ import annotations
 
-import struct
 from collections.abc import Callable, Iterable
 from functools import lru_cache
 from typing import Literal, NamedTuple, TypeAlias, TypeVar
@@ -14,16 +13,13 @@ from typing import Literal, NamedTuple, TypeAlias, TypeVar
 import msgspec
 from blake3 import blake3
 
+from .acl import ACLS, GROUP, USER, acl_entries, with_entries
 from .entry import OWNER_NAMES, Observation
 
 AccountKind: TypeAlias = Literal["user", "group"]
 T = TypeVar("T", bound=Observation)
 
-_ACLS = (b"system.posix_acl_access", b"system.posix_acl_default")
-_ACL_HEADER = 4
-_ACL_ENTRY = struct.Struct("<HHI")
-"""Tag, permissions and id, as in linux/posix_acl_xattr.h."""
-_ACL_TAGS: dict[int, AccountKind] = {0x02: "user", 0x08: "group"}
+_ACL_TAGS: dict[int, AccountKind] = {USER: "user", GROUP: "group"}
 _LETTERS: dict[bytes, AccountKind] = {b"u": "user", b"g": "group"}
 _FIRST_ID = 1 << 31
 
@@ -65,16 +61,14 @@ def map_ids(entry: T, convert: Callable[[AccountKind, int], int]) -> T:
         return number and convert(kind, number)
 
     uid, gid = mapped("user", entry.uid), mapped("group", entry.gid)
-    xattrs = tuple((key, _map_acl(value, mapped) if key in _ACLS else value) for key, value in entry.xattrs)
+    xattrs = tuple((key, _map_acl(value, mapped) if key in ACLS else value) for key, value in entry.xattrs)
     return msgspec.structs.replace(entry, uid=uid, gid=gid, xattrs=xattrs)
 
 
 def _map_acl(acl: bytes, convert: Callable[[AccountKind, int], int]) -> bytes:
-    if len(acl) % _ACL_ENTRY.size != _ACL_HEADER:
-        return acl  # the kernel refuses it
-    return acl[:_ACL_HEADER] + b"".join(
-        _ACL_ENTRY.pack(tag, bits, convert(_ACL_TAGS[tag], number) if tag in _ACL_TAGS else number)
-        for tag, bits, number in _ACL_ENTRY.iter_unpack(acl[_ACL_HEADER:])
+    entries = acl_entries(acl)
+    return with_entries(
+        acl, ((tag, bits, convert(_ACL_TAGS[tag], id_) if tag in _ACL_TAGS else id_) for tag, bits, id_ in entries)
     )
 
 

@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from .acl import ACLS
 from .entry import Entry, Kind
 
 _SET_ID = 0o6000
 _CAPABILITY = b"security.capability"
 _POWERFUL = (b"security.", b"trusted.")
-_LISTS = (b"system.posix_acl_access", b"system.posix_acl_default")
 _GROUP = (
     "the set-group-id bit of a user's file: the user may be in that group on the other host only; "
     "taken where privileged = true is configured (see l2sync.toml(5))"
@@ -74,6 +74,6 @@ def _adds_nothing(entry: Entry, before: Entry, kept: Callable[[bytes], bool]) ->
     if entry.kind in (Kind.CHAR, Kind.BLOCK) or entry.mode & ~before.mode:
         return False
     had, has = dict(before.xattrs), dict(entry.xattrs)
-    if any(had.get(key) != has.get(key) for key in _LISTS):
+    if any(had.get(key) != has.get(key) for key in ACLS):
         return False
     return all(had.get(key) == value for key, value in has.items() if key.startswith(_POWERFUL) and kept(key))

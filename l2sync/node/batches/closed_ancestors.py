@@ -24,7 +24,7 @@ from l2sync.modtree import (
     lingering,
     merge,
 )
-from l2sync.modtree.entry import ACCESS_ACL
+from l2sync.modtree.acl import ACCESS_ACL
 from l2sync.modtree.generations import writes
 from l2sync.modtree.merge import graves, has_beaten, is_copy, supersedes
 from l2sync.modtree.opened_directory import (

@@ -1,0 +1,35 @@
+"""POSIX access control lists as extended attributes, in the format of linux/posix_acl_xattr.h. Pure."""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Iterable
+from typing import TypeAlias
+
+ACCESS_ACL = b"system.posix_acl_access"
+DEFAULT_ACL = b"system.posix_acl_default"
+ACLS = (ACCESS_ACL, DEFAULT_ACL)
+USER, GROUP_OBJ, GROUP = 0x02, 0x04, 0x08
+"""The tags of a named user, the owning group, and a named group."""
+_HEADER = 4
+_ENTRY = struct.Struct("<HHI")
+
+AclEntry: TypeAlias = tuple[int, int, int]
+"""Tag, permissions and id."""
+
+
+def acl_entries(acl: bytes) -> list[AclEntry]:
+    """The entries of a list. A malformed list, which no kernel accepts, has none."""
+    return list(_ENTRY.iter_unpack(acl[_HEADER:])) if len(acl) % _ENTRY.size == _HEADER else []
+
+
+def with_entries(acl: bytes, entries: Iterable[AclEntry]) -> bytes:
+    """A list with other entries. A malformed one stays as it is."""
+    return acl[:_HEADER] + b"".join(_ENTRY.pack(*one) for one in entries) if len(acl) % _ENTRY.size == _HEADER else acl
+
+
+def effective_entries(mode: int, acl: bytes) -> list[AclEntry]:
+    """The entries for named users and for groups, within the mask. As in Linux, an empty mask turns a list off."""
+    mask = mode >> 3 & 0o7
+    entries = (acl_entries(acl) if mask else []) or [(GROUP_OBJ, mask, 0)]
+    return [(tag, bits & mask, number) for tag, bits, number in entries if tag in (USER, GROUP_OBJ, GROUP)]
