@@ -33,6 +33,7 @@ from .staging.prepare import Preparation, StagingResult
 from .staging.reusable_staging import ReusableStaging
 from .staging.spare_files import SpareFiles
 from .staging.staging import StagedBatch
+from .watch.watcher import OwnArrivals
 
 BatchKey: TypeAlias = tuple[int, int]
 _MAX_SESSIONS = 256
@@ -75,6 +76,7 @@ class Batches:
         """Removes the files that commits replace."""
         self.interrupted = InterruptedCommits(index, versions)
         """The commits that ended half-way."""
+        self.arrivals = OwnArrivals()
 
     @property
     def any_staged(self) -> bool:
@@ -154,9 +156,9 @@ class Batches:
         started = time.time_ns()
         try:
             with self._versions.keeping(beneath, targets) as keeping:
-                rules, note, receive = self._ignore, self._guard.note, self._scans.receive
+                rules, note, receive, own = self._ignore, self._guard.note, self._scans.receive, self.arrivals
                 applier = Applier(
-                    beneath, self._index, rules, special, batch, note, outdated, keeping, self.freeing, receive
+                    beneath, self._index, rules, special, batch, note, outdated, own, keeping, self.freeing, receive
                 )
                 result, records = applier.run(targets)
             refreshed = applier.refreshed
@@ -182,6 +184,7 @@ class Batches:
         self._note_unapplied(key, entries, {*result.failed, *result.changed})
         result.failed.update(refused)
         self._scans.placed.note(records, applier.known)
+        self.arrivals.unconfirmed -= {entry.path for entry, sig in records if sig}
         with suppress(Paused):  # the next operation raises it
             self._guard.changed()
         self._index.set_signatures(refreshed.items())

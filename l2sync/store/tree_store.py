@@ -38,6 +38,7 @@ from .scan.stat_sweep import differing
 from .staging.prepare import StagingResult
 from .tree_access import TreeAccess
 from .tree_history import TreeHistory
+from .watch.watcher import OwnArrivals
 
 
 class TreeStore:
@@ -543,6 +544,11 @@ def run_scan(store: TreeStore, request: ScanRequest) -> ScanReport:
     report = store._scan(request)  # noqa: SLF001
     store.note_databases([*(one.path for one in report.observations), *report.deferred])
     return report
+
+
+def own_arrivals(store: TreeStore) -> OwnArrivals:
+    """What the commits of a tree share with its watcher."""
+    return store._batches.arrivals  # noqa: SLF001
 
 
 def unreported_paths(store: TreeStore) -> set[TreePath] | None:

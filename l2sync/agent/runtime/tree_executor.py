@@ -25,6 +25,7 @@ from l2sync.node.api.events import PositionsStored
 from l2sync.store import Seen, TreeOptions, TreeStore
 from l2sync.store.history.restore import RestoreResult
 from l2sync.store.index.positions import read_positions, write_positions
+from l2sync.store.tree_store import own_arrivals
 
 from .crash_marker import Work
 from .disk_jobs import DiskJobs
@@ -302,11 +303,13 @@ class TreeExecutor:
     def _commit(self, effect: api.Commit) -> None:
         """Queue a commit, as one job with the staging that waits for it: the tree is then checked once."""
         staging, self._staging = self._staging, []
-        placing = self._scheduler.own_writes.begin([target.entry.path for target in effect.targets], self._clock())
+        began, arrivals, unconfirmed = self._clock(), own_arrivals(self.store), set[TreePath]()
+        placing = self._scheduler.own_writes.begin([target.entry.path for target in effect.targets], began)
         quiet = effect.urgency is Urgency.SOON
         staged: list[api.DiskEvent] = []
 
         def work() -> api.Committed:
+            arrivals.unconfirmed = unconfirmed  # the next commit may begin before this one is reported
             with self.store.checked_once():
                 staged.extend(step.work() for step in staging)
                 result = self.store.commit(effect.key, effect.targets, effect.last)
@@ -323,6 +326,7 @@ class TreeExecutor:
                 failed = {target.entry.path: reason for target in effect.targets}
                 committed = api.Committed(self.name, effect.key, (), (), failed)
             self._scheduler.committed({entry.path for entry in committed.applied})
+            self._scheduler.pending.again(unconfirmed, began)
             self.scans.set_timer()
             if quiet:
                 self.on_placing(False)

@@ -21,7 +21,7 @@ from l2sync.base.wakeups import Wake
 from l2sync.modtree import Entry, TreePath
 from l2sync.store import Debouncer, Paused, Touched, Watcher
 from l2sync.store.fs.writers import LeaseWarning
-from l2sync.store.tree_store import unreported_paths
+from l2sync.store.tree_store import own_arrivals, unreported_paths
 
 from .disk_jobs import DiskJobs
 from .tree_executor import TreeExecutor
@@ -227,6 +227,7 @@ class TreeWatch:
             async with self._reading:
                 self._close_watcher()
                 self.watcher = await trio.to_thread.run_sync(self._open_watcher)
+                own_arrivals(self.tree_executor.store).watcher = self.watcher
             self._log.info("watching", by=self.way)
         except OSError as error:
             remedy = f"the whole tree is scanned every {BLIND_INTERVAL // SECOND} s"

@@ -36,6 +36,7 @@ from l2sync.store.staging.checked_directories import indexed_access
 from l2sync.store.staging.deferred_free import DeferredFree
 from l2sync.store.staging.staging import StagedBatch
 from l2sync.store.staging.swap import Keep, Raced, put, put_if_free, take
+from l2sync.store.watch.watcher import OwnArrivals
 
 from .content_sources import ContentSources, is_already
 from .directories import NOT_EMPTY, CommitDirectories, Unsynced
@@ -71,6 +72,7 @@ class Applier:
         batch: StagedBatch,
         note: Callable[[OSError], object],
         outdated: OutdatedFiles,
+        arrivals: OwnArrivals,
         keeping: Keeping | None = None,
         freeing: DeferredFree | None = None,
         receive: bool = False,
@@ -92,7 +94,7 @@ class Applier:
         self._written = TouchedDirectories(
             beneath, self._directories, self._parents, self._jobs, self._wanted_directories, note
         )
-        self._new_files = NewFiles(batch)
+        self._new_files = NewFiles(batch, arrivals)
         self._forwarding = Forwarding(batch, self._written.enter)
         self._order = StepPlan(())
         self._hidden = HiddenDirectories(batch, self._directories, self._outcomes, ())

@@ -15,6 +15,7 @@ from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.stat import is_signature_of
 from l2sync.store.staging.checked_directories import Checked
 from l2sync.store.staging.staging import StagedBatch, StagedFile
+from l2sync.store.watch.watcher import OwnArrivals
 
 from .job import Job
 
@@ -25,8 +26,8 @@ MIN_ENTRIES = 16
 class NewFiles:
     """The staged files of one commit whose paths the index has never had, without hard links or extended attributes."""
 
-    def __init__(self, batch: StagedBatch) -> None:
-        self._batch = batch
+    def __init__(self, batch: StagedBatch, arrivals: OwnArrivals) -> None:
+        self._batch, self._arrivals = batch, arrivals
         self._waiting: dict[TreePath, dict[bytes, StagedFile]] = {}
         self._placed: dict[TreePath, dict[bytes, StagedFile]] = {}
         """Both by directory and name."""
@@ -40,10 +41,8 @@ class NewFiles:
         for entry in entries:
             file = files.get(entry.path)
             staged = file is not None and file.entry is entry and file.area == area and not file.left
-            if file is None or not staged or entry.path in known or entry.link_group or entry.xattrs:
-                others.append(entry)
-                continue
-            if aside and has_copy_name(entry.path):
+            unusual = entry.link_group or entry.xattrs or (aside and has_copy_name(entry.path))
+            if file is None or not staged or entry.path in known or unusual:
                 others.append(entry)
                 continue
             above, child = split_path(entry.path)
@@ -58,18 +57,20 @@ class NewFiles:
 
         ``enter`` checks a directory, and opens it for writing in it.
         """
-        left = []
-        for above, files in self._waiting.items():
-            moved = [False] * len(files)
-            with contextlib.suppress(OSError):  # each job meets the same error, and reports it
-                names = [(file.name, child) for child, file in files.items()]
-                directory = enter(above)
-                for staged, child in names if selinux.policy is not None else ():
-                    selinux.label_staged(staged, self._batch.fd, child, directory)
-                moved = rename_files(self._batch.fd, directory, names)
-            if not all(moved):
-                left += [_job(files.pop(child)) for child, done in zip(list(files), moved, strict=True) if not done]
-            self._placed[above] = files
+        left, paths = [], [file.entry.path for files in self._waiting.values() for file in files.values()]
+        # With a long tick, a signature doesn't show whether a user has changed the file.
+        with self._arrivals.expecting({} if self._batch.beneath.long_tick else self._waiting, paths):
+            for above, files in self._waiting.items():
+                moved = [False] * len(files)
+                with contextlib.suppress(OSError):  # each job meets the same error, and reports it
+                    names = [(file.name, child) for child, file in files.items()]
+                    directory = enter(above)
+                    for staged, child in names if selinux.policy is not None else ():
+                        selinux.label_staged(staged, self._batch.fd, child, directory)
+                    moved = rename_files(self._batch.fd, directory, names)
+                if not all(moved):
+                    left += [_job(files.pop(child)) for child, done in zip(list(files), moved, strict=True) if not done]
+                self._placed[above] = files
         return left
 
     def paths(self) -> Iterator[TreePath]:

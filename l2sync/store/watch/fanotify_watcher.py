@@ -8,26 +8,24 @@ many events is muted in the kernel, until something may have moved it into the t
 from __future__ import annotations
 
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from itertools import chain
 from pathlib import Path
 
-from l2sync.modtree import PRIVATE, ROOT, InvalidPath, TreePath, tree_path
+from l2sync.modtree import ROOT, InvalidPath, TreePath, tree_path
 from l2sync.store.fs.descriptor import opened
 
 from . import fanotify
 from .fanotify import Event, Fanotify
-from .watcher import Naming, Touched, Watcher, child_in
+from .watcher import Names, Naming, Watcher
 
 _REMEMBERED = 1 << 16
 """Number of directories whose path is remembered. Above it, all are forgotten, which costs a few system calls each."""
 _NOISY = 16
 """Number of events after which a directory outside the tree is muted."""
-_AT_ONCE = 200
-"""Up to this number, events are handled faster at once than by a thread."""
 _A_READ = 2000
 """Number of events that one read returns at least, if there are so many."""
-_EVENT = 24
-"""Bytes that FIONREAD counts for each event."""
 _OPENS = fanotify.CREATE | fanotify.MODIFY
 _MOVES = fanotify.MOVED_FROM | fanotify.MOVED_TO
 _ALTERS = fanotify.ONDIR | fanotify.ATTRIB | fanotify.MODIFY
@@ -40,6 +38,7 @@ class FileSystemWatcher(Watcher):
 
     way = "fanotify"
     queue_limit = "fs.fanotify.max_queued_events"
+    _event_bytes, _lists = 24, _MOVES
 
     def __init__(self, root: Path, ignored: Callable[[TreePath], bool]) -> None:
         """Start watching. Raises OSError if the root can't be opened, or the kernel refuses."""
@@ -52,94 +51,64 @@ class FileSystemWatcher(Watcher):
         self._listen_to(self._fanotify.fd)
         self._places: dict[bytes, TreePath | int] = {}
         """By handle, the path of each directory; for one outside the tree, the number of its events."""
-        self._outdated = False
-        """Whether the ignore patterns have changed since directories were looked up."""
-        self._held: list[Event] = []
-        """Events that were read, but not handled yet."""
 
     def watch(self, top: TreePath = ROOT) -> list[TreePath]:
-        """Do nothing: every directory is watched already."""
+        """Forget the paths of all directories, and unmute all. Every directory is watched already."""
+        self._places.clear()
+        self._fanotify.heed_all()
         return []
-
-    def read_some(self) -> Touched | None:
-        """As `read`, if that is quick. None if there are many events, or directories must be read."""
-        if any(fd == self._again for fd, _ in self._either.poll(0)) or self._queued_bytes() // _EVENT > _AT_ONCE:
-            return None
-        self._held += self._fanotify.read()
-        if any(_takes_long(event.mask) for event in self._held):
-            return None
-        return self.read()
-
-    def read(self) -> Touched:
-        """The changes since the last call; empty if there are none. Never waits for events."""
-        try:
-            # Bounded, because the queue may be filled as fast as it is read.
-            for _ in range(1 + self._queued_bytes() // _EVENT // _A_READ):
-                self._held += self._fanotify.read()
-            return self._take_all()
-        except OSError:
-            # A directory could not be looked up, for want of memory or descriptors.
-            return Touched(frozenset(), overflow=True)
 
     def close(self) -> None:
         """Stop watching."""
         super().close()
         self._fanotify.close()
 
-    def _take_all(self) -> Touched:
-        touched: set[TreePath] = set()
-        writing: set[TreePath] = set()
-        overflow = False
-        held, self._held = self._held, []
-        # After reading the events: those that were dropped by the old patterns are found by the scan that reported the
-        # change.
-        if self._told_of_patterns():
-            self._forget()
-            self._outdated = False
-        for event in held:
-            if event.mask & fanotify.Q_OVERFLOW:
-                overflow = True
-                self._forget()
-            elif event.mask & fanotify.RENAME:
-                self._take_rename(event, touched)
-            else:
-                self._take(event, touched, writing)
-        return self._finish(touched, overflow, writing)
+    def _read_events(self) -> Iterator[Event]:
+        # Bounded, because the queue may be filled as fast as it is read.
+        reads = 1 + self._queued_bytes() // self._event_bytes // _A_READ
+        return chain.from_iterable(self._fanotify.read() for _ in range(reads))
 
-    def _take(self, event: Event, touched: set[TreePath], writing: set[TreePath]) -> None:
-        mask, handle, child, _ = event
-        directory = self._find(handle)
-        if isinstance(directory, int):
+    def _take(self, event: Event, own: Names) -> None:
+        mask, handle, child, source = event
+        directory = self._find(handle) if handle else 0
+        moved_in = mask == fanotify.MOVED_TO and self._fanotify.pairs_renames
+        if mask == fanotify.RENAME:
+            moved_in = not source[0] or isinstance(self._find(source[0]), int)
+        if moved_in and not isinstance(directory, int) and directory in own and child in own[directory]:
+            self._altered.add(directory)
+        elif mask & fanotify.RENAME:
+            self._take_rename(event)
+        elif isinstance(directory, int):
             self._drop(handle, directory)
-            return
-        path = directory if child == _SELF else child_in(directory, child, touched)
-        if path is None:
-            return
+        elif (path := directory if child == _SELF else self._child(directory, child)) is not None:
+            self._take_path(path, mask)
+
+    def _take_path(self, path: TreePath, mask: int) -> None:
         if mask & fanotify.ONDIR:
             if mask & _MOVES:
                 # All directories below have other paths now, and one that came in may have been muted before.
-                self._forget()
-            if path == PRIVATE or self._ignored(path):
+                self.watch()
+            if self._ignored(path):
                 return
             if not mask & ~_ALTERS:
                 self._altered.add(path)
                 return
             if mask & fanotify.MOVED_TO:
-                touched.update(self._walk(path))
+                self._touched.update(self._walk(path))
         elif mask & _OPENS and not mask & fanotify.CLOSE_WRITE:
-            writing.add(path)
+            self._writing.add(path)
         elif mask & ~fanotify.ATTRIB:
-            writing.discard(path)
-        touched.add(path)
+            self._writing.discard(path)
+        self._touched.add(path)
         if mask & (fanotify.CREATE | fanotify.DELETE):
             self._name(path, Naming.REMOVED if mask & fanotify.DELETE else Naming.CREATED)
         if mask & _MOVES and not self._fanotify.pairs_renames:
             # The halves can't be paired. To take a move into the tree for a rename can only delay it.
             self._name(path, Naming.RENAMED if mask & fanotify.MOVED_TO else Naming.REMOVED)
 
-    def _take_rename(self, event: Event, touched: set[TreePath]) -> None:
+    def _take_rename(self, event: Event) -> None:
         """Note the names of a rename. Its halves follow, but may have been merged into earlier events."""
-        source, target = self._child(*event.source, touched), self._child(event.handle, event.name, touched)
+        source, target = self._touch(*event.source), self._touch(event.handle, event.name)
         if source is not None and target is not None:
             self._rename(source, target)
         elif source is not None:
@@ -147,13 +116,12 @@ class FileSystemWatcher(Watcher):
         elif target is not None:
             self._name(target, Naming.CREATED)
 
-    def _child(self, handle: bytes, child: bytes, touched: set[TreePath]) -> TreePath | None:
-        """The path of a directory's child, which is added to ``touched``; None if it isn't in the tree."""
+    def _touch(self, handle: bytes, child: bytes) -> TreePath | None:
+        """The path of a directory's child, which counts as changed; None if it isn't in the tree."""
         directory = self._find(handle) if handle else 0
-        path = None if isinstance(directory, int) else child_in(directory, child, touched)
-        if path is None or path == PRIVATE:
-            return None
-        touched.add(path)
+        path = None if isinstance(directory, int) else self._child(directory, child)
+        if path is not None:
+            self._touched.add(path)
         return path
 
     def _find(self, handle: bytes) -> TreePath | int:
@@ -161,7 +129,7 @@ class FileSystemWatcher(Watcher):
         if (known := self._places.get(handle)) is not None:
             return known
         if len(self._places) >= _REMEMBERED:
-            self._forget()
+            self.watch()
         try:
             fd = self._fanotify.open(handle)
         except OSError as error:
@@ -170,8 +138,7 @@ class FileSystemWatcher(Watcher):
             return 0  # the directory above it reports its end
         with opened(fd):
             path = self._place_of(fd)
-        ours = path is not None and path != PRIVATE and not path.startswith(PRIVATE + b"/") and not self._ignored(path)
-        self._places[handle] = place = path if path is not None and ours else 0
+        self._places[handle] = place = 0 if path is None or self._ignored(path) else path
         return place
 
     def _place_of(self, fd: int) -> TreePath | None:
@@ -187,32 +154,17 @@ class FileSystemWatcher(Watcher):
     def _drop(self, handle: bytes, told: int) -> None:
         self._places[handle] = told + 1
         if (told + 1) % _NOISY == 0:  # repeated, since the kernel may have dropped the mute for want of memory
-            try:
-                self._mute(handle)
-            except OSError:
-                return  # it is gone, or the kernel is older than 6.0: its events are dropped here
-
-    def _mute(self, handle: bytes) -> None:
-        with opened(self._fanotify.open(handle)) as fd, self._closing:
-            if not self._outdated:
-                self._fanotify.ignore(fd)
+            # It may be gone, or the kernel older than 6.0: then its events are dropped here.
+            with suppress(OSError), opened(self._fanotify.open(handle)) as fd, self._closing:
+                if not self._outdated:
+                    self._fanotify.ignore(fd)
 
     def _patterns_changed(self) -> None:
         """Unmute everything at once, before the scan that noticed the new patterns goes on.
 
         Called in the tree's thread.
         """
+        super()._patterns_changed()
         with self._closing:
             if not self._closed:
-                self._outdated = True
                 self._fanotify.heed_all()
-        super()._patterns_changed()
-
-    def _forget(self) -> None:
-        """Forget the paths of all directories, and unmute all."""
-        self._places.clear()
-        self._fanotify.heed_all()
-
-
-def _takes_long(mask: int) -> bool:
-    return bool(mask & fanotify.Q_OVERFLOW or (mask & fanotify.ONDIR and mask & _MOVES))

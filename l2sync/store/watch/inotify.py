@@ -6,6 +6,7 @@ import errno
 import os
 import struct
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 
 from inotify_simple import INotify, flags
@@ -15,7 +16,7 @@ from l2sync.modtree import ROOT, TreePath, parent
 from l2sync.store.fs.openat import DIRECTORY
 from l2sync.store.root.mounts import View, entered
 
-from .watcher import FEW, GONE, Naming, Touched, Watcher, child_in
+from .watcher import GONE, Names, Naming, Watcher
 
 _MASK = (
     flags.CLOSE_WRITE
@@ -30,8 +31,8 @@ _MASK = (
 )
 _ENTERS = flags.CREATE | flags.MOVED_TO
 _NAMES = int(_ENTERS | flags.DELETE | flags.MOVED_FROM)
-_CREATE, _MOVED_FROM, _ATTRIB = int(flags.CREATE), int(flags.MOVED_FROM), int(flags.ATTRIB)
-_ISDIR, _OVERFLOW, _ENDS = int(flags.ISDIR), int(flags.Q_OVERFLOW), int(flags.IGNORED | flags.DELETE_SELF)
+_CREATE, _ATTRIB, _MOVED_FROM, _MOVED_TO = map(int, (flags.CREATE, flags.ATTRIB, flags.MOVED_FROM, flags.MOVED_TO))
+_ISDIR, _ENDS = int(flags.ISDIR), int(flags.IGNORED | flags.DELETE_SELF)
 _MAX_MOVES = 1024
 """Number of renames whose first half is remembered. Events of other processes may come between the halves."""
 _OPENS = flags.CREATE | flags.MODIFY
@@ -39,7 +40,7 @@ _ALTERS = (flags.ISDIR | flags.ATTRIB, flags.ISDIR | flags.MODIFY)
 """Events of a directory's attributes. Setting its modification time alone is reported as MODIFY."""
 _HEAD = struct.Struct("iIII")
 _Event = tuple[int, int, int, bytes]
-"""Watch descriptor, mask, cookie and name."""
+"""Mask, watch descriptor, cookie and name."""
 
 
 class InotifyWatcher(Watcher):
@@ -50,6 +51,7 @@ class InotifyWatcher(Watcher):
 
     way = "inotify"
     queue_limit = "fs.inotify.max_queued_events"
+    _event_bytes, _lists = 32, int(_ENTERS | flags.MOVED_FROM)
 
     def __init__(
         self,
@@ -67,8 +69,6 @@ class InotifyWatcher(Watcher):
             super().close()
             raise
         self._listen_to(self._inotify.fileno())
-        self._held: list[_Event] = []
-        """Events that were read, but not handled yet."""
         self._sources = BoundedDict[int, TreePath](_MAX_MOVES)
         """The old paths of renames whose second event has not come, by cookie."""
         self._paths: dict[int, TreePath] = {}
@@ -97,10 +97,11 @@ class InotifyWatcher(Watcher):
             return self._watch(top)
 
     def _watch(self, top: TreePath) -> list[TreePath]:
-        fresh = []
-        waiting = [top]
+        fresh, waiting = [], [top]
         if top == ROOT:
             self.exhausted = False
+            for path in [path for path in self._numbers if path != ROOT and self._ignored(path)]:
+                self._forget(path)  # the patterns have changed
         while waiting and not self.outgrown:
             path = waiting.pop()
             try:
@@ -122,34 +123,6 @@ class InotifyWatcher(Watcher):
                 os.close(fd)
         return fresh
 
-    def read_some(self) -> Touched | None:
-        """As `read`, if that is quick. None if there are many events, or directories must be read."""
-        if any(fd == self._again for fd, _ in self._either.poll(0)) or self._queued_bytes() > FEW:
-            return None
-        self._held += self._read_events()
-        if any(_takes_long(mask) for _, mask, _, _ in self._held):
-            return None
-        return self.read()
-
-    def read(self) -> Touched:
-        """The changes since the last call; empty if there are none. Never waits for events."""
-        touched: set[TreePath] = set()
-        writing: set[TreePath] = set()
-        overflow = False
-        try:
-            if self._told_of_patterns():
-                touched.update(self._watch_anew())
-            held, self._held = self._held, []
-            for event in held + self._read_events():
-                overflow |= self._take(event, touched, writing)
-            if overflow:
-                self.watch()
-        except OSError:
-            # A directory could not be watched, for want of memory or descriptors. The events that were read must not be
-            # lost.
-            overflow = True
-        return self._finish(touched, overflow, writing)
-
     def close(self) -> None:
         """Stop watching."""
         super().close()
@@ -162,59 +135,50 @@ class InotifyWatcher(Watcher):
         while at < end:
             number, mask, cookie, length = _HEAD.unpack_from(raw, at)
             at += _HEAD.size + length
-            events.append((number, mask, cookie, raw[at - length : at].rstrip(b"\0")))
+            events.append((mask, number, cookie, raw[at - length : at].rstrip(b"\0")))
         return events
 
-    def _take(self, event: _Event, touched: set[TreePath], writing: set[TreePath]) -> bool:
-        """Handle one event. Returns True if it says that others were lost."""
-        number, mask, cookie, child = event
-        if mask & _OVERFLOW:
-            return True
+    def _take(self, event: _Event, own: Names) -> None:
+        mask, number, cookie, child = event
+        if (directory := self._paths.get(number)) is None:
+            return
         if mask & _ENDS:
-            self._ended(number)
-            return False
-        directory = self._paths.get(number)
-        path = child_in(directory, child, touched) if child and directory is not None else directory
-        if path is not None and mask in _ALTERS:
+            self._ended(self._paths.pop(number), number)
+        elif mask == _MOVED_TO and directory in own and child in own[directory] and cookie not in self._sources:
+            self._altered.add(directory)
+        elif (path := self._child(directory, child) if child else directory) is not None and mask in _ALTERS:
             self._altered.add(path)
         elif path is not None:
-            touched.add(path)
+            self._touched.add(path)
             if mask & _NAMES:
-                self._take_name(mask, cookie, path, touched)
+                self._take_name(mask, cookie, path)
             if mask & _ISDIR:
-                self._directory_moved(path, mask, touched)
+                self._directory_moved(path, mask)
             elif mask & _OPENS:
-                writing.add(path)
+                self._writing.add(path)
             elif not mask & _ATTRIB:
-                writing.discard(path)
-        return False
+                self._writing.discard(path)
 
-    def _take_name(self, mask: int, cookie: int, path: TreePath, touched: set[TreePath]) -> None:
+    def _take_name(self, mask: int, cookie: int, path: TreePath) -> None:
         if not cookie:
             self._name(path, Naming.CREATED if mask & _CREATE else Naming.REMOVED)
         elif (source := self._sources.pop(cookie, None)) is not None:
             self._rename(source, path)
-            touched.add(source)
+            self._touched.add(source)
         elif mask & _MOVED_FROM:
             self._sources[cookie] = path
             self._name(path, Naming.REMOVED)
         else:
             self._name(path, Naming.CREATED)
 
-    def _watch_anew(self) -> list[TreePath]:
-        for path in [path for path in self._numbers if path != ROOT and self._ignored(path)]:
-            if path in self._numbers:
-                self._forget(path)
-        return self.watch()
-
-    def _directory_moved(self, path: TreePath, mask: int, touched: set[TreePath]) -> None:
+    def _directory_moved(self, path: TreePath, mask: int) -> None:
         if mask & flags.MOVED_FROM:
             self._forget(path)  # the watch of a deleted directory ends by itself
         if mask & (_ENTERS | flags.MOVED_FROM) and not self._ignored(path):
             # What was made in the directory before it was watched gave no event, so all of it is scanned. Also if it
             # was moved away: another one may stand there, since an exchange reports each name as left after it was
             # taken.
-            touched.update(self.watch(path))
+            self._touched.update(self.watch(path))
 
     def _add(self, path: TreePath, fd: int) -> bool:
         number = int(self._inotify.add_watch(b"/proc/self/fd/%d" % fd, _MASK))
@@ -237,17 +201,13 @@ class InotifyWatcher(Watcher):
         while waiting:
             path = waiting.pop()
             waiting += self._below.pop(path, ())
-            if (number := self._numbers.pop(path, None)) is None:
-                continue
-            self._paths.pop(number, None)
-            try:
-                self._inotify.rm_watch(number)
-            except OSError:
-                continue
+            if (number := self._numbers.pop(path, None)) is not None:
+                self._paths.pop(number, None)
+                with suppress(OSError):
+                    self._inotify.rm_watch(number)
 
-    def _ended(self, number: int) -> None:
-        path = self._paths.pop(number, None)
-        if path is not None and self._numbers.get(path) == number:
+    def _ended(self, path: TreePath, number: int) -> None:
+        if self._numbers.get(path) == number:
             del self._numbers[path]
             if path not in self._below:
                 self._unlist(path)
@@ -258,7 +218,3 @@ class InotifyWatcher(Watcher):
             beside.discard(path)
             if not beside:
                 del self._below[parent(path)]
-
-
-def _takes_long(mask: int) -> bool:
-    return bool(mask & flags.Q_OVERFLOW or (mask & flags.ISDIR and mask & (_ENTERS | flags.MOVED_FROM)))

@@ -9,12 +9,13 @@ import struct
 import termios
 import threading
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from enum import Enum, auto
 from fcntl import ioctl
 from pathlib import Path
-from typing import ClassVar
+from typing import Any, ClassVar
 
 from l2sync.modtree import PRIVATE, ROOT, InvalidPath, TreePath, is_too_long, tree_path
 from l2sync.store.fs.descriptor import opened
@@ -25,8 +26,12 @@ from l2sync.store.ignore.matcher import IgnoredDirectories
 from l2sync.store.root.mounts import View
 
 GONE = errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.EXDEV, errno.EACCES
-FEW = 4096
-"""Up to this many bytes, events are handled faster at once than by a thread."""
+_FEW = 200
+"""Up to this number, events are handled faster at once than by a thread."""
+_OVERFLOW, _OF_DIRECTORY = 0x4000, 0x40000000
+"""Bits of an event's mask that are the same for inotify and fanotify."""
+Names = Mapping[TreePath, Container[bytes]]
+"""Names by their directory."""
 
 
 class Naming(Enum):
@@ -53,19 +58,6 @@ class Touched:
     named: Mapping[TreePath, Naming] = field(default_factory=dict, compare=False)
 
 
-def child_in(directory: TreePath, name: bytes, touched: set[TreePath]) -> TreePath | None:
-    """The path of a changed child of a directory; None if it isn't a valid path.
-
-    If the path is too long, the directory counts as changed, so that a scan of it reports the child.
-    """
-    try:
-        return tree_path(directory + b"/" + name if directory else name)
-    except InvalidPath:
-        if is_too_long(directory + b"/" + name):
-            touched.add(directory)
-        return None
-
-
 class Watcher(ABC):
     """Watches every directory of a tree. ``fileno`` is readable when there is something to `read`."""
 
@@ -73,6 +65,10 @@ class Watcher(ABC):
     """The kernel's interface that is used, as shown to users."""
     queue_limit: ClassVar[str]
     """The sysctl for the number of events that the kernel queues."""
+    _event_bytes: ClassVar[int]
+    """Bytes that FIONREAD counts for a usual event."""
+    _lists: ClassVar[int]
+    """The events of a directory after which it is listed."""
 
     def __init__(
         self,
@@ -92,10 +88,15 @@ class Watcher(ABC):
         self._either.register(self._again, select.EPOLLIN)
         self._events = -1
         """The descriptor of the kernel's events."""
-        self._altered: set[TreePath] = set()
-        """Directories whose attributes have changed, by the events that are being handled."""
+        self._held: list[tuple[list[Any], Names]] = []
+        """Unhandled reads: the events, each with its mask first, and `_arriving` as it was. Guarded by `_closing`."""
+        self._outdated = False
+        """Whether the ignore patterns have changed since events were last handled."""
+        self._arriving: Names = {}
+        """See `OwnArrivals`."""
+        self._touched, self._writing, self._altered = set[TreePath](), set[TreePath](), set[TreePath]()
         self._named: dict[TreePath, Naming] = {}
-        """`Touched.named`, by the same events."""
+        """The parts of `Touched`, by the events that are being handled."""
         self._last_rename: tuple[TreePath, TreePath] | None = None
         self._closing = threading.Lock()
         self._closed = False
@@ -117,7 +118,8 @@ class Watcher(ABC):
 
     def mute(self, muted: bool) -> None:
         """Set whether events leave `fileno` unreadable. The kernel queues them all the same."""
-        self._either.modify(self._events, 0 if muted else select.EPOLLIN)
+        for fd in self._events, self._again:
+            self._either.modify(fd, 0 if muted else select.EPOLLIN)
 
     def _listen_to(self, events: int) -> None:
         self._events = events
@@ -127,13 +129,26 @@ class Watcher(ABC):
     def watch(self, top: TreePath = ROOT) -> list[TreePath]:
         """Watch a directory and all below it. Returns the directories to be scanned. Raises OSError."""
 
-    @abstractmethod
     def read_some(self) -> Touched | None:
         """As `read`, if that is quick. None if there are many events, or directories must be read."""
+        queued = self._queued_bytes() // self._event_bytes
+        if self._outdated or queued + sum(len(events) for events, _ in self._held) > _FEW:
+            return None
+        self._collect()
+        masks = {event[0] for events, _ in self._held for event in events}
+        slow = any(mask & _OVERFLOW or (mask & _OF_DIRECTORY and mask & self._lists) for mask in masks)
+        return None if slow else self.read()
 
-    @abstractmethod
     def read(self) -> Touched:
         """The changes since the last call; empty if there are none. Never waits for events."""
+        overflow = True  # also if a directory can't be watched or looked up, for want of memory or descriptors
+        with suppress(OSError):
+            overflow = self._take_all()
+        # A directory that has other events besides those of its attributes must be listed.
+        altered, writing = frozenset(self._altered - self._touched), frozenset(self._writing)
+        touched = Touched(altered.union(self._touched), overflow, writing, altered, self._named)
+        self._touched, self._writing, self._altered, self._named = set(), set(), set(), {}
+        return touched
 
     def close(self) -> None:
         """Stop watching."""
@@ -145,11 +160,51 @@ class Watcher(ABC):
             os.close(self._again)
         self._beneath.close()
 
-    def _finish(self, touched: set[TreePath], overflow: bool, writing: set[TreePath]) -> Touched:
-        """The result of a read. A directory that has other events besides those of its attributes must be listed."""
-        altered, self._altered = frozenset(self._altered - touched), set()
-        named, self._named = self._named, {}
-        return Touched(altered.union(touched), overflow, frozenset(writing), altered, named)
+    def _read_events(self) -> Iterable[Any]:
+        """Take the events from the kernel's queue. Raises OSError."""
+        raise NotImplementedError
+
+    def _take(self, event: Any, own: Names) -> None:
+        """Handle one event. A move from outside the tree to a name in ``own`` only alters its directory."""
+        raise NotImplementedError
+
+    def _collect(self, arrived: bool = False) -> None:
+        """Move the kernel's events to `_held`. ``arrived``: end `_arriving` with them. Any thread. Raises OSError."""
+        with self._closing:
+            if not self._closed:
+                self._held.append((events := list[Any](), self._arriving))
+                if arrived:
+                    self._arriving = {}
+                    os.eventfd_write(self._again, 1)  # the kernel's descriptor will no longer be readable
+                events += self._read_events()
+
+    def _take_all(self) -> bool:
+        """Handle all events up to now. Returns whether some were lost. Raises OSError."""
+        self._collect()
+        with self._closing, suppress(BlockingIOError):
+            held, outdated, self._held, self._outdated = self._held, self._outdated, [], False
+            os.eventfd_read(self._again)
+        overflow = False
+        if outdated:  # events that were dropped by the old patterns are found by the scan that reported the change
+            self._touched.update(self.watch())
+        for events, own in held:
+            for event in events:
+                if event[0] & _OVERFLOW:
+                    overflow = True
+                else:
+                    self._take(event, own)
+        if overflow:
+            self.watch()
+        return overflow
+
+    def _child(self, directory: TreePath, name: bytes) -> TreePath | None:
+        """The path of a changed child of a directory; None if it isn't a valid path."""
+        try:
+            return tree_path(directory + b"/" + name if directory else name)
+        except InvalidPath:
+            if is_too_long(directory + b"/" + name):
+                self._touched.add(directory)  # so that a scan of it reports the child
+            return None
 
     def _name(self, path: TreePath, naming: Naming) -> None:
         self._named.pop(path, None)
@@ -166,27 +221,20 @@ class Watcher(ABC):
         """Note that other directories are ignored now. Called in the tree's thread: it only makes `fileno` readable."""
         with self._closing:
             if not self._closed:
+                self._outdated = True
                 os.eventfd_write(self._again, 1)
 
     def _queued_bytes(self) -> int:
         """Bytes of events that wait to be read."""
         return int(struct.unpack("i", ioctl(self._events, termios.FIONREAD, bytes(4)))[0])
 
-    def _told_of_patterns(self) -> bool:
-        try:
-            return os.eventfd_read(self._again) > 0
-        except BlockingIOError:
-            return False
-
     def _directories_in(self, path: TreePath, fd: int) -> list[TreePath]:
         prefix = path + b"/" if path else b""
         with os.scandir(fd) as listing:
-            children = [os.fsencode(item.name) for item in listing if item.is_dir(follow_symlinks=False)]
-        return [
-            child
-            for child in (TreePath(prefix + one) for one in children)
-            if child != PRIVATE and not self._ignored(child)
-        ]
+            children = [
+                TreePath(prefix + os.fsencode(one.name)) for one in listing if one.is_dir(follow_symlinks=False)
+            ]
+        return [child for child in children if child != PRIVATE and not self._ignored(child)]
 
     def _walk(self, top: TreePath) -> list[TreePath]:
         """``top`` and all directories below it that can be listed."""
@@ -197,3 +245,30 @@ class Watcher(ABC):
                 waiting += self._directories_in(path, fd)
                 found.append(path)
         return found
+
+
+class OwnArrivals:
+    """The new files that commits move into a tree, whose arrivals its watcher drops (decision 43).
+
+    An arrival is dropped only if it was read before the commit takes the file's signature, which shows whose it was.
+    The kernel merges no later event into one that was read.
+    """
+
+    def __init__(self) -> None:
+        self.watcher: Watcher | None = None
+        self.unconfirmed: set[TreePath] = set()
+        """Paths that are owed a scan: an arrival may have been dropped, and the index has no signature for it."""
+
+    @contextmanager
+    def expecting(self, names: Names, paths: Iterable[TreePath]) -> Iterator[None]:
+        """A block that gives files these names, which have these paths. Their signatures must be taken after it."""
+        if (watcher := self.watcher) is None or not names:
+            yield
+            return
+        self.unconfirmed.update(paths)
+        watcher._arriving = names  # noqa: SLF001
+        try:
+            yield
+        finally:
+            with suppress(OSError):  # the watcher's reader meets the same error
+                watcher._collect(arrived=True)  # noqa: SLF001

@@ -12,11 +12,12 @@ from l2sync.agent.scheduler.scheduler import Scheduler
 from l2sync.base.time_units import SECOND
 from l2sync.store import Debouncer, TreeOptions, open_watcher
 from l2sync.store.scan.scan_request import ScanRequest
-from l2sync.store.tree_store import run_scan
+from l2sync.store.tree_store import own_arrivals, run_scan
 from tests.call_count import count_calls
 from tests.rig.replica import Replica
 
-FILES = 300
+FILES = 250
+"""Fewer than `POINTER_STRIDE`, so that none passes for a pointer."""
 VIEW = TreeView(lambda: None, lambda: False, lambda: False, lambda: False, lambda: (0, 0))
 
 
@@ -29,6 +30,7 @@ def test_own_files_take_few_calls_and_a_users_change_among_them_is_found(tmp_pat
 
     def check() -> None:
         scheduler.touched(watcher.read(), 0)
+        assert scheduler.pending.records.keys() == {b"", b"7"}
         (request,) = scheduler.advance(SECOND)
         assert isinstance(request, ScanRequest)
         report = run_scan(b.store, request)
@@ -40,7 +42,8 @@ def test_own_files_take_few_calls_and_a_users_change_among_them_is_found(tmp_pat
             (a.root / str(number)).write_text("ours")
         entries = a.scan()
         scheduler.own_writes.begin([entry.path for entry in entries], 0)
+        own_arrivals(b.store).watcher = watcher
         b.receive(a, entries)
         (b.root / "7").write_text("the user's")
-        assert count_calls(check) < 70 * FILES
+        assert count_calls(check) < 10 * FILES
     assert found == [b"7"]
