@@ -165,11 +165,11 @@ class Batches:
             if tick := beneath.long_tick:
                 records = [(entry, flag_if_racy(sig, started, tick)) for entry, sig in records]
                 refreshed = {path: flag_if_racy(sig, started, tick) for path, sig in refreshed.items()}
-            if applier.broken_off:
+            if applier.outcomes.broken_off:
                 interrupted.add(rest := batch.label + _REST)
-                self._index.journal.write(rest, applier.broken_off)
+                self._index.journal.write(rest, applier.outcomes.broken_off)
             self.waiting.forget(entry.path for entry, _ in records)
-            self.waiting.note(beneath, applier.blocked)
+            self.waiting.note(beneath, applier.outcomes.blocked)
             # The content of waiting paths stays staged, so that it need not be sent again.
             waiting = [path for path in self.waiting.paths if path in batch.files]
             closed = batch.label if last and not waiting and batch.label not in interrupted else None

@@ -6,7 +6,7 @@ Each file is the old one or the new one at any time, and no user's change is los
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable
 from functools import partial
 
 from l2sync.base.display_path import display_path
@@ -45,7 +45,7 @@ from .hidden_directories import HiddenDirectories
 from .job import Job
 from .link_plan import LinkPlan
 from .new_files import NewFiles, signatures_of
-from .outcomes import Blocked, CommitResult, Outcomes
+from .outcomes import CommitResult, Outcomes
 from .outdated_files import OutdatedFiles
 from .precondition import Precondition, PreconditionCheck
 from .step_plan import StepPlan
@@ -87,17 +87,18 @@ class Applier:
         self._special = special
         self._batch = batch
         self._directories = Directories(beneath, fixed=True)
-        self._parents: dict[TreePath, Row] = {}
-        self._outcomes = Outcomes(beneath, self._parents, note)
-        self._jobs, self._ended, self._result = self._outcomes.jobs, self._outcomes.ended, self._outcomes.result
+        self.known: dict[TreePath, Row] = {}
+        """The rows that the index has of the targets' paths and of the directories above them."""
+        self.outcomes = Outcomes(beneath, self.known, note)
+        self._jobs, self._ended, self._result = self.outcomes.jobs, self.outcomes.ended, self.outcomes.result
         self._wanted_directories: dict[TreePath, Entry] = {}
         self._written = TouchedDirectories(
-            beneath, self._directories, self._parents, self._jobs, self._wanted_directories, note
+            beneath, self._directories, self.known, self._jobs, self._wanted_directories, note
         )
         self._new_files = NewFiles(batch, arrivals)
         self._forwarding = Forwarding(batch, self._written.enter)
         self._order = StepPlan(())
-        self._hidden = HiddenDirectories(batch, self._directories, self._outcomes, ())
+        self._hidden = HiddenDirectories(batch, self._directories, self.outcomes, ())
         self._records: list[tuple[Entry, bytes]] = []
         self.refreshed: dict[TreePath, bytes] = {}
         """New signatures of files that stay as they are, but whose number of links has changed."""
@@ -121,21 +122,6 @@ class Applier:
             self._beneath, self._directories, self._links, self._sources, self._ignore, self._special
         )
 
-    @property
-    def broken_off(self) -> list[Entry]:
-        """Entries whose job an error ended: see `Outcomes`."""
-        return self._outcomes.broken_off
-
-    @property
-    def blocked(self) -> Mapping[TreePath, Blocked]:
-        """Paths that wait for a file to be closed."""
-        return self._outcomes.blocked
-
-    @property
-    def known(self) -> Mapping[TreePath, Row]:
-        """The rows that the index has of the targets' paths and of the directories above them."""
-        return self._parents
-
     def run(self, targets: Iterable[Target]) -> tuple[CommitResult, list[tuple[Entry, bytes]]]:
         """Put the targets in place. Returns the result, and the entries with their signatures for the index."""
         with self._directories:
@@ -145,16 +131,16 @@ class Applier:
             # Before anything is put into them, because that changes their times and signatures.
             self._check_directories()
             self._change_names()
-            SharedInodes(self._outcomes, self._sources, self._links, self._batch, self._directories).separate()
+            SharedInodes(self.outcomes, self._sources, self._links, self._batch, self._directories).separate()
             self._outdated.forget(job.entry for job in self._ended)
             if unapplied := {*self._result.failed, *self._result.changed}:
                 self._outdated.note(entry for entry in entries if entry.path in unapplied)
             # Directories get their attributes last, because every change in them sets their times. They close from
             # the deepest up; those that have to wait for one above then open from the top down.
-            directories = [job for job in self._outcomes.in_order() if job.entry.kind is Kind.DIR]
-            self._outcomes.each(reversed(directories), self._finish_directory)
+            directories = [job for job in self.outcomes.in_order() if job.entry.kind is Kind.DIR]
+            self.outcomes.each(reversed(directories), self._finish_directory)
             suspended = self._commit_directories.suspended
-            self._outcomes.each((job for job in directories if job.path in suspended), self._finish_directory)
+            self.outcomes.each((job for job in directories if job.path in suspended), self._finish_directory)
             self._written.restore({job.path for job in self._ended})
             if self._keeping is not None:
                 self._keeping.sync()
@@ -176,21 +162,21 @@ class Applier:
 
     def _change_names(self) -> None:
         """Make, replace and remove all names."""
-        jobs = self._outcomes.in_order()
+        jobs = self.outcomes.in_order()
         standing = [job for job in jobs if job.entry.kind not in (Kind.DIR, Kind.TOMBSTONE)]
         # Content is durable in the staging area before any name changes: a crash leaves no half file.
         changed = len(self._result.changed)
-        self._outcomes.each((job for job in standing if not self._links.follows(job)), self.supply)
+        self.outcomes.each((job for job in standing if not self._links.follows(job)), self.supply)
         if self._order.needed and len(self._result.changed) > changed:
             # A file's local source is gone. Pointers must not overtake it, so they come again with its content.
             late = (job for job in jobs if job.entry.deleted or self._order.concerns(job.entry))
-            self._outcomes.each(late, self._outcomes.change)
-            jobs = self._outcomes.in_order()
+            self.outcomes.each(late, self.outcomes.change)
+            jobs = self.outcomes.in_order()
         self._batch.sync()
         if self._order.needed:
-            self._hidden = HiddenDirectories(self._batch, self._directories, self._outcomes, jobs)
+            self._hidden = HiddenDirectories(self._batch, self._directories, self.outcomes, jobs)
         with contextlib.closing(self._hidden):
-            self._outcomes.each((job for job in jobs if job.entry.kind is Kind.DIR), self.make_directory)
+            self.outcomes.each((job for job in jobs if job.entry.kind is Kind.DIR), self.make_directory)
             self._take_steps()
 
     def _take_steps(self) -> None:
@@ -198,18 +184,18 @@ class Applier:
         following = [job for job in early if self._links.follows(job) and not job.entry.deleted]
         self._place_all([job for job in early if not self._links.follows(job) and not job.entry.deleted])
         # Hard links come before deletions, so that a renamed link is never missing under both names.
-        self._outcomes.each(following, self._follow)
-        self._outcomes.each((job for job in reversed(early) if job.entry.deleted), self._remove)
+        self.outcomes.each(following, self._follow)
+        self.outcomes.each((job for job in reversed(early) if job.entry.deleted), self._remove)
         if self._hidden.top_of:
             self._written.sync()  # else a power failure could leave a revealed directory half filled
         for job in ordered:
             if job.entry.kind is Kind.DIR:
-                self._outcomes.each([job], self._reveal)
+                self.outcomes.each([job], self._reveal)
                 self._hidden.drop(job.path)
             elif job.entry.deleted:
-                self._outcomes.each([job], self._remove)
+                self.outcomes.each([job], self._remove)
             elif left := self._place_new([job]):
-                self._outcomes.each(left, self._follow)
+                self.outcomes.each(left, self._follow)
 
     def _place_all(self, jobs: list[Job]) -> None:
         """Put these jobs' targets in place, and the new files that need no job."""
@@ -217,15 +203,15 @@ class Applier:
         self._jobs.update((job.path, job) for job in taken)
         if left := taken + self._place_new(jobs):
             with contextlib.closing(self._forwarding.ahead_of(left)) as ready:
-                self._outcomes.each(ready, self.place)
+                self.outcomes.each(ready, self.place)
 
     # --- beginning --------------------------------------------------------------------------------
 
     def _make_jobs(self, entries: list[Entry]) -> None:
         paths = {entry.path for entry in entries}
         rows = self._index.rows(paths)
-        self._parents.update(rows)
-        self._parents.update(self._index.rows(directories_above(paths) - paths))
+        self.known.update(rows)
+        self.known.update(self._index.rows(directories_above(paths) - paths))
         self._order = StepPlan(entries)
         ordered = {entry.path for entry in entries if self._order.concerns(entry)} if self._order.needed else ()
         for entry in self._new_files.take(entries, rows.keys() | ordered if ordered else rows):
@@ -257,14 +243,14 @@ class Applier:
     def _passes(self, job: Job, check: Callable[[Job], object]) -> bool:
         """Whether a job that is not open yet passes a check. Else it is ended here."""
         self._jobs[job.path] = job
-        self._outcomes.attempt(job, check)
+        self.outcomes.attempt(job, check)
         return self._jobs.pop(job.path, None) is not None
 
     def _check_directories(self) -> None:
         """Check the preconditions of directories first: changes inside a directory change its signature."""
-        for job in self._outcomes.in_order():
+        for job in self.outcomes.in_order():
             if job.entry.kind is Kind.DIR or job.was_directory:
-                self._outcomes.attempt(job, self._check_directory)
+                self.outcomes.attempt(job, self._check_directory)
 
     def _check_directory(self, job: Job) -> None:
         if self._may_proceed(job) and job.status is not None and kind_of(job.status) is Kind.DIR:
@@ -274,11 +260,11 @@ class Applier:
         """Check a job's precondition. If its path was changed, the job is ended here. Raises OSError."""
         verdict = self._judge.verdict(job)
         if verdict is Precondition.CHANGED and self._judge.unseen(job):
-            self._outcomes.fail(job, "something that is not synced is there")
+            self.outcomes.fail(job, "something that is not synced is there")
         elif verdict is Precondition.CHANGED:
-            self._outcomes.change(job)
+            self.outcomes.change(job)
             if job.path != ROOT and job.status is not None and self._has_writer(job):
-                self._outcomes.wait(job)  # else the version would be sent again and again while the scan waits, too
+                self.outcomes.wait(job)  # else the version would be sent again and again while the scan waits, too
         return verdict
 
     def _may_proceed(self, job: Job) -> bool:
@@ -304,11 +290,11 @@ class Applier:
         if self._sources.supply(job):
             return
         if job.path in self._batch.broken:
-            self._outcomes.fail(job, self._batch.broken[job.path])
+            self.outcomes.fail(job, self._batch.broken[job.path])
         else:
             # The local file that was to supply the content has been changed since. That is no error: other nodes send
             # the entry again.
-            self._outcomes.change(job)
+            self.outcomes.change(job)
 
     # --- the steps --------------------------------------------------------------------------------
 
@@ -341,8 +327,8 @@ class Applier:
         was_directory = job.was_directory
         if not was_directory and not self._may_proceed(job):
             return
-        if was_directory and any(covers(job.path, path) for path in self._outcomes.blocked):
-            self._outcomes.change(job)  # the exchange would take the open file's path away for a moment
+        if was_directory and any(covers(job.path, path) for path in self.outcomes.blocked):
+            self.outcomes.change(job)  # the exchange would take the open file's path away for a moment
             return
         directory = self._written.enter_for(job.path)
         if job.staged is None:
@@ -374,12 +360,10 @@ class Applier:
         for job in jobs:
             path = job.entry.path
             if job.staged is not None and job.before is None and path in self._jobs and not self._links.follows(job):
-                try:
-                    if put_if_free(job.staged, self._batch.fd, name(path), self._written.enter_for(path)):
-                        self._ended.append(job)
-                        continue
-                except OSError:
-                    pass  # the way that checks first meets the same error, and reports it
+                with contextlib.suppress(OSError):  # the way that checks first meets the same error, and reports it
+                    put_if_free(job.staged, self._batch.fd, name(path), self._written.enter_for(path))
+                    self._ended.append(job)
+                    continue
             left.append(job)
         return left
 
@@ -436,9 +420,9 @@ class Applier:
         """
         reason = self._commit_directories.why_not_empty(job)
         if reason is None:
-            self._outcomes.change(job)
+            self.outcomes.change(job)
         else:
-            self._outcomes.fail(job, reason)
+            self.outcomes.fail(job, reason)
 
     def _finish_directory(self, job: Job) -> None:
         try:
@@ -446,7 +430,7 @@ class Applier:
                 self._written.note(job.path)
                 self._ended.append(job)
         except Unsynced as error:
-            self._outcomes.fail(job, str(error))
+            self.outcomes.fail(job, str(error))
 
     def _check_emptied(self, job: Job) -> None:
         """Raise OSError or Unsynced if a directory's new permissions would show what should be gone or closed."""
@@ -457,7 +441,7 @@ class Applier:
             return
         self._written.check_closed(job.path)
         for path in (*self._result.failed, *self._result.changed):
-            wanted, row = self._wanted_directories.get(path), self._parents.get(path)
+            wanted, row = self._wanted_directories.get(path), self.known.get(path)
             if wanted is None or row is None or row.kind is not Kind.DIR or not covers(job.path, path):
                 continue
             if lets_more_through(Access.of(wanted), indexed_access(row)):

@@ -5,13 +5,13 @@ from __future__ import annotations
 import errno
 import os
 import stat
-from collections.abc import Iterator
 
 from l2sync.modtree import TreePath
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.in_use import InUse, check_all_unused
 from l2sync.store.fs.openat import DIRECTORY, open_beneath, rewound, stat_beneath
 from l2sync.store.ignore.matcher import IgnoreMatcher
+from l2sync.store.scan.listing import names_in
 from l2sync.store.staging.swap import Raced, take
 
 _DEEPEST = 128
@@ -29,10 +29,11 @@ def clear(path: TreePath, directory: int, ignore: IgnoreMatcher, spare: tuple[by
     removed; InUse if a file is open for writing; Raced.
     """
     owner = os.fstat(directory).st_uid
-    if not all(ignore.expendable(TreePath(path + b"/" + child), below) for child, below in _children(directory)):
+    found = list(names_in(rewound(directory)))
+    if not all(ignore.expendable(TreePath(path + b"/" + child), below) for child, below in found):
         return False
     check_all_unused(b".", directory)
-    for child, below in _children(directory):
+    for child, below in list(names_in(rewound(directory))):
         # Checked again, because another thing may have taken the name.
         if ignore.expendable(TreePath(path + b"/" + child), below):
             _remove(child, below, directory, owner, spare)
@@ -54,13 +55,6 @@ def _remove(child: bytes, is_directory: bool, above: int, owner: int, spare: tup
     with opened(open_beneath(above, child, DIRECTORY)) as directory:  # of no other file system
         if os.fstat(directory).st_uid != owner:
             raise OSError(errno.EPERM, "an ignored directory in it belongs to another user")
-        for one, below in _children(directory):
+        for one, below in list(names_in(rewound(directory))):
             _remove(one, below, directory, owner, spare, depth + 1)
     os.rmdir(child, dir_fd=above)
-
-
-def _children(directory: int) -> Iterator[tuple[bytes, bool]]:
-    """The names in an open directory, and whether each is a directory itself."""
-    with os.scandir(rewound(directory)) as listing:
-        found = [(os.fsencode(item.name), item.is_dir(follow_symlinks=False)) for item in listing]
-    return iter(found)

@@ -133,7 +133,7 @@ class LinkPlan:
         """New signatures of names that stay as they are, but whose inode gained or lost links."""
         found = {}
         for path in self._clean.difference(ended):
-            status = self._seen(path)
+            status = self._directories.seen(path)
             if status is not None and inode(status) in self.moved:
                 sig, known = signature(status), self._rows[path].signature
                 if sig != known and without_ctime(sig) == without_ctime(known):
@@ -177,18 +177,8 @@ class LinkPlan:
         """Whether the inode may get the new attributes in place: nobody gains by it, and no unknown name shows it."""
         if job.before is None or not self._inplace.file(job.before, job.entry):
             return False
-        status = self._seen(job.path)
+        status = self._directories.seen(job.path)  # the job meets an error itself, and reports it
         return status is None or self.known_names(job, status)
-
-    def _seen(self, path: TreePath) -> os.stat_result | None:
-        """The status of a path; None also if it can't be read.
-
-        The path's own job then meets the error and reports it.
-        """
-        try:
-            return self._directories.stat(path)
-        except OSError:
-            return None
 
     def known_names(self, job: Job, status: os.stat_result) -> bool:
         """Whether the index knows all names of an inode. A name elsewhere would change with them."""
@@ -216,8 +206,9 @@ class LinkPlan:
             row = self._rows[path]
             with contextlib.suppress(OSError):
                 status = self._directories.unchanged(path, row.signature)
-                if status or ((status := self._seen(path)) and self._holds(row.entry(), status, self._directories)):
-                    self._standing[path] = status.st_ino
+                seen = status or self._directories.seen(path)
+                if seen and (status or self._holds(row.entry(), seen, self._directories)):
+                    self._standing[path] = seen.st_ino
                     return path
         return None
 

@@ -9,7 +9,7 @@ import msgspec
 
 from l2sync.modtree import Entry, name
 from l2sync.store.fs.chunker import READ
-from l2sync.store.fs.file_handle import FileHandle, same_thing
+from l2sync.store.fs.file_handle import FileHandle, same_thing, with_attributes
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.staging.checked_directories import same_place
 from l2sync.store.staging.staging import StagedBatch
@@ -36,15 +36,7 @@ def part(entry: Entry, inode: int, batch: StagedBatch, directories: Directories)
         status = os.fstat(source)
         if status.st_ino != inode or not stat.S_ISREG(status.st_mode):
             raise Raced
-        seen = msgspec.structs.replace(
-            entry,
-            mode=stat.S_IMODE(status.st_mode),
-            uid=status.st_uid,
-            gid=status.st_gid,
-            mtime_ns=status.st_mtime_ns,
-            size=status.st_size,
-            xattrs=xattrs.read(source),
-        )
+        seen = msgspec.structs.replace(with_attributes(entry, status, xattrs.read(source)), size=status.st_size)
         file = batch.copy_open(seen, source, status.st_size)
         if not same_thing(os.fstat(source), status):
             raise Raced

@@ -77,10 +77,7 @@ def _database(path: TreePath, directories: Directories) -> dict[TreePath, os.sta
     main = TreePath(path.removesuffix(_WAL))
     found = {}
     for file in (TreePath(main + _WAL), main):
-        try:
-            status = directories.stat(file)
-        except OSError:
-            return {}
+        status = directories.seen(file)
         if status is None or not status.st_size or not _is_open(file, directories):
             return {}
         found[file] = status

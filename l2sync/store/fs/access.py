@@ -7,17 +7,13 @@ from __future__ import annotations
 
 import os
 import stat
-import struct
 from functools import lru_cache
 from typing import NamedTuple, TypeAlias
 
 from l2sync.modtree import Observation
 
-from .xattrs import ACCESS_ACL, DEFAULT_ACL, Attributes, Xattrs
+from .xattrs import ACCESS_ACL, DEFAULT_ACL, Attributes, Xattrs, acl_entries, mode_without_acl
 
-_ACL_HEADER = 4
-_ACL_ENTRY = struct.Struct("<HHI")
-"""Tag, permissions and id, as in linux/posix_acl_xattr.h."""
 _USER, _OWNING_GROUP, _GROUP = 0x02, 0x04, 0x08
 _ANY_OTHER_USER = -1
 ANY = os.R_OK | os.W_OK | os.X_OK
@@ -52,8 +48,7 @@ class Access(NamedTuple):
 
     def without_acl(self) -> Access:
         """What a file system that stores no lists enforces: see `Xattrs.shown`."""
-        group = next((bits for tag, bits, _ in acl_entries(self.acl) if tag == _OWNING_GROUP), ANY)
-        return Access(self.mode & ~((~group & ANY) << 3), self.uid, self.gid)
+        return Access(mode_without_acl(self.mode, self.acl), self.uid, self.gid)
 
     def __str__(self) -> str:
         return f"{self.mode:04o} {self.uid}:{self.gid}{' with an ACL' if self.acl else ''}"
@@ -72,11 +67,6 @@ class _Groups(NamedTuple):
 
     def admit(self, groups: set[int]) -> bool:
         return not groups.isdisjoint(self.allowed) or (self.others and groups.isdisjoint(self.denied))
-
-
-def acl_entries(acl: bytes) -> list[tuple[int, int, int]]:
-    """Tag, permissions and id of each entry of a list. A malformed list, which no kernel accepts, has none."""
-    return list(_ACL_ENTRY.iter_unpack(acl[_ACL_HEADER:])) if len(acl) % _ACL_ENTRY.size == _ACL_HEADER else []
 
 
 @lru_cache(maxsize=256)

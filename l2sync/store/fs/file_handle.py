@@ -21,8 +21,10 @@ from l2sync.modtree import Entry, Kind
 from l2sync.store.owners.owner_map import NO_OWNER
 from l2sync.store.private_area import is_exposed
 
+from .descriptor import opened
 from .libc import suppress_errno
 from .openat import DIRECTORY, CrossDevice, Swapped, open_beneath
+from .stat import owner_of
 from .xattrs import CAPABILITY, SELINUX, Attributes, Xattrs
 
 _Fd = TypeVar("_Fd", bound=int)
@@ -122,13 +124,10 @@ def make(entry: Entry, child: bytes, area: int, xattrs: Xattrs) -> os.stat_resul
     """
     if entry.kind is Kind.DIR:
         os.mkdir(child, 0o700, dir_fd=area)
-        fd = open_beneath(area, child, DIRECTORY)  # calls on a descriptor take half as long as by /proc
-        try:
+        with opened(open_beneath(area, child, DIRECTORY)) as fd:  # calls on it take half as long as by /proc
             status = os.fstat(fd)
             _give(entry, fd, status, xattrs)
             return status
-        finally:
-            os.close(fd)
     if entry.kind is Kind.LINK:
         os.symlink(entry.target, child, dir_fd=area)
     else:
@@ -200,18 +199,16 @@ def _give(entry: Entry, file: int | bytes, status: os.stat_result, xattrs: Xattr
         raise
 
 
+def with_attributes(entry: Entry, status: os.stat_result, xattrs: Attributes) -> Entry:
+    """The entry with the mode, the owners and the mtime of a status, and with these extended attributes."""
+    mode, uid, gid = owner_of(status)
+    return msgspec.structs.replace(entry, mode=mode, uid=uid, gid=gid, mtime_ns=status.st_mtime_ns, xattrs=xattrs)
+
+
 def _put_back(entry: Entry, file: int | bytes, status: os.stat_result, there: Attributes, xattrs: Xattrs) -> None:
     """Restore the old attributes, because a scan would take half-changed ones for a user's change."""
-    old = msgspec.structs.replace(
-        entry,
-        mode=stat.S_IMODE(status.st_mode),
-        uid=status.st_uid,
-        gid=status.st_gid,
-        mtime_ns=status.st_mtime_ns,
-        xattrs=there,
-    )
     try:
-        _set(old, file, _status(file), xattrs.read(file), xattrs)
+        _set(with_attributes(entry, status, there), file, _status(file), xattrs.read(file), xattrs)
     except (OSError, ValueError, OverflowError):
         return
 

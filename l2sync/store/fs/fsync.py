@@ -10,9 +10,10 @@ import os
 import stat
 from collections.abc import Iterable
 
-from l2sync.modtree import ROOT, Observation, TreePath, ancestors, name, parent
+from l2sync.modtree import Observation, TreePath, ancestors, name, parent
 
 from .chunker import READ
+from .descriptor import opened
 from .open_directories import Directories
 from .openat import NOT_THERE
 from .tree_root import Beneath
@@ -48,16 +49,12 @@ def sync_directories(paths: Iterable[TreePath], directories: Directories) -> boo
 
 def _one_by_one(seen: list[Observation], beneath: Beneath) -> bool:
     """Sync the files one by one. Returns False if one can't be opened: then the whole file system must be synced."""
-    directories = {_above(one.path) for one in seen}
-    with Directories(beneath) as opened:
+    directories = {parent(one.path) for one in seen}
+    with Directories(beneath) as places:
         for one in seen:
-            if not one.deleted and one.path not in directories and not _sync(one.path, opened):
+            if not one.deleted and one.path not in directories and not _sync(one.path, places):
                 return False
-        return all(_sync_directory(path, opened) for path in directories)
-
-
-def _above(path: TreePath) -> TreePath:
-    return ROOT if path == ROOT else parent(path)
+        return all(_sync_directory(path, places) for path in directories)
 
 
 def _sync(path: TreePath, directories: Directories) -> bool:
@@ -68,12 +65,10 @@ def _sync(path: TreePath, directories: Directories) -> bool:
         fd = os.open(name(path) or b".", READ, dir_fd=directories.holder(path))
     except OSError as error:
         return error.errno in NOT_THERE
-    try:
+    with opened(fd):
         if stat.S_IFMT(os.fstat(fd).st_mode) != stat.S_IFMT(status.st_mode):
             return False  # a user has replaced it since, and a FIFO can't be synced
         os.fsync(fd)
-    finally:
-        os.close(fd)
     return True
 
 

@@ -127,6 +127,13 @@ class Directories:
                 return None
             raise
 
+    def seen(self, path: TreePath) -> os.stat_result | None:
+        """As `stat`, but None also if the path can't be read."""
+        try:
+            return self.stat(path)
+        except OSError:
+            return None
+
     def is_gone(self, path: TreePath) -> bool:
         """Whether nothing stands at ``path``. False if it can't be read, as when a file system is mounted there."""
         try:
@@ -141,11 +148,7 @@ class Directories:
         The caller must go on with the inode that was checked here. If it used the name again, a user could have put
         another file there with the same attributes.
         """
-        try:
-            status = self.stat(path)
-        except OSError:
-            return None
-        if status is None:
+        if (status := self.seen(path)) is None:
             return None
         found = signature(status)
         return status if found == sig or as_racy(found) == sig else None

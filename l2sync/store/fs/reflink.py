@@ -5,7 +5,7 @@ from __future__ import annotations
 import fcntl
 import struct
 from collections.abc import Iterable
-from itertools import groupby
+from itertools import accumulate, groupby
 from typing import NamedTuple
 
 _FICLONERANGE = 0x4020940D
@@ -23,47 +23,25 @@ class CloneRange(NamedTuple):
     hash: bytes
 
 
-class CloneRun(NamedTuple):
-    """Chunks that follow each other in both files."""
-
-    pieces: list[CloneRange]
-
-    @property
-    def range(self) -> tuple[int, int, int]:
-        """Offset, length, and offset in the other file, in bytes."""
-        first, last = self.pieces[0], self.pieces[-1]
-        return first.offset, last.offset + last.length - first.offset, first.target
-
-
-def runs(pieces: Iterable[CloneRange], ends: tuple[int, int]) -> list[CloneRun]:
-    """Group the chunks that can be shared.
+def runs(pieces: Iterable[CloneRange], ends: tuple[int, int]) -> list[list[CloneRange]]:
+    """Group the chunks that can be shared into runs: chunks that follow each other in both files.
 
     ``ends``: the sizes of the two files; only there, blocks need not be whole.
     """
-    found = []
     fitting = [piece for piece in sorted(pieces, key=lambda one: one.offset) if _fits(piece, ends)]
-    placed = zip(_sums(fitting), fitting, strict=True)
-    for _, group in groupby(placed, lambda one: (one[1].offset - one[0], one[1].target - one[0])):
-        found.append(CloneRun([piece for _, piece in group]))
-    return found
+    # The total length before each chunk grows like the offsets as long as chunks follow each other.
+    placed = zip(accumulate((piece.length for piece in fitting), initial=0), fitting, strict=False)
+    groups = groupby(placed, lambda one: (one[1].offset - one[0], one[1].target - one[0]))
+    return [[piece for _, piece in group] for _, group in groups]
 
 
-def share(source: int, target: int, run: CloneRun) -> None:
+def share(source: int, target: int, run: list[CloneRange]) -> None:
     """Share a run of blocks of ``source`` with ``target``. Raises OSError if the file system can't."""
-    offset, length, place = run.range
-    fcntl.ioctl(target, _FICLONERANGE, _RANGE.pack(source, offset, length, place))
+    length = run[-1].offset + run[-1].length - run[0].offset
+    fcntl.ioctl(target, _FICLONERANGE, _RANGE.pack(source, run[0].offset, length, run[0].target))
 
 
 def _fits(piece: CloneRange, ends: tuple[int, int]) -> bool:
     if piece.offset % _BLOCK or piece.target % _BLOCK:
         return False
     return not piece.length % _BLOCK or (piece.offset + piece.length, piece.target + piece.length) == ends
-
-
-def _sums(pieces: Iterable[CloneRange]) -> list[int]:
-    """The total length before each chunk. It grows like the offsets as long as chunks follow each other."""
-    total, found = 0, []
-    for piece in pieces:
-        found.append(total)
-        total += piece.length
-    return found

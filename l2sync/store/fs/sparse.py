@@ -34,7 +34,7 @@ class SparseRegions:
         if not self._sparse:
             return 0
         if self._data <= offset:
-            self._data = next_data(self._fd, offset)
+            self._data = _next(self._fd, offset, os.SEEK_DATA)
         return (self._data - offset) // length
 
 
@@ -46,23 +46,16 @@ def is_sparse(status: os.stat_result) -> bool:
 def large_holes(fd: int, status: os.stat_result, start: int, end: int, least: int) -> Iterator[tuple[int, int]]:
     """The start and end of each hole of at least ``least`` bytes, between ``start`` and ``end``. Raises OSError."""
     while is_sparse(status) and start < end:
-        hole = min(end, next_hole(fd, start))
-        start = min(end, next_data(fd, hole))
+        hole = min(end, _next(fd, start, os.SEEK_HOLE))
+        start = min(end, _next(fd, hole, os.SEEK_DATA))
         if start - hole >= least:
             yield hole, start
 
 
-def next_hole(fd: int, offset: int) -> int:
-    """The first offset from here on without data; far beyond the end if ``offset`` is at the end. Raises OSError."""
+def _next(fd: int, offset: int, whence: int) -> int:
+    """The next offset that may have data (SEEK_DATA), or has none (SEEK_HOLE); far beyond the end if there is none."""
     with suppress_errno(errno.ENXIO):
-        return os.lseek(fd, offset, os.SEEK_HOLE)
-    return 1 << 63
-
-
-def next_data(fd: int, offset: int) -> int:
-    """The first offset from here on that may have data; far beyond the end if there is none. Raises OSError."""
-    with suppress_errno(errno.ENXIO):
-        return os.lseek(fd, offset, os.SEEK_DATA)
+        return os.lseek(fd, offset, whence)
     return 1 << 63
 
 
@@ -77,9 +70,7 @@ def has_holes(data: bytes | memoryview) -> bool:
 def write_all(fd: int, data: bytes | memoryview, offset: int) -> None:
     """Write to a new file whose size is already set. Whole blocks of zeros are left as holes. Raises OSError."""
     if not has_holes(data):
-        done = os.pwrite(fd, data, offset)
-        if done < len(data):
-            _write(fd, memoryview(data)[done:], offset + done)
+        _write(fd, data, offset)
         return
     view = memoryview(data)
     firsts, start = bytes(view[::_BLOCK]), 0
@@ -98,7 +89,7 @@ def write_all(fd: int, data: bytes | memoryview, offset: int) -> None:
 def erase(fd: int, offset: int, length: int) -> None:
     """Make a range of a file read as zeros: a hole, if the file system can. Raises OSError."""
     if libc.fallocate(fd, _PUNCH_HOLE, ctypes.c_int64(offset), ctypes.c_int64(length)) != 0:
-        _write(fd, memoryview(bytes(length)), offset)
+        _write(fd, bytes(length), offset)
 
 
 def copy_all(source: int, target: int, size: int) -> None:
@@ -113,11 +104,11 @@ def copy_all(source: int, target: int, size: int) -> None:
     if status.st_blocks * 512 >= size:
         _copy(source, target, 0, size)
         return
-    offset = next_data(source, 0)
+    offset = _next(source, 0, os.SEEK_DATA)
     while offset < size:
         end = min(size, os.lseek(source, offset, os.SEEK_HOLE))
         _copy(source, target, offset, end)
-        offset = next_data(source, end)
+        offset = _next(source, end, os.SEEK_DATA)
 
 
 def _copy(source: int, target: int, offset: int, end: int) -> None:
@@ -135,11 +126,11 @@ def _copy_range(source: int, target: int, offset: int, length: int) -> int:
             if done := os.copy_file_range(source, target, length, offset, offset):
                 return done
     data = os.pread(source, min(length, 1 << 20), offset)
-    _write(target, memoryview(data), offset)
+    _write(target, data, offset)
     return len(data)
 
 
-def _write(fd: int, data: memoryview, offset: int) -> None:
+def _write(fd: int, data: bytes | memoryview, offset: int) -> None:
     done = os.pwrite(fd, data, offset)
     while done < len(data):
-        done += os.pwrite(fd, data[done:], offset + done)
+        done += os.pwrite(fd, memoryview(data)[done:], offset + done)

@@ -6,7 +6,7 @@ import os
 import stat
 import struct
 from operator import attrgetter
-from typing import Protocol
+from typing import Protocol, TypeAlias
 
 from l2sync.base.time_units import SECOND
 from l2sync.modtree import Entry, Kind, Observation, TreePath
@@ -14,6 +14,8 @@ from l2sync.modtree import Entry, Kind, Observation, TreePath
 from .timestamp_range import TimestampRange
 from .xattrs import Attributes, Xattrs, access_list
 
+Owned: TypeAlias = tuple[int, int, int, int, int]
+"""Device, inode, mode, user and group of a directory."""
 _SIGNATURE = struct.Struct(">QQqIqIIII")
 _WITHOUT_CTIME = struct.Struct(">QQqI12xIII")
 _CTIME = slice(28, 40)
@@ -134,6 +136,11 @@ def signed_owner(signed: bytes) -> tuple[int, int, int] | None:
         return None
     mode, uid, gid = _SIGNATURE.unpack(signed)[6:]
     return stat.S_IMODE(mode), int(uid), int(gid)
+
+
+def owned(status: os.stat_result) -> Owned:
+    """What identifies a directory, and says who may enter it. It must not change between its stat and its listing."""
+    return status.st_dev, status.st_ino, status.st_mode, status.st_uid, status.st_gid
 
 
 def owner_of(status: os.stat_result) -> tuple[int, int, int]:

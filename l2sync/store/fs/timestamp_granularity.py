@@ -9,8 +9,10 @@ from __future__ import annotations
 
 import os
 import time
+from contextlib import suppress
 from itertools import pairwise
 
+from .descriptor import opened
 from .stat import as_racy, signed_ctime
 
 _TICK_NS = 10_000_000
@@ -29,20 +31,14 @@ def tells_every_change(directory: int) -> bool:
     Linux 6.13 and later do this on ext4, XFS, Btrfs and tmpfs (multigrain timestamps). It is tested on a file without a
     name.
     """
-    try:
-        fd = os.open(b".", os.O_TMPFILE | os.O_WRONLY | os.O_CLOEXEC, 0o600, dir_fd=directory)
-    except OSError:
-        return False
-    try:
+    flags = os.O_TMPFILE | os.O_WRONLY | os.O_CLOEXEC
+    with suppress(OSError), opened(os.open(b".", flags, 0o600, dir_fd=directory)) as fd:
         times = [os.fstat(fd).st_ctime_ns]
         for _ in range(_ROUNDS):
             os.pwrite(fd, b"x", 0)
             times.append(os.fstat(fd).st_ctime_ns)
         return all(later > before for before, later in pairwise(times))
-    except OSError:
-        return False
-    finally:
-        os.close(fd)
+    return False
 
 
 def wait_for_the_tick(status: os.stat_result) -> None:

@@ -154,7 +154,6 @@ class Beneath:
         """Raises OSError: EACCES if a user's program serves the root (FUSE), since it could show anything, or never
         answer.
         """
-        self.root = root
         self.home = System(ROOT, _open_root(root))
         """The root's own file system."""
         self.identity = (self.home.device, os.fstat(self.home.fd).st_ino)

@@ -30,7 +30,9 @@ Then nobody can remove them, and they count as attributes that can't be stored.
 """
 _OWNER_ONLY = struct.pack("<IHHIHHIHHI", 2, 1, 7, 0xFFFFFFFF, 4, 0, 0xFFFFFFFF, 0x20, 0, 0xFFFFFFFF)
 """An access control list equal to mode 0700 (version; then tag, permissions and id, three times)."""
-_LIST_ENTRY = struct.Struct("<HHI")
+_ACL_HEADER = 4
+_ACL_ENTRY = struct.Struct("<HHI")
+"""Tag, permissions and id, as in linux/posix_acl_xattr.h."""
 _GROUP = 4
 """Tag of the owning group's entry in a list."""
 _NO_CAPABILITY = struct.pack("<I4I", 0x02000000, 0, 0, 0, 0)
@@ -119,9 +121,9 @@ class Xattrs:
 
         With a list, the group's bits of the mode are only its mask: the most that any user or group in it may have.
         """
-        if not entry.xattrs or self.keeps(ACCESS_ACL) or (group := _of_group(entry.xattrs)) == 7:
+        if not entry.xattrs or self.keeps(ACCESS_ACL) or (acl := access_list(entry)) is None:
             return entry
-        return msgspec.structs.replace(entry, mode=entry.mode & ~((~group & 7) << 3))
+        return msgspec.structs.replace(entry, mode=mode_without_acl(entry.mode, acl))
 
     def read(self, file: int | bytes) -> Attributes:
         """The attributes of an open file or directory, sorted. Raises OSError, also if they exceed their bounds.
@@ -183,12 +185,15 @@ class Xattrs:
         return True
 
 
-def _of_group(attributes: Attributes) -> int:
-    """The permission bits that the access list gives to the owning group; 7 if there is no list."""
-    for attribute, value in attributes:
-        if attribute == ACCESS_ACL and len(value) % _LIST_ENTRY.size == 4:
-            return next((bits for tag, bits, _ in _LIST_ENTRY.iter_unpack(value[4:]) if tag == _GROUP), 7)
-    return 7
+def acl_entries(acl: bytes) -> list[tuple[int, int, int]]:
+    """Tag, permissions and id of each entry of a list. A malformed list, which no kernel accepts, has none."""
+    return list(_ACL_ENTRY.iter_unpack(acl[_ACL_HEADER:])) if len(acl) % _ACL_ENTRY.size == _ACL_HEADER else []
+
+
+def mode_without_acl(mode: int, acl: bytes) -> int:
+    """A mode that gives the owning group no more than the access list does."""
+    group = next((bits for tag, bits, _ in acl_entries(acl) if tag == _GROUP), 7)
+    return mode & ~((~group & 7) << 3)
 
 
 def access_list(entry: Observation) -> bytes | None:

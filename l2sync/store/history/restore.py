@@ -22,7 +22,7 @@ from l2sync.modtree.replicas import lineage
 from l2sync.store.fs.access import Access
 from l2sync.store.fs.chunker import READ
 from l2sync.store.fs.descriptor import opened
-from l2sync.store.fs.file_handle import FileHandle, make
+from l2sync.store.fs.file_handle import FileHandle, make, with_attributes
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import DIRECTORY
 from l2sync.store.fs.stat import kind_of
@@ -292,17 +292,8 @@ class _Restorer:
         with FileHandle(kept.id, area) as held:
             status, xattrs = held.status, held.attributes(self._beneath.home.xattrs)
             target = held.target() if kept.kind is Kind.LINK else b""
-        return Entry(
-            path=kept.path,
-            kind=kept.kind,
-            mode=status.st_mode & 0o7777,
-            uid=status.st_uid,
-            gid=status.st_gid,
-            mtime_ns=status.st_mtime_ns,
-            size=status.st_size if kept.kind is Kind.FILE else 0,
-            target=target,
-            xattrs=xattrs,
-        )
+        size = status.st_size if kept.kind is Kind.FILE else 0
+        return with_attributes(Entry(path=kept.path, kind=kept.kind, size=size, target=target), status, xattrs)
 
 
 def _within(entry: Entry, tombstone: Entry | None) -> Entry:

@@ -17,9 +17,10 @@ import re
 import stat
 import time
 from collections import deque
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
+from functools import partial
 
 from l2sync.modtree import PRIVATE, InvalidPath, Kind, Observation, Target, TreePath, name, parent, tree_path
 from l2sync.store.fs.chunker import READ, Unsettled, hash_file
@@ -180,10 +181,10 @@ class Keeping:
         self._directories = directories
         self._touched: set[TreePath] = set()
 
-    def of(self, path: TreePath, author: str) -> Mover:
+    def of(self, path: TreePath, author: str) -> Callable[[bytes, int], bool]:
         """A function that keeps the file of ``path``, which a version of ``author`` replaces. Raises OSError."""
         self._builder.of_directory(parent(path))  # an error of the index must not come when the file has left its place
-        return Mover(self, path, author)
+        return partial(self.move, path=path, author=author)
 
     @property
     def deletions_only(self) -> bool:
@@ -302,22 +303,6 @@ class Keeping:
             self._touched.add(parent(made))
             directory = self._directories.get(made)
         return keep_private(directory)
-
-
-@dataclass(frozen=True, slots=True)
-class Mover:
-    """Keeps one replaced file.
-
-    It is called with the file's name in the staging area and the descriptor of that directory.
-    """
-
-    keeping: Keeping
-    path: TreePath
-    author: str
-
-    def __call__(self, child: bytes, directory: int) -> bool:
-        """Keep the file. Returns False if it is to be removed instead. Raises OSError."""
-        return self.keeping.move(child, directory, self.path, self.author)
 
 
 def kept_versions(

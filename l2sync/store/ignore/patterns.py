@@ -52,8 +52,6 @@ class Pattern(NamedTuple):
     """One valid line. ``expression`` matches a whole path or, if ``by_name``, the last name of one."""
 
     line: bytes
-    number: int
-    """Number of the line, from 1."""
     negative: bool
     """Whether it cancels earlier patterns (``!``)."""
     directories: bool
@@ -86,7 +84,7 @@ def read_patterns(text: bytes) -> tuple[list[Pattern], list[tuple[int, bytes, st
                 raise BadPattern(f"it is longer than {LONGEST_LINE} bytes")
             if len(found) >= MOST_LINES or spent + len(line) > MOST_BYTES:
                 raise BadPattern(f"a file may have {MOST_LINES:,} patterns, of {MOST_BYTES:,} bytes in all")
-            found.append(parse(line, number)._replace(expendable=expendable))
+            found.append(parse(line)._replace(expendable=expendable))
             spent += len(line)
         except BadPattern as error:
             bad.append((number, line, str(error)))
@@ -95,9 +93,9 @@ def read_patterns(text: bytes) -> tuple[list[Pattern], list[tuple[int, bytes, st
 
 def exceeds_limits(text: bytes) -> bool:
     """Whether a file has valid patterns that are skipped, because they are too long or too many."""
-    for number, line, _ in read_patterns(text)[1]:
+    for _, line, _ in read_patterns(text)[1]:
         with contextlib.suppress(BadPattern):
-            parse(line, number)
+            parse(line)
             return True
     return False
 
@@ -109,7 +107,7 @@ def exact_patterns(paths: Iterable[TreePath]) -> tuple[str, ...]:
     return ("# l2sync: precious", *lines) if lines else ()
 
 
-def parse(line: bytes, number: int = 1) -> Pattern:
+def parse(line: bytes) -> Pattern:
     """Parse one line that is neither empty nor a comment. Raises BadPattern."""
     if b"\0" in line:
         raise BadPattern("it has a NUL character, which no name has")
@@ -124,7 +122,7 @@ def parse(line: bytes, number: int = 1) -> Pattern:
     plain = next((at for at, byte in enumerate(body) if byte in _SPECIAL), len(body))
     start = 1 if body.startswith(b"/") else 0
     expression = _literal(body[start:plain]) + b"".join(_translate(body[max(plain, start) :], by_name))
-    return Pattern(line, number, negative, directories, by_name, expression)
+    return Pattern(line, negative, directories, by_name, expression)
 
 
 def _lines(text: bytes) -> Iterator[tuple[int, bytes]]:

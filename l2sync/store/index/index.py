@@ -182,11 +182,7 @@ class Index(Database):
             if not paths:
                 return {}
         query = "SELECT path, id, kind, packed, signature FROM wanted_path CROSS JOIN entry USING(path)"
-        found = self._joined(query, paths)
-        return {
-            TreePath(path): Row(number, Kind(kind), packed, sig, self.owners)
-            for path, number, kind, packed, sig in found
-        }
+        return self._by_path(self._joined(query, paths))
 
     def _narrowed(self, paths: set[TreePath]) -> set[TreePath]:
         """Those of the paths that may have a row. It helps if the index has few between them, as with new files."""
@@ -245,7 +241,7 @@ class Index(Database):
 
     def children(self, directory: TreePath) -> dict[TreePath, bytes]:
         """Signatures of the existing children of a directory. Deeper paths are skipped, not read."""
-        start, high = (directory + b"/", directory + b"0") if directory else (b"\0", b"\xff" * 256)
+        start, high = _span(directory)
         found: dict[TreePath, bytes] = {}
         skip = len(directory) + 1 if directory else 0
         query = "SELECT path, kind, signature FROM entry WHERE path>=? AND path<? ORDER BY path"
@@ -291,15 +287,13 @@ class Index(Database):
     def sharing(self, inode: int) -> dict[TreePath, Row]:
         """The rows of the paths that were names of this inode when they were last scanned, on any file system."""
         where = "substr(signature, 1, 8)=? AND kind NOT IN (0, 2)"  # as the index of that name is declared
-        return self._found(
-            f"SELECT path, id, kind, packed, signature FROM entry WHERE {where}", inode.to_bytes(8, "big")
-        )
+        query = f"SELECT path, id, kind, packed, signature FROM entry WHERE {where}"
+        return self._by_path(self._db.execute(query, (inode.to_bytes(8, "big"),)))
 
     def labelled(self, label: bytes) -> dict[TreePath, Row]:
         """The rows of the existing paths with this hard-link label."""
-        return self._found(
-            "SELECT path, id, kind, packed, signature FROM link JOIN entry ON entry.id=entry WHERE label=?", label
-        )
+        query = "SELECT path, id, kind, packed, signature FROM link JOIN entry ON entry.id=entry WHERE label=?"
+        return self._by_path(self._db.execute(query, (label,)))
 
     def link_groups(self) -> Iterable[list[TreePath]]:
         """The existing paths of each hard-link label."""
@@ -308,8 +302,7 @@ class Index(Database):
             groups.setdefault(label, []).append(TreePath(path))
         return groups.values()
 
-    def _found(self, query: str, value: bytes) -> dict[TreePath, Row]:
-        rows = self._db.execute(query, (value,))
+    def _by_path(self, rows: Iterable[tuple[bytes, int, int, bytes, bytes]]) -> dict[TreePath, Row]:
         return {
             TreePath(path): Row(number, Kind(kind), packed, sig, self.owners)
             for path, number, kind, packed, sig in rows

@@ -50,10 +50,7 @@ class Journal:
 
     def close(self, batch: str | None) -> None:
         """Delete the journal of a batch (None: all)."""
-        if batch is None:
-            self._database.lazily("DELETE FROM journal WHERE ? IS NULL", [(None,)])
-        else:
-            self._database.lazily("DELETE FROM journal WHERE batch=?", [(batch,)])
+        self._database.lazily("DELETE FROM journal WHERE batch=coalesce(?, batch)", [(batch,)])
 
     def keep(self, batch: str | None = None) -> None:
         """Note the entries of a batch (None: all) whose staged files are kept after its end."""

@@ -48,18 +48,11 @@ def give_back(index: Index, beneath: Beneath, versions: Versions) -> None:
             with contextlib.suppress(OSError), opened(system.open(STAGING_AREA + b"/" + batch, DIRECTORY)) as area:
                 if os.stat(child, dir_fd=area, follow_symlinks=False).st_nlink > 1:
                     continue  # it still has another name
-                if not _came_home(child, area, path, checked):
+                try:
+                    put_back(child, area, name(path), checked.enter_for(path))
+                except OSError:  # also if a directory above is not as indexed
                     keeping.move(child, area, path, "")
         keeping.sync()
-
-
-def _came_home(child: bytes, area: int, path: TreePath, checked: CheckedDirectories) -> bool:
-    """Put a file back at its path. Returns False if that fails, or a directory above is not as indexed."""
-    try:
-        put_back(child, area, name(path), checked.enter_for(path))
-    except OSError:
-        return False
-    return True
 
 
 def adopt(

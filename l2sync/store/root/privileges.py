@@ -74,20 +74,16 @@ class Privileges:
     def configure(self, option: bool | None) -> None:
         """Take up another setting `privileged`."""
         self._option = option
-        self._decided = option
-
-    @property
-    def privileged(self) -> bool | None:
+        self.privileged = option
         """Whether the tree is privileged; None before it was first seen."""
-        return self._decided
 
     def look(self, beneath: Beneath) -> None:
         """Check who may write to the root now. Raises OSError, sqlite3.Error."""
-        if self._option is not None or self._decided is False:
+        if self._option is not None or self.privileged is False:
             return
-        recorded = self._decided is None and bool(self._index.meta(_META))
-        self._decided = privileged_by_default(recorded, os.fstat(beneath.fd))
-        if not self._decided and not recorded:
+        recorded = self.privileged is None and bool(self._index.meta(_META))
+        self.privileged = privileged_by_default(recorded, os.fstat(beneath.fd))
+        if not self.privileged and not recorded:
             self._index.set_meta(_META, "1")
 
     def refused(self, entries: Iterable[Entry], beneath: Beneath) -> dict[TreePath, str]:
@@ -97,7 +93,7 @@ class Privileges:
             entries = list(entries)
             found = {one.path: _OWN_FILE for one in entries if one.path in self.withheld}
         # In a privileged tree, few entries have to be checked at all.
-        entries = [one for one in entries if not self._decided or not one.path or one.mode & stat.S_ISGID]
+        entries = [one for one in entries if not self.privileged or not one.path or one.mode & stat.S_ISGID]
         rows = self._index.rows(entry.path for entry in entries) if entries else {}
         for entry in entries:
             row = rows.get(entry.path)
@@ -116,7 +112,7 @@ class Privileges:
             return None
         if entry.path == ROOT and only_root_writes(os.fstat(beneath.fd)) and not _only_roots(entry):
             return _OPENED
-        if self._decided:
+        if self.privileged:
             return borrowed_group(entry, before)
         return refusal(entry, before, lambda key: self._keeps(entry.path, key, beneath))
 

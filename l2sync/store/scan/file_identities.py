@@ -46,11 +46,8 @@ class FileIdentities:
 
 def _on_disk(path: TreePath, beneath: Beneath) -> Identity | None:
     """The identity of what stands at a path; None if nothing does, or it can't be told."""
-    try:
-        with Directories(beneath) as directories:
-            status = directories.stat(path)
-    except OSError:
-        return None
+    with Directories(beneath) as directories:
+        status = directories.seen(path)
     return None if status is None else _identity(signature(status))
 
 

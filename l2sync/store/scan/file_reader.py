@@ -11,7 +11,7 @@ from l2sync.store.fs.chunker import May, Unsettled
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.file_handle import FileHandle, same_thing
 from l2sync.store.fs.openat import DIRECTORY, Swapped
-from l2sync.store.fs.stat import observation, signature
+from l2sync.store.fs.stat import observation, owned, signature
 from l2sync.store.fs.timestamp_granularity import wait_for_the_tick
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.fs.xattrs import Attributes
@@ -58,7 +58,7 @@ class FileReader:
         if status.st_nlink == 1 or kind is Kind.DIR:
             return self.examine(path, kind, status, directory, before, may)
         sig = signature(status)
-        moving = self._moving.get(_inode(status))
+        moving = self._moving.get(owned(status))
         if moving is not None and moving[0].size <= status.st_size:
             return msgspec.structs.replace(moving[0], path=path, link_group=b""), moving[1]
         known = self._read.get((status.st_dev, sig))
@@ -98,7 +98,7 @@ class FileReader:
             mtime = system.times.seen(seen.mtime_ns, before.mtime_ns)
             seen = msgspec.structs.replace(seen, mtime_ns=mtime)
         if moved and status.st_nlink > 1:
-            self._moving[_inode(status)] = seen, signature(status)
+            self._moving[owned(status)] = seen, signature(status)
         return seen, signature(status)
 
     def read_child(
@@ -122,10 +122,6 @@ class FileReader:
             if not same_thing(os.fstat(fd), status):
                 raise Unsettled
             return self._beneath.system(path).xattrs.read(fd)
-
-
-def _inode(status: os.stat_result) -> tuple[int, ...]:
-    return status.st_dev, status.st_ino, status.st_mode, status.st_uid, status.st_gid
 
 
 def observed(entry: Entry) -> Observation:

@@ -133,14 +133,10 @@ class LinkedNames:
         # Each inode and each label is looked up once, however many of its names were met.
         inodes = {self._inode(path, sighting.signature): path for path, sighting in self._met.items()}
         for path in inodes.values():
-            found |= self._sharing(path, signed_inode(self._met[path].signature))
+            found |= self._spaces.beside(path, self._index.sharing(signed_inode(self._met[path].signature)))
         for label in {_label(sighting.row) for sighting in self._met.values()} - {b""}:
             found |= self._index.labelled(label)
         return {path: row for path, row in found.items() if path not in self._met and not self._beneath.closed(path)}
-
-    def _sharing(self, path: TreePath, inode: int) -> dict[TreePath, Row]:
-        """The paths that were names of this inode, in the inode space of ``path``, when they were last scanned."""
-        return self._spaces.beside(path, self._index.sharing(inode))
 
     def settle(self, elsewhere: Container[TreePath]) -> Iterator[Sighting]:
         """Yield the paths with their labels, and other names whose label changes.

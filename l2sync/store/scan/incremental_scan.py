@@ -11,12 +11,12 @@ from collections.abc import Container, Generator, Iterable, Iterator
 
 from l2sync.modtree import ROOT, TreePath, ancestors
 from l2sync.store.fs.open_directories import Directories
+from l2sync.store.fs.stat import Owned, owned
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.ignore.matcher import IgnoreMatcher
 from l2sync.store.index.index import Index
 
 from .link_spool import links_last
-from .listing import Owned, owned
 from .scan_options import ScanOptions
 from .scan_result import ScanResult
 from .scanner import Scanner
@@ -96,19 +96,11 @@ class _First(_Portioned):
 
 
 class _Some(_Portioned):
-    def __init__(
-        self,
-        beneath: Beneath,
-        index: Index,
-        ignore: IgnoreMatcher,
-        options: ScanOptions,
-        attributes_only: Container[TreePath],
-    ) -> None:
-        super().__init__(beneath, index, ignore, options, attributes_only)
-        self._later: dict[TreePath, Owned] = {}
-        """New directories. They are scanned after everything else."""
+    _later: dict[TreePath, Owned]
+    """New directories. They are scanned after everything else."""
 
     def run(self, paths: Iterable[TreePath]) -> _Portions:
+        self._later = {}
         with Directories(self._beneath, fixed=True) as directories:
             self._scan_paths(paths, directories)
         self._in_portions = not (self._conclusions.gone or self._kind_changed)

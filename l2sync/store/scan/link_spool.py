@@ -66,10 +66,7 @@ def _put_links(found: ScanResult, spool: list[bytes], count: int, beneath: Benea
         for _ in range(min(count, len(spool))):
             sig, path, *rest = marshal.loads(spool.pop()[_KEY:])
             seen = Observation(path, Kind.LINK, *rest)
-            try:
-                status = directories.stat(path)
-            except OSError:
-                status = None
+            status = directories.seen(path)
             if status is None or signature(status) != sig:
                 found.unsettled.add(path)
             else:

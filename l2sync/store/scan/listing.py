@@ -24,6 +24,7 @@ from l2sync.modtree import (
 from l2sync.store.fs.copy_area import has_child, holder_of_copy, open_folder
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.openat import DIRECTORY, Swapped
+from l2sync.store.fs.stat import Owned, owned
 from l2sync.store.fs.transit import PREFIX, is_transit
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.ignore.matcher import IgnoreMatcher
@@ -34,15 +35,8 @@ from .conclusions import Conclusions
 _RESERVED = f"it is not synced: file systems that ignore case treat its name as {PRIVATE.decode()}"
 _SHADOWED = "a conflict copy in .l2sync/conflicts has this name: rename or remove the file in the tree"
 
-Owned: TypeAlias = tuple[int, int, int, int, int]
-"""Device, inode, mode, user and group of a directory."""
 Names: TypeAlias = Iterator[tuple[bytes, bool]]
 """Names in a directory, each with whether it is a directory."""
-
-
-def owned(status: os.stat_result) -> Owned:
-    """What identifies a directory, and says who may enter it. It must not change between its stat and its listing."""
-    return status.st_dev, status.st_ino, status.st_mode, status.st_uid, status.st_gid
 
 
 class Listing:

@@ -20,14 +20,14 @@ from l2sync.modtree import (
 )
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import Swapped
-from l2sync.store.fs.stat import SPECIAL, kind_of, signature, signed_inode
+from l2sync.store.fs.stat import SPECIAL, Owned, kind_of, owned, signature, signed_inode
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.ignore.matcher import IgnoreMatcher
 from l2sync.store.index.index import Index, Row
 
 from .changed_paths import ChangedPaths
 from .conclusions import Conclusions
-from .listing import Listing, Names, Owned, owned
+from .listing import Listing, Names
 from .missing_set import MissingSet
 from .scan_options import ScanOptions
 from .scan_result import ScanResult

@@ -39,11 +39,9 @@ class DeferredFree:
         """Remove a file or link from an open directory. ``status``: what stat shows of it. Raises OSError."""
         if status.st_size >= LARGE and self._recycle(child, directory, status):
             return
-        if not stat.S_ISREG(status.st_mode) or status.st_size < LARGE or len(self._held) >= MOST:
-            os.unlink(child, dir_fd=directory)
-            return
-        with contextlib.suppress(OSError):
-            self._held.append(os.open(child, _HOLD, dir_fd=directory))
+        if stat.S_ISREG(status.st_mode) and status.st_size >= LARGE and len(self._held) < MOST:
+            with contextlib.suppress(OSError):
+                self._held.append(os.open(child, _HOLD, dir_fd=directory))
         os.unlink(child, dir_fd=directory)
 
     def finish(self) -> None:

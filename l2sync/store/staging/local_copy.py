@@ -9,7 +9,7 @@ import os
 from collections.abc import Iterable, Iterator
 
 from l2sync.modtree import Chunk, chunk_hash
-from l2sync.store.fs.reflink import CloneRange, CloneRun, runs, share
+from l2sync.store.fs.reflink import CloneRange, runs, share
 from l2sync.store.fs.sparse import SparseRegions, erase, write_all
 
 from .staging import StagedBatch, StagedFile
@@ -78,7 +78,7 @@ class LocalCopier:
             if self._shares:
                 self._share(source, file, run)
 
-    def _share(self, source: int, file: StagedFile, run: CloneRun) -> None:
+    def _share(self, source: int, file: StagedFile, run: list[CloneRange]) -> None:
         """Share a run of blocks, then check each chunk where it is now."""
         fd = self._batch.descriptor(file)
         try:
@@ -86,7 +86,7 @@ class LocalCopier:
         except OSError:
             self._shares = False  # the file system can't, or the file has shrunk: the copy finds out
             return
-        for piece in run.pieces:
+        for piece in run:
             data = os.pread(fd, piece.length, piece.target)
             if chunk_hash(data) == piece.hash:
                 self._batch.filled(file, fd, [piece.number])

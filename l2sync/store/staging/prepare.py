@@ -6,7 +6,7 @@ import contextlib
 import os
 from collections.abc import Callable, Generator, Iterable, Iterator
 from dataclasses import dataclass, field
-from itertools import accumulate
+from itertools import accumulate, groupby
 from typing import TypeVar
 
 from l2sync.modtree import Chunk, Entry, Kind, TreePath, chunk_hash, is_zeros, name
@@ -14,7 +14,7 @@ from l2sync.store.fs.chunker import READ
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.stat import same_content
-from l2sync.store.index.index import Index, Place
+from l2sync.store.index.index import Index
 from l2sync.store.root.root_guard import pausing
 
 from .free_space import too_large
@@ -141,19 +141,13 @@ class Preparation:
                 continue
             before = row.entry()
             if same_content(entry, before):
-                if self._stands(entry.path):  # else its deletion waits, or was not noticed yet
+                if self._directories.seen(entry.path) is not None:  # else its deletion waits, or was not noticed yet
                     staying.add(entry.path)
             elif before.size and self._directories.unchanged(entry.path, row.signature):
                 leaving[before.chunks] = entry.path
         staying |= self._linked(entries)
         file = Kind.FILE
         return [one for one in entries if one.kind is file and one.path not in staying and one.chunks not in leaving]
-
-    def _stands(self, path: TreePath) -> bool:
-        try:
-            return self._directories.stat(path) is not None
-        except OSError:
-            return False
 
     def _linked(self, entries: list[Entry]) -> set[TreePath]:
         """The paths that become hard links to a file that stands already, or to another one of the batch."""
@@ -180,7 +174,7 @@ class Preparation:
         found = self._index.find_chunks(chunks[number].hash for number in missing)
         reads = [(place, number) for number in missing if found for place in found.get(chunks[number].hash, ())]
         taking = LocalCopier(self._batch)
-        for path, group in _by_path(reads).items():
+        for path, group in groupby(sorted(reads), lambda read: read[0].path):
             wanted = [(place.offset, number) for place, number in group if self._batch.awaits(number)]
             for step, some in enumerate(_in_steps(wanted, lambda piece: chunks[piece[1]].length)):
                 if step:
@@ -258,10 +252,3 @@ def _read(fd: int, length: int, offset: int) -> bytes:
     with contextlib.suppress(OSError):
         return os.pread(fd, length, offset)
     return b""
-
-
-def _by_path(reads: Iterable[tuple[Place, int]]) -> dict[TreePath, list[tuple[Place, int]]]:
-    groups: dict[TreePath, list[tuple[Place, int]]] = {}
-    for place, number in sorted(reads):
-        groups.setdefault(place.path, []).append((place, number))
-    return groups

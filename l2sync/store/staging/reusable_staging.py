@@ -7,26 +7,18 @@ import os
 import shutil
 import time
 from collections.abc import Collection, Iterable
-from typing import NamedTuple
 
 from l2sync.modtree import Entry, Kind, TreePath
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.openat import DIRECTORY
 from l2sync.store.fs.tree_root import Beneath
-from l2sync.store.index.index import Index, Row
+from l2sync.store.index.index import Index, Place, Row
 from l2sync.store.private_area import STAGING_AREA
 
 from .staging import StagedBatch, staged_name
 
 _MOST_BATCHES = 8
 _OLDEST_NS = 24 * 3600 * 1_000_000_000
-
-
-class StagedRange(NamedTuple):
-    """Where a staged file may hold a chunk. Check its hash, because it is not known how much was written."""
-
-    path: bytes
-    offset: int
 
 
 class ReusableStaging:
@@ -69,16 +61,16 @@ class ReusableStaging:
             self._drop(batch.beneath, batch.label)
         self._thin(batch.beneath)
 
-    def find(self, hashes: Collection[bytes]) -> dict[bytes, list[StagedRange]]:
-        """Find the staged files that may hold these chunks."""
-        found: dict[bytes, list[StagedRange]] = {}
+    def find(self, hashes: Collection[bytes]) -> dict[bytes, list[Place]]:
+        """Find the staged files that may hold these chunks. Check each hash: it isn't known how much was written."""
+        found: dict[bytes, list[Place]] = {}
         for label, entries in self._batches.items():
             for path, entry in entries.items():
                 file = STAGING_AREA + b"/" + label.encode() + b"/" + staged_name(path)
                 offset = 0
                 for digest, length in entry.chunk_list():
                     if digest in hashes:
-                        found.setdefault(digest, []).append(StagedRange(file, offset))
+                        found.setdefault(digest, []).append(Place(TreePath(file), offset))
                     offset += length
         return found
 
