@@ -357,7 +357,7 @@ class Node:
 
     def conflicts(self, tree: str) -> list[TreePath]:
         """The paths of the conflict copies in a tree."""
-        return self.ctx.trees[tree].conflicts()
+        return sorted(self.ctx.trees[tree].tree.conflicts)
 
     def in_conflict(self, tree: str) -> list[Conflict]:
         """The conflicts of a tree: each file with its conflict copies."""

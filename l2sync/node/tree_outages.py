@@ -72,10 +72,8 @@ class TreeOutages(Component):
 
     def disk_reported(self, shared: SharedTree, event: DiskEvent, now: int) -> None:
         """The disk has read a tree's index again, or has failed to."""
-        if isinstance(event, TakenUp):
-            self._taken_up(shared, event, now)
-
-    def _taken_up(self, shared: SharedTree, event: TakenUp, now: int) -> None:
+        if not isinstance(event, TakenUp):
+            return
         if event.error is not None:
             outage = self._tree_outages[shared.name]
             outage.retry_at = now + outage.backoff.fail()

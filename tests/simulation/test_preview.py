@@ -30,7 +30,7 @@ def visits(world: World, guest: SurveyClient, seconds: float = 30) -> SurveyClie
     end = world.now + int(seconds * SECOND)
     while world.now < end and not guest.done:
         guest.handle_timer(world.now)
-        if guest.called and not guest.reading:
+        if guest.called and not guest.source:
             guest.read(world.now)
         out, guest.out = guest.out, []
         for frame, address in out:

@@ -5,8 +5,6 @@ The driver (the agent, or a simulation) passes events to :class:`l2sync.node.Nod
 order in which it was asked for. Its results come back through ``disk_reported``.
 """
 
-from l2sync.base.time_units import MS, SECOND
-
 from .effects import (
     AcceptRoot,
     Answer,
@@ -73,11 +71,9 @@ from .requests import (
     WhyRequest,
 )
 from .scan_parts import ScanParts
-from .settings import BatchKey, Direction, Duty, JoinMark, KeptBack, NodeSettings, TreeSetup
+from .settings import BatchKey, Direction, JoinMark, KeptBack, NodeSettings, TreeSetup
 
 __all__ = [
-    "MS",
-    "SECOND",
     "AcceptRoot",
     "Adopted",
     "Answer",
@@ -97,7 +93,6 @@ __all__ = [
     "DiskEvent",
     "DiskLook",
     "DismissRequest",
-    "Duty",
     "Effect",
     "Explain",
     "Explained",

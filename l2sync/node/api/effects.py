@@ -374,20 +374,16 @@ class QuorumPeerLost:
     name: str
 
 
-Effect: TypeAlias = (
-    Persist
+DiskRequest: TypeAlias = (
+    AcceptRoot
     | Forget
     | SetAside
     | GiveBack
     | KeepDeleted
     | RememberKept
-    | RememberJoin
     | RecordInSync
+    | RecordLastFinal
     | StorePositions
-    | AcceptRoot
-    | Hear
-    | Send
-    | SendRun
     | Prepare
     | Store
     | Commit
@@ -399,7 +395,15 @@ Effect: TypeAlias = (
     | Explain
     | CheckWriters
     | AwaitScans
-    | RecordLastFinal
+)
+"""The effects that the executor of a tree carries out, and for which no other effect waits."""
+Effect: TypeAlias = (
+    DiskRequest
+    | Persist
+    | RememberJoin
+    | Hear
+    | Send
+    | SendRun
     | ReplaceReplicaId
     | RememberIds
     | RememberBans

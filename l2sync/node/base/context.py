@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from enum import IntEnum, IntFlag
 from random import Random
@@ -11,12 +11,30 @@ from random import Random
 from l2sync.base.time_units import SECOND
 from l2sync.cluster import Cluster, LockEntry, Peer, PeerState, SelfState
 from l2sync.cluster.lock.lock_table import is_stand_in
-from l2sync.frames import ALL_FEATURES, Feature, Kind, LocalError, TreeNote, TreeState, features_in, note_in
+from l2sync.frames import (
+    ALL_FEATURES,
+    Ask,
+    Feature,
+    Kind,
+    LocalError,
+    Payload,
+    TreeNote,
+    TreeState,
+    features_in,
+    note_in,
+    pack_updtree,
+)
+from l2sync.modtree import TreePath
 from l2sync.node.api import Effect, NodeSettings, Notify
 from l2sync.node.tree.shared_tree import SharedTree
 
+from .size_limited import portions
+
 _PATIENCE = 30 * SECOND
 """How long (ns) a peer may take to announce its trees. After that, nobody waits for it any more."""
+_ASKS_PER_MESSAGE = 1000
+_ASK_BYTES = 256 << 10
+"""Limit in bytes of the paths that one message asks for."""
 
 
 class TreeReadiness(IntEnum):
@@ -98,6 +116,15 @@ class Context:
     def notify(self, event: str, level: str = "info", **fields: object) -> None:
         self.effects.append(Notify(event, level, fields))
 
+    def send_about(self, shared: SharedTree, payload: Payload, now: int, peer: int | None) -> None:
+        """Send a message about a tree that belongs to no batch, to one peer or to all (None)."""
+        self.cluster.send(Kind.UPDTREE, pack_updtree(shared.tag, 0, payload), now, peer)
+
+    def ask_for(self, shared: SharedTree, items: Iterable[tuple[TreePath, bool]], now: int, peer: int) -> None:
+        """Ask a peer for the entries of paths. True beside a path: also for all below it."""
+        for run in portions(items, lambda item: len(item[0]), _ASKS_PER_MESSAGE, _ASK_BYTES):
+            self.send_about(shared, Ask(run), now, peer)
+
     def report_violation(self, session: int, kind: int, error: Exception) -> None:
         """Count a message that no correct node sends, and note which session sent it."""
         reason = getattr(error, "reason", "message")
@@ -121,10 +148,9 @@ class Context:
     def online(self) -> Iterator[Peer]:
         return (peer for peer in self.cluster.peers.values() if peer.state is PeerState.ONLINE)
 
-    def supports(self, peer: Peer | int, feature: Feature) -> bool:
-        """Whether a peer, or the one with this id, announces a feature. False before its first ping, and if offline."""
-        known = self.cluster.peers.get(peer) if isinstance(peer, int) else peer
-        return known is not None and feature in features_in(known.trees)
+    def supports(self, peer: Peer, feature: Feature) -> bool:
+        """Whether a peer announces a feature. False before its first ping, and if it is offline."""
+        return feature in features_in(peer.trees)
 
     def acquainted(self) -> bool:
         """Whether all nodes that were online when this one joined have announced their trees.
@@ -155,10 +181,14 @@ class Context:
                     if state.tree == tag and (not readiness(state) or exclusion(peer, shared) is None):
                         yield peer, state
 
-    def excluded_states(self, shared: SharedTree) -> list[TreeState]:
-        """The states of this tree on the online peers that `sharing` leaves out."""
+    def trees_of(self, peer: Peer) -> Iterator[tuple[SharedTree, TreeState]]:
+        """The trees of this node that a peer has announced, each with its state there."""
+        return ((self.by_tag[state.tree], state) for state in peer.trees if state.tree in self.by_tag)
+
+    def left_out(self, shared: SharedTree) -> list[tuple[Peer, TreeState]]:
+        """The online peers that `sharing` leaves out, each with its state of this tree."""
         peers = (peer for peer in self.online() if exclusion(peer, shared) is not None)
-        return [state for peer in peers for state in peer.trees if state.tree == shared.name_tag]
+        return [(peer, state) for peer in peers for state in peer.trees if state.tree == shared.name_tag]
 
     def in_step(self, shared: SharedTree) -> bool:
         """Whether every online node that has this tree announces the digest that this node has."""

@@ -12,7 +12,6 @@ from l2sync.modtree import Entry, Order, TreePath, as_written
 from l2sync.node.api import Adopted, BatchKey, Commit, Committed, Discard, Persist, Rescan
 from l2sync.node.base.context import Context
 from l2sync.node.safety.local_undo import make_way
-from l2sync.node.tree.path_failures import version_digest
 from l2sync.node.tree.shared_tree import SharedTree
 
 from .closed_ancestors import protect_survivors, report_restricted
@@ -26,6 +25,7 @@ from .obsolete_entries import merge_rule, set_obsolete_aside
 from .opening_gate import OpeningGate
 from .orphans import release_orphans, without_orphans
 from .pointer_filter import CATCHING_UP, without_dangling_links, without_early_pointers
+from .probe import digest_in_pieces
 from .receive_budget import ReceiveBudget
 from .staging_requests import StagingRequests
 
@@ -212,7 +212,7 @@ class BatchCommits:
             # Another batch may have brought this version or a newer one meanwhile. Then the path did not fail.
             if path in by_path and is_news(batch.shared.tree.get(path), by_path[path]):
                 entry = by_path[path]
-                batch.shared.path_failures.cannot_apply(path, reason, version_digest(entry), now, entry.deleted)
+                batch.shared.path_failures.cannot_apply(path, reason, digest_in_pieces(entry), now, entry.deleted)
         if failed:
             path, reason = next(iter(failed.items()))
             self.ctx.notify(

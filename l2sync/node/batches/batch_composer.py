@@ -329,14 +329,9 @@ class BatchComposer:
         The others stay unsent. In one batch, entries that wait for a lock would hold up all others, and with
         them a command that holds the lock and flushes.
         """
-        users = self.ctx.cluster.lock_manager.users(shared.name_tag)
-        if not users:
+        if not self.ctx.cluster.lock_manager.users(shared.name_tag):
             return entries, None
-        locked = {
-            entry.path: next((lock for lock in users if lock.covers((entry.path,))), None)
-            for entry in entries
-            if entry.deleted or entry.kind is not Kind.DIR
-        }
+        locked = {one.path: self._lock_over(shared, one) for one in entries if one.deleted or one.kind is not Kind.DIR}
         if not locked:
             return entries, None
         # The last path decides: deletions in a directory are sent before the deletion of the directory.

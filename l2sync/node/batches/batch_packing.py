@@ -53,13 +53,13 @@ def pieces(packed: Sequence[bytes]) -> list[tuple[int, bool, tuple[bytes, ...]]]
     return cut
 
 
-def pushable(shared: SharedTree, table: ChunkTable, most: int) -> list[tuple[int, int]]:
-    """Ranges of chunks to send before anyone asks: new content of at most ``most`` bytes in all, else none."""
-    fresh, size = list[tuple[int, int]](), 0
+def pushable(shared: SharedTree, table: ChunkTable, most: int) -> list[int]:
+    """The chunks to send before anyone asks: new content of at most ``most`` bytes in all, else none."""
+    fresh, size = list[int](), 0
     for i, chunk in enumerate(table.chunks):
         if shared.delta_bases.has(chunk.hash) or (chunk.length >= SHORTEST_CHUNK and is_zeros(chunk)):
             continue
-        fresh.append((i, i))
+        fresh.append(i)
         size += chunk.length
         if size > most:
             return []

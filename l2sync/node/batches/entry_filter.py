@@ -8,13 +8,13 @@ from l2sync.node.api import Persist
 from l2sync.node.base.context import Context
 from l2sync.node.safety.rollback import check_incoming
 from l2sync.node.tree.deletion_guard import as_peers_have_it
-from l2sync.node.tree.path_failures import version_digest
 from l2sync.node.tree.shared_tree import SharedTree
 
 from .incoming_batch import IncomingBatch
 from .merge_plan import is_news
 from .orphans import release_orphans
 from .pointer_filter import CATCHING_UP, without_early_pointers
+from .probe import digest_in_pieces
 
 _SENDS_ONLY = 'changes of other hosts are not taken here: direction = "send"'
 
@@ -89,7 +89,7 @@ def _decline(shared: SharedTree, news: list[Entry], now: int) -> None:
         mine = shared.tree.get(entry.path)
         if not looks_new(mine, entry) or (mine is not None and not mine.version.dots) or _held_back(shared, entry, now):
             continue
-        shared.path_failures.cannot_apply(entry.path, _SENDS_ONLY, version_digest(entry), now, entry.deleted)
+        shared.path_failures.cannot_apply(entry.path, _SENDS_ONLY, digest_in_pieces(entry), now, entry.deleted)
 
 
 def _news(shared: SharedTree, entry: Entry) -> bool:
@@ -103,7 +103,7 @@ def _news(shared: SharedTree, entry: Entry) -> bool:
 
 def _held_back(shared: SharedTree, entry: Entry, now: int) -> bool:
     failures = shared.path_failures
-    return entry.path in failures.failing and failures.held_back(entry.path, version_digest(entry), now)
+    return entry.path in failures.failing and failures.held_back(entry.path, digest_in_pieces(entry), now)
 
 
 def _older(mine: Entry | None, theirs: Entry) -> bool:

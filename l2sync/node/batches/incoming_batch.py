@@ -138,11 +138,8 @@ class IncomingBatch:
         """Whether the lock has ended, all content is here, and the disk is not still staging."""
         return self.commit is CommitState.RELEASED and self.content in (ContentState.IN_MEMORY, ContentState.STAGED)
 
-    def add(self, first: int, packed: tuple[bytes, ...], last: bool) -> bool:
-        """Add the entries of one message. Returns True when the list is complete.
-
-        Raises MalformedEntry if an entry is malformed, or doesn't follow those before.
-        """
+    def add(self, first: int, packed: tuple[bytes, ...]) -> None:
+        """Add the entries of one message. Raises MalformedEntry if one is malformed, or doesn't follow those before."""
         in_place = self.content is ContentState.LISTING and first == len(self.entries)
         if not in_place or first + len(packed) > _MOST_ENTRIES:
             raise MalformedEntry("entries out of place in their batch")
@@ -162,7 +159,6 @@ class IncomingBatch:
             if end != len(blob):
                 raise MalformedEntry("bytes after an entry")
             self.entries.append(entry)
-        return last
 
     def tabulate(self, schedule: FeedbackSchedule, small_bytes: int = 0) -> None:
         """Number the batch's chunks as its origin does. From now on its data can be taken.
@@ -224,13 +220,6 @@ class IncomingBatch:
     def held(self) -> int:
         """Bytes of memory that the batch takes, without its entries."""
         return self.early_held + (self.batch_receiver.weight if self.batch_receiver is not None else 0)
-
-    @property
-    def lacking(self) -> int:
-        """Bytes of content that are still missing."""
-        assert self.table is not None and self.batch_receiver is not None
-        ranges = self.batch_receiver.missing_ranges()
-        return sum(self.table.chunks[index].length for first, last in ranges for index in range(first, last + 1))
 
     @property
     def complete(self) -> bool:

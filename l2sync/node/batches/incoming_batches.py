@@ -102,13 +102,13 @@ class IncomingBatches(Component):
         if not message.entries and batch.content is not ContentState.LISTING:
             return  # the origin only says that the content is still to come
         try:
-            whole = batch.add(message.first, message.entries, message.last)
+            batch.add(message.first, message.entries)
         finally:
             self.receive_budget.count(batch)
         if sum(b.entry_bytes for b in self.batches.values() if b.key[0] == key[0]) > self.ctx.settings.most_told:
             self.ctx.cluster.report_violation(key[0], "too many entries")
             self.commits.drop(batch)
-        elif whole:
+        elif message.last:
             self._begin(batch, now)
             if key in self.batches:
                 self.receive_budget.count(batch)
@@ -185,15 +185,14 @@ class IncomingBatches(Component):
     def cluster_reported(self, event: Event, now: int) -> None:
         """An origin has ended a lock, or is offline."""
         match event:
-            case Released(peer, session, number, commit):
-                self.released(peer, (session, number), commit, now)
+            case Released(_, session, number, commit):
+                self.released(session, number, commit, now)
             case PeerOffline(_, session):
                 self.peer_offline(session)
 
-    def released(self, peer: int, key: BatchKey, commit: bool, now: int) -> None:
+    def released(self, session: int, number: int, commit: bool, now: int) -> None:
         """The origin has ended a batch's lock: commit the batch, or drop it. Number 0: all batches of that session."""
-        session, number = key
-        keys = [key] if number else [k for k in self.batches if k[0] == session]
+        keys = [(session, number)] if number else [k for k in self.batches if k[0] == session]
         for one in keys:
             batch = self.batches.get(one)
             if batch is None or batch.released:
@@ -250,7 +249,7 @@ class IncomingBatches(Component):
         """The disk has done a part of the work on a batch."""
         match event:
             case Stored():
-                self.staging.stored(event)
+                self.staging.count(-event.size)
             case Prepared():
                 self.prepared(event, now)
             case Committed():

@@ -40,7 +40,8 @@ class LossReports:
     def begin(self, batch: IncomingBatch, now: int) -> None:
         """The disk has named the missing chunks: ask for them, unless they are about to come unasked."""
         # New content of small batches is sent unasked. Requests of all receivers would wake the origin for nothing.
-        small = batch.wanted_at is None and batch.lacking <= self.ctx.settings.push_bytes
+        assert batch.batch_receiver is not None
+        small = batch.wanted_at is None and batch.batch_receiver.lacking <= self.ctx.settings.push_bytes
         batch.ask_at = now + (Wake.REQUEST.delay if small else 0) + batch.backoff_ns
         if batch.ask_at <= now:
             self.want(batch, now)

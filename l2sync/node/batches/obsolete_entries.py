@@ -29,12 +29,9 @@ def set_obsolete_aside(ctx: Context, shared: SharedTree, entries: Iterable[Entry
             gone += shared.tree.paths(mine.path)
     if not gone:
         return
-    digests = {path: shared.tree.entry_digest(path) for path in gone}
+    digests = shared.remove(gone)
     ctx.emit(SetAside(shared.name, digests, look=False))
     ctx.notify("found_obsolete", "warning", tree=shared.name, count=len(digests))
-    for path in digests:
-        shared.tree.remove(path)
-        shared.unsent.discard(path)
     if shared.stale_rejoin is not None:
         shared.stale_rejoin.extras.difference_update(digests)
     shared.changed_at = now

@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from l2sync.modtree import ROOT, Entry, Kind, TreePath, parent
-from l2sync.node.tree.path_failures import version_digest
 from l2sync.node.tree.shared_tree import SharedTree
 
 from .incoming_batch import IncomingBatch
+from .probe import digest_in_pieces
 
 NO_DIRECTORY = "the directory above it has not arrived yet"
 """The reason for which an orphan is skipped. The origin does not log it."""
@@ -32,7 +32,7 @@ def without_orphans(batch: IncomingBatch, entries: list[Entry], now: int) -> lis
     for entry in sorted(entries, key=lambda entry: entry.path):
         if entry.path != ROOT and not entry.deleted and parent(entry.path) in absent:
             batch.put_off[entry.path] = NO_DIRECTORY
-            failures.cannot_apply(entry.path, NO_DIRECTORY, version_digest(entry), now)
+            failures.cannot_apply(entry.path, NO_DIRECTORY, digest_in_pieces(entry), now)
             if shared.tree.get(entry.path) is None:
                 absent.add(entry.path)
     return [entry for entry in entries if entry.path not in batch.put_off]
@@ -52,7 +52,7 @@ def release_orphans(shared: SharedTree, entries: Sequence[Entry], now: int) -> N
         return
     released = set[TreePath]()
     for entry in sorted((one for one in entries if one.path in orphans), key=lambda one: one.path):
-        if not failures.held_back(entry.path, version_digest(entry), now):
+        if not failures.held_back(entry.path, digest_in_pieces(entry), now):
             for path in orphans.pop(entry.path, ()):
                 del failures.failing[path]
                 released.add(path)

@@ -300,12 +300,10 @@ class OutgoingBatch:
 
     def silent(self, now: int, timeout: int) -> list[int]:
         """Receivers that should make progress, and have not been heard of for ``timeout`` ns."""
-        return [
-            peer
-            for peer, progress in self.audience.items()
-            if progress in _AWAITED and not self.waits_for_its_pass(peer)
-            if now - self._silent_since(peer) >= timeout
-        ]
+        return [peer for peer in self._served_now() if now - self._silent_since(peer) >= timeout]
+
+    def _served_now(self) -> list[int]:
+        return [one for one, state in self.audience.items() if state in _AWAITED and not self.waits_for_its_pass(one)]
 
     def ready(self) -> bool:
         """Whether to commit: the lock is granted, and every receiver has staged the batch or was left behind."""
@@ -326,11 +324,7 @@ class OutgoingBatch:
 
     def next_deadline(self, timeout: int, late_timeout: int, remote_wait: int) -> int | None:
         """When a receiver is left behind, or `over` is true because time is up (ns); None if neither will be."""
-        times = [
-            self._silent_since(peer) + timeout
-            for peer, progress in self.audience.items()
-            if progress in _AWAITED and not self.waits_for_its_pass(peer)
-        ]
+        times = [self._silent_since(peer) + timeout for peer in self._served_now()]
         if self.only_far_since is not None:
             times.append(self.only_far_since + remote_wait)
         return min([*times, self._last_heard + late_timeout] if self.released else times, default=None)

@@ -138,7 +138,7 @@ class OutgoingBatches(Component):
     def _start(self, shared: SharedTree, new: NextBatch, audience: dict[int, Progress], now: int) -> None:
         """Request the lock of a new batch, and send its entries, and its content if that is small."""
         table = chunk_table(new.entries)
-        pushed = [index for index, _ in pushable(shared, table, self.ctx.settings.push_bytes)] if new.fresh else []
+        pushed = pushable(shared, table, self.ctx.settings.push_bytes) if new.fresh else []
         told = pieces(new.packed)
         few = len(told) == 1 and len(new.entries) <= FEW_ENTRIES
         at_once = bool(pushed) and not any(b.batch_sender.unsent for b in self.batches.values())
@@ -173,16 +173,10 @@ class OutgoingBatches(Component):
 
     def receive(self, sender: Sender, message: Message, now: int) -> None:
         """A receiver asks for chunks. `BatchMessages` passes on its other messages."""
-        if isinstance(message, Want):
-            self.want(sender.id, message, now)
-
-    def want(self, peer: int, message: Want, now: int) -> None:
-        """A receiver asks for chunks."""
-        batch = self.batches.get(message.batch)
-        if batch is not None:
-            self._note_reply(batch, peer)
-            self.pacing.begin(batch, peer, now)
-            batch.wants(peer, message.ranges, now)
+        if isinstance(message, Want) and (batch := self.batches.get(message.batch)) is not None:
+            self._note_reply(batch, sender.id)
+            self.pacing.begin(batch, sender.id, now)
+            batch.wants(sender.id, message.ranges, now)
             self._begin_next_pass(batch, now)
             self._read(batch)
 
@@ -237,17 +231,11 @@ class OutgoingBatches(Component):
     def cluster_reported(self, event: Event, now: int) -> None:
         """A lock was granted, or a receiver is offline."""
         match event:
-            case Granted(number):
-                self.granted(number, now)
+            case Granted(number) if (batch := self.batches.get(number)) is not None:
+                batch.enter(OfferState.LOCKED)
+                self._advance(batch, now)
             case PeerOffline(peer):
                 self.peer_offline(peer, now)
-
-    def granted(self, number: int, now: int) -> None:
-        """This node has got the lock of a batch."""
-        batch = self.batches.get(number)
-        if batch is not None:
-            batch.enter(OfferState.LOCKED)
-            self._advance(batch, now)
 
     def peer_offline(self, peer: int, now: int) -> None:
         """A peer is offline: no batch waits for it any more."""
@@ -276,14 +264,10 @@ class OutgoingBatches(Component):
         batch.enter(OfferState.OVER)
 
     def disk_reported(self, shared: SharedTree, event: DiskEvent, now: int) -> None:
-        """Chunks were read from disk."""
-        if isinstance(event, ChunksRead):
-            self.chunks_read(event, now)
-
-    def chunks_read(self, event: ChunksRead, now: int) -> None:
         """Chunks were read from disk. If one can't be read, its entry is withdrawn and its path scanned again."""
-        batch = self.batches.get(event.key[1])
-        if batch is None or event.key[0] != self.ctx.cluster.session:
+        if not isinstance(event, ChunksRead) or event.key[0] != self.ctx.cluster.session:
+            return
+        if (batch := self.batches.get(event.key[1])) is None:
             return
         for index, data in event.chunks:
             batch.batch_sender.supply(index, data)

@@ -32,7 +32,7 @@ def is_probe(message: Digests) -> bool:
 
 
 def digest_in_pieces(entry: Entry) -> bytes:
-    """The digest by which pieces name an entry."""
+    """The digest that names one version of one path, as in pieces."""
     return blake3(pack_entry(entry)).digest()[:_DIGEST_BYTES]
 
 

@@ -6,7 +6,7 @@ from l2sync.base.wakeups import Urgency, Wake
 from l2sync.cluster import Budget
 from l2sync.frames import Kind, Want
 from l2sync.native import Buffer
-from l2sync.node.api import Prepare, Store, Stored
+from l2sync.node.api import Prepare, Store
 from l2sync.node.base.context import Context
 
 from .incoming_batch import IncomingBatch
@@ -56,7 +56,7 @@ class StagingRequests:
 
     def add(self, batch: IncomingBatch, chunks: list[tuple[int, Buffer]]) -> None:
         """Keep complete chunks of a batch until `store` gives them to the disk."""
-        self._count(sum(len(data) for _, data in chunks))
+        self.count(sum(len(data) for _, data in chunks))
         batch.unstored += chunks
 
     def store_if_many(self, batch: IncomingBatch) -> None:
@@ -70,16 +70,13 @@ class StagingRequests:
             self.ctx.emit(Store(batch.shared.name, batch.key, tuple(batch.unstored), urgency))
             batch.unstored.clear()
 
-    def stored(self, event: Stored) -> None:
-        """The disk has written chunks, so they no longer take memory."""
-        self._count(-event.size)
-
     def discard(self, batch: IncomingBatch) -> None:
         """Drop the chunks that were not given to the disk."""
-        self._count(-sum(len(data) for _, data in batch.unstored))
+        self.count(-sum(len(data) for _, data in batch.unstored))
         batch.unstored.clear()
 
-    def _count(self, size: int) -> None:
+    def count(self, size: int) -> None:
+        """Add bytes to the backlog; a negative number when the disk has stored them."""
         self.backlog = max(0, self.backlog + size)
         # One chunk may be larger than the limit. Other sessions need not give up memory for it.
         self._budget.waiting = min(self.backlog, _MOST_BACKLOG * self.ctx.settings.store_backlog)

@@ -14,13 +14,12 @@ from dataclasses import dataclass, field
 from l2sync.base.deadlines import earliest
 from l2sync.base.time_units import SECOND
 from l2sync.cluster import Event, PeerPinged
-from l2sync.frames import Ask, Digests, Kind, Piece, TreeState, pack_updtree
-from l2sync.modtree import ROOT, InvalidPath, ModTree, TreePath, tree_path
+from l2sync.frames import Ask, Digests, Piece, TreeState
+from l2sync.modtree import ROOT, InvalidPath, TreePath, tree_path
 from l2sync.modtree import Piece as TreePiece
 from l2sync.node.api import ScanParts
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context, TreeFlag, TreeReadiness, readiness
-from l2sync.node.base.size_limited import portions
 from l2sync.node.batches.incoming_batches import IncomingBatches
 from l2sync.node.batches.outgoing_batches import OutgoingBatches
 from l2sync.node.batches.probe import is_probe
@@ -30,9 +29,6 @@ from l2sync.node.tree.shared_tree import SharedTree
 from .tree_join import TreeJoin
 
 _PIECES_PER_MESSAGE = 64
-_ASKS_PER_MESSAGE = 1000
-_ASK_BYTES = 256 << 10
-"""Limit in bytes of the paths that one message asks for."""
 MOST_ASKED = 50_000
 """The most entries that are sent for one path that a peer asks for."""
 MANY = 4000
@@ -140,7 +136,7 @@ class AntiEntropy(Component):
         if len(digests) == 1:
             if ready:
                 self.tombstone_gc.in_step(shared)
-                shared.path_failures.none_lacking()
+                shared.path_failures.failing.clear()  # no node has a version that is missing here
                 shared.unsent.pointers.maybe_missed.clear()
                 shared.caught_up.skipped.clear()
             current.differ_since, current.wait, current.is_theirs = None, 0, False
@@ -255,9 +251,7 @@ class AntiEntropy(Component):
             # A random choice, so that parts which lead to nothing can't be in the way of others each time.
             some = deeper if len(deeper) <= DEEPER_AT_ONCE else self.ctx.rng.sample(deeper, DEEPER_AT_ONCE)
             self._send_pieces(shared, some, peer, now)
-        for run in portions(asks, lambda ask: len(ask[0]), _ASKS_PER_MESSAGE, _ASK_BYTES):
-            ask = Ask(tuple((bytes(path), whole) for path, whole in run))
-            self.ctx.cluster.send(Kind.UPDTREE, pack_updtree(shared.tag, 0, ask), now, peer)
+        self.ctx.ask_for(shared, asks, now, peer)
 
     def ask(self, peer: int, shared: SharedTree, message: Ask, now: int) -> None:
         """A peer asks for entries: send them to all. Raises InvalidPath."""
@@ -295,9 +289,8 @@ class AntiEntropy(Component):
         self, shared: SharedTree, places: Sequence[tuple[TreePath, bytes]], peer: int | None, now: int
     ) -> None:
         for at in range(0, len(places), _PIECES_PER_MESSAGE):
-            pieces = tuple(_to_frame_piece(shared.tree, *place) for place in places[at : at + _PIECES_PER_MESSAGE])
-            body = pack_updtree(shared.tag, 0, Digests(pieces))
-            self.ctx.cluster.send(Kind.UPDTREE, body, now, peer)
+            pieces = tuple(Piece(*shared.tree.piece(*place)) for place in places[at : at + _PIECES_PER_MESSAGE])
+            self.ctx.send_about(shared, Digests(pieces), now, peer)
 
 
 def _rank(peer: int, state: TreeState) -> tuple[bool, int]:
@@ -321,10 +314,6 @@ def _memory(message: Digests) -> int:
         500 + len(piece.path) + 150 * len(piece.buckets) + sum(250 + len(child) for child, _, _ in piece.names)
         for piece in message.pieces
     )
-
-
-def _to_frame_piece(tree: ModTree, path: TreePath, prefix: bytes) -> Piece:
-    return Piece(*tree.piece(path, prefix))
 
 
 def to_tree_piece(piece: Piece) -> TreePiece:

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 
 from l2sync.base.time_units import SECOND
 from l2sync.cluster import Event, Peer, PeerOffline, PeerOnline, PeerPinged
-from l2sync.frames import Compare, Compared, Feature, Kind, Outcome, Piece, Purpose, pack_updtree
+from l2sync.frames import Compare, Compared, Feature, Outcome, Piece, Purpose
 from l2sync.modtree import ROOT, tree_path
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context, TreeReadiness, readiness
@@ -75,9 +75,8 @@ class CatchUp(Component):
             for shared in self.ctx.trees.values():
                 shared.caught_up.met_peer(now)
         elif isinstance(event, PeerPinged) and (peer := self.ctx.cluster.peers.get(event.id)) is not None:
-            for state in peer.trees:
-                known = self.ctx.by_tag.get(state.tree)
-                if known is None or known.caught_up.with_peer(peer) or readiness(state) != TreeReadiness.READY:
+            for known, state in self.ctx.trees_of(peer):
+                if known.caught_up.with_peer(peer) or readiness(state) != TreeReadiness.READY:
                     continue
                 if now - known.caught_up.missed_at < _STALE_PING or peer.session in known.caught_up.deferred:
                     continue
@@ -132,7 +131,7 @@ class CatchUp(Component):
         pieces = tuple(Piece(*shared.tree.piece(*place)) for place in places)
         request = Compare(self._requests, not comparison.begun, not comparison.places, pieces)
         comparison.begun, comparison.awaited, comparison.not_before = True, self._requests, now + _TIMEOUT
-        self.ctx.cluster.send(Kind.UPDTREE, pack_updtree(shared.tag, 0, request), now, peer.id)
+        self.ctx.send_about(shared, request, now, peer.id)
 
     def _begin_attempt(self, shared: SharedTree, peer: Peer, now: int) -> bool:
         """Count a new comparison; False if it must wait. This is the generic cell rate algorithm."""

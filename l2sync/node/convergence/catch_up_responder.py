@@ -8,7 +8,7 @@ from itertools import islice
 
 from l2sync.base.time_units import SECOND
 from l2sync.cluster import Event, PeerOffline, PeerOnline
-from l2sync.frames import Compare, Compared, Kind, Outcome, RemoteError, pack_updtree
+from l2sync.frames import Compare, Compared, Outcome, RemoteError
 from l2sync.modtree import Differences, ModTree, TreePath, ancestors, child_path
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context
@@ -63,7 +63,7 @@ class CatchUpResponder(Component):
         ready = shared.paused is None and shared.scanned and any(one.id == peer for one, _ in self.ctx.sharing(shared))
         # A joining tree withholds entries, so it can't promise that the peer has all that its pointers follow.
         if not ready or shared.joining or not (request.first or peer in comparisons):
-            self._reply(peer, shared, Compared(request.number, Outcome.REFUSED, 0, ()), now)
+            self.ctx.send_about(shared, Compared(request.number, Outcome.REFUSED, 0, ()), now, peer)
             return
         self._mark_batches(shared)
         pieces = [to_tree_piece(piece) for piece in request.pieces]
@@ -92,7 +92,7 @@ class CatchUpResponder(Component):
         complete = request.last and not comparison.deeper
         outcome = Outcome.COMPLETE if complete else Outcome.MORE
         reply = Compared(request.number, outcome, self._outgoing_batches.last_number, tuple(comparison.deeper))
-        self._reply(peer, shared, reply, now)
+        self.ctx.send_about(shared, reply, now, peer)
         if complete:
             shared.offer_in_order(shared.unsent.pointers.replay or (), now)
             self._end(peer, shared)
@@ -107,9 +107,6 @@ class CatchUpResponder(Component):
             else:
                 ordinary.append(path)
         shared.offer(ordinary, now)
-
-    def _reply(self, peer: int, shared: SharedTree, reply: Compared, now: int) -> None:
-        self.ctx.cluster.send(Kind.UPDTREE, pack_updtree(shared.tag, 0, reply), now, peer)
 
     def _end(self, peer: int, shared: SharedTree) -> None:
         comparisons = self._comparisons[shared]

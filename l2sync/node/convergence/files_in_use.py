@@ -4,19 +4,16 @@ from __future__ import annotations
 
 from l2sync.base.time_units import SECOND
 from l2sync.cluster import Event, PeerOffline
-from l2sync.frames import Ask, Feature, Kind, Waiting, pack_updtree
+from l2sync.frames import Feature, Waiting
 from l2sync.modtree import TreePath, ancestors, tree_path
 from l2sync.node.api import CheckWriters, Committed, DiskEvent, WritersChecked
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context, TreeFlag, TreeReadiness, readiness
-from l2sync.node.base.size_limited import portions
 from l2sync.node.tree.path_failures import MAX_NAMED, WaitingPaths
 from l2sync.node.tree.shared_tree import SharedTree
 
 CHECK_INTERVAL = SECOND // 2
 """How often the disk tests the files that paths wait for (ns). No event reports that the last writer is gone."""
-_ASKS_PER_MESSAGE = 1000
-_ASK_BYTES = 256 << 10
 
 
 class FilesInUse(Component):
@@ -78,9 +75,7 @@ class FilesInUse(Component):
         if not sources:
             return  # a comparison of trees brings them when a peer has them
         wanted = sorted(set(paths).union(*map(ancestors, paths)))
-        for run in portions(wanted, len, _ASKS_PER_MESSAGE, _ASK_BYTES):
-            ask = Ask(tuple((bytes(path), False) for path in run))
-            self.ctx.cluster.send(Kind.UPDTREE, pack_updtree(shared.tag, 0, ask), now, min(sources)[1])
+        self.ctx.ask_for(shared, ((path, False) for path in wanted), now, min(sources)[1])
 
     def _announce(self, shared: SharedTree, now: int) -> None:
         waiting = shared.path_failures.waiting_here()
@@ -89,7 +84,7 @@ class FilesInUse(Component):
             if waiting == self._announced.get(key) or not self.ctx.supports(peer, Feature.WAITING_PATHS):
                 continue
             message = Waiting(0, ()) if waiting is None else Waiting(waiting.total, waiting.first)
-            self.ctx.cluster.send(Kind.UPDTREE, pack_updtree(shared.tag, 0, message), now, peer.id)
+            self.ctx.send_about(shared, message, now, peer.id)
             if waiting is None:
                 del self._announced[key]
             else:

@@ -56,11 +56,6 @@ class LocalChanges(Component):
         self._tree_join = tree_join
         self._authors = PerTree(lambda _: _Author())
 
-    def disk_reported(self, shared: SharedTree, event: DiskEvent, now: int) -> None:
-        """A scan has results."""
-        if isinstance(event, Observed):
-            self.observed(shared, event, now)
-
     def busy(self, shared: SharedTree) -> bool:
         """Whether a local change has no version yet, or was not sent."""
         return bool(shared.found or shared.unsent)
@@ -86,8 +81,10 @@ class LocalChanges(Component):
                 times.append(shared.path_failures.next_deadline())
         return earliest(times) if times else None
 
-    def observed(self, shared: SharedTree, event: Observed, now: int) -> None:
+    def disk_reported(self, shared: SharedTree, event: DiskEvent, now: int) -> None:
         """A scan has ended, or has reported a part of its results."""
+        if not isinstance(event, Observed):
+            return
         healed = shared.path_failures.cannot_read(event.unreadable, now)  # before an opening gets its version
         held = shared.holds.whole_tree is not None
         if event.unwitnessed and not held and not shared.receives_only:

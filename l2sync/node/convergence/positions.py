@@ -9,7 +9,7 @@ from typing import TypeVar
 from l2sync.base.deadlines import earliest
 from l2sync.base.time_units import SECOND
 from l2sync.cluster import Event, Peer, PeerOffline, PeerPinged
-from l2sync.frames import Kind, TreeState, pack_updtree
+from l2sync.frames import TreeState
 from l2sync.frames.ping_extensions import POSITIONS, epoch_in
 from l2sync.frames.updtree import Claim, Positions
 from l2sync.node.api import AcceptRoot, DiskEvent, Effect, Persist, SetAside, TakenUp
@@ -159,9 +159,7 @@ class PositionTracker(Component):
                     peers[event.session] = _PeerPositions()
                 self._peers[name] = {key: peers[key] for key in peers if key in self.ctx.cluster.cluster_state.sessions}
         elif isinstance(event, PeerPinged) and (peer := self.ctx.cluster.peers.get(event.id)) is not None:
-            for state in peer.trees:
-                if (shared := self.ctx.by_tag.get(state.tree)) is None:
-                    continue
+            for shared, state in self.ctx.trees_of(peer):
                 if shared.name in self._met:
                     self._met[shared.name].add(peer.name)
                 in_use = self._own[shared.name].held or peer.session in self._peers[shared.name]
@@ -180,7 +178,7 @@ class PositionTracker(Component):
             known.held = _trim(known.held | positions) if message.claim is Claim.MORE else positions
             if message.claim is Claim.FIRST:
                 known.announced, known.granted = dict(self._own[shared.name].held), {}
-                self._send(shared, peer, Positions(Claim.ALL, 0, tuple(known.announced.items())), now)
+                self.ctx.send_about(shared, Positions(Claim.ALL, 0, tuple(known.announced.items())), now, peer.id)
 
     def _capable(self, shared: SharedTree) -> list[tuple[Peer, TreeState]]:
         """The online peers with this tree that know positions, also where a user has paused it."""
@@ -193,11 +191,10 @@ class PositionTracker(Component):
         if held == before:
             return
         if before is not None and before.keys() <= held.keys():
-            self._send(shared, peer, Positions(Claim.MORE, 0, tuple(sorted(held.items() - before.items()))), now)
+            message = Positions(Claim.MORE, 0, tuple(sorted(held.items() - before.items())))
         else:
-            self._send(
-                shared, peer, Positions(Claim.FIRST if before is None else Claim.ALL, 0, tuple(held.items())), now
-            )
+            message = Positions(Claim.FIRST if before is None else Claim.ALL, 0, tuple(held.items()))
+        self.ctx.send_about(shared, message, now, peer.id)
         known.announced = dict(held)
 
     def _grant(self, shared: SharedTree, peer: Peer, state: TreeState, now: int) -> None:
@@ -223,10 +220,7 @@ class PositionTracker(Component):
             proven[own.history] = max(proven.get(own.history, 0), reached.sequence)
         if new := lacking(proven):
             known.granted |= new
-            self._send(shared, peer, Positions(Claim.GRANT, epoch, tuple(new.items())), now)
-
-    def _send(self, shared: SharedTree, peer: Peer, message: Positions, now: int) -> None:
-        self.ctx.cluster.send(Kind.UPDTREE, pack_updtree(shared.tag, 0, message), now, peer.id)
+            self.ctx.send_about(shared, Positions(Claim.GRANT, epoch, tuple(new.items())), now, peer.id)
 
     # --- the index --------------------------------------------------------------------------------
 

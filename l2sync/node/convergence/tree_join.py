@@ -8,15 +8,14 @@ from dataclasses import dataclass, replace
 from l2sync.base.deadlines import earliest
 from l2sync.base.time_units import SECOND
 from l2sync.cluster import Peer
-from l2sync.frames import Ask, Kind, TreeState, pack_updtree
+from l2sync.frames import TreeState
 from l2sync.frames.ping_extensions import is_joining
 from l2sync.modtree import TreePath, ancestors
 from l2sync.modtree.opened_directory import is_marked
 from l2sync.node.api import Committed, DiskEvent, JoinMark, Observed, Persist, RememberJoin
 from l2sync.node.base.component import Component
-from l2sync.node.base.context import Context, TreeReadiness, exclusion, readiness
+from l2sync.node.base.context import Context, TreeReadiness, readiness
 from l2sync.node.base.per_tree import PerTree
-from l2sync.node.base.size_limited import portions
 from l2sync.node.batches.obsolete_entries import is_found_here
 from l2sync.node.tree.first_merge import FirstMerge
 from l2sync.node.tree.late_deletions import stamped
@@ -28,8 +27,6 @@ _CHECK_INTERVAL = SECOND
 """How often (ns) a first merge is checked for progress."""
 _MAX_ASKED = 3000
 """The most uncompared paths whose entries are requested after an interval without progress."""
-_ASKS_PER_MESSAGE = 1000
-_ASK_BYTES = 256 << 10
 
 
 @dataclass(slots=True)
@@ -177,9 +174,7 @@ class TreeJoin(Component):
             return
         peer = self.ctx.rng.choice(ready)
         asked = left if len(left) <= _MAX_ASKED else self.ctx.rng.sample(left, _MAX_ASKED)
-        for run in portions(asked, len, _ASKS_PER_MESSAGE, _ASK_BYTES):
-            ask = Ask(tuple((bytes(path), False) for path in run))
-            self.ctx.cluster.send(Kind.UPDTREE, pack_updtree(shared.tag, 0, ask), now, peer.id)
+        self.ctx.ask_for(shared, ((path, False) for path in asked), now, peer.id)
 
     def next_deadline(self) -> int | None:
         """When a first merge is checked next (ns); None if none is under way."""
@@ -194,9 +189,7 @@ class TreeJoin(Component):
 
     def _excluded(self, shared: SharedTree) -> list[TreeState]:
         """The states of the tree on members that have paused it, or have other options."""
-        peers = (peer for peer in self.ctx.online() if exclusion(peer, shared) is not None)
-        members = (peer for peer in peers if not is_joining(peer.trees, shared.name))
-        return [state for peer in members for state in peer.trees if state.tree == shared.name_tag]
+        return [state for peer, state in self.ctx.left_out(shared) if not is_joining(peer.trees, shared.name)]
 
     def _absent(self) -> set[str]:
         """The nodes that this one has met, and that are not online."""

@@ -71,11 +71,6 @@ class PathQueries(Component):
             case Report():
                 self.report(sender.session, message, now)
 
-    def cluster_reported(self, event: Event, now: int) -> None:
-        """Don't wait for a peer that is offline."""
-        if isinstance(event, PeerOffline):
-            self.peer_offline(event.session, now)
-
     # --- this node's questions --------------------------------------------------------------------
 
     def submit(self, request: Request, now: int) -> None:
@@ -84,7 +79,7 @@ class PathQueries(Component):
             case WhyRequest():
                 self.ask(request, now)
             case CancelRequest(number):
-                self.cancel(number)
+                self._open = {key: one for key, one in self._open.items() if one.request != number}
 
     def ask(self, request: WhyRequest, now: int) -> None:
         """Ask all online nodes and this node's disk. The `Answer` follows when all have reported, or time is up."""
@@ -101,10 +96,6 @@ class PathQueries(Component):
             self.ctx.cluster.send(Kind.QUERY, Query(number, shared.tag, request.path).pack(), now)
         self._look(_Look(session, -1, number, shared, request.path))
 
-    def cancel(self, request: int) -> None:
-        """The user no longer waits: drop the question."""
-        self._open = {number: one for number, one in self._open.items() if one.request != request}
-
     def report(self, session: int, report: Report, now: int) -> None:
         """A peer has answered a question."""
         question = self._open.get(report.number)
@@ -113,12 +104,14 @@ class PathQueries(Component):
             question.reports[session] = report
             self._conclude(report.number, now)
 
-    def peer_offline(self, session: int, now: int) -> None:
+    def cluster_reported(self, event: Event, now: int) -> None:
         """A peer is offline: neither wait for its answer nor answer its questions."""
-        self._looks = {token: look for token, look in self._looks.items() if look.session != session}
+        if not isinstance(event, PeerOffline):
+            return
+        self._looks = {token: look for token, look in self._looks.items() if look.session != event.session}
         for number, question in list(self._open.items()):
-            if session in question.waiting:
-                question.waiting.discard(session)
+            if event.session in question.waiting:
+                question.waiting.discard(event.session)
                 self._conclude(number, now)
 
     # --- peers' questions -------------------------------------------------------------------------
@@ -144,14 +137,8 @@ class PathQueries(Component):
         self.ctx.emit(Explain(look.shared.name, self._tokens, look.path))
 
     def disk_reported(self, shared: SharedTree, event: DiskEvent, now: int) -> None:
-        """The disk has looked at a path."""
-        if isinstance(event, Explained):
-            self.explained(event, now)
-
-    def explained(self, event: Explained, now: int) -> None:
         """The disk has looked at a path, which completes this node's own answer."""
-        look = self._looks.pop(event.token, None)
-        if look is None:
+        if not isinstance(event, Explained) or (look := self._looks.pop(event.token, None)) is None:
             return
         entry = look.shared.tree.get(look.path)
         below, in_trouble = self.path_state.below(look.shared, look.path)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from itertools import islice
 
 from l2sync.base.display_path import display_path
@@ -92,7 +92,7 @@ class PathState:
             mine = [entry for entry in batch.entries if covers(path, entry.path)]
             lacking = sorted(self.ctx.name_of(peer) for peer in batch.lacking())
             if mine and lacking:
-                what = f"on its way to {_listed(lacking)}" + _how_many(mine, path)
+                what = f"on its way to {listed(lacking)}" + _how_many(mine, path)
                 yield Remark(Note.PENDING, what + self._blocked(batch.number))
 
     def _awaited(self, shared: SharedTree) -> str:
@@ -120,9 +120,10 @@ def _how_many(entries: list[Entry], path: TreePath) -> str:
     return "" if len(entries) == 1 and entries[0].path == path else f" ({len(entries)} entries)"
 
 
-def _listed(names: list[str]) -> str:
-    more = len(names) - _FEW
-    return ", ".join(names[:_FEW]) + (f" and {more} more" if more > 0 else "")
+def listed(names: Sequence[str], most: int = _FEW) -> str:
+    """The first of some names, and the number of the others."""
+    more = len(names) - most
+    return ", ".join(names[:most]) + (f" and {more} more" if more > 0 else "")
 
 
 def _differs(entry: Entry | None, look: DiskLook | None) -> bool:

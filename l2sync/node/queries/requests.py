@@ -33,6 +33,8 @@ from l2sync.node.tree.path_failures import entries_told
 from l2sync.node.tree.shared_tree import SharedTree
 from l2sync.schema.wording import not_joined_text
 
+from .path_state import listed
+
 MAX_LOCKS = 64
 """The most locks that users of this node can hold at a time. Peers limit the locks of each node, too."""
 MAX_LOCK_PATHS = 1000
@@ -54,8 +56,7 @@ _CANNOT_TELL: dict[int, str] = {TreeReadiness.PAUSED: "paused", TreeReadiness.SC
 
 
 def _some(paths: Sequence[bytes]) -> str:
-    named = ", ".join(display_path(path) or "/" for path in paths[:3])
-    return f"{named} and {len(paths) - 3} more" if len(paths) > 3 else named
+    return listed([display_path(path) or "/" for path in paths], 3)
 
 
 def _near(name: str, known: Iterable[str]) -> str:
@@ -64,8 +65,7 @@ def _near(name: str, known: Iterable[str]) -> str:
     near = get_close_matches(name, names, n=3)
     if near:
         return f"did you mean {' or '.join(near)}?"
-    more = f" and {len(names) - _MOST_NAMED} more" if len(names) > _MOST_NAMED else ""
-    return f"known names: {', '.join(names[:_MOST_NAMED]) or 'none'}{more}"
+    return f"known names: {listed(names, _MOST_NAMED) or 'none'}"
 
 
 def not_to_ban(name: str, me: str, registry: Collection[str]) -> str:

@@ -118,25 +118,23 @@ class SurveyResponder(Component):
 
     def receive(self, sender: Sender, message: Message, now: int) -> None:
         """A host asks about a tree. Only a member answers, and only if no relay stands between the two."""
-        if isinstance(message, Survey) and sender.address is not None and self.ctx.cluster.id != NOID:
-            self._asked(sender, message, now, sender.address)
-
-    def _asked(self, sender: Sender, question: Survey, now: int, address: bytes) -> None:
-        cluster = self.ctx.cluster
-        shared = self.ctx.by_tag.get(question.tree)
-        head = self._head(shared, question, now)
+        cluster, address = self.ctx.cluster, sender.address
+        if not isinstance(message, Survey) or address is None or cluster.id == NOID:
+            return
+        shared = self.ctx.by_tag.get(message.tree)
+        head = self._head(shared, message, now)
         if (
             head.outlook is Outlook.READY
             and shared is not None
-            and cluster.cluster_state.nonces.proves(question.echo, now)
+            and cluster.cluster_state.nonces.proves(message.echo, now)
         ):
-            if sender.serial <= self._answered.get(sender.session, -1) or question.skip > MOST_UNTOLD:
+            if sender.serial <= self._answered.get(sender.session, -1) or message.skip > MOST_UNTOLD:
                 return
-            if (paths := self._next(shared, sender.session, question, now)) is None:
+            if (paths := self._next(shared, sender.session, message, now)) is None:
                 return  # it will ask again
             self._answered[sender.session] = sender.serial
             self.ctx.counters["surveyed"] += 1
-            for part in self._parts(shared, question, head, paths):
+            for part in self._parts(shared, message, head, paths):
                 self._say(part, address)
         elif now - self._greeted_at >= _GREETING_EACH:
             self._greeted_at = now

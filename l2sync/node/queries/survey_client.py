@@ -114,11 +114,6 @@ class SurveyClient:
         """The name of the node from which the tree is read; empty before that."""
         return "" if self._asked is None else self.answerers[self._asked].host.name
 
-    @property
-    def reading(self) -> bool:
-        """Whether a node has been chosen to read the tree from."""
-        return self._asked is not None
-
     def handle_timer(self, now: int) -> None:
         """Ask, or ask again, if it is time. Raises CannotSurvey."""
         if self._began is None:

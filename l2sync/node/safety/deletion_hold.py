@@ -13,7 +13,7 @@ from dataclasses import replace
 
 from l2sync.base.deadlines import earliest
 from l2sync.base.time_units import SECOND
-from l2sync.cluster import Event, Peer, PeerOffline, PeerOnline, PeerPinged
+from l2sync.cluster import Event, PeerOffline, PeerOnline, PeerPinged
 from l2sync.frames import Decision, Kind, Message, TreeState, Verdict
 from l2sync.modtree import Observation, Target
 from l2sync.node.api import (
@@ -200,18 +200,12 @@ class HoldManager(Component):
                 for shared in self.ctx.trees.values():
                     self._tell(shared, now, peer)
             case PeerPinged(number) if (known := self.ctx.cluster.peers.get(number)) is not None:
-                self._pinged(known)
+                for shared, state in self.ctx.trees_of(known):
+                    self._told(shared, known.session, known.name, state)
             case PeerOffline(_, session):
                 for shared in self.ctx.trees.values():
                     self._kept_no_more(shared, session)
                     self._free(shared, session)
-
-    def _pinged(self, peer: Peer) -> None:
-        """A peer has announced the states of its trees."""
-        for state in peer.trees:
-            shared = self.ctx.by_tag.get(state.tree)
-            if shared is not None:
-                self._told(shared, peer.session, peer.name, state)
 
     def _told(self, shared: SharedTree, session: int, name: str, state: TreeState) -> None:
         if not state.state & TreeFlag.KEEPS:
@@ -273,15 +267,9 @@ class HoldManager(Component):
 
     def receive(self, sender: Sender, message: Message, now: int) -> None:
         """A node reports what it holds, or what a user has decided there."""
-        if isinstance(message, Decision):
-            self.heard(sender.id, sender.session, message, now)
-
-    def heard(self, peer: int, session: int, message: Decision, now: int) -> None:
-        """A node reports what it holds, or what a user has decided there."""
-        shared = self.ctx.by_tag.get(message.tree)
-        if shared is None:
+        if not isinstance(message, Decision) or (shared := self.ctx.by_tag.get(message.tree)) is None:
             return
-        name = self.ctx.name_of(peer)
+        name, session = self.ctx.name_of(sender.id), sender.session
         match message.verdict:
             case Verdict.ASKED:
                 free = shared.paused is None
@@ -294,7 +282,7 @@ class HoldManager(Component):
                 kept = Elsewhere(name, message.text, *numbers, alarm_at)
                 self._kept_elsewhere(shared, session, kept)
             case Verdict.GIVE:
-                self._kept_deletions.asked(peer, session, message, now)
+                self._kept_deletions.asked(sender.id, session, message, now)
             case Verdict.DONE:
                 self.deletion_restore.done(shared, session, message)
             case _:

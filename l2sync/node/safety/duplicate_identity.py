@@ -7,7 +7,6 @@ report the problem, until one of them starts again with a state of its own.
 from __future__ import annotations
 
 from l2sync.cluster import Event, Peer, PeerOffline, PeerPinged
-from l2sync.frames import TreeState
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context
 from l2sync.node.tree.shared_tree import SharedTree
@@ -25,22 +24,16 @@ class DuplicateIdentities(Component):
         """A peer has announced its replica numbers, or is offline."""
         match event:
             case PeerPinged(number) if (peer := self.ctx.cluster.peers.get(number)) is not None:
-                self._pinged(peer)
+                for shared, state in self.ctx.trees_of(peer):
+                    if shared.write_counter.is_own(state.replica):
+                        self._notice(shared, peer)
+                    else:
+                        self._gone(shared, peer.session)
             case PeerOffline(_, session):
                 for shared in self.ctx.trees.values():
                     self._gone(shared, session)
 
-    def _pinged(self, peer: Peer) -> None:
-        for state in peer.trees:
-            shared = self.ctx.by_tag.get(state.tree)
-            if shared is None:
-                continue
-            if shared.write_counter.is_own(state.replica):
-                self._notice(shared, peer, state)
-            else:
-                self._gone(shared, peer.session)
-
-    def _notice(self, shared: SharedTree, peer: Peer, state: TreeState) -> None:
+    def _notice(self, shared: SharedTree, peer: Peer) -> None:
         yields = self.ctx.cluster.id > peer.id
         copy, original = (self.ctx.name, peer.name) if yields else (peer.name, self.ctx.name)
         reason = (

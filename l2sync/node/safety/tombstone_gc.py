@@ -44,7 +44,6 @@ class TombstoneGc(Component):
 
     def __init__(self, context: Context) -> None:
         self.ctx = context
-        self.wall: int | None = None
         self._memories = PerTree(lambda shared: _Memory(shared.setup.last_in_sync_s))
         for shared in context.trees.values():
             if shared.setup.lost:
@@ -63,7 +62,7 @@ class TombstoneGc(Component):
 
     def tell_wall(self, wall: int) -> None:
         """Set the time of day. Call this each minute or so."""
-        self.wall = self.ctx.wall = wall
+        self.ctx.wall = wall
         for shared in self.ctx.trees.values():
             days, memory = shared.setup.tombstone_days, self._memories[shared]
             self._note_exchange(shared, memory, wall)
@@ -106,16 +105,16 @@ class TombstoneGc(Component):
         """The tree is the same on every other node that is ready: a stale rejoin ends, and the time is recorded."""
         if shared.joining:
             return  # the others may be joining as well
-        memory = self._memories[shared]
+        memory, wall = self._memories[shared], self.ctx.wall
         if shared.stale_rejoin is not None:
             shared.stale_rejoin = None
             memory.last_in_sync_s = None
             self.ctx.notify("probation_over", tree=shared.name, reason="this node has nothing that the others lack")
-            if self.wall is None:
+            if wall is None:
                 self.ctx.emit(RecordInSync(shared.name, None))
-        if self.wall is not None and (memory.last_in_sync_s is None or self.wall - memory.last_in_sync_s >= _EVERY):
-            memory.last_in_sync_s = self.wall
-            self.ctx.emit(RecordInSync(shared.name, self.wall))
+        if wall is not None and (memory.last_in_sync_s is None or wall - memory.last_in_sync_s >= _EVERY):
+            memory.last_in_sync_s = wall
+            self.ctx.emit(RecordInSync(shared.name, wall))
 
     def offerable(self, shared: SharedTree, paths: Iterable[TreePath], lacking: set[TreePath]) -> list[TreePath]:
         """Those of the paths that may be sent to a peer which knows nothing of the ``lacking`` ones.
@@ -149,19 +148,16 @@ class TombstoneGc(Component):
         """Whether all nodes here have lost their state. Then nobody knows what was deleted, and they begin anew."""
         others = {peer.session: state.state for peer, state in self.ctx.sharing(shared)}
         rejoin.fellows.update(session for session, state in others.items() if state & TreeFlag.LOST)
-        if self.ctx.excluded_states(shared):
+        if self.ctx.left_out(shared):
             return False  # such a peer may know it
         return others.keys() <= rejoin.fellows and all(peer.pinged for peer in self.ctx.online())
 
     def _is_old(self, at: int | None, days: int, slack: int) -> bool:
-        return self.wall is not None and at is not None and at > 0 and self.wall - at > days * DAY_S - slack
+        return self.ctx.wall is not None and at is not None and at > 0 and self.ctx.wall - at > days * DAY_S - slack
 
     def _forget(self, shared: SharedTree, paths: list[TreePath]) -> None:
         if paths:
-            self.ctx.emit(Forget(shared.name, {path: shared.tree.entry_digest(path) for path in paths}))
-            for path in paths:
-                shared.tree.remove(path)
-                shared.unsent.discard(path)
+            self.ctx.emit(Forget(shared.name, shared.remove(paths)))
 
     def decide(self, shared: SharedTree, verdict: Verdict, now: int) -> bool:
         """A user decides on entries that only this node has. Returns whether there were any."""
@@ -170,14 +166,11 @@ class TombstoneGc(Component):
         if verdict is Verdict.RESTORE:
             gone = _removable(shared.tree, shared.stale_rejoin.extras)
             shared.stale_rejoin.settle()
-            self.ctx.emit(SetAside(shared.name, {path: shared.tree.entry_digest(path) for path in gone}))
-            for path in gone:
-                shared.tree.remove(path)
-                shared.unsent.discard(path)
+            self.ctx.emit(SetAside(shared.name, shared.remove(gone)))
         else:
             extras = shared.stale_rejoin.extras
-            shared.stale_rejoin, self._memories[shared].last_in_sync_s = None, self.wall
-            self.ctx.emit(RecordInSync(shared.name, self.wall))
+            shared.stale_rejoin, self._memories[shared].last_in_sync_s = None, self.ctx.wall
+            self.ctx.emit(RecordInSync(shared.name, self.ctx.wall))
             shared.offer(sorted(extras), now)
         shared.changed_at = now
         return True

@@ -55,13 +55,7 @@ class LossWindow:
         _drop(self._lost, now - WINDOW)
         while self._unnamed and self._unnamed[0][0] < now - WINDOW:
             self._unnamed.popleft()
-        begun = [*islice(self._lost.values(), 1), *(at for at, _ in islice(self._unnamed, 1))]
-        if self.waiting_since is not None:
-            begun.append(self.waiting_since)
-        if begun:
-            _drop(self._born, min(begun))
-        else:
-            self._born.clear()
+        _drop(self._born, self.first if self.waiting_since is None else min(self.first, self.waiting_since))
 
     def counts(self, path: TreePath) -> bool:
         """Whether the loss of this path would be one more: it existed when the window began, and is not lost yet."""

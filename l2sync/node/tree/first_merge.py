@@ -64,7 +64,7 @@ class FirstMerge:
             self.uncompared.update(path for path in paths if self.waiting or self._awaits_directory(path))
 
     def _awaits_directory(self, path: TreePath) -> bool:
-        above = ROOT if path == ROOT else parent(path)
+        above = parent(path)
         return above != ROOT and self.withholds(above) and above not in self._directories
 
     def listed(self, entries: Iterable[Entry], news: Iterable[Entry]) -> None:

@@ -12,12 +12,10 @@ from dataclasses import dataclass, field
 from heapq import nsmallest
 from typing import Literal, NamedTuple
 
-from blake3 import blake3
-
 from l2sync.base.backoff import Backoff
 from l2sync.base.display_path import display_path
 from l2sync.base.in_use import IN_USE
-from l2sync.modtree import Entry, TreePath, pack_entry
+from l2sync.modtree import Entry, TreePath
 from l2sync.modtree.opened_directory import is_marked
 from l2sync.node.api import NodeSettings
 
@@ -136,14 +134,6 @@ class PathFailures:
             self.failing[path].reason, self.failing[path].retry_at = _CLOSED, now
         return ended
 
-    def applied(self, path: TreePath) -> None:
-        """The path has got a new version: forget its failure."""
-        self.failing.pop(path, None)
-
-    def none_lacking(self) -> None:
-        """All nodes have the same tree. So no node has a version that is missing here: forget those failures."""
-        self.failing.clear()
-
     # --- reading ----------------------------------------------------------------------------------
 
     def cannot_read(self, paths: Mapping[TreePath, str], now: int) -> list[TreePath]:
@@ -205,8 +195,3 @@ class PathFailures:
 def entries_told(count: int) -> str:
     """A number of entries in words."""
     return "1 entry" if count == 1 else f"{count:,} entries"
-
-
-def version_digest(entry: Entry) -> bytes:
-    """A digest (16 bytes) that names one version of one path."""
-    return blake3(pack_entry(entry)).digest(length=16)

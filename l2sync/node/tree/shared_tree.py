@@ -450,7 +450,7 @@ class SharedTree:
                 born.append(entry.path)
             self.tree.put(entry)
             if self.path_failures.failing:
-                self.path_failures.applied(entry.path)
+                self.path_failures.failing.pop(entry.path, None)
             if entry.path in self.local_only.known and (old is None or not old.same_state(entry)):
                 standing = self.local_only.known.pop(entry.path)
                 if standing.kind is Kind.TOMBSTONE and as_written(entry).deleted:
@@ -467,9 +467,13 @@ class SharedTree:
         for path in orphans(self.tree, gone) if gone else ():
             self.orphans.setdefault(path, now)
 
-    def conflicts(self) -> list[TreePath]:
-        """The paths of the tree's conflict copies."""
-        return sorted(self.tree.conflicts)
+    def remove(self, paths: Iterable[TreePath]) -> dict[TreePath, bytes]:
+        """Take paths out of the tree and of the unsent changes. Returns the digests that their entries had."""
+        digests = {path: self.tree.entry_digest(path) for path in paths}
+        for path in digests:
+            self.tree.remove(path)
+            self.unsent.discard(path)
+        return digests
 
 
 def _says_nothing_new(seen: Observation, old: Entry | None) -> bool:

@@ -15,6 +15,7 @@ from hypothesis import strategies as st
 from l2sync.frames import Decision, Verdict
 from l2sync.modtree import Entry, Kind, ModTree, Observation, TreePath, VersionVector, child_path, merge, to_entry
 from l2sync.node.api import Commit, Committed, NodeSettings, Persist, TreeSetup
+from l2sync.node.base.component import Sender
 from l2sync.node.batches.batch_commits import BatchCommits
 from l2sync.node.safety.deletion_hold import HoldManager
 from l2sync.node.safety.local_undo import make_way
@@ -429,10 +430,10 @@ def test_who_has_mass_deletions_let_through_is_named_and_it_ends() -> None:
         notify=lambda event, level, **fields: told.append((event, fields)),
     )
     hold_manager = HoldManager(cast(Any, context), cast(Any, None), cast(Any, None), cast(Any, None), bool)
-    hold_manager.heard(2, 2, Decision(tree.shared.tag, Verdict.APPROVE, seconds=2**32 - 1), 0)
+    hold_manager.receive(Sender(2, 2), Decision(tree.shared.tag, Verdict.APPROVE, seconds=2**32 - 1), 0)
     assert told == [("brake_opened", {"tree": "t", "by": "web2", "seconds": 7 * 86_400})]
     assert tree.shared.deletion_guard.off(7 * 86_400 * S - 1) and not tree.shared.deletion_guard.off(7 * 86_400 * S)
-    hold_manager.heard(2, 2, Decision(tree.shared.tag, Verdict.APPROVE, seconds=1), 0)
+    hold_manager.receive(Sender(2, 2), Decision(tree.shared.tag, Verdict.APPROVE, seconds=1), 0)
     assert not tree.shared.deletion_guard.off(S), "the last word counts"
 
 
