@@ -103,11 +103,11 @@ def test_runs_hold_what_fits_once_and_in_order(shape: list[tuple[bool, int]]) ->
     ends = (last.offset + last.length, last.target + last.length)
     taken = []
     for run in runs(pieces, ends):
-        start, length, place = run.range
+        start, length, place = run[0].offset, run[-1].offset + run[-1].length - run[0].offset, run[0].target
         assert start % 4096 == place % 4096 == 0
         assert length % 4096 == 0 or (start + length, place + length) == ends
-        for piece in run.pieces:
+        for piece in run:
             assert piece.offset - start == piece.target - place
-        assert sum(piece.length for piece in run.pieces) == length
-        taken += [piece.number for piece in run.pieces]
+        assert sum(piece.length for piece in run) == length
+        taken += [piece.number for piece in run]
     assert taken == sorted(set(taken))

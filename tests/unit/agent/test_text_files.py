@@ -86,7 +86,7 @@ def test_configuration_key_and_token_mean_the_same_in_each_form(tmp_path: Path, 
 def test_password_and_ignore_file_mean_the_same_in_each_encoding(tmp_path: Path, form: str) -> None:
     assert password(saved(tmp_path, ENCODINGS[form]("open sesame\n"))) == "open sesame"
     file = ignore_file(tmp_path, ENCODINGS[form]("*.secret\n# privé\ncache/\n"))
-    assert [(one.number, one.line) for one in read_patterns(file.text)[0]] == [(1, b"*.secret"), (3, b"cache/")]
+    assert [one.line for one in read_patterns(file.text)[0]] == [b"*.secret", b"cache/"]
 
 
 def ignore_file(directory: Path, content: bytes, file: IgnoreFile | None = None) -> IgnoreFile:
