@@ -176,7 +176,7 @@ class Agent:
             self.sessions_failed += 1
             wait = self._backoff.fail()
             faults = config_faults(error)
-            reason = "; ".join(map(str, faults)) or _reason(error)
+            reason = "; ".join(map(str, faults)) or reason_of(error)
             self._log.error("session_failed", reason=reason, again_s=wait, exc_info=None if faults else error)
         told = f"an error ended the session ({self._backoff.failures} in a row), and the next one begins in {wait:g} s"
         self._wait_for(f"{told}: {reason}", soon=False)
@@ -389,10 +389,6 @@ def _one_error() -> Iterator[None]:
 def config_faults(error: Exception) -> list[Fault]:
     """The faults of all ConfigErrors in an error, also inside exception groups."""
     return [fault for leaf in _leaves(error) if isinstance(leaf, ConfigError) for fault in leaf.faults]
-
-
-def _reason(error: Exception) -> str:
-    return "; ".join(str(leaf) or type(leaf).__name__ for leaf in _leaves(error))
 
 
 def _leaves(error: BaseException) -> Iterator[BaseException]:

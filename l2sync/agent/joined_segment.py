@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
 
@@ -30,11 +29,11 @@ def bridge_info(config: Config) -> BridgeInfo:
 
 def segment_bridge(config: Config, gate: GateLink, group: int | None, node: Node, keys: KeyRotation) -> SegmentBridge:
     """The bridge by which the gate gets and brings frames. ``group``: who may do so besides root."""
-    cluster = config.cluster
+    cluster, tag = config.cluster, cluster_tag(config.cluster.name)
     return SegmentBridge(
         _socket(config),
         group,
-        _taps(cluster.interfaces, cluster.ethertype, cluster.name),
+        [partial(SegmentTap, one, cluster.ethertype, tag, group_address(tag), UNHURRIED) for one in cluster.interfaces],
         gate,
         lambda: Keyring(cluster.name, keys.keys, next(iter(keys.keys))),
         lambda: node.cluster.source_id,
@@ -44,8 +43,3 @@ def segment_bridge(config: Config, gate: GateLink, group: int | None, node: Node
 
 def _socket(config: Config) -> Path:
     return Path(config.node.control_socket).with_name(SOCKET_NAME)
-
-
-def _taps(interfaces: Sequence[str], ethertype: int, cluster: str) -> list[partial[SegmentTap]]:
-    tag = cluster_tag(cluster)
-    return [partial(SegmentTap, name, ethertype, tag, group_address(tag), UNHURRIED) for name in interfaces]

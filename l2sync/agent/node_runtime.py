@@ -60,7 +60,7 @@ from .host.attendance import Attendance
 from .host.coalesced_timers import CoalescedTimers
 from .host.join_marks import load_join_mark, save_join_mark
 from .host.key_steps import KEY_STEPS, KeySteps
-from .host.node_ids import bans_at_start, load_registry, save_bans, save_registry
+from .host.node_ids import BANS, NODES, bans_at_start, load_registry
 from .joined_segment import bridge_info, segment_bridge
 from .quorum.client import QuorumClient
 from .quorum.common_settings import CommonSettings
@@ -127,7 +127,7 @@ class NodeRuntime:
         config, timers, state_dir = inputs.config, inputs.coalesced_timers, Path(inputs.config.node.state_dir)
         self.node, self._looker = node, looker
         attendance = Attendance(state_dir, config.cluster.expect, config.cluster.min_nodes)
-        savers = partial(save_registry, state_dir), partial(save_bans, state_dir), partial(save_join_mark, state_dir)
+        savers = partial(NODES.save, state_dir), partial(BANS.save, state_dir), partial(save_join_mark, state_dir)
         handlers = EffectHandlers(*savers, attendance.forget, self._quorum_message, self._quorum_peer_lost)
         self.driver = driver = Driver(node, inputs.link, handlers, timers)
         self.watches = {tree.section.name: _connect(tree, node, driver, looker) for tree in trees}
@@ -395,7 +395,6 @@ def open_tree(
 def _load(
     tree: TreeSection, options: TreeOptions, state_dir: Path, node_name: str, suspicion: str | None = None
 ) -> tuple[TreeStore, TreeSetup]:
-    os.makedirs(state_dir / "trees", mode=0o700, exist_ok=True)
     store = TreeStore.open(tree.name, Path(tree.path), state_dir, options, node_name)
     if store.outdated:
         reason = "the state is older than the tree: was it restored from a backup?"

@@ -114,11 +114,11 @@ class ChangeLog:
         """Protects the files."""
         self._guard = threading.Lock()
         """Protects the queues in memory. It is never held for long, because trio's loop waits for it."""
-        self._waiting = _Some()
+        self.waiting = _Some()
         self._missed = 0
-        self._recent = _Some()
+        self.recent = _Some()
         self._number = self._floor = round(clock() * 1000) * 1000
-        """``_number`` is the last number, ``_floor`` the last one that is no longer in ``_recent``.
+        """``_number`` is the last number, ``_floor`` the last one that is no longer in ``recent``.
 
         Numbers begin with the time of day, so that they keep rising over a restart.
         """
@@ -131,7 +131,7 @@ class ChangeLog:
         at = round(self._clock() * 1000)
         found = changes(pairs)
         with self._guard:
-            records, size, room = list[ChangeRecord](), 0, MOST_WAITING - self._waiting.bytes
+            records, size, room = list[ChangeRecord](), 0, MOST_WAITING - self.waiting.bytes
             for number, (path, what, author, source) in enumerate(found, max(self._number + 1, at * 1000)):
                 if size >= room:
                     break
@@ -139,26 +139,21 @@ class ChangeLog:
                 self._number = number
                 size += _size(record)
             self._missed += len(found) - len(records)
-            self._waiting.extend(records, size)
-            self._recent.extend(records, size)
-            while self._recent.bytes > MOST_RECENT:
-                self._floor = self._recent.take().number
-
-    @property
-    def held_bytes(self) -> int:
-        """The bytes of changes in memory: those that wait to be written, and the recent ones."""
-        return self._waiting.bytes + self._recent.bytes
+            self.waiting.extend(records, size)
+            self.recent.extend(records, size)
+            while self.recent.bytes > MOST_RECENT:
+                self._floor = self.recent.take().number
 
     @property
     def due(self) -> bool:
         """Whether changes wait to be written."""
-        return bool(self._waiting.records)
+        return bool(self.waiting.records)
 
     def write(self) -> None:
         """Write all waiting changes. Never raises OSError: changes that can't be written are lost, and logged so."""
         with self._lock:
             with self._guard:
-                waiting, self._waiting = self._waiting.records, _Some()
+                waiting, self.waiting = self.waiting.records, _Some()
                 missed, self._missed = self._missed, 0
             log, left = structlog.get_logger(), 0
             if missed:
@@ -192,7 +187,7 @@ class ChangeLog:
         omitted = 0
         with self._guard:
             last = self._number
-            recent = self._recent.records.copy() if after is not None and after >= self._floor else None
+            recent = self.recent.records.copy() if after is not None and after >= self._floor else None
 
         def select(found: Iterable[ChangeRecord]) -> None:
             nonlocal omitted

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from functools import partial
 
 import structlog
@@ -10,7 +10,6 @@ import trio
 
 from l2sync.agent.runtime.driver import Driver
 from l2sync.agent.runtime.tree_watch import TreeWatch
-from l2sync.modtree import TreePath
 from l2sync.node import api
 from l2sync.schema.requests import Named
 
@@ -49,7 +48,7 @@ class ClientLocks:
                 await self._lost.wait_for_grace(wanted)
                 # All nodes lock trees in the order of their names, so that two clients can't block each other.
                 for name in sorted(wanted):
-                    request = self._lock_request(name, tuple(wanted[name]))
+                    request = partial(api.LockRequest, tree=name, paths=tuple(wanted[name]))
                     number, answer = await self._driver.ask(request)
                     if not answer.ok:
                         raise Refusal("failed", answer.detail)
@@ -61,9 +60,6 @@ class ClientLocks:
             raise Refusal("timeout", self._holders(wanted))
         finally:
             self.release(taken)
-
-    def _lock_request(self, name: str, paths: tuple[TreePath, ...]) -> Callable[[int], api.Request]:
-        return lambda number: api.LockRequest(number, name, paths)
 
     async def unlock(self, held: Held) -> None:
         """Release all locks of a client."""

@@ -251,8 +251,8 @@ class EventJournal:
             packed = _pack(msgspec.structs.replace(event, number=number))
             rows.append((number, event.at_ms, event.kind, event.tree, _EVENT + len(packed), packed))
             size += rows[-1][4]
-        db.execute("BEGIN IMMEDIATE")
-        try:
+        with db:  # commits, or rolls back after an error
+            db.execute("BEGIN IMMEDIATE")
             db.executemany("INSERT INTO event VALUES(?, ?, ?, ?, ?, ?)", rows)
             positions = [(tree, one.outbox.identity, one.number) for tree, one in batches.items()]
             db.executemany("INSERT OR REPLACE INTO position VALUES(?, ?, ?)", positions)
@@ -261,11 +261,6 @@ class EventJournal:
             for enrolment in enrolments:
                 _enrol(db, enrolment.readers, self.last + sum(turn <= enrolment.turn for turn, _ in told))
             size, dropped = self._drop(db, self._bytes + size)
-            db.execute("COMMIT")
-        except BaseException:
-            if db.in_transaction:
-                db.execute("ROLLBACK")
-            raise
         self._bytes, self._dropped, self.last = size, dropped, number
         self.happened.update(row[2] for row in rows)
         self.latest = (*self.latest, *(_event(row[5]) for row in rows if row[2] != "batch"))[-_LATEST:]

@@ -92,7 +92,7 @@ class EventSource:
             self._seen, self._looked_at = seen, now
             events = status_events.look(self._look(), now, round(time.time() * 1000))
             if status_events.told != before:
-                self.journal.note(events, _packed(status_events.told))
+                self.journal.note(events, msgspec.msgpack.encode(list(status_events.told.items())))
             self._faulty = False
         except Exception as error:
             if not self._faulty:
@@ -193,10 +193,6 @@ def feed_reader(feed: FeedSection) -> str:
 def _hook_reader(name: str) -> str:
     """The hook's name in the journal. No feed has it, since no queue's name is empty."""
     return f"\n{name}"
-
-
-def _packed(told: Told) -> bytes:
-    return msgspec.msgpack.encode(list(told.items()))
 
 
 def _unpacked(known: bytes | None) -> Told:

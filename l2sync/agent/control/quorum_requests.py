@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable
 from shlex import quote
 
 from l2sync.agent.quorum.client import INCOMPATIBLE, IncompatibleMember, QuorumClient
@@ -95,13 +95,14 @@ class QuorumRequests:
         self._client = client
         self.cluster = cluster
         """The cluster's name."""
+        self.counters = client.member.counters
+        """What this host's member has counted. Empty if there is none."""
         self._naming = naming
         self._away = away
         self._gate = gate
         self._prepare = prepare
-        self._workloads: tuple[ReplicatedState, int, tuple[WorkloadState, ...]] | None = None
-        self._drained: tuple[ReplicatedState, int, tuple[str, ...]] | None = None
-        """Those of a state at a revision."""
+        self._known: tuple[ReplicatedState, int, tuple[WorkloadState, ...], tuple[str, ...]] | None = None
+        """The workloads and the drained hosts of a state at a revision."""
         self._workload_filter = WorkloadFilter()
 
     def problem(self) -> str | None:
@@ -112,11 +113,6 @@ class QuorumRequests:
         except Exception as error:  # the status of the sync does not depend on the quorum
             return f"an error in the quorum: {reason_of(error)}"
 
-    @property
-    def counters(self) -> Mapping[str, int]:
-        """What this host's member has counted. Empty if there is none."""
-        return self._client.member.counters
-
     def master(self) -> str | None:
         """The master of the quorum; None if there is none, or no quorum. Never raises."""
         try:
@@ -126,7 +122,7 @@ class QuorumRequests:
 
     def workloads(self) -> tuple[WorkloadState, ...]:
         """The workloads of the cluster, if this host is a member."""
-        return self._workload_filter.correct(self._recorded_workloads(), self._contact()[1], boot_time())
+        return self._workload_filter.correct(self._recorded()[0], self._contact()[1], boot_time())
 
     def majority_problems(self) -> Iterable[ProblemInfo]:
         """That the majority is lost, or at risk, if this host is a member."""
@@ -146,20 +142,16 @@ class QuorumRequests:
         """A warning if a node is, or may be, a member of the quorum; else empty."""
         return membership_note(node, self._client.member.status(), self.master() is not None)
 
-    def _recorded_workloads(self) -> tuple[WorkloadState, ...]:
-        state = self._client.member.state
-        known = self._workloads
+    def _recorded(self) -> tuple[tuple[WorkloadState, ...], tuple[str, ...]]:
+        state, known = self._client.member.state, self._known
         if known is None or known[0] is not state or known[1] != state.revision:
             # A status may be asked for many times a second, and there may be thousands of workloads.
-            known = self._workloads = state, state.revision, workload_states(state)
-        return known[2]
+            known = self._known = state, state.revision, workload_states(state), drained_hosts(state)
+        return known[2:]
 
     def drained(self) -> tuple[str, ...]:
         """The hosts that are drained of workloads, if this host is a member."""
-        state, known = self._client.member.state, self._drained
-        if known is None or known[0] is not state or known[1] != state.revision:
-            known = self._drained = state, state.revision, drained_hosts(state)
-        return known[2]
+        return self._recorded()[1]
 
     async def answer(self, query: QuorumQuery | GateQuery) -> Reply:
         """Carry out a request. Raises Refusal."""

@@ -147,8 +147,6 @@ class ControlServer:
 
         ``anyway``: wait even if the service won't be there soon.
         """
-        if self.control_service is not None:
-            return self.control_service
         with trio.move_on_after(max(0.0, patience)):
             while self.control_service is None and (self.soon or anyway):
                 await self._changed.wait()

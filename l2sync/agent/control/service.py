@@ -143,7 +143,8 @@ class ControlService:
             case LagQuery(trees, histories):
                 return success(self.agent_status.lag(trees, histories))
             case FlushQuery():
-                return success(text=await self._flush(query))
+                names = self.naming.trees(query.tree)
+                return success(text=await flush(query, names, self.driver, self.watches, self.agent_status))
             case LockQuery(paths, wait):
                 await self.locks.lock(paths, wait, held)
             case UnlockQuery():
@@ -151,9 +152,7 @@ class ControlService:
             case RescanQuery(tree):
                 return success(await self._rescan(tree))
             case BanQuery(node, banned):
-                _, answer = await self.driver.ask(lambda number: api.BanRequest(number, node, banned))
-                if not answer.ok:
-                    raise Refusal("failed", answer.detail)
+                await self._ask(lambda number: api.BanRequest(number, node, banned))
             case ForgetQuery(node):
                 await self._forget(node)
                 return success(text=self.quorum.membership_note(node))
@@ -198,10 +197,6 @@ class ControlService:
         for tree_executor in self.driver.tree_executors.values():
             if not tree_executor.worker.closed:
                 await tree_executor.worker.run(lambda: None)
-
-    async def _flush(self, query: FlushQuery) -> str:
-        names = self.naming.trees(query.tree)
-        return await flush(query, names, self.driver, self.watches, self.agent_status)
 
     async def _pause(self, query: PauseQuery | ResumeQuery) -> str:
         name = self.naming.tree_of(query.where)
@@ -326,9 +321,7 @@ class ControlService:
             await self.watches[tree].catch_up()
         executor = self.driver.tree_executors[tree]
         executor.not_set_aside = {}
-        _, answer = await self.driver.ask(lambda number: api.UndoRequest(number, tree, path))
-        if not answer.ok:
-            raise Refusal("failed", answer.detail)
+        answer = await self._ask(lambda number: api.UndoRequest(number, tree, path))
         if left := await executor.worker.run(lambda: executor.not_set_aside):
             first, reason = min(left.items())
             which = named_path(first) + (f" and {len(left) - 1:,} more" if len(left) > 1 else "")
@@ -338,16 +331,16 @@ class ControlService:
     async def _why(self, query: WhyQuery) -> object:
         name, path = self.naming.find(query.where)
         patience = int(max(0.0, query.timeout_s) * 1e9)
-        _, answer = await self.driver.ask(lambda number: api.WhyRequest(number, name, path, patience))
-        if not answer.ok:
-            raise Refusal("failed", answer.detail)
-        return answer.data
+        return (await self._ask(lambda number: api.WhyRequest(number, name, path, patience))).data
 
     async def _decide(self, tree: str, verdict: Verdict, for_s: int = 0) -> str:
-        _, answer = await self.driver.ask(lambda number: api.DecideRequest(number, tree, verdict, for_s))
+        return (await self._ask(lambda number: api.DecideRequest(number, tree, verdict, for_s), "not_held")).detail
+
+    async def _ask(self, make: Callable[[int], api.Request], code: str = "failed") -> api.Answer:
+        _, answer = await self.driver.ask(make)
         if not answer.ok:
-            raise Refusal("not_held", answer.detail)
-        return answer.detail
+            raise Refusal(code, answer.detail)
+        return answer
 
     async def _approve(self, where: Named, for_s: int) -> str:
         """Approve a tree's held deletions, or a change of the mounts at a path in a tree."""

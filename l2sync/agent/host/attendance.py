@@ -39,7 +39,8 @@ class Attendance:
         self.expect, self.min_nodes = frozenset(expect), min_nodes
         self._state_dir = state_dir
         self._clock = clock
-        self._heard = {} if state_dir is None else _load(state_dir)
+        heard = state_dir and HEARD.load_or_warn(state_dir, "nodes that are away now are not missed")
+        self._heard = heard or {}  # nodes are recorded again when they come online
         self._here: dict[str, int] = {}
         """The online nodes, and since when each has been online (s since 1970)."""
         self._trees: dict[str, tuple[str, ...]] = {}
@@ -92,8 +93,3 @@ class Attendance:
         if self._state_dir is not None:
             self._saved = frozenset(self._here), self._clock()
             HEARD.save(self._state_dir, self._heard.copy())
-
-
-def _load(state_dir: Path) -> dict[str, int]:
-    """Read the file; returns nothing if it is missing or damaged, as nodes are recorded again when they come online."""
-    return HEARD.load_or_warn(state_dir, "nodes that are away now are not missed") or {}

@@ -16,31 +16,27 @@ class CoalescedTimers:
     """All coalesced timers of one agent. Code that has just been woken up calls `awake`."""
 
     def __init__(self) -> None:
-        self._due: dict[trio.Event, float] = {}
+        self.due: dict[trio.Event, float] = {}
+        """The timers that run, and when each is due."""
         self._first_due = math.inf
         """No timer is due before this. It spares `awake` a pass over all timers for each batch of frames."""
-
-    @property
-    def sleeping(self) -> int:
-        """The number of timers that run."""
-        return len(self._due)
 
     async def sleep(self, seconds: float, slack: float = Wake.HOUSEKEEPING.delay_s) -> None:
         """Return at the first wake-up after ``seconds``, but at most ``slack`` seconds later."""
         event = trio.Event()
         due = trio.current_time() + seconds
-        self._due[event], self._first_due = due, min(due, self._first_due)
+        self.due[event], self._first_due = due, min(due, self._first_due)
         try:
             with trio.move_on_at(due + slack):
                 await event.wait()
         finally:
-            del self._due[event]
+            del self.due[event]
 
     def awake(self) -> None:
         """Let all timers that are due go on, because the loop is awake."""
         if (now := trio.current_time()) < self._first_due:
             return
-        self._first_due = min((due for due in self._due.values() if due > now), default=math.inf)
-        for event, due in self._due.items():
+        self._first_due = min((due for due in self.due.values() if due > now), default=math.inf)
+        for event, due in self.due.items():
             if due <= now:
                 event.set()

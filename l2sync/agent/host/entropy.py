@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import os
 import struct
-import time
+
+from . import clocks
 
 _SIZE = 32
 _CLOCKS = struct.Struct(">QQQ")
@@ -17,5 +18,4 @@ def fresh() -> bytes:
     generator. It does so at once if the hypervisor tells it (vmgenid), otherwise within a minute. Clocks in ns hardly
     ever agree in two copies.
     """
-    clocks = (time.CLOCK_MONOTONIC, time.CLOCK_BOOTTIME, time.CLOCK_REALTIME)
-    return os.urandom(_SIZE) + _CLOCKS.pack(*map(time.clock_gettime_ns, clocks))
+    return os.urandom(_SIZE) + _CLOCKS.pack(*clocks.read())

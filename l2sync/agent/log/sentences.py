@@ -60,7 +60,6 @@ _SAYINGS = {
     "gate_without_agent": "the gate has no agent; next try in {again_s} s: {reason}",
     "gate_with_agent": "the agent is back",
     "token_unsafe": "{reason}; {remedy}",
-    "command_run": "a command line of allow_commands has ended with status {status}",
     "workload_started": "the workload {workload} has started here",
     "workload_failed": "an error in the gate ends the workload {workload}: {reason}",
     "workload_ended": "the workload {workload} has ended: {how}",

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 import trio
 
@@ -98,9 +98,9 @@ class QuorumClient:
             await trio.sleep(patience)  # it may have been added just now
         return False
 
-    async def change(self, change: Change, timeout_s: float) -> Result:
-        """Make a change, and return its result. Raises QuorumError."""
-        return self.result(await self.member.submit(lambda quorum: quorum.change, pack(change), timeout_s))
+    async def change(self, change: Change, timeout_s: float, late: Callable[[Answer], None] | None = None) -> Result:
+        """Make a change, and return its result. ``late``: see `QuorumMember.submit`. Raises QuorumError."""
+        return self.result(await self.member.submit(lambda quorum: quorum.change, pack(change), timeout_s, late))
 
     async def lock(self, request: AcquireLock, timeout_s: float) -> Result:
         """Request a lock. Raises QuorumError.
@@ -108,9 +108,7 @@ class QuorumClient:
         If the answer comes too late, or the user has gone meanwhile, the lock is released again. Otherwise nobody could
         have it before its time is over.
         """
-        return self.result(
-            await self.member.submit(lambda quorum: quorum.change, pack(request), timeout_s, self._give_back)
-        )
+        return await self.change(request, timeout_s, self._give_back)
 
     def _give_back(self, answer: Answer) -> None:
         lock = result_of(answer.result) if answer.result else None

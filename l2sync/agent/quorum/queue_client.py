@@ -167,8 +167,7 @@ class QueueClient:
 
     async def _take(self, asked: ReceiveMessage, timeout_s: float) -> Delivery:
         while True:
-            answer = await self._member.submit(lambda quorum: quorum.change, pack(asked), timeout_s, self._give_back)
-            result = _check(self._client.result(answer))
+            result = _check(await self._client.change(asked, timeout_s, self._give_back))
             if isinstance(result, Delivery):
                 return result
             asked = replace(asked, free=0)  # this was done, but the message's time was over before the answer came

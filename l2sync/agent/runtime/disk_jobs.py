@@ -27,24 +27,21 @@ class DiskJobs:
     The store is used in the worker's thread only. Results come back in the thread of trio's loop.
     """
 
-    def __init__(
-        self, name: str, store: TreeStore, worker: Worker, report: Report, at_work: CrashMarker | None = None
-    ) -> None:
+    def __init__(self, name: str, store: TreeStore, worker: Worker, report: Report, at_work: CrashMarker) -> None:
         """``at_work`` records the current kind of work, so that the next agent knows what this one was killed at."""
         self.name = name
         self.store = store
         self.worker = worker
         self.paused_reason: str | None = None
         self._held = False
-        self.report = report if at_work is None else lambda event: at_work.do(Work.TELL, partial(report, event))
+        self.report: Report = lambda event: at_work.do(Work.TELL, partial(report, event))
         """Called with each event for the node."""
         self._at_work = at_work
         self.log = structlog.get_logger().bind(tree=name)
 
     def end(self) -> None:
         """Report no more events. The node would answer them with new work, but the store is about to close."""
-        if self._at_work is not None:
-            self._at_work.end()
+        self._at_work.end()
         self.report = lambda event: None
 
     def set_paused(self, reason: str | None, held: bool = False) -> None:
@@ -70,9 +67,7 @@ class DiskJobs:
         urgency: Urgency = Urgency.AT_ONCE,
     ) -> None:
         """Queue a job after all earlier ones. ``finish`` is called with its result or its error."""
-        if self._at_work is not None:
-            job = partial(self._at_work.do, kind, job)
-        self.worker.post(job, finish, urgency)
+        self.worker.post(partial(self._at_work.do, kind, job), finish, urgency)
 
     def attempt(self, what: str, job: Callable[[], None]) -> None:
         """Queue a job whose result isn't reported to the node. ``what`` names it in the log if it fails."""

@@ -224,8 +224,7 @@ class Driver:
             if not self._act_at_once():
                 self._wake.set()
         except Exception as error:
-            self._failure = error
-            self._wake.set()
+            self.fail(error)
         finally:
             self._acting = False
 

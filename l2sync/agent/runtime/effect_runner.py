@@ -37,7 +37,7 @@ def any_slow(effects: Sequence[api.Effect]) -> bool:
 class EffectHandlers(NamedTuple):
     """The handlers of effects that concern neither the link nor a tree. Those that save run in a thread."""
 
-    save_registry: Callable[[Mapping[str, int]], None]
+    save_registry: Callable[[dict[str, int]], None]
     save_bans: Callable[[tuple[BanRecord, ...]], None]
     save_join_mark: Callable[[api.RememberJoin], None]
     departed: Callable[[str, str], None]
@@ -191,7 +191,7 @@ class EffectRunner:
             for read in ahead:
                 self._tree_executors[read.tree].read_chunks(read, Wake.READ_AHEAD.urgency)
             ahead = ()
-            await self._tree_executors[effect.tree].persist(effect)()
+            await self._tree_executors[effect.tree].persist(effect)
 
         await self._until_durable(effect.tree, persist)
 

@@ -117,7 +117,8 @@ class FrameReader:
         """When all waiting pings were last passed on (ns)."""
         self._met_at = -_STRANGERS_EVERY
         """When frames of unknown sessions were last passed on (ns)."""
-        self._flood = trio.Event()
+        self.flood = trio.Event()
+        """Set during a flood of unhurried frames."""
         self._log = structlog.get_logger()
 
     async def run(self, handed_over: Callable[[], None]) -> None:
@@ -160,15 +161,10 @@ class FrameReader:
             self._met_at = now
             self._hand_over(self._link.receive_strangers(_STRANGERS), now)
 
-    @property
-    def flooded(self) -> bool:
-        """Whether there is a flood of unhurried frames."""
-        return self._flood.is_set()
-
     async def keep_up(self, handed_over: Callable[[], None]) -> None:
         """Read unhurried frames at short intervals during each flood. Runs until cancelled."""
         while True:
-            await self._flood.wait()
+            await self.flood.wait()
             calm = 0
             while calm < CALM:
                 await trio.sleep(_FLOOD_S)
@@ -177,12 +173,12 @@ class FrameReader:
                 calm = calm + 1 if len(batch) < _FEW else 0
                 self._hand_over(pings + batch, self._clock())
                 handed_over()
-            self._flood = trio.Event()
+            self.flood = trio.Event()
 
     def _receive_unhurried(self) -> list[Received]:
         batch = self._link.receive_unhurried(_BATCH)
         if len(batch) >= _MANY:
-            self._flood.set()
+            self.flood.set()
         return batch
 
     def catch_up_if_stale(self, now: int) -> None:

@@ -35,12 +35,11 @@ class LongPreparations:
         self._waiting[effect.key] = []
         step = self._jobs.store.prepare_in_steps(effect.key, effect.entries, list(effect.chunks))
 
+        def fail(reason: str) -> StagingResult:
+            return StagingResult([], {entry.path: reason for entry in effect.entries})
+
         def finish(result: outcome.Outcome[StagingResult | None]) -> None:
-            try:
-                staged = result.unwrap()
-            except Exception as error:
-                reason = self._jobs.failed("disk_work", error)
-                staged = StagingResult([], {entry.path: reason for entry in effect.entries})
+            staged = self._jobs.value_of("disk_work", result, fail)
             if self._jobs.worker.closed:
                 return
             if staged is None:

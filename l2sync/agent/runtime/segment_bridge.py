@@ -262,7 +262,6 @@ class SegmentBridge:
     def _give(self, frames: Sequence[bytes], source: bytes, reach: Reach) -> None:
         if self._client is None:
             return
-        self.counters["bridge_frames_out"] += len(frames)
         for train in couple(frames):
             try:
                 self._client.send(PortFrame(reach, source, train).pack())
@@ -278,7 +277,6 @@ class SegmentBridge:
         for frame, address, reach in self._arrived.passed(marked):
             if reach is not Reach.ONE and self._heard.knows(frame):
                 continue  # the two segments are one, or somebody passes frames on between them
-            self.counters["bridge_frames_in"] += 1
             alone = reach is Reach.ONE and address != NO_ADDRESS
             if not alone or address == own:
                 self._link.deliver(frame)

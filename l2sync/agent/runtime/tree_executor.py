@@ -7,8 +7,8 @@ from __future__ import annotations
 
 import stat
 import time
-from collections.abc import Awaitable, Callable, Mapping
-from functools import cached_property, partial
+from collections.abc import Callable, Mapping
+from functools import partial
 from itertools import islice
 from typing import NamedTuple
 
@@ -20,7 +20,7 @@ from l2sync.base.time_units import SECOND
 from l2sync.base.wakeups import Urgency
 from l2sync.modtree import Kind, TreePath
 from l2sync.node import api
-from l2sync.node.api.effects import RecordLastFinal, StorePositions
+from l2sync.node.api.effects import DiskRequest, RecordLastFinal, StorePositions
 from l2sync.node.api.events import PositionsStored
 from l2sync.store import Seen, TreeOptions, TreeStore
 from l2sync.store.history.restore import RestoreResult
@@ -36,28 +36,6 @@ from .worker import Worker
 
 _MAX_LOGGED = 20
 """Paths of one restore that the log names for each kind of warning."""
-DiskRequest = (
-    api.AcceptRoot
-    | api.Forget
-    | api.SetAside
-    | api.GiveBack
-    | api.KeepDeleted
-    | api.RememberKept
-    | api.RecordInSync
-    | RecordLastFinal
-    | StorePositions
-    | api.Prepare
-    | api.Store
-    | api.Commit
-    | api.Discard
-    | api.ReadChunks
-    | api.Rescan
-    | api.ContinueScan
-    | api.ReloadIndex
-    | api.Explain
-    | api.CheckWriters
-    | api.AwaitScans
-)
 
 
 class _Step(NamedTuple):
@@ -88,8 +66,10 @@ class TreeExecutor:
         ``on_placing`` gets True before a small batch is committed, and False before its result is reported.
         """
         self.jobs, self.scans = jobs, scans
+        self.name, self.store, self.worker = jobs.name, jobs.store, jobs.worker
         self._looker, self.on_placing = looker, on_placing
         self._scheduler, self._clock = scans.scheduler, clock
+        self._last_final = LastFinalFile(self.store.index.path.parent, self.name)
         self._awaits_scans = False
         self.in_use = trio.Event()
         """Set unless the tree is withheld: then nothing may be done with it."""
@@ -102,35 +82,18 @@ class TreeExecutor:
         self._staging: list[_Step] = []
         """The staging of a small batch. It waits for the commit, which follows at once."""
 
-    @property
-    def name(self) -> str:
-        return self.jobs.name
-
-    @property
-    def store(self) -> TreeStore:
-        return self.jobs.store
-
-    @property
-    def worker(self) -> Worker:
-        return self.jobs.worker
-
-    @cached_property
-    def _last_final(self) -> LastFinalFile:
-        return LastFinalFile(self.store.index.path.parent, self.name)
-
     async def replace_replica_id(self, effect: api.ReplaceReplicaId) -> None:
         """Make a new replica id durable. Raises OSError, and the store's errors."""
-        last_final = self._last_final
 
         def write() -> None:
-            last_final.sync()
+            self._last_final.sync()
             self.store.new_replica(effect.replica, effect.counter)
 
         await self.worker.run(write)
 
-    def persist(self, effect: api.Persist) -> Callable[[], Awaitable[None]]:
-        """Begin to write entries to the index. Await what is returned for the end. It raises the store's errors."""
-        return self.worker.begin(lambda: self.store.persist(effect.entries, effect.counter, effect.silent))
+    async def persist(self, effect: api.Persist) -> None:
+        """Write entries to the index, and wait until they are durable. Raises the store's errors."""
+        await self.worker.run(lambda: self.store.persist(effect.entries, effect.counter, effect.silent))
 
     def carry_out(self, effect: DiskRequest) -> None:
         """Queue an effect after all earlier ones. Its result is reported to the node."""

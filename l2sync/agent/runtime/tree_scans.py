@@ -58,11 +58,11 @@ class TreeScans:
             with self._timer:
                 await trio.sleep_forever()
 
-    def begin(self, paths: Iterable[TreePath] | None, done: Done | None = None, at_once: bool = False) -> None:
+    def begin(self, paths: Iterable[TreePath] | None, done: Done | None = None) -> None:
         """See `Scheduler.request`. The whole tree (None) isn't in sync before the scan has ended."""
         if paths is None:
             self.scheduler.pending.report_all(self._clock())
-        self.scheduler.request(paths, done, at_once)
+        self.scheduler.request(paths, done)
         self.act()
 
     def act(self) -> None:

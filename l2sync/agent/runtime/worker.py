@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import queue
 import threading
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, TypeVar
 
@@ -43,14 +43,10 @@ class Worker:
         """The number of jobs whose results have not been passed on yet."""
         self._failed = failed
         """Called with an error that a ``done`` callback raises. Without it, the error would end trio's loop."""
-        self._closed = False
+        self.closed = False
+        """Whether the worker takes no more jobs."""
         self._thread = threading.Thread(target=self._work, name=f"l2sync-{name}", daemon=True)
         self._thread.start()
-
-    @property
-    def closed(self) -> bool:
-        """Whether the worker takes no more jobs."""
-        return self._closed
 
     def post(
         self,
@@ -63,7 +59,7 @@ class Worker:
         ``urgency``: how soon the result is needed. What is not needed at once may come later, with other results.
         Raises RuntimeError after `close`.
         """
-        if self._closed:
+        if self.closed:
             raise RuntimeError("this worker was told to end")
         self.waiting += 1
         self._jobs.put((job, done, urgency))
@@ -73,7 +69,7 @@ class Worker:
 
         def guarded() -> None:
             try:
-                if not self._closed and self._last is None:
+                if not self.closed and self._last is None:
                     call(argument)
             except Exception as error:
                 self._failed(error)
@@ -83,10 +79,6 @@ class Worker:
 
     async def run(self, job: Callable[[], T]) -> T:
         """Queue a job, and wait for its result. After a cancellation the job is done all the same."""
-        return await self.begin(job)()
-
-    def begin(self, job: Callable[[], T]) -> Callable[[], Awaitable[T]]:
-        """Queue a job. Call and await the returned function for its result."""
         finished = trio.Event()
         results: list[outcome.Outcome[T]] = []
 
@@ -94,12 +86,9 @@ class Worker:
             results.append(result)
             finished.set()
 
-        async def result() -> T:
-            await finished.wait()
-            return results[0].unwrap()
-
         self.post(job, done)
-        return result
+        await finished.wait()
+        return results[0].unwrap()
 
     async def finish(self, last: Callable[[], T]) -> T:
         """Finish the current job, do this last one, and wait for it. The jobs between them fail with `Ending`.
@@ -112,8 +101,8 @@ class Worker:
 
     async def close(self) -> None:
         """End the thread after the queued jobs, and wait for it, even if cancelled."""
-        if not self._closed:
-            self._closed = True
+        if not self.closed:
+            self.closed = True
             self._jobs.put(None)
         with trio.CancelScope(shield=True):
             await trio.to_thread.run_sync(self._thread.join)

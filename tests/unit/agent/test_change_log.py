@@ -76,7 +76,7 @@ def test_it_stays_within_its_bounds_however_long_paths_are(tmp_path: Path, monke
     # When many are noted at once
     for batch in range(20):
         kept.note("www", added(*(f"{batch}-{number}/{deep}" for number in range(100))), here=True)
-        assert kept.held_bytes < 70_000
+        assert kept.waiting.bytes + kept.recent.bytes < 70_000
         kept.write()
         assert all(file.stat().st_size <= most for file in tmp_path.iterdir())
     # Then the last that were taken are there, and told within a bound as well

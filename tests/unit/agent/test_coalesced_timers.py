@@ -47,4 +47,4 @@ async def test_a_cancelled_chore_is_forgotten(autojump_clock: object):
     with trio.move_on_after(1):
         await coalesced_timers.sleep(5)
     coalesced_timers.awake()
-    assert coalesced_timers.sleeping == 0
+    assert len(coalesced_timers.due) == 0

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
 from typing import cast
 
@@ -14,6 +14,7 @@ from trio.testing import wait_all_tasks_blocked
 
 from l2sync.agent.host.coalesced_timers import CoalescedTimers
 from l2sync.agent.runtime import frame_reader, standby_pings
+from l2sync.agent.runtime.crash_marker import CrashMarker
 from l2sync.agent.runtime.disk_jobs import DiskJobs
 from l2sync.agent.runtime.driver import CHANGES_PER_PING, Driver
 from l2sync.agent.runtime.tree_executor import TreeExecutor
@@ -60,15 +61,12 @@ class SlowExecutor:
         self.done: list[object] = []
         self.errors = errors
 
-    def persist(self, effect: api.Persist) -> Callable[[], Awaitable[None]]:
-        async def durable() -> None:
-            await self.allowed.wait()
-            if self.errors:
-                self.errors -= 1
-                raise self.error
-            self.done.append(effect)
-
-        return durable
+    async def persist(self, effect: api.Persist) -> None:
+        await self.allowed.wait()
+        if self.errors:
+            self.errors -= 1
+            raise self.error
+        self.done.append(effect)
 
     def carry_out(self, effect: object) -> None:
         self.done.append(effect)
@@ -295,7 +293,7 @@ async def test_what_nobody_waits_for_is_read_while_it_floods_before_the_buffer_i
         read = b.link.unhurried_read
         b.link.unhurried = [PING] * 2
         await until(lambda: b.link.unhurried_read == read + 2)
-        await until(lambda: not b.driver.reader.flooded)
+        await until(lambda: not b.driver.reader.flood.is_set())
         b.link.unhurried = [PING] * 2
         await wait_all_tasks_blocked(0.05)
         assert b.link.unhurried_read == read + 2, "after the flood, they wait again"
@@ -503,7 +501,7 @@ async def test_a_new_replica_is_written_to_the_index(tmp_path):
             lambda: TreeStore.open("t", tmp_path / "root", tmp_path / "state", TreeOptions(), "me")
         )
         b.driver.tree_executors["t"] = watch_of(
-            DiskJobs("t", store, worker, b.driver.report), pytest.fail
+            DiskJobs("t", store, worker, b.driver.report, CrashMarker(tmp_path / "t.atwork")), pytest.fail
         ).tree_executor
         b.poke(api.ReplaceReplicaId("t", 77, 5))
         b.poke(api.Send(b"after", None))
@@ -568,6 +566,6 @@ async def test_housekeeping_does_not_run_during_a_small_change_but_with_the_ack_
         b.poke(api.RememberIds({}))  # wakes the driver's task, as a write to the index does
         await until(lambda: bool(b.remembered))
         await wait_all_tasks_blocked()
-        assert timers.sleeping == 1
+        assert len(timers.due) == 1
         b.link.other.send(ack)
-        await until(lambda: timers.sleeping == 0)
+        await until(lambda: len(timers.due) == 0)

@@ -12,7 +12,7 @@ from l2sync.agent.config.errors import ConfigError
 from l2sync.agent.host.instance_lock import only_agent
 from l2sync.agent.host.key_file import read_keys, write_key
 from l2sync.agent.host.machine_identity import claim_state
-from l2sync.agent.host.node_ids import load_registry, save_registry
+from l2sync.agent.host.node_ids import NODES, load_registry
 
 
 def test_a_state_directory_of_another_machine_is_refused_and_both_are_named(tmp_path: Path):
@@ -107,15 +107,15 @@ def test_the_first_key_is_the_active_one(tmp_path: Path):
 
 
 def test_the_registry_comes_back(tmp_path: Path):
-    save_registry(tmp_path, {"web1": 0, "wéb2": 65000})
+    NODES.save(tmp_path, {"web1": 0, "wéb2": 65000})
     assert load_registry(tmp_path) == {"web1": 0, "wéb2": 65000}
-    save_registry(tmp_path, {"web1": 3})
+    NODES.save(tmp_path, {"web1": 3})
     assert load_registry(tmp_path) == {"web1": 3}
 
 
 @pytest.mark.parametrize("content", [b"", b"{", b"[1]", b'{"a":"b"}', b"\xff"])
 def test_a_spoilt_registry_is_an_empty_one(tmp_path: Path, content: bytes):
-    save_registry(tmp_path, {"a": 1})
+    NODES.save(tmp_path, {"a": 1})
     (file,) = tmp_path.iterdir()
     file.write_bytes(content)
     assert load_registry(tmp_path) == {}

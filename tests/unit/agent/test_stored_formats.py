@@ -16,7 +16,7 @@ from l2sync.agent.control.change_log import ChangeLog
 from l2sync.agent.control.event_journal import EventJournal
 from l2sync.agent.host.attendance import Attendance
 from l2sync.agent.host.machine_identity import claim_state
-from l2sync.agent.host.node_ids import load_bans, load_registry
+from l2sync.agent.host.node_ids import BANS, load_registry
 from l2sync.agent.node_runtime import open_tree
 from l2sync.base.formats import JsonFormat, LaterFormat
 from l2sync.gate.http.tokens import read_tokens
@@ -99,7 +99,7 @@ def test_a_lost_table_or_an_absurd_version_is_damage(tmp_path: Path, damage: str
     ("name", "read"),
     [
         ("nodes.json", load_registry),
-        ("bans.json", load_bans),
+        ("bans.json", BANS.load),
         ("heard.json", Attendance),
         ("tokens", lambda state: read_tokens(state / "tokens")),
         ("states.json", lambda state: HookStates(state / "states.json")),

@@ -15,10 +15,10 @@ import trio
 from structlog.testing import capture_logs
 
 from l2sync.agent.runtime import long_preparations
-from l2sync.agent.runtime.tree_executor import DiskRequest
 from l2sync.base.wakeups import Wake
 from l2sync.modtree import Target, TreePath, to_entry
 from l2sync.node import api
+from l2sync.node.api.effects import DiskRequest
 from l2sync.store.index.index import Index
 from l2sync.store.scan import incremental_scan
 from l2sync.store.staging import prepare

@@ -16,6 +16,7 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 
 from l2sync.agent.runtime import tree_watch
+from l2sync.agent.runtime.crash_marker import CrashMarker
 from l2sync.agent.runtime.disk_jobs import DiskJobs
 from l2sync.agent.runtime.tree_watch import TreeWatch
 from l2sync.agent.runtime.worker import Worker
@@ -46,7 +47,7 @@ class Tree:
         self.worker = Worker("t")
         options = TreeOptions(settle_ns=5 * MS)
         self.store = await self.worker.run(lambda: TreeStore.open("t", self.root, self.state, options, "me"))
-        jobs = DiskJobs("t", self.store, self.worker, self.report)
+        jobs = DiskJobs("t", self.store, self.worker, self.report, CrashMarker(self.state / "t.atwork"))
         self.watch = watch_of(jobs, watcher or self.watcher, rescan_s, lambda: self.backlog)
         self.tree_executor = self.watch.tree_executor
         return self.watch

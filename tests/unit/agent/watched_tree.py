@@ -10,6 +10,7 @@ from typing import TypeVar
 import pytest
 import trio
 
+from l2sync.agent.runtime.crash_marker import CrashMarker
 from l2sync.agent.runtime.disk_jobs import DiskJobs
 from l2sync.agent.runtime.worker import Worker
 from l2sync.modtree import Observation, to_entry
@@ -31,7 +32,7 @@ class WatchedTree:
     def __init__(self, root: Path, store: TreeStore, worker: Worker, way: str) -> None:
         self.root, self.store, self.worker = root, store, worker
         self.events: list[api.DiskEvent] = []
-        jobs = DiskJobs("t", store, worker, self._report)
+        jobs = DiskJobs("t", store, worker, self._report, CrashMarker(store.index.path.with_suffix(".atwork")))
         self.watch = watch_of(jobs, lambda: open_watcher(root, store.ignored, way, pytest.skip))
         self.executor = self.watch.tree_executor
 

@@ -42,6 +42,7 @@ class FakeMember:
     def __init__(self) -> None:
         self.heard: list[Envelope] = []
         self.role = "member"
+        self.counters: dict[str, int] = {}
 
     def receive(self, envelope: Envelope, size: int) -> None:
         self.heard.append(envelope)
