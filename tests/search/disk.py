@@ -86,6 +86,10 @@ class Disk:
         self.state.mkdir(0o700)
         self.inodes: dict[str, int] = {}
         """The inode numbers of the last view."""
+        self.times: dict[str, int] = {}
+        """The modification time of each directory in the last view that had it."""
+        self.past_times: set[tuple[str, int]] = set()
+        """All that `times` has ever held."""
         self._known: dict[tuple[int, int], State] = {}
 
     def view(self) -> View:
@@ -102,6 +106,8 @@ class Disk:
         if state.kind != "dir" or not is_stashed(path):
             view[path], self.inodes[path] = state, status.st_ino
         if state.kind == "dir":
+            self.times[path] = status.st_mtime_ns
+            self.past_times.add((path, status.st_mtime_ns))
             for name in os.listdir(place):
                 if name != PRIVATE:
                     self._add(view, f"{path}/{name}" if path else name, f"{place}/{name}", os.lstat(f"{place}/{name}"))

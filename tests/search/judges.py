@@ -134,6 +134,18 @@ class Outcome(Judge):
 
     name = "outcome"
 
+    def __init__(self, world: World) -> None:
+        super().__init__(world)
+        self._contested: set[Act] = set()
+        """The removals of directories that had a time elsewhere which had not reached the removing host."""
+
+    def user_acted(self, host: Host, acts: list[Act]) -> None:
+        for act in acts:
+            if act.after is None and act.before is not None and act.before.kind == "dir":
+                having = (one for one in self.world.hosts if act.path in one.disk.inodes)
+                if any((act.path, one.disk.times.get(act.path)) not in host.disk.past_times for one in having):
+                    self._contested.add(act)
+
     def converged(self) -> None:
         view = self.record.disks[0].view
         for path, state in view.items():
@@ -184,6 +196,8 @@ class Outcome(Judge):
         inside = [act for act in self.record.acts if act.path.startswith(f"{path}/")]
         brought = any(self.record.void.get(act) == NOT_JOINED for act in inside)
         has_copy = any(is_copy(one) and self._is_in(one, path) for one in self.record.disks[0].view)
+        if not self._contested.isdisjoint(removals):
+            return True
         return any(brought or has_copy or removal.is_concurrent(act) for removal in removals for act in inside)
 
 
