@@ -77,6 +77,11 @@ def _lets_owner_search(directory: Observation, file: Observation) -> bool:
     return any(bits & stat.S_IXOTH for bits in own or groups or [directory.mode])
 
 
+def can_be_restricted(entry: Entry) -> bool:
+    """Whether this is a file with a version. One that a restore has given up has none that a mark could extend."""
+    return entry.kind is Kind.FILE and bool(entry.version.dots)
+
+
 def owner_only(file: Entry) -> Entry:
     """The same write without rights for group and others. All nodes derive the same entry.
 

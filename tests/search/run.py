@@ -81,13 +81,15 @@ def _stack(frame: Any) -> str:
 
 
 def _log(world: World, logger: object, level: str, fields: dict[str, Any]) -> NoReturn:
-    """Put an agent's log into the history. An unexpected exception is a fault: one file must not stop a tree."""
+    """Put an agent's log into the history. An unexpected exception is a fault, and so is a protocol violation."""
     agent, error = current_agent(), fields.pop("exc_info", None)
     text = " ".join(str(value) if key == "event" else f"{key}={value}" for key, value in fields.items())
     world.note(agent.host.name if agent else "", f"  {level}: {text}")
     if error and agent is not None and not agent.host.released:
         error = error if isinstance(error, BaseException) else sys.exception()
         world.fail("errors", f"{agent.host.name}: {fields['event']}: " + "".join(traceback.format_exception(error)))
+    if fields["event"] == "peer_misbehaves" and not world.scenario.released:
+        world.fail("errors", text)
     raise structlog.DropEvent
 
 

@@ -21,7 +21,16 @@ from l2sync.modtree import (
     tree_path,
 )
 from l2sync.modtree import Piece as TreePiece
-from l2sync.modtree.opened_directory import NOT_OWNER, admits_owner, is_lifted, is_marked, opens, owner_only, root_only
+from l2sync.modtree.opened_directory import (
+    NOT_OWNER,
+    admits_owner,
+    can_be_restricted,
+    is_lifted,
+    is_marked,
+    opens,
+    owner_only,
+    root_only,
+)
 from l2sync.node.tree.shared_tree import SharedTree
 
 from .closed_ancestors import as_directory
@@ -193,7 +202,7 @@ class OpeningCheck:
             if is_marked(entry) or (is_private and self.withheld.get(entry.path, entry).uid == entry.uid):
                 return True
         new = self.withheld.get(entry.path)
-        if new is not None and entry.kind is not Kind.FILE and not (opens(new, entry) or self._is_replaced_link(entry)):
+        if new is not None and entry.kind is not Kind.FILE and not (opens(new, entry) or self._must_go(entry)):
             return True  # its successor waits for the opening, and it has no content of its own
         if difference.theirs is not None and entry.version.covers(difference.theirs):
             return True
@@ -236,7 +245,7 @@ class OpeningCheck:
         Those are the ones whose replacements are withheld here, and those that the peer lacks, if it takes none: it is
         send-only, or may withhold them in turn. While this node joins, members withhold only pointers, and files
         that beat their deletions. A file whose deletion is merely late is not restricted: its owner may be let in.
-        A symbolic link can't be restricted, so one that a withheld entry replaces is deleted.
+        What can't be restricted is deleted if a withheld entry replaces it.
         """
         is_overdue = self._is_overdue(now)
         is_refused = is_overdue or self.sends_only
@@ -244,9 +253,9 @@ class OpeningCheck:
             mine, one = self.shared.tree.get(path), self._differences[path]
             if mine is None or self.deferred.keys().isdisjoint(ancestors(path)):
                 continue
-            if self._is_replaced_link(mine):
+            if self._must_go(mine):
                 yield cleared(mine)
-            if mine.kind is not Kind.FILE:
+            if not can_be_restricted(mine):
                 continue
             is_replaced = path in self.withheld and (one.last is None or one.last.dot != mine.dot)
             is_deleted = one.last is not None and one.last.deleted
@@ -257,9 +266,10 @@ class OpeningCheck:
                 to_root = self._admits_owner(mine) or self._may_show_replaced(mine)
                 yield root_only(mine) if to_root else owner_only(mine)
 
-    def _is_replaced_link(self, entry: Entry) -> bool:
-        new = self.withheld.get(entry.path)
-        return entry.kind is Kind.LINK and new is not None and _includes(new, entry.dot)
+    def _must_go(self, entry: Entry) -> bool:
+        """Whether a withheld entry replaces a link or file that can't be restricted."""
+        new, has_content = self.withheld.get(entry.path), entry.kind in (Kind.FILE, Kind.LINK)
+        return has_content and not can_be_restricted(entry) and new is not None and _includes(new, entry.dot)
 
     def _admits_owner(self, file: Entry) -> bool:
         """Whether an opening above a file lets in its owner."""

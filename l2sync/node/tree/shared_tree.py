@@ -28,7 +28,7 @@ from l2sync.modtree import (
     to_entry,
 )
 from l2sync.modtree.generations import with_generation
-from l2sync.modtree.opened_directory import NOT_OWNER, admits_owner, lifted, opens, while_unreadable
+from l2sync.modtree.opened_directory import NOT_OWNER, admits_owner, can_be_restricted, lifted, opens, while_unreadable
 from l2sync.modtree.repeats import as_repeat
 from l2sync.node.api import NodeSettings, ScanParts, TreeSetup
 
@@ -301,7 +301,7 @@ class SharedTree:
                 continue
             for last in self.tree.entries(top):
                 to_root = any(admits_owner(*opened[path], last) for path in ancestors(last.path) if path in opened)
-                if last.kind is Kind.FILE and (to_root or last.mode & NOT_OWNER) and last.version.dots:
+                if can_be_restricted(last) and (to_root or last.mode & NOT_OWNER):
                     restricted.append(while_unreadable(last, to_root))
                     self._written(restricted[-1])
         if self.replication_log is not None:
