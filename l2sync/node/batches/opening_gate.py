@@ -9,7 +9,7 @@ from l2sync.base.deadlines import earliest
 from l2sync.base.display_path import display_path
 from l2sync.base.time_units import SECOND
 from l2sync.cluster import Event, Peer, PeerOffline
-from l2sync.frames import Ask, Digests, Kind, pack_updtree
+from l2sync.frames import Digests
 from l2sync.modtree import Entry, Target, TreePath, ancestors, as_written, merge
 from l2sync.modtree import Kind as EntryKind
 from l2sync.modtree.generations import is_deliberate
@@ -18,7 +18,6 @@ from l2sync.modtree.opened_directory import opens, relies_on
 from l2sync.modtree.replicas import lineage
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context, TreeFlag
-from l2sync.node.base.size_limited import portions
 from l2sync.node.tree.shared_tree import SharedTree
 
 from .closed_ancestors import as_directory, is_other_file, possible_openers
@@ -35,8 +34,6 @@ _REPORT_AFTER = 2 * SECOND
 """A directory that has to stay closed for so long (ns) is listed among the failures."""
 _LIFETIME = 120 * SECOND
 """A check is dropped after this time (ns). Anti-entropy then brings the opening again, maybe from another peer."""
-_ASKS_PER_MESSAGE = 1000
-_ASK_BYTES = 256 << 10
 
 
 class OpeningGate(Component):
@@ -150,12 +147,9 @@ class OpeningGate(Component):
 
     def _probe(self, check: OpeningCheck, again: bool, now: int) -> None:
         for message in check.probe.requests(again):
-            self._send(check, message, now)
+            if (peer := self._peer(check)) is not None:
+                self.ctx.send_about(check.shared, message, now, peer.id)
             check.due = now + _RETRY
-
-    def _send(self, check: OpeningCheck, message: Ask | Digests, now: int) -> None:
-        if (peer := self._peer(check)) is not None:
-            self.ctx.cluster.send(Kind.UPDTREE, pack_updtree(check.shared.tag, 0, message), now, peer.id)
 
     def _peer(self, check: OpeningCheck) -> Peer | None:
         """The peer of a check; None if it is offline, or no longer syncs the tree."""
@@ -185,8 +179,8 @@ class OpeningGate(Component):
         shared = check.shared
         blockers = check.blockers(MergePlan(shared.tree))
         wanted = {*check.withheld, *check.unheard(), *(check.deferred.keys() - blockers.keys())}
-        for run in portions(sorted(wanted), len, _ASKS_PER_MESSAGE, _ASK_BYTES):
-            self._send(check, Ask(tuple((bytes(path), False) for path in run)), now)
+        if (peer := self._peer(check)) is not None:
+            self.ctx.ask_for(shared, ((path, False) for path in sorted(wanted)), now, peer.id)
         for path in sorted(check.deferred.keys() & blockers.keys()) if now - check.began >= _REPORT_AFTER else ():
             reason = f"it is not opened to more users until {display_path(blockers[path])} is in sync"
             shared.path_failures.cannot_apply(path, reason, b"", now)

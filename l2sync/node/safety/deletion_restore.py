@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from l2sync.base.display_path import display_path
 from l2sync.base.time_units import SECOND
 from l2sync.cluster import Event, PeerOffline
-from l2sync.frames import Ask, Decision, Kind, Verdict, pack_updtree
+from l2sync.frames import Decision, Kind, Verdict
 from l2sync.modtree import Entry, TreePath, ancestors
 from l2sync.node.api import Answer, CancelRequest, Request
 from l2sync.node.base.component import Component
@@ -124,8 +124,7 @@ class DeletionRestore(Component):
         wanted = set(paths) | (known[1].paths if known is not None else set())
         self._fetched[shared.name] = len(wanted), _Expected(wanted, _by_somebody)
         tops = [path for path in wanted if wanted.isdisjoint(ancestors(path))]
-        for at in range(0, len(tops), _ASKED_AT_ONCE):
-            self._ask_for(shared, tops[at : at + _ASKED_AT_ONCE], True, now)
+        self._ask_for(shared, tops, True, now)
 
     def try_again(self, shared: SharedTree, now: int) -> None:
         """Ask again for versions that could not be put in place, since the next comparison may be minutes away.
@@ -139,8 +138,7 @@ class DeletionRestore(Component):
         """Ask a peer that has the tree to send these paths again; with ``below``, also everything below them."""
         source = next((peer for peer, _ in self._ready(shared)), None)
         if source is not None:
-            ask = Ask(tuple((bytes(path), below) for path in paths))
-            self.ctx.cluster.send(Kind.UPDTREE, pack_updtree(shared.tag, 0, ask), now, source)
+            self.ctx.ask_for(shared, ((path, below) for path in paths), now, source)
 
     def _ready(self, shared: SharedTree) -> list[tuple[int, int]]:
         """Peers that can give the tree's content, as (node id, session). Those without local changes come first."""
