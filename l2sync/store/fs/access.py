@@ -11,10 +11,10 @@ from functools import lru_cache
 from typing import NamedTuple, TypeAlias
 
 from l2sync.modtree import Observation
+from l2sync.modtree.acl import ACCESS_ACL, DEFAULT_ACL, GROUP, USER, acl_entries, effective_entries
 
-from .xattrs import ACCESS_ACL, DEFAULT_ACL, Attributes, Xattrs, acl_entries, mode_without_acl
+from .xattrs import Attributes, Xattrs, mode_without_acl
 
-_USER, _OWNING_GROUP, _GROUP = 0x02, 0x04, 0x08
 _ANY_OTHER_USER = -1
 ANY = os.R_OK | os.W_OK | os.X_OK
 
@@ -77,7 +77,7 @@ def lets_in_more(now: frozenset[Condition], before: Condition) -> bool:
     users = {_ANY_OTHER_USER}
     for access, _ in (*now, before):
         users.add(access.uid)
-        users.update(number for tag, _, number in acl_entries(access.acl) if tag == _USER)
+        users.update(number for tag, _, number in acl_entries(access.acl) if tag == USER)
     return any(
         _some_groups_gain([_for_user(one, user) for one in now], _for_user(before, user))
         for user in users - {0, os.geteuid()}
@@ -85,18 +85,13 @@ def lets_in_more(now: frozenset[Condition], before: Condition) -> bool:
 
 
 def _for_user(condition: Condition, user: int) -> _Groups:
-    """The access check of acl(5) for one user. As in Linux, a list with an empty mask is not read at all."""
+    """The access check of acl(5) for one user."""
     access, wanted = condition
-    mask = access.mode >> 3 & ANY
-    entries = (acl_entries(access.acl) if mask else []) or [(_OWNING_GROUP, mask, 0)]
-    own = next((bits & mask for tag, bits, number in entries if tag == _USER and number == user), None)
+    entries = effective_entries(access.mode, access.acl)
+    own = next((bits for tag, bits, number in entries if tag == USER and number == user), None)
     if user == access.uid or own is not None:
         return _Groups(frozenset(), frozenset(), user == access.uid or bool((own or 0) & wanted))
-    groups = [
-        (number if tag == _GROUP else access.gid, bits & mask & wanted)
-        for tag, bits, number in entries
-        if tag in (_OWNING_GROUP, _GROUP)
-    ]
+    groups = [(number if tag == GROUP else access.gid, bits & wanted) for tag, bits, number in entries if tag != USER]
     allowed = frozenset(group for group, bits in groups if bits)
     return _Groups(allowed, frozenset(group for group, _ in groups) - allowed, bool(access.mode & wanted))
 

@@ -11,17 +11,15 @@ from typing import TypeAlias, TypeVar
 import msgspec
 
 from l2sync.modtree import CONTENT_NAME, Entry, Observation, excess_of_xattrs
+from l2sync.modtree.acl import ACCESS_ACL, ACLS, DEFAULT_ACL, GROUP_OBJ, acl_entries
 
 from .libc import suppress_errno
 
 Attributes: TypeAlias = tuple[tuple[bytes, bytes], ...]
 T = TypeVar("T", bound=Observation)
 
-ACCESS_ACL = b"system.posix_acl_access"
-DEFAULT_ACL = b"system.posix_acl_default"
 CAPABILITY = b"security.capability"
 SELINUX = b"security.selinux"
-_LISTS = (ACCESS_ACL, DEFAULT_ACL)
 _NAMESPACES = (b"user.", b"trusted.", b"security.")
 _LABELS = (SELINUX, b"security.SMACK64", b"security.ima", b"security.evm", b"security.apparmor")
 """Attributes that a security module may manage.
@@ -30,11 +28,6 @@ Then nobody can remove them, and they count as attributes that can't be stored.
 """
 _OWNER_ONLY = struct.pack("<IHHIHHIHHI", 2, 1, 7, 0xFFFFFFFF, 4, 0, 0xFFFFFFFF, 0x20, 0, 0xFFFFFFFF)
 """An access control list equal to mode 0700 (version; then tag, permissions and id, three times)."""
-_ACL_HEADER = 4
-_ACL_ENTRY = struct.Struct("<HHI")
-"""Tag, permissions and id, as in linux/posix_acl_xattr.h."""
-_GROUP = 4
-"""Tag of the owning group's entry in a list."""
 _NO_CAPABILITY = struct.pack("<I4I", 0x02000000, 0, 0, 0, 0)
 """A file capability (revision 2) that allows nothing."""
 _TOO_BIG = (errno.ENOSPC, errno.EDQUOT, errno.E2BIG, errno.ERANGE)
@@ -111,7 +104,7 @@ class Xattrs:
             return seen
         same = (seen.kind, seen.uid, seen.gid) == (before.kind, before.uid, before.gid)
         whole = same and (seen.size, seen.chunks, seen.target) == (before.size, before.chunks, before.target)
-        stay = [one for one in lacking if one[0].startswith(b"user.") or (same if one[0] in _LISTS else whole)]
+        stay = [one for one in lacking if one[0].startswith(b"user.") or (same if one[0] in ACLS else whole)]
         mode = before.mode if same and self.shown(before).mode == seen.mode else seen.mode
         return msgspec.structs.replace(seen, mode=mode, xattrs=tuple(sorted([*seen.xattrs, *stay])))
 
@@ -185,14 +178,9 @@ class Xattrs:
         return True
 
 
-def acl_entries(acl: bytes) -> list[tuple[int, int, int]]:
-    """Tag, permissions and id of each entry of a list. A malformed list, which no kernel accepts, has none."""
-    return list(_ACL_ENTRY.iter_unpack(acl[_ACL_HEADER:])) if len(acl) % _ACL_ENTRY.size == _ACL_HEADER else []
-
-
 def mode_without_acl(mode: int, acl: bytes) -> int:
     """A mode that gives the owning group no more than the access list does."""
-    group = next((bits for tag, bits, _ in acl_entries(acl) if tag == _GROUP), 7)
+    group = next((bits for tag, bits, _ in acl_entries(acl) if tag == GROUP_OBJ), 7)
     return mode & ~((~group & 7) << 3)
 
 

@@ -19,13 +19,13 @@ from blake3 import blake3
 
 from l2sync.base.bounded_dict import BoundedDict
 from l2sync.modtree import ROOT, Kind, TreePath, parent
+from l2sync.modtree.acl import ACCESS_ACL
 from l2sync.store.fs.access import Access
 from l2sync.store.fs.chunker import READ
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.openat import DIRECTORY
 from l2sync.store.fs.sparse import write_all
 from l2sync.store.fs.tree_root import Beneath
-from l2sync.store.fs.xattrs import ACCESS_ACL
 from l2sync.store.index.index import Index
 from l2sync.store.private_area import RECORD_AREA
 from l2sync.store.staging.checked_directories import indexed_access

@@ -17,6 +17,7 @@ import msgspec
 from l2sync.base.display_path import display_path
 from l2sync.base.time_units import SECOND
 from l2sync.modtree import Entry, Kind, TreePath, name, parent
+from l2sync.modtree.acl import ACCESS_ACL
 from l2sync.modtree.entry import deleted_content, had_other_acl
 from l2sync.modtree.replicas import lineage
 from l2sync.store.fs.access import Access
@@ -27,7 +28,7 @@ from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import DIRECTORY
 from l2sync.store.fs.stat import kind_of
 from l2sync.store.fs.tree_root import Beneath
-from l2sync.store.fs.xattrs import ACCESS_ACL, CAPABILITY
+from l2sync.store.fs.xattrs import CAPABILITY
 from l2sync.store.index.index import Index
 from l2sync.store.owners.owner_map import OwnerMap
 from l2sync.store.root.privileges import Privileges

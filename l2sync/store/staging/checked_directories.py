@@ -14,12 +14,12 @@ from typing import NewType
 
 from l2sync.base.display_path import display_path
 from l2sync.modtree import ROOT, Kind, TreePath, ancestors, has_copy_name, parent
-from l2sync.store.fs.access import Access, acl_entries
+from l2sync.modtree.acl import ACCESS_ACL, acl_entries
+from l2sync.store.fs.access import Access
 from l2sync.store.fs.libc import suppress_errno
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import Swapped
 from l2sync.store.fs.stat import owner_of, signature, signed_owner
-from l2sync.store.fs.xattrs import ACCESS_ACL
 from l2sync.store.index.index import Row
 from l2sync.store.owners.owner_map import NO_OWNER
 

@@ -16,10 +16,10 @@ from unittest.mock import patch
 from blake3 import blake3
 
 from l2sync.modtree import ROOT, Entry, Kind, Observation, TreePath, covers, to_entry
+from l2sync.modtree.acl import ACCESS_ACL
 from l2sync.store import CannotRestore, Paused, TreeOptions
 from l2sync.store.commit import new_files
 from l2sync.store.fs.stat import signature
-from l2sync.store.fs.xattrs import ACCESS_ACL
 from l2sync.store.staging import staging
 from tests.rig.replica import Replica, chunk_table
 

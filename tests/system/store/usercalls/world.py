@@ -9,7 +9,7 @@ import struct
 from collections.abc import Callable
 from typing import NamedTuple
 
-from l2sync.store.fs.xattrs import ACCESS_ACL
+from l2sync.modtree.acl import ACCESS_ACL
 
 USER, THIRD = 12345, 23456
 """Who acts between the calls, and who has nothing to do with him."""

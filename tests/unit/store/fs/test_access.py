@@ -10,8 +10,9 @@ from pathlib import Path
 
 import pytest
 
+from l2sync.modtree.acl import ACCESS_ACL
 from l2sync.store.fs.access import Access, lets_in_more
-from l2sync.store.fs.xattrs import ACCESS_ACL, Xattrs
+from l2sync.store.fs.xattrs import Xattrs
 
 USERS, GROUPS, NOBODY = (101, 102), (201, 202, 203), 999
 CREDENTIALS = [

@@ -10,7 +10,8 @@ from pathlib import Path
 import pytest
 
 from l2sync.modtree import Entry, Kind, TreePath
-from l2sync.store.fs.xattrs import ACCESS_ACL, CAPABILITY, Xattrs
+from l2sync.modtree.acl import ACCESS_ACL
+from l2sync.store.fs.xattrs import CAPABILITY, Xattrs
 from tests.rig.replica import Replica, differences
 
 Pair = tuple[Replica, Replica]
