@@ -25,10 +25,11 @@ def choose(shared: SharedTree, most_entries: int, most_bytes: int) -> tuple[list
     """
     taken, own, size, lists, last = dict[TreePath, Entry](), dict[TreePath, bool](), 0, 0, ROOT
     awaited = [path for path in shared.unsent.pointers.blockers if path in shared.unsent.named]
+    cached = shared.unsent.cache.valid(shared.tree)
     for path in nsmallest(most_entries + 1, awaited or shared.unsent.named):
         if path not in shared.unsent.named:
             continue
-        entry = shared.tree.get(path)
+        entry = cached.pop(path, None) or shared.tree.get(path)
         if entry is not None and not shared.path_failures.withholds(entry):
             before = shared.delta_bases.came_from(entry)
             needed = entry.size if entry.kind is Kind.FILE and before is None else 0

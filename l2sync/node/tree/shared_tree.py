@@ -373,7 +373,7 @@ class SharedTree:
 
     def _written(self, entry: Entry) -> None:
         """Take over an entry with a new write of this node, and queue it for sending."""
-        self.tree.put(entry)
+        self.unsent.cache.put(self.tree, entry)
         if self.first_merge is not None:
             self.first_merge.changed((entry.path,))
         if self.stale_rejoin is None and not self.withholds(entry.path):  # else a comparison tells what may be sent
