@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 
 def display_path(path: bytes) -> str:
@@ -11,6 +11,11 @@ def display_path(path: bytes) -> str:
     Control characters stay: who writes to a terminal escapes them too.
     """
     return path.decode("utf-8", "backslashreplace")
+
+
+def display_paths(paths: Sequence[bytes]) -> list[str]:
+    """`display_path` for many paths, in one call. No path has a NUL."""
+    return display_path(b"\0".join(paths)).split("\0") if paths else []
 
 
 def named_path(path: bytes | str) -> str:

@@ -34,7 +34,7 @@ class _Classifier:
         if seen.kind is _TOMBSTONE:
             return Change(seen, self._deletion(path), rank=2)
         above = self._last_rename(parent(path)) if path else None
-        own = self._renamed_at(path)
+        own = self._renamed_at(path) if path in self._records or path in self._found.moved else None
         renamed = own is not None or above is not None
         if own is None and seen.kind is _LINK:
             event = self._event(path)

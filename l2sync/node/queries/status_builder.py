@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from itertools import islice
 
 from l2sync import __version__
-from l2sync.base.display_path import display_path
+from l2sync.base.display_path import display_path, display_paths
 from l2sync.base.time_units import SECOND
 from l2sync.cluster import Peer, PeerState
 from l2sync.frames import NOID, OVERHEAD, KnownKey
@@ -231,7 +231,7 @@ class StatusBuilder:
                 self.ctx.holder(lock),
                 lock.number,
                 shared.name if shared is not None else f"{lock.tree:016x}",
-                tuple(display_path(path) or "/" for path in lock.paths),
+                tuple([path or "/" for path in display_paths(lock.paths)]),
                 "user" if lock.purpose == 2 else "batch",
                 is_held(self.ctx, lock),
             )
