@@ -81,7 +81,10 @@ class BatchComposer:
         self._name_changes(shared)
         while (lane := self._next_lane(shared, now)) is not None:
             if lane is Lane.POINTERS:
-                settings, lock_over = self.ctx.settings, partial(self._lock_over, shared)
+                settings, lock_over = (
+                    self.ctx.settings,
+                    partial(_lock_over, self.ctx.cluster.lock_manager.users(shared.name_tag)),
+                )
                 chosen, fresh = choose_pointers(shared, settings.batch_entries, settings.batch_bytes, lock_over)
                 over = next((lock_over(entry) for entry in chosen if entry.kind is not Kind.DIR), None)
             else:
@@ -229,12 +232,6 @@ class BatchComposer:
 
     # --- users' locks -----------------------------------------------------------------------------
 
-    def _lock_over(self, shared: SharedTree, entry: Entry) -> LockEntry | None:
-        """The first user's lock that covers an entry."""
-        return next(
-            (lock for lock in self.ctx.cluster.lock_manager.users(shared.name_tag) if lock.covers((entry.path,))), None
-        )
-
     def _awaited_locks(self, shared: SharedTree) -> set[tuple[int, int]]:
         """The users' locks that a batch of this tree waits for."""
         held_up = self.ctx.cluster.lock_manager.held_up
@@ -329,9 +326,9 @@ class BatchComposer:
         The others stay unsent. In one batch, entries that wait for a lock would hold up all others, and with
         them a command that holds the lock and flushes.
         """
-        if not self.ctx.cluster.lock_manager.users(shared.name_tag):
+        if not (users := self.ctx.cluster.lock_manager.users(shared.name_tag)):
             return entries, None
-        locked = {one.path: self._lock_over(shared, one) for one in entries if one.deleted or one.kind is not Kind.DIR}
+        locked = {one.path: _lock_over(users, one) for one in entries if one.deleted or one.kind is not Kind.DIR}
         if not locked:
             return entries, None
         # The last path decides: deletions in a directory are sent before the deletion of the directory.
@@ -357,6 +354,11 @@ class BatchComposer:
             return True
         flying = (batch for batch in self._batches.values() if batch.shared is shared and batch.lacking())
         return any(entry.path == path for batch in flying for entry in batch.entries)
+
+
+def _lock_over(users: Iterable[LockEntry], entry: Entry) -> LockEntry | None:
+    """The first of these users' locks that covers an entry."""
+    return next((lock for lock in users if lock.covers((entry.path,))), None)
 
 
 def _any_is(shared: SharedTree, paths: Iterable[TreePath], kind: Kind) -> bool:
