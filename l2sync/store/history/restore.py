@@ -28,7 +28,7 @@ from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import DIRECTORY
 from l2sync.store.fs.stat import kind_of
 from l2sync.store.fs.tree_root import Beneath
-from l2sync.store.fs.xattrs import CAPABILITY
+from l2sync.store.fs.xattrs import CAPABILITY, access_list
 from l2sync.store.index.index import Index
 from l2sync.store.owners.owner_map import OwnerMap
 from l2sync.store.root.privileges import Privileges
@@ -47,6 +47,7 @@ Absent: TypeAlias = Mapping[str, float]
 _HEARD_MARGIN_S = 900
 """By how much that time may be too early: it is saved only now and then."""
 _LABEL = "restore"
+_LOST_ACL = "only its owner has access, because this host lacks its last access control list; set mode and list again"
 _NO_RECORD = "the permissions of the directories above it were not recorded"
 
 
@@ -193,9 +194,12 @@ class _Restorer:
             raise CannotRestore("the file there is larger than keep_versions_size: move it away first")
         with opened(self._beneath.open(parent(kept.place), DIRECTORY)) as place:
             entry = _within(self._entry(kept, place), tombstone)
+            if lost_acl := tombstone is not None and self._had_other_acl(tombstone, entry):
+                xattrs = tuple(one for one in entry.xattrs if one[0] != ACCESS_ACL)
+                entry = msgspec.structs.replace(_for_owner(entry), xattrs=xattrs)
             if (why := self._trust.refuses(entry, self._beneath)) is not None:
                 raise CannotRestore(f"{why}; the kept version is {_text(kept.place)}")
-            doubt = self._check(kept, levels, Access.of(entry)) or self._check_acl(entry, tombstone)
+            doubt = self._check(kept, levels, Access.of(entry))
             self._make_missing(levels, result)
             directory = self._above.checked.enter_for(kept.path)
             staged = self._copy(_for_owner(entry) if doubt else entry, kept.id, place)
@@ -206,8 +210,14 @@ class _Restorer:
             raise CannotRestore("it is being changed at this moment: try again") from None
         os.fsync(directory)
         result.changed.append(kept.path)
-        if doubt and kept.kind is Kind.FILE:
+        if lost_acl:
+            result.narrowed[kept.path] = _LOST_ACL
+        elif doubt and kept.kind is Kind.FILE:
             result.narrowed[kept.path] = f"only its owner has access, because {doubt}; chmod {entry.mode:o} opens it"
+
+    def _had_other_acl(self, tombstone: Entry, kept: Entry) -> bool:
+        """Whether this host has missed a setfacl. Raises NoAccount."""
+        return had_other_acl(tombstone, self._owners.portable(kept) if access_list(kept) else kept)
 
     def _make_missing(self, levels: list[Level], result: RestoreResult) -> None:
         for level in levels:
@@ -233,12 +243,6 @@ class _Restorer:
         if len(record) > len(levels) and not file.acl and grants_more(record[-1], file):
             return "this host could not keep its access control list"
         return None
-
-    def _check_acl(self, entry: Entry, tombstone: Entry | None) -> str | None:
-        """As `_check`: this host may have missed a setfacl. Raises NoAccount."""
-        if tombstone is None or not had_other_acl(tombstone, self._owners.portable(entry) if entry.xattrs else entry):
-            return None
-        return "it was deleted with another access control list"
 
     def _check_recorded(self, kept: Kept, record: list[Access], levels: list[Level], file: Access) -> None:
         """Raise CannotRestore if the directories would let in a user whom the recorded ones kept out."""

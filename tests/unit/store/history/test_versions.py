@@ -585,3 +585,4 @@ def test_a_file_is_given_back_with_no_other_acl_than_its_last(braked: Pair, seen
     result, missing = b.store.history.restore_deleted([b"d", b"d/f"], {})
     assert not missing and stat.S_IMODE((b.root / "d/f").stat().st_mode) == mode
     assert ("access control list" in result.narrowed.get(b"d/f", "")) == (seen != missed)
+    assert ("system.posix_acl_access" in os.listxattr(b.root / "d/f")) == (seen == missed)  # else a chmod revives it
