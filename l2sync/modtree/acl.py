@@ -11,6 +11,7 @@ DEFAULT_ACL = b"system.posix_acl_default"
 ACLS = (ACCESS_ACL, DEFAULT_ACL)
 USER, GROUP_OBJ, GROUP = 0x02, 0x04, 0x08
 """The tags of a named user, the owning group, and a named group."""
+_MASK, _OTHER = 0x10, 0x20
 _HEADER = 4
 _ENTRY = struct.Struct("<HHI")
 
@@ -26,6 +27,11 @@ def acl_entries(acl: bytes) -> list[AclEntry]:
 def with_entries(acl: bytes, entries: Iterable[AclEntry]) -> bytes:
     """A list with other entries. A malformed one stays as it is."""
     return acl[:_HEADER] + b"".join(_ENTRY.pack(*one) for one in entries) if len(acl) % _ENTRY.size == _HEADER else acl
+
+
+def for_owner_only(acl: bytes) -> bytes:
+    """A list as ``chmod go=`` leaves it."""
+    return with_entries(acl, ((tag, 0 if tag in (_MASK, _OTHER) else bits, id_) for tag, bits, id_ in acl_entries(acl)))
 
 
 def effective_entries(mode: int, acl: bytes) -> list[AclEntry]:

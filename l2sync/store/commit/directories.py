@@ -11,7 +11,8 @@ from collections.abc import Callable, Iterator, Mapping
 import msgspec
 
 from l2sync.base.display_path import display_path
-from l2sync.modtree import Kind, TreePath, ancestors, name
+from l2sync.modtree import Entry, Kind, TreePath, ancestors, name
+from l2sync.modtree.acl import ACCESS_ACL, for_owner_only
 from l2sync.modtree.opened_directory import NOT_OWNER, is_marked
 from l2sync.store.fs.access import Access
 from l2sync.store.fs.descriptor import opened
@@ -21,7 +22,7 @@ from l2sync.store.fs.openat import DIRECTORY, rewound, stat_beneath
 from l2sync.store.fs.stat import kind_of, owner_of, signature, without_ctime
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.fs.xattrs import access_list
-from l2sync.store.history.exposure import lets_more_through, opened_level
+from l2sync.store.history.exposure import grants_more, lets_more_through, opened_level
 from l2sync.store.ignore.matcher import IgnoreMatcher
 from l2sync.store.index.index import Index
 from l2sync.store.staging.checked_directories import Checked
@@ -69,8 +70,9 @@ class CommitDirectories:
         self._inplace = InPlace(index, changing, {path: job.entry for path, job in jobs.items()})
         self._unclosed: dict[TreePath, tuple[Access, Access]] = {}
         """The directories that still admit a user whom they are to keep out: their new and present permissions."""
-        self.suspended: set[TreePath] = set()
-        """The directories that wait for one of those."""
+        self.suspended: dict[TreePath, Entry] = {}
+        """The directories that wait for one of those, with their former attributes."""
+        self._opened: set[TreePath] = set()
 
     def make(self, job: Job, directory: Checked, keep: Keep | None) -> None:
         """Make a directory, in place of what stands there.
@@ -88,34 +90,37 @@ class CommitDirectories:
     def narrow(self, job: Job) -> None:
         """Remove the permissions from an existing directory that it won't have, before anything is put into it.
 
-        If it becomes root's, the owner changes now, since the old owner could change the mode.
+        If it becomes root's, the owner changes now, since the old owner could change the mode. So does the group,
+        unless that gives its members a right.
         """
         status, entry = job.status, self._beneath.system(job.path).xattrs.shown(job.entry)
         assert status is not None, "what is judged to stand was seen"
-        (mode, *owner), wanted = owner_of(status), [entry.uid, entry.gid]
-        kept = narrowed(mode, entry.mode, owner != wanted)
+        mode, uid, gid = owner_of(status)
+        kept = narrowed(mode, entry.mode, (uid, gid) != (entry.uid, entry.gid))
         if job.before is not None and access_list(job.before) not in (None, access_list(entry)):
             kept &= ~stat.S_IRWXG  # the mask of the list
-        early = owner != wanted and entry.uid in (0, os.geteuid())
-        now = Access.of(job.before or entry)._replace(mode=kept, uid=owner[0], gid=owner[1])
-        if not early and lets_more_through(Access.of(entry), now):
+        now = Access.of(job.before or entry)._replace(mode=kept, uid=uid, gid=gid)
+        if entry.uid in (0, os.geteuid()):
+            now = now._replace(uid=entry.uid)
+            now = now if grants_more(now, regrouped := now._replace(gid=entry.gid)) else regrouped
+        if lets_more_through(Access.of(entry), now):
             self._unclosed[job.path] = Access.of(entry), now
-        if kept == mode and not early:
+        if now[:3] == (mode, uid, gid):
             return
         if not self._directories.leads(job.path):
             raise Raced
         directory = self._directories.get(job.path)
         if owner_of(os.fstat(directory)) != owner_of(status):
             raise Raced
-        restrict(directory, kept, (entry.uid, entry.gid) if early else None)
+        restrict(directory, kept, None if (now.uid, now.gid) == (uid, gid) else (now.uid, now.gid))
         job.narrowed = os.fstat(directory)
 
     def finish(self, job: Job, check: Callable[[], None]) -> bool:
         """Set the attributes of a directory, after everything is put into it. Raises Unsynced, too.
 
         ``check`` is called before the permissions of an existing directory change, and raises if they must not.
-        Returns False if the new ones would admit a user whom a directory above has yet to keep out. It then admits
-        only users whom both the old and the new ones do, or its new owner. Call again when those above are finished.
+        Returns False if the new ones would admit a user whom a directory above has yet to keep out. It is then
+        suspended: call again when those above are finished.
         """
         xattrs = self._beneath.system(job.path).xattrs
         entry = xattrs.shown(job.entry)
@@ -138,24 +143,28 @@ class CommitDirectories:
         assert job.status is not None, "what was not made was seen"
         mode, uid, gid = owner_of(job.status)
         before = msgspec.structs.replace(entry, mode=mode, uid=uid, gid=gid, xattrs=xattrs.seen(there, entry.xattrs))
-        is_suspended = job.path in self.suspended
+        is_suspended, before = job.path in self.suspended, self.suspended.get(job.path, before)
+        opens = lets_more_through(Access.of(before), Access.of(entry))
         try:
             if not is_suspended:
                 check()
                 if not self._inplace.directory(entry, before) and self._holds_more(job, directory):
                     raise Unsynced(_HOLDS_MORE)
-            above = self._exposed_by(job.path, Access.of(entry))
-            if above is not None and lets_more_through(Access.of(before), Access.of(entry)):
+            if opens and (above := self._exposed_by(job.path, Access.of(entry))) is not None:
                 if is_suspended:
                     raise Unsynced(f"it is not opened to more users until {display_path(above)} is closed")
-                self._suspend(job, directory, gid)
+                give_open(self._interim(entry), directory, xattrs)
+                job.narrowed, self.suspended[job.path] = os.fstat(directory), before
                 return False
             give_open(entry, directory, xattrs)
         except (Unsynced, OSError, ValueError, OverflowError):
-            with contextlib.suppress(OSError):
-                give_open(before, directory, xattrs)  # undo `narrow` and `_suspend`
+            if self._opened.isdisjoint(ancestors(job.path)):  # else their new users would get its former rights
+                with contextlib.suppress(OSError):
+                    give_open(before, directory, xattrs)  # undo `narrow` and `_interim`
             raise
         self._unclosed.pop(job.path, None)
+        if opens:
+            self._opened.add(job.path)
         return True
 
     def _exposed_by(self, path: TreePath, access: Access) -> TreePath | None:
@@ -165,14 +174,12 @@ class CommitDirectories:
                 return above
         return None
 
-    def _suspend(self, job: Job, directory: int, former_gid: int) -> None:
-        """Close a directory to its former users. The owner changes now, since that may fail, as by a quota."""
-        mode, entry = stat.S_IMODE(os.fstat(directory).st_mode), job.entry
-        is_exposed = self._exposed_by(job.path, Access(stat.S_IRWXU, entry.uid, entry.gid)) is not None
-        kept = mode if entry.gid == former_gid else mode & ~stat.S_IRWXG
-        restrict(directory, kept, (os.geteuid() if is_exposed else entry.uid, entry.gid))
-        job.narrowed = os.fstat(directory)
-        self.suspended.add(job.path)
+    def _interim(self, entry: Entry) -> Entry:
+        """The attributes of a suspended directory: no rights for group and others, and all else that may fail."""
+        is_exposed = self._exposed_by(entry.path, Access(stat.S_IRWXU, entry.uid, entry.gid)) is not None
+        xattrs = tuple((key, for_owner_only(value) if key == ACCESS_ACL else value) for key, value in entry.xattrs)
+        uid = os.geteuid() if is_exposed else entry.uid
+        return msgspec.structs.replace(entry, mode=entry.mode & ~NOT_OWNER, uid=uid, xattrs=xattrs)
 
     def _holds_more(self, job: Job, directory: int) -> bool:
         """Whether a directory holds anything that the index lacks or that isn't its new owner's. What this commit put
@@ -182,7 +189,7 @@ class CommitDirectories:
         a file directly in it isn't the one that the index knows: a user may have exchanged the directory to have
         another one opened.
         """
-        ended, status = self._ended() | self.suspended, job.status
+        ended, status = self._ended().union(self.suspended), job.status
         closed = status is not None and status.st_mode & FOR_ALL != FOR_ALL
         owner = job.entry.uid if closed and status is not None and status.st_uid != job.entry.uid else None
         for child, found, known in self._children(job.path, directory):

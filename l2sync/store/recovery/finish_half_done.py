@@ -14,13 +14,16 @@ import stat
 from collections.abc import Iterable, Mapping
 from functools import cached_property
 
-from l2sync.modtree import ROOT, Entry, Kind, Order, TreePath, may_follow, name, parent
+from l2sync.modtree import ROOT, Entry, Kind, Order, TreePath, ancestors, may_follow, name, parent
+from l2sync.modtree.opened_directory import NOT_OWNER
 from l2sync.store.commit.in_place import InPlace
 from l2sync.store.commit.unshare import part
+from l2sync.store.fs.access import Access
 from l2sync.store.fs.file_handle import FileHandle, give_open, narrowed, same_thing, set_time
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.stat import kind_of, owner_of, same_content, signature, signed_inode, signed_mtime, without_ctime
 from l2sync.store.fs.tree_root import Beneath
+from l2sync.store.history.exposure import lets_more_through
 from l2sync.store.index.index import Index, Row
 from l2sync.store.staging.staging import StagedBatch
 from l2sync.store.staging.swap import Raced, take
@@ -46,9 +49,9 @@ class Finishing:
 
     def run(self) -> None:
         """Finish them. What fails is left as it is, and the next scan reports it."""
-        deepest_first = sorted(self._entries, reverse=True)
-        for step in (self._end_move, self._end_attributes):
-            for path in deepest_first:
+        paths = sorted(self._entries)
+        for step, order in ((self._end_move, paths[::-1]), (self._end_attributes, paths)):
+            for path in order:
                 with contextlib.suppress(OSError, ValueError, OverflowError, Raced):
                     step(self._entries[path])
         if self._batch is not None:
@@ -148,7 +151,19 @@ class Finishing:
         elif self._half(entry, before, status) and self._inplace.directory(entry, before):
             if entry.uid != before.uid and not self._inplace.only_roots(entry.path):
                 return  # the old owner may have put the new owner's directory there
-            give_open(entry, fd, xattrs)
+            if not lets_more_through(Access.of(before), Access.of(entry)) or self._is_closed_above(entry.path):
+                give_open(entry, self._directories.get(entry.path), xattrs)
+
+    def _is_closed_above(self, path: TreePath) -> bool:
+        """Whether the directories above keep out all whom their journaled entries keep out."""
+        for above in ancestors(path):
+            if (wanted := self._entries.get(above)) is not None and wanted.kind is Kind.DIR:
+                xattrs = self._beneath.system(above).xattrs
+                if lets_more_through(
+                    Access.of(xattrs.shown(wanted)), Access.read(self._directories.get(above), xattrs)
+                ):
+                    return False
+        return True
 
     def _names(self, before: Entry) -> int:
         """The number of names that the inode of this entry has in the index."""
@@ -166,7 +181,13 @@ class Finishing:
         if (mode, *owner, status.st_mtime_ns) == (*old, before.mtime_ns):
             return False
         less = narrowed(old[0], new[0], old[1:] != new[1:])
-        if mode not in (old[0], new[0], less, less & ~stat.S_IRWXG):
+        if mode not in (
+            old[0],
+            new[0],
+            less,
+            less & ~stat.S_IRWXG,
+            new[0] & ~NOT_OWNER if entry.kind is Kind.DIR else less,
+        ):
             return False
         return all(one in both for one, both in zip(owner, zip(old[1:], new[1:], strict=True), strict=True))
 

@@ -1,12 +1,16 @@
-"""A private directory gets a new owner, and a directory in it is opened: the former owner never gets into that."""
+"""A private directory gets a new owner or group, and a directory in it is opened: nobody gets into that in passing."""
 
 import errno
 import os
 import stat
+import subprocess
+from itertools import count
 
 import pytest
 
-from tests.unit.store.exchanges import looks
+from l2sync.store.commit.directories import CommitDirectories
+from tests.rig.replica import differences
+from tests.unit.store.exchanges import Crash, looks
 
 pytestmark = pytest.mark.root
 FORMER, NEW, THIRD = 1001, 1002, 1003
@@ -77,3 +81,92 @@ def test_it_stays_as_it_was_until_the_hand_over_succeeds(handed, monkeypatch):
     assert not exposed and looks(b.root / "D/S")[:4] == before
     assert not b.receive(a, entries).failed
     assert looks(b.root / "D/S")[1:4] == looks(a.root / "D/S")[1:4]
+
+
+def give(directory, uid, gid, mode, acl=None):
+    os.chown(directory, uid, gid)
+    os.chmod(directory, mode)
+    if acl:
+        subprocess.run(["setfacl", "-m", acl, directory], check=True)
+
+
+def reads(root, user, groups=()):
+    """Whether the kernel lets a user read D/S/f."""
+    command = ["/bin/cat", "D/S/f"]
+    return not subprocess.run(
+        command, cwd=root, user=user, group=user, extra_groups=groups, capture_output=True, check=False
+    ).returncode
+
+
+@pytest.fixture(params=[0, 1005])
+def owner(request):
+    return request.param
+
+
+def with_groups(pair, owner, group_of_subdirectory):
+    a, b = pair
+    (a.root / "D/S").mkdir(parents=True)
+    (a.root / "D/S/f").write_text("secret")
+    (a.root / "D/S/f").chmod(0o644)
+    a.root.chmod(0o755)
+    give(a.root / "D", owner, FORMER, 0o750)
+    give(a.root / "D/S", owner, group_of_subdirectory, 0o750)
+    b.mirror(a)
+    b.root.chmod(0o755)
+    assert reads(b.root, FORMER, [group_of_subdirectory])
+    give(a.root / "D", owner, NEW, 0o750)
+    return a, b
+
+
+@pytest.mark.parametrize("failing", [1, 2])
+def test_a_new_group_gets_no_subdirectory_that_fails_to_keep_it_out(pair, owner, monkeypatch, failing):
+    a, b = with_groups(pair, owner, NEW)
+    give(a.root / "D/S", owner, THIRD, 0o750, "u:1004:rx")
+    entries, setxattr, calls = a.scan(), os.setxattr, count(1)
+
+    def full(file, key, *arguments):
+        if (
+            isinstance(file, int)
+            and os.path.samestat(os.fstat(file), (b.root / "D/S").stat())
+            and next(calls) >= failing
+        ):
+            raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+        setxattr(file, key, *arguments)
+
+    monkeypatch.setattr(os, "setxattr", full)
+    assert b"D/S" in b.receive(a, entries).failed
+    assert not reads(b.root, NEW)
+
+
+def test_a_denial_is_in_force_before_the_parent_opens(pair, owner, monkeypatch):
+    a, b = with_groups(pair, owner, THIRD)
+    give(a.root / "D/S", owner, THIRD, 0o750, f"u:1004:rx,u:{NEW}:-")
+    entries, chown, exposed = a.scan(), os.chown, []
+
+    def watched(*arguments, **options):
+        chown(*arguments, **options)
+        exposed.append(reads(b.root, NEW, [THIRD]))
+
+    monkeypatch.setattr(os, "chown", watched)
+    assert not b.receive(a, entries).failed
+    assert exposed and not any(exposed) and not differences(a, b)
+
+
+@pytest.mark.parametrize("is_handed_over", [False, True])
+def test_recovery_opens_the_subdirectory_only_after_the_hand_over(pair, owner, monkeypatch, is_handed_over):
+    a, b = with_groups(pair, owner, THIRD)
+    give(a.root / "D/S", owner, NEW, 0o755)
+    entries, finish, calls = a.scan(), CommitDirectories.finish, count(1)
+
+    def crashing(self, job, check):
+        if job.path and next(calls) == 2 + is_handed_over:
+            raise Crash
+        return finish(self, job, check)
+
+    with monkeypatch.context() as patch, pytest.raises(Crash):
+        patch.setattr(CommitDirectories, "finish", crashing)
+        b.receive(a, entries)
+    b.reopen()
+    b.scan()
+    assert not reads(b.root, FORMER) and reads(b.root, NEW) == is_handed_over
+    assert stat.S_IMODE((b.root / "D/S").stat().st_mode) == (0o755 if is_handed_over else 0o700)
