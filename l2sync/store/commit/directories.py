@@ -72,7 +72,8 @@ class CommitDirectories:
         """The directories that still admit a user whom they are to keep out: their new and present permissions."""
         self.suspended: dict[TreePath, Entry] = {}
         """The directories that wait for one of those, with their former attributes."""
-        self._opened: set[TreePath] = set()
+        self._opened: dict[TreePath, Access] = {}
+        """The directories that the commit has opened, with their former permissions."""
 
     def make(self, job: Job, directory: Checked, keep: Keep | None) -> None:
         """Make a directory, in place of what stands there.
@@ -112,7 +113,7 @@ class CommitDirectories:
         directory = self._directories.get(job.path)
         if owner_of(os.fstat(directory)) != owner_of(status):
             raise Raced
-        restrict(directory, kept, None if (now.uid, now.gid) == (uid, gid) else (now.uid, now.gid))
+        restrict(directory, now.mode, None if (now.uid, now.gid) == (uid, gid) else (now.uid, now.gid))
         job.narrowed = os.fstat(directory)
 
     def finish(self, job: Job, check: Callable[[], None]) -> bool:
@@ -158,13 +159,13 @@ class CommitDirectories:
                 return False
             give_open(entry, directory, xattrs)
         except (Unsynced, OSError, ValueError, OverflowError):
-            if self._opened.isdisjoint(ancestors(job.path)):  # else their new users would get its former rights
-                with contextlib.suppress(OSError):
+            with contextlib.suppress(OSError):
+                if not self._would_expose(before):
                     give_open(before, directory, xattrs)  # undo `narrow` and `_interim`
             raise
         self._unclosed.pop(job.path, None)
         if opens:
-            self._opened.add(job.path)
+            self._opened[job.path] = Access.of(before)
         return True
 
     def _exposed_by(self, path: TreePath, access: Access) -> TreePath | None:
@@ -173,6 +174,15 @@ class CommitDirectories:
             if (both := self._unclosed.get(above)) and opened_level(both[:1], both[1:], access) is not None:
                 return above
         return None
+
+    def _would_expose(self, before: Entry) -> bool:
+        """Whether a directory's former permissions would admit a user whom the commit has let into one above."""
+        above = list(ancestors(before.path))
+        if self._opened.keys().isdisjoint(above):
+            return False
+        now = [Access.read(self._directories.get(one), self._beneath.system(one).xattrs) for one in above]
+        former = [self._opened.get(one, access) for one, access in zip(above, now, strict=True)]
+        return opened_level(former, now, Access.of(before)) is not None
 
     def _interim(self, entry: Entry) -> Entry:
         """The attributes of a suspended directory: no rights for group and others, and all else that may fail."""

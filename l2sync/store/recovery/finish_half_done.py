@@ -13,15 +13,24 @@ import os
 import stat
 from collections.abc import Iterable, Mapping
 from functools import cached_property
+from itertools import product
 
 from l2sync.modtree import ROOT, Entry, Kind, Order, TreePath, ancestors, may_follow, name, parent
-from l2sync.modtree.opened_directory import NOT_OWNER
 from l2sync.store.commit.in_place import InPlace
 from l2sync.store.commit.unshare import part
 from l2sync.store.fs.access import Access
 from l2sync.store.fs.file_handle import FileHandle, give_open, narrowed, same_thing, set_time
 from l2sync.store.fs.open_directories import Directories
-from l2sync.store.fs.stat import kind_of, owner_of, same_content, signature, signed_inode, signed_mtime, without_ctime
+from l2sync.store.fs.stat import (
+    kind_of,
+    owner_of,
+    same_attributes,
+    same_content,
+    signature,
+    signed_inode,
+    signed_mtime,
+    without_ctime,
+)
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.history.exposure import lets_more_through
 from l2sync.store.index.index import Index, Row
@@ -46,12 +55,14 @@ class Finishing:
         self._inplace = InPlace(index, self._entries, self._entries)
         self._index = index
         self._batch: StagedBatch | None = None
+        self._above_outdated: set[TreePath] = set()
+        """The directories above what the commit has yet to replace, remove or close."""
 
     def run(self) -> None:
         """Finish them. What fails is left as it is, and the next scan reports it."""
-        paths = sorted(self._entries)
-        for step, order in ((self._end_move, paths[::-1]), (self._end_attributes, paths)):
-            for path in order:
+        deepest_first = sorted(self._entries, reverse=True)
+        for steps in ((self._end_move,), (self._end_attributes, self._note_outdated)):
+            for path, step in product(deepest_first, steps):
                 with contextlib.suppress(OSError, ValueError, OverflowError, Raced):
                     step(self._entries[path])
         if self._batch is not None:
@@ -151,19 +162,33 @@ class Finishing:
         elif self._half(entry, before, status) and self._inplace.directory(entry, before):
             if entry.uid != before.uid and not self._inplace.only_roots(entry.path):
                 return  # the old owner may have put the new owner's directory there
-            if not lets_more_through(Access.of(before), Access.of(entry)) or self._is_closed_above(entry.path):
+            if not lets_more_through(Access.of(before), Access.of(entry)) or self._may_open(entry.path):
                 give_open(entry, self._directories.get(entry.path), xattrs)
 
-    def _is_closed_above(self, path: TreePath) -> bool:
-        """Whether the directories above keep out all whom their journaled entries keep out."""
-        for above in ancestors(path):
-            if (wanted := self._entries.get(above)) is not None and wanted.kind is Kind.DIR:
-                xattrs = self._beneath.system(above).xattrs
-                if lets_more_through(
-                    Access.of(xattrs.shown(wanted)), Access.read(self._directories.get(above), xattrs)
-                ):
-                    return False
-        return True
+    def _may_open(self, path: TreePath) -> bool:
+        """Whether the commit has done all that precedes a directory's opening, below it and above it."""
+        above = filter(None, map(self._entries.get, ancestors(path)))
+        return path not in self._above_outdated and not any(map(self._is_unclosed, above))
+
+    def _is_unclosed(self, entry: Entry) -> bool:
+        """Whether a directory admits a user whom its entry keeps out."""
+        xattrs = self._beneath.system(entry.path).xattrs
+        now = Access.read(self._directories.get(entry.path), xattrs)
+        return entry.kind is Kind.DIR and lets_more_through(Access.of(xattrs.shown(entry)), now)
+
+    def _note_outdated(self, entry: Entry) -> None:
+        row, status = self._rows.get(entry.path), self._directories.stat(entry.path)
+        if row is None or status is None or not may_follow(entry, row.entry()):
+            return
+        if kind_of(status) is entry.kind is Kind.DIR:
+            is_outdated = self._is_unclosed(entry)
+        elif entry.deleted:
+            is_outdated = True
+        else:  # setting an attribute changes the signature, too
+            is_untouched = signature(status) == row.signature and not entry.same_state(row.entry())
+            is_outdated = is_untouched or not same_attributes(entry, status, self._beneath.system(entry.path))
+        if is_outdated:
+            self._above_outdated.update(ancestors(entry.path))
 
     def _names(self, before: Entry) -> int:
         """The number of names that the inode of this entry has in the index."""
@@ -181,13 +206,7 @@ class Finishing:
         if (mode, *owner, status.st_mtime_ns) == (*old, before.mtime_ns):
             return False
         less = narrowed(old[0], new[0], old[1:] != new[1:])
-        if mode not in (
-            old[0],
-            new[0],
-            less,
-            less & ~stat.S_IRWXG,
-            new[0] & ~NOT_OWNER if entry.kind is Kind.DIR else less,
-        ):
+        if mode not in (old[0], new[0], less, less & ~stat.S_IRWXG):
             return False
         return all(one in both for one, both in zip(owner, zip(old[1:], new[1:], strict=True), strict=True))
 

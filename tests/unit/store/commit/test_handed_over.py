@@ -5,9 +5,11 @@ import os
 import stat
 import subprocess
 from itertools import count
+from unittest.mock import Mock
 
 import pytest
 
+from l2sync.store.commit.applier import Applier
 from l2sync.store.commit.directories import CommitDirectories
 from tests.rig.replica import differences
 from tests.unit.store.exchanges import Crash, looks
@@ -64,18 +66,23 @@ def test_the_subdirectory_opens_after_the_hand_over(handed, monkeypatch):
     assert [looks(b.root / one)[1:] for one in ("D", "D/S")] == [looks(a.root / one)[1:] for one in ("D", "D/S")]
 
 
-def test_it_stays_as_it_was_until_the_hand_over_succeeds(handed, monkeypatch):
-    a, b = handed
-    before, inode, chown = looks(b.root / "D/S")[:4], (b.root / "D").stat().st_ino, os.chown
-    entries = a.scan()
+def refuse_hand_over(monkeypatch, directory):
+    inode, chown = directory.stat().st_ino, os.chown
 
     def over_quota(file, uid, gid, **options):
         if isinstance(file, int) and os.fstat(file).st_ino == inode and uid == NEW:
             raise OSError(errno.EDQUOT, os.strerror(errno.EDQUOT))
         chown(file, uid, gid, **options)
 
+    monkeypatch.setattr(os, "chown", over_quota)
+
+
+def test_it_stays_as_it_was_until_the_hand_over_succeeds(handed, monkeypatch):
+    a, b = handed
+    before, entries = looks(b.root / "D/S")[:4], a.scan()
+
     with monkeypatch.context() as patch:
-        patch.setattr(os, "chown", over_quota)
+        refuse_hand_over(patch, b.root / "D")
         exposed = watch(patch, b.root)
         assert b.receive(a, entries).failed.keys() == {b"D", b"D/S"}
     assert not exposed and looks(b.root / "D/S")[:4] == before
@@ -153,7 +160,7 @@ def test_a_denial_is_in_force_before_the_parent_opens(pair, owner, monkeypatch):
 
 
 @pytest.mark.parametrize("is_handed_over", [False, True])
-def test_recovery_opens_the_subdirectory_only_after_the_hand_over(pair, owner, monkeypatch, is_handed_over):
+def test_recovery_leaves_a_suspended_subdirectory_closed(pair, owner, monkeypatch, is_handed_over):
     a, b = with_groups(pair, owner, THIRD)
     give(a.root / "D/S", owner, NEW, 0o755)
     entries, finish, calls = a.scan(), CommitDirectories.finish, count(1)
@@ -168,5 +175,66 @@ def test_recovery_opens_the_subdirectory_only_after_the_hand_over(pair, owner, m
         b.receive(a, entries)
     b.reopen()
     b.scan()
-    assert not reads(b.root, FORMER) and reads(b.root, NEW) == is_handed_over
-    assert stat.S_IMODE((b.root / "D/S").stat().st_mode) == (0o755 if is_handed_over else 0o700)
+    assert not reads(b.root, FORMER)
+
+
+def test_recovery_closes_the_subdirectory_before_its_parent_opens(pair, owner, monkeypatch):
+    a, b = with_groups(pair, owner, NEW)
+    give(a.root / "D/S", owner, THIRD, 0o750)
+    for path in ("D/new", "D/S/new"):
+        (a.root / path).touch()
+    with monkeypatch.context() as patch, pytest.raises(Crash):
+        patch.setattr(CommitDirectories, "finish", Mock(side_effect=Crash))
+        b.mirror(a)
+    chown, exposed = os.chown, []
+
+    def watched(*arguments, **options):
+        chown(*arguments, **options)
+        exposed.append(reads(b.root, NEW))
+
+    monkeypatch.setattr(os, "chown", watched)
+    b.reopen()
+    b.scan()
+    assert not any(exposed) and not reads(b.root, NEW)
+
+
+def test_recovery_keeps_a_chmod_that_follows_the_crash(pair, monkeypatch):
+    a, b = pair
+    (a.root / "D").mkdir()
+    b.mirror(a)
+    (a.root / "D/f").touch()
+    with monkeypatch.context() as patch, pytest.raises(Crash):
+        patch.setattr(CommitDirectories, "finish", Mock(side_effect=Crash))
+        b.mirror(a)
+    (b.root / "D").chmod(0o700)
+    b.reopen()
+    b.scan()
+    assert stat.S_IMODE((b.root / "D").stat().st_mode) == 0o700
+
+
+def test_a_suspended_directory_is_put_back_if_that_admits_nobody(pair, monkeypatch):
+    a, b = pair
+    (a.root / "D/M/S").mkdir(parents=True)
+    for user, mode in ((FORMER, 0o750), (NEW, 0o755)):
+        b.mirror(a)
+        give(a.root / "D", user, user, 0o700)
+        give(a.root / "D/M", user, user, 0o700)
+        give(a.root / "D/M/S", user, user, mode)
+    before = looks(b.root / "D/M/S")
+    refuse_hand_over(monkeypatch, b.root / "D")
+    assert b.mirror(a).failed.keys() == {b"D", b"D/M/S"}
+    assert looks(b.root / "D/M/S") == before
+
+
+@pytest.mark.parametrize("change", ["delete", "narrow"])
+def test_recovery_opens_no_directory_whose_files_are_outdated(pair, monkeypatch, change):
+    a, b = with_groups(pair, 0, NEW)
+    (a.root / "D/S/f").unlink() if change == "delete" else (a.root / "D/S/f").chmod(0o600)
+    (a.root / "D/new").touch()
+    entries = a.scan()
+    with monkeypatch.context() as patch, pytest.raises(Crash):
+        patch.setattr(Applier, "_remove" if change == "delete" else "place", Mock(side_effect=Crash))
+        b.receive(a, entries)
+    b.reopen()
+    assert not b.scan() and (b.root / "D/new").exists() and not reads(b.root, NEW)
+    assert not b.receive(a, entries).failed and not differences(a, b)
