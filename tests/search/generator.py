@@ -49,6 +49,7 @@ FAULTS = {
 }
 """The operations, each with its weight."""
 _MODES = (0o700, 0o700, 0o755, 0o755, 0o750)
+_GROUP_MODES = (0o750, 0o750, 0o750, 0o755, 0o700)
 _OWNERS = (0, 1001, 1002)
 _USERS = (1001, 1002, 1003)
 _GAPS_MS = (0, 0, 1, 5, 20, 45, 52, 55, 60, 100, 130, 300, 300, 1000, 2500)
@@ -122,6 +123,9 @@ class _Chooser:
         """Commands and faults of the subset that have yet to occur."""
         self._kinds = _subset(rng, CHANGES, rng.randint(2, 4)) + self._unused
         self._permissions = rng.random() < _PERMISSIONS
+        self._by_group = self._permissions and rng.random() < 0.3
+        """Whether groups change without their owners, and so decide who has access."""
+        self._modes = _GROUP_MODES if self._by_group else _MODES
         if self._permissions:
             self._kinds += ["hand_over", "hand_over", "chmod", "chown", "log", "remove"]
         if self.bulk:
@@ -130,7 +134,7 @@ class _Chooser:
 
     def initial(self) -> list[Operation]:
         rng = self._rng
-        made = [Operation("mkdir", path=path, n=rng.choice(_MODES)) for path in sorted(set(self._directories))]
+        made = [Operation("mkdir", path=path, n=rng.choice(self._modes)) for path in sorted(set(self._directories))]
         made += [Operation("write", path=path) for path in self._files if rng.random() < 0.75]
         if self._permissions:
             made += [self._with_arguments(Operation(do)) for do in ("chmod", "chown") * 2]
@@ -151,7 +155,7 @@ class _Chooser:
         twin = replace(op, host=other, after_ms=rng.choice(_GAPS_MS))
         match do:
             case "remake":
-                made = replace(twin, do="mkdir", host=rng.choice((host, other)), n=rng.choice(_MODES))
+                made = replace(twin, do="mkdir", host=rng.choice((host, other)), n=rng.choice(self._modes))
                 return [replace(op, do="remove"), made]
             case "hand_over":  # a directory gets other users, and its host relies on that while another works in it
                 handed = self._with_arguments(replace(op, do=rng.choice(("chown", "chown", "chmod"))))
@@ -220,13 +224,13 @@ class _Chooser:
                 others = (*self._files, "b") if either == file else (*DIRECTORIES, "x")
                 return replace(op, path=either, other=rng.choice([one for one in (*others, "y") if one != either]))
             case "mkdir":
-                return replace(op, path=rng.choice((directory, directory, file)), n=rng.choice(_MODES))
-            case "chmod" | "chown":
-                path = rng.choice((file, directory))
-                return replace(op, path=path, n=rng.choice(_MODES if op.do == "chmod" else _OWNERS))
-            case "chmod_all" | "chown_all":
-                path = rng.choice(("", directory))
-                return replace(op, path=path, n=rng.choice(_MODES if op.do == "chmod_all" else _OWNERS), ms=pace)
+                return replace(op, path=rng.choice((directory, directory, file)), n=rng.choice(self._modes))
+            case "chmod" | "chown" | "chmod_all" | "chown_all":
+                path = rng.choice(("" if op.do.endswith("_all") else file, directory))
+                op = replace(op, path=path, ms=pace if op.do.endswith("_all") else op.ms)
+                if op.do.startswith("chmod"):
+                    return replace(op, n=rng.choice(self._modes))
+                return replace(op, n=rng.choice(_OWNERS), other="group" if self._by_group else "")
             case "swap":
                 return replace(op, path=directory, n=rng.randrange(2), ms=pace)
             case "rsync":

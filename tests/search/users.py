@@ -135,8 +135,8 @@ class User:
         yield
 
     def chown(self, op: Operation) -> Steps:
-        """To user and group ``n``."""
-        os.lchown(self._place(op.path), op.n, op.n)
+        """To user and group ``n``; `chgrp` if ``other`` is "group"."""
+        _chown(self._place(op.path), op)
         yield
 
     def chmod_all(self, op: Operation) -> Steps:
@@ -145,7 +145,7 @@ class User:
 
     def chown_all(self, op: Operation) -> Steps:
         """`chown -R`."""
-        yield from self._each(self._below(op.path, False, private=True), lambda place: os.lchown(place, op.n, op.n))
+        yield from self._each(self._below(op.path, False, private=True), lambda place: _chown(place, op))
 
     def _each(self, places: Iterator[Path], change: Callable[[Path], None]) -> Steps:
         for place in places:
@@ -201,6 +201,10 @@ class User:
 
 def _is_directory(place: Path) -> bool:
     return not place.is_symlink() and place.is_dir()
+
+
+def _chown(place: Path, op: Operation) -> None:
+    os.lchown(place, -1 if op.other == "group" else op.n, op.n)
 
 
 def _chmod(place: Path, mode: int) -> None:
