@@ -147,8 +147,21 @@ class Record:
         for act in self.acts:
             if old.arrived & act.bit and not any(disk.arrived & act.bit for disk in self.disks):
                 self.void.setdefault(act, reason)
-            if old.holds(act) and not any(disk.holds(act) for disk in self.disks):
+            holders = [disk for disk in self.disks if disk.holds(act)]
+            if old.holds(act) and (not holders or (len(holders) == 1 and self._is_orphaned(act, host, old))):
                 self.perished.setdefault(act, reason)
+
+    def _is_orphaned(self, act: Act, host: int, old: Knowledge) -> bool:
+        """Whether a replaced disk had an act's content only as a copy that the removal of its directory left behind.
+
+        The new disk may have that copy from before the removal, which then reaches it as the copy's deletion.
+        """
+        forgotten = old.arrived & ~self.disks[host].arrived
+        above = (one for path in ancestors(act.path) for one in self.by_path[path] if one.host == host)
+        is_removed = any(one.after is None and forgotten & one.bit for one in above)
+        return is_removed and all(
+            is_stashed(path) for path, state in old.view.items() if same_content(state, act.after)
+        )
 
     def state_lost(self, hosts: list[int]) -> None:
         """What only these hosts have can no longer be told from what the others have replaced."""
