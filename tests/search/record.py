@@ -179,6 +179,12 @@ class Record:
                 act = self.add(host, now, (path, None, disk.view.get(path)))
                 self.void[act] = self.perished[act] = reason
 
+    def unsent_deletions(self, host: int) -> list[Act]:
+        """A host's deletions of its own writes that no other host has yet."""
+        others = [disk for number, disk in enumerate(self.disks) if number != host]
+        unsent = [act for act in self.acts if act.host == host and not any(disk.arrived & act.bit for disk in others)]
+        return [one for act in unsent if act.after for one in self.replacers(act) if one.after is None]
+
     def is_older(self, act: Act) -> bool:
         """Whether an act gives a path a file with an earlier time than it has had."""
         if act.after is None or act.after.kind != "file":

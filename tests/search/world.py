@@ -56,6 +56,8 @@ class Snapshot:
     knowledge: Knowledge
     unsettled: list[str]
     package: str
+    deletions: list[Act]
+    """`Record.unsent_deletions`."""
 
 
 class World:
