@@ -179,6 +179,13 @@ class Record:
                 act = self.add(host, now, (path, None, disk.view.get(path)))
                 self.void[act] = self.perished[act] = reason
 
+    def hold_lapsed(self, host: int) -> None:
+        """A host's held deletion has ended unapproved. Where it gave way to another host's write, it may be dropped."""
+        for act in self.acts:
+            rivals = (one for one in self.by_path[act.path] if one.after is not None and one.is_concurrent(act))
+            if act.host == host and act.after is None and any(self.disks[host].arrived & one.bit for one in rivals):
+                self.void.setdefault(act, "a held deletion has given way, and was never approved")
+
     def unsent_deletions(self, host: int) -> list[Act]:
         """A host's deletions of its own writes that no other host has yet."""
         others = [disk for number, disk in enumerate(self.disks) if number != host]
