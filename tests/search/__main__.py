@@ -66,7 +66,8 @@ class Search:
         self._seeds = iter(range(arguments.first, arguments.first + arguments.seeds))
         self._end = time.monotonic() + 60 * (arguments.minutes or float("inf"))
         self._lock = threading.Lock()
-        self._corpus: list[Scenario] = []
+        self._corpus: list[tuple[float, Scenario]] = []
+        """The scenarios that reached new code, with their CPU time (s)."""
         self._branches: list[str] = []
         self._taken = 0
         self._transitions: set[str] = set()
@@ -92,8 +93,10 @@ class Search:
             if time.monotonic() > self._end or (seed := next(self._seeds, None)) is None:
                 return None
             rng = Random(f"mutation {seed}")
-            if self._ran >= _UNMUTATED and self._corpus and rng.random() < _MUTATED:  # later ones reach rarer code
-                return mutate(self._corpus[int(len(self._corpus) * rng.random() ** 0.5)], seed)
+            if self._ran >= _UNMUTATED and self._corpus and rng.random() < _MUTATED:
+                # Later ones reach rarer code. They also tend to be slow, so the faster of two is taken.
+                pair = (self._corpus[int(len(self._corpus) * rng.random() ** 0.5)] for _ in range(2))
+                return mutate(min(pair, key=lambda kept: kept[0])[1], seed)
             return make(seed)
 
     def _add(self, scenario: Scenario, outcome: Outcome) -> None:
@@ -108,7 +111,7 @@ class Search:
             if outcome.fault:
                 self.failures[outcome.judge] += 1
             elif is_new and not self._arguments.unguided:
-                self._corpus.append(scenario)
+                self._corpus.append((outcome.cpu_s, scenario))
             if self._ran % _PROGRESS_INTERVAL == 0:
                 print(f"{self._ran} scenarios so far: {self.failures.total()} failed", flush=True)
 
