@@ -159,6 +159,8 @@ class Outcome(Judge):
             doubts = [self._doubt(others) for others in replacers]
             if state.kind == "dir":  # 0.2.0 lets a new time beat new attributes (decision 16)
                 doubts.append(self.by_release(*range(len(self.world.hosts))))
+            if not self.record.unconfirmed.isdisjoint(acts):
+                doubts.append("unsent in a snapshot")
             if self._was_changed_while_kept(path, state):
                 doubts.append("chown -R or chmod -R has changed a kept version (decision 49)")
             replaced = f", which {replacers[-1][0]} has replaced" if acts and replacers[-1] else ", which nobody made"

@@ -254,8 +254,8 @@ class Faults:
         if not host.joining and not host.in_doubt:
             images = disk.take_image(self._disk.root), disk.take_image(self._disk.state)
             knowledge = world.record.disks[host.number].copy()
-            deletions = world.record.unsent_deletions(host.number)
-            world.snapshots[host.number] = Snapshot(*images, knowledge, world.unsettled(host), host.package, deletions)
+            replaced = world.record.replaced_unsent(host.number)
+            world.snapshots[host.number] = Snapshot(*images, knowledge, world.unsettled(host), host.package, replaced)
 
     def _replaced(self, knowledge: Knowledge, reason: str) -> None:
         """Tell the oracle that the tree is another one now."""
@@ -283,7 +283,7 @@ class Faults:
                 disk.put_image(self._disk.state, snapshot.state, exact=not op.n)
                 self._replaced(snapshot.knowledge.copy(), "lost in a rollback")
                 world.record.may_count_as_new(host.number, world.now, snapshot.unsettled, "unsent in a snapshot")
-                world.record.void.update(dict.fromkeys(snapshot.deletions, "unsent in a snapshot"))
+                world.record.unconfirmed.update(snapshot.replaced_unsent)
 
     async def rollback_tree(self, op: Operation) -> None:
         """Set only the tree back. Within a minute of the snapshot, the agent takes that for a user's changes."""

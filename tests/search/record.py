@@ -93,6 +93,8 @@ class Record:
         """The acts that may not have replaced what stood there, each with the reason."""
         self.perished: dict[Act, str] = {}
         """The acts whose content need not survive, each with the reason."""
+        self.unconfirmed: set[Act] = set()
+        """The writes that were `replaced_unsent` in a restored snapshot. A peer's copy of one counts as concurrent."""
         self.found: set[Act] = set()
         """The acts that a host made before it first joined."""
 
@@ -186,11 +188,11 @@ class Record:
             if act.host == host and act.after is None and any(self.disks[host].arrived & one.bit for one in rivals):
                 self.void.setdefault(act, "a held deletion has given way, and was never approved")
 
-    def unsent_deletions(self, host: int) -> list[Act]:
-        """A host's deletions of its own writes that no other host has yet."""
+    def replaced_unsent(self, host: int) -> list[Act]:
+        """A host's writes that its users have replaced or deleted, and that no other host has yet."""
         others = [disk for number, disk in enumerate(self.disks) if number != host]
-        unsent = [act for act in self.acts if act.host == host and not any(disk.arrived & act.bit for disk in others)]
-        return [one for act in unsent if act.after for one in self.replacers(act) if one.after is None]
+        unsent = (act for act in self.acts if act.host == host and not any(disk.arrived & act.bit for disk in others))
+        return [act for act in unsent if act.after is not None and any(self.replacers(act))]
 
     def is_older(self, act: Act) -> bool:
         """Whether an act gives a path a file with an earlier time than it has had."""

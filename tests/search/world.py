@@ -56,8 +56,7 @@ class Snapshot:
     knowledge: Knowledge
     unsettled: list[str]
     package: str
-    deletions: list[Act]
-    """`Record.unsent_deletions`."""
+    replaced_unsent: list[Act]
 
 
 class World:
