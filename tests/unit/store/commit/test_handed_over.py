@@ -9,7 +9,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from l2sync.store.commit.applier import Applier
+from l2sync.store.commit import applier
 from l2sync.store.commit.directories import CommitDirectories
 from tests.rig.replica import differences
 from tests.unit.store.exchanges import Crash, looks
@@ -233,7 +233,8 @@ def test_recovery_opens_no_directory_whose_files_are_outdated(pair, monkeypatch,
     (a.root / "D/new").touch()
     entries = a.scan()
     with monkeypatch.context() as patch, pytest.raises(Crash):
-        patch.setattr(Applier, "_remove" if change == "delete" else "place", Mock(side_effect=Crash))
+        patch.setattr(applier, "take", Mock(side_effect=Crash))
+        patch.setattr(applier.Applier, "place", Mock(side_effect=Crash))
         b.receive(a, entries)
     b.reopen()
     assert not b.scan() and (b.root / "D/new").exists() and not reads(b.root, NEW)
