@@ -184,6 +184,7 @@ def test_a_host_with_an_old_tree_does_not_open_the_shop(place: Path) -> None:
         here.cut_power(third)
         here.await_replicas(first, second)
         here.visit(first)
+        time.sleep(8)  # the recorded position trails a write by up to about 4 s (decision 134)
         # When it is the only one with a tree
         here.cut_power(first)
         second.end()
