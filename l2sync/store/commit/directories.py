@@ -69,7 +69,7 @@ class CommitDirectories:
         changing = [path for path, job in jobs.items() if job.entry.kind is Kind.DIR]
         self._inplace = InPlace(index, changing, {path: job.entry for path, job in jobs.items()})
         self._unclosed: dict[TreePath, tuple[Access, Access]] = {}
-        """The directories that still admit a user whom they are to keep out: their new and present permissions."""
+        """The directories that may yet admit a user whom they are to keep out: their new and former permissions."""
         self.suspended: dict[TreePath, Entry] = {}
         """The directories that wait for one of those, with their former attributes."""
         self._opened: dict[TreePath, Access] = {}
@@ -100,12 +100,13 @@ class CommitDirectories:
         kept = narrowed(mode, entry.mode, (uid, gid) != (entry.uid, entry.gid))
         if job.before is not None and access_list(job.before) not in (None, access_list(entry)):
             kept &= ~stat.S_IRWXG  # the mask of the list
-        now = Access.of(job.before or entry)._replace(mode=kept, uid=uid, gid=gid)
+        former = Access.of(job.before or entry)._replace(mode=mode, uid=uid, gid=gid)
+        now = former._replace(mode=kept)
         if entry.uid in (0, os.geteuid()):
             now = now._replace(uid=entry.uid)
             now = now if grants_more(now, regrouped := now._replace(gid=entry.gid)) else regrouped
-        if lets_more_through(Access.of(entry), now):
-            self._unclosed[job.path] = Access.of(entry), now
+        if now != Access.of(entry) and lets_more_through(Access.of(entry), former):
+            self._unclosed[job.path] = Access.of(entry), former  # a failure or a crash brings these back
         if now[:3] == (mode, uid, gid):
             return
         if not self._directories.leads(job.path):

@@ -11,11 +11,11 @@ from __future__ import annotations
 import contextlib
 import os
 import stat
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from functools import cached_property
-from itertools import product
 
-from l2sync.modtree import ROOT, Entry, Kind, Order, TreePath, ancestors, may_follow, name, parent
+from l2sync.modtree import ROOT, Entry, Kind, Order, TreePath, ancestors, covers, may_follow, name, parent
+from l2sync.modtree.opened_directory import relies_on
 from l2sync.store.commit.in_place import InPlace
 from l2sync.store.commit.unshare import part
 from l2sync.store.fs.access import Access
@@ -24,7 +24,6 @@ from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.stat import (
     kind_of,
     owner_of,
-    same_attributes,
     same_content,
     signature,
     signed_inode,
@@ -55,14 +54,12 @@ class Finishing:
         self._inplace = InPlace(index, self._entries, self._entries)
         self._index = index
         self._batch: StagedBatch | None = None
-        self._above_outdated: set[TreePath] = set()
-        """The directories above what the commit has yet to replace, remove or close."""
 
     def run(self) -> None:
         """Finish them. What fails is left as it is, and the next scan reports it."""
-        deepest_first = sorted(self._entries, reverse=True)
-        for steps in ((self._end_move,), (self._end_attributes, self._note_outdated)):
-            for path, step in product(deepest_first, steps):
+        paths = sorted(self._entries)
+        for step, order in ((self._end_move, paths[::-1]), (self._end_attributes, paths)):
+            for path in order:
                 with contextlib.suppress(OSError, ValueError, OverflowError, Raced):
                     step(self._entries[path])
         if self._batch is not None:
@@ -149,7 +146,8 @@ class Finishing:
     def _end_directory(self, entry: Entry, before: Entry | None, status: os.stat_result) -> None:
         """Finish a directory.
 
-        If the batch made it, only its time may be missing. Else some attributes may still be the old ones.
+        If the batch made it, only its time may be missing. Else some attributes may still be the old ones. One that
+        was to be opened gets them all back: only a commit can check what it would show.
         """
         xattrs = self._beneath.system(entry.path).xattrs
         self._directories.hold(entry.path, status)
@@ -160,35 +158,37 @@ class Finishing:
             if owner_of(status) == self._own(entry) and xattrs.read(fd) == xattrs.kept(entry.xattrs):
                 set_time(fd, entry.mtime_ns)
         elif self._half(entry, before, status) and self._inplace.directory(entry, before):
-            if entry.uid != before.uid and not self._inplace.only_roots(entry.path):
+            wanted = entry if self._may_complete(entry, before) else before
+            if {wanted.uid, status.st_uid} != {before.uid} and not self._inplace.only_roots(entry.path):
                 return  # the old owner may have put the new owner's directory there
-            if not lets_more_through(Access.of(before), Access.of(entry)) or self._may_open(entry.path):
-                give_open(entry, self._directories.get(entry.path), xattrs)
+            if wanted is entry or (owner_of(status) != self._own(before) and self._may_undo(entry)):
+                give_open(wanted, fd, xattrs)
 
-    def _may_open(self, path: TreePath) -> bool:
-        """Whether the commit has done all that precedes a directory's opening, below it and above it."""
-        above = filter(None, map(self._entries.get, ancestors(path)))
-        return path not in self._above_outdated and not any(map(self._is_unclosed, above))
+    def _may_complete(self, entry: Entry, before: Entry) -> bool:
+        """Whether a directory's change admits no new user, or has begun to: then the commit's checks had passed."""
+        if not lets_more_through(Access.of(before), Access.of(entry)):
+            return True
+        return self._exceeds(before) and not any(map(self._exceeds, self._above(entry.path)))
 
-    def _is_unclosed(self, entry: Entry) -> bool:
-        """Whether a directory admits a user whom its entry keeps out."""
+    def _may_undo(self, entry: Entry) -> bool:
+        """Whether nothing in the commit, above a directory or below it, relies on its narrower permissions."""
+        above = (self._indexed(one.path) for one in self._above(entry.path))
+        below = (one for one in self._entries.values() if one.kind is not Kind.DIR and covers(entry.path, one.path))
+        is_relied_on = any(relies_on(entry, self._indexed(one.path), one) for one in below)
+        return not is_relied_on and not any(map(self._exceeds, filter(None, above)))
+
+    def _above(self, path: TreePath) -> Iterator[Entry]:
+        return filter(None, map(self._entries.get, ancestors(path)))
+
+    def _indexed(self, path: TreePath) -> Entry | None:
+        row = self._rows.get(path)
+        return row.entry() if row is not None and row.alive else None
+
+    def _exceeds(self, entry: Entry) -> bool:
+        """Whether a directory on disk admits a user whom this entry of it keeps out."""
         xattrs = self._beneath.system(entry.path).xattrs
         now = Access.read(self._directories.get(entry.path), xattrs)
         return entry.kind is Kind.DIR and lets_more_through(Access.of(xattrs.shown(entry)), now)
-
-    def _note_outdated(self, entry: Entry) -> None:
-        row, status = self._rows.get(entry.path), self._directories.stat(entry.path)
-        if row is None or status is None or not may_follow(entry, row.entry()):
-            return
-        if kind_of(status) is entry.kind is Kind.DIR:
-            is_outdated = self._is_unclosed(entry)
-        elif entry.deleted:
-            is_outdated = True
-        else:  # setting an attribute changes the signature, too
-            is_untouched = signature(status) == row.signature and not entry.same_state(row.entry())
-            is_outdated = is_untouched or not same_attributes(entry, status, self._beneath.system(entry.path))
-        if is_outdated:
-            self._above_outdated.update(ancestors(entry.path))
 
     def _names(self, before: Entry) -> int:
         """The number of names that the inode of this entry has in the index."""

@@ -4,6 +4,7 @@ import errno
 import os
 import stat
 import subprocess
+from contextlib import nullcontext
 from itertools import count
 from unittest.mock import Mock
 
@@ -239,3 +240,71 @@ def test_recovery_opens_no_directory_whose_files_are_outdated(pair, monkeypatch,
     b.reopen()
     assert not b.scan() and (b.root / "D/new").exists() and not reads(b.root, NEW)
     assert not b.receive(a, entries).failed and not differences(a, b)
+
+
+def crash(monkeypatch, a, b, entries, owner=CommitDirectories, step="finish"):
+    with monkeypatch.context() as patch, pytest.raises(Crash):
+        patch.setattr(owner, step, Mock(side_effect=Crash))
+        b.receive(a, entries)
+
+
+@pytest.mark.parametrize("mode", [0o750, 0o770], ids=oct)
+def test_recovery_opens_no_directory_after_a_deletion_has_failed(pair, monkeypatch, mode):
+    a, b = with_groups(pair, 0, NEW)
+    give(a.root / "D", 0, FORMER, mode)
+    b.mirror(a)
+    give(a.root / "D", 0, NEW, 0o750)
+    (a.root / "D/S/f").unlink()
+    (a.root / "D/new").touch()
+    entries = a.scan()
+    with open(b.root / "D/S/f", "a"):
+        assert not b.receive(a, [one for one in entries if one.deleted]).applied
+        crash(monkeypatch, a, b, [one for one in entries if not one.deleted])
+        b.reopen()
+        b.scan()
+        assert not reads(b.root, NEW)
+
+
+def test_recovery_opens_no_directory_before_a_denial(pair, monkeypatch):
+    a, b = with_groups(pair, 0, NEW)
+    subprocess.run(["setfacl", "-m", f"u:{NEW}:-", a.root / "D/S/f"], check=True)
+    (a.root / "D/new").touch()
+    crash(monkeypatch, a, b, a.scan(), applier.Applier, "place")
+    (b.root / "D/S/f").chmod(0o644)
+    b.reopen()
+    b.scan()
+    assert not reads(b.root, NEW)
+
+
+@pytest.mark.parametrize("deletes", [False, True])
+@pytest.mark.parametrize("below", [(NEW, 0o710), (FORMER, 0o711), (FORMER, 0o750)], ids=str)
+def test_a_crash_before_an_opening_spreads_no_permissions_that_nobody_set(pair, monkeypatch, below, deletes):
+    a, b = with_groups(pair, 0, FORMER)
+    give(a.root / "D", 0, NEW, 0o710)
+    give(a.root / "D/S", 0, *below)
+    if deletes:
+        (a.root / "D/S/f").unlink()
+    crash(monkeypatch, a, b, entries := a.scan(), *((applier, "take") if deletes else ()))
+    b.reopen()
+    assert not b.scan()
+    assert not b.receive(a, entries).failed and not differences(a, b)
+
+
+@pytest.mark.parametrize("crashes", [False, True])
+def test_a_narrowing_that_is_undone_shows_no_opened_subdirectory(pair, monkeypatch, crashes):
+    a, b = with_groups(pair, 0, THIRD)
+    give(a.root / "D", NEW, NEW, 0o700)
+    give(a.root / "D/S", 0, THIRD, 0o755)
+    entries, finish = a.scan(), CommitDirectories.finish
+
+    def crashing(self, job, check):
+        if job.path == b"D":
+            raise Crash
+        return finish(self, job, check)
+
+    with monkeypatch.context() as patch, pytest.raises(Crash) if crashes else nullcontext():
+        patch.setattr(CommitDirectories, "finish", crashing) if crashes else refuse_hand_over(patch, b.root / "D")
+        assert b"D" in b.receive(a, entries).failed
+    b.reopen()
+    b.scan()
+    assert not reads(b.root, FORMER)
