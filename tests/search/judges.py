@@ -159,7 +159,7 @@ class Outcome(Judge):
             doubts = [self._doubt(others) for others in replacers]
             if state.kind == "dir":  # 0.2.0 lets a new time beat new attributes (decision 16)
                 doubts.append(self.by_release(*range(len(self.world.hosts))))
-            if not self.record.unconfirmed.isdisjoint(acts):
+            if any(map(self.record.may_return, acts)):
                 doubts.append("unsent in a snapshot")
             if self._was_changed_while_kept(path, state):
                 doubts.append("chown -R or chmod -R has changed a kept version (decision 49)")

@@ -283,7 +283,7 @@ class Faults:
                 disk.put_image(self._disk.state, snapshot.state, exact=not op.n)
                 self._replaced(snapshot.knowledge.copy(), "lost in a rollback")
                 world.record.may_count_as_new(host.number, world.now, snapshot.unsettled, "unsent in a snapshot")
-                world.record.unconfirmed.update(snapshot.replaced_unsent)
+                world.record.unconfirmed.update(dict.fromkeys(snapshot.replaced_unsent, world.now))
 
     async def rollback_tree(self, op: Operation) -> None:
         """Set only the tree back. Within a minute of the snapshot, the agent takes that for a user's changes."""

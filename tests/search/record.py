@@ -93,8 +93,8 @@ class Record:
         """The acts that may not have replaced what stood there, each with the reason."""
         self.perished: dict[Act, str] = {}
         """The acts whose content need not survive, each with the reason."""
-        self.unconfirmed: set[Act] = set()
-        """The writes that were `replaced_unsent` in a restored snapshot. A peer's copy of one counts as concurrent."""
+        self.unconfirmed: dict[Act, int] = {}
+        """The writes that were `replaced_unsent` in a restored snapshot, each with the time of the rollback."""
         self.found: set[Act] = set()
         """The acts that a host made before it first joined."""
 
@@ -150,7 +150,8 @@ class Record:
             if old.arrived & act.bit and not any(disk.arrived & act.bit for disk in self.disks):
                 self.void.setdefault(act, reason)
             holders = [disk for disk in self.disks if disk.holds(act)]
-            if old.holds(act) and (not holders or (len(holders) == 1 and self._is_orphaned(act, host, old))):
+            is_only_here = all(disk is new for disk in holders)
+            if old.holds(act) and is_only_here and (not holders or self._is_orphaned(act, host, old)):
                 self.perished.setdefault(act, reason)
 
     def _is_orphaned(self, act: Act, host: int, old: Knowledge) -> bool:
@@ -181,11 +182,11 @@ class Record:
                 act = self.add(host, now, (path, None, disk.view.get(path)))
                 self.void[act] = self.perished[act] = reason
 
-    def hold_lapsed(self, host: int) -> None:
-        """A host's held deletion has ended unapproved. Where it gave way to another host's write, it may be dropped."""
+    def hold_lapsed(self, host: int, arrivals: set[Act]) -> None:
+        """A held deletion has ended unapproved. Where it gave way to what arrived meanwhile, it may be dropped."""
         for act in self.acts:
             rivals = (one for one in self.by_path[act.path] if one.after is not None and one.is_concurrent(act))
-            if act.host == host and act.after is None and any(self.disks[host].arrived & one.bit for one in rivals):
+            if act.host == host and act.after is None and not arrivals.isdisjoint(rivals):
                 self.void.setdefault(act, "a held deletion has given way, and was never approved")
 
     def replaced_unsent(self, host: int) -> list[Act]:
@@ -193,6 +194,13 @@ class Record:
         others = [disk for number, disk in enumerate(self.disks) if number != host]
         unsent = (act for act in self.acts if act.host == host and not any(disk.arrived & act.bit for disk in others))
         return [act for act in unsent if act.after is not None and any(self.replacers(act))]
+
+    def may_return(self, act: Act) -> bool:
+        """Whether a write is `unconfirmed`, so a peer's copy counts as concurrent, and no user has removed that."""
+        since = self.unconfirmed.get(act)
+        return since is not None and not any(
+            one.time > since and one.before == act.after for one in self.replacers(act)
+        )
 
     def is_older(self, act: Act) -> bool:
         """Whether an act gives a path a file with an earlier time than it has had."""

@@ -88,8 +88,10 @@ def _log(world: World, logger: object, level: str, fields: dict[str, Any]) -> No
     if error and agent is not None and not agent.host.released:
         error = error if isinstance(error, BaseException) else sys.exception()
         world.fail("errors", f"{agent.host.name}: {fields['event']}: " + "".join(traceback.format_exception(error)))
-    if agent and fields["event"] == "tree_released" and fields["reason"].endswith("files are back"):
-        world.record.hold_lapsed(agent.host.number)
+    if agent and fields["event"] == "tree_held":
+        world.held_since.setdefault(agent.host, world.now)
+    if agent and fields["event"] == "tree_released":
+        world.hold_ended(agent.host, has_lapsed=fields["reason"].endswith("files are back"))
     if fields["event"] == "peer_misbehaves" and not world.scenario.released:
         world.fail("errors", text)
     raise structlog.DropEvent

@@ -31,6 +31,8 @@ from .simulated_io import Switch
 
 _WATCHING = SECOND // 2
 """How long an agent may take to watch a directory."""
+_HOLDING = 5 * SECOND
+"""How long deletions may wait before they are held."""
 _OF_CHANGES = frozenset(kind for kind, row in FRAME_KINDS.items() if row.of_change) - {Kind.ACK}
 
 
@@ -79,6 +81,7 @@ class World:
         """Agents that have ended. They are kept, so that no finalizer runs their code."""
         self.unwatched: set[Act] = set()
         """The renames that no watch may have seen."""
+        self.held_since: dict[Host, int] = {}
         self.serials = count(1)
         self.key_file = home / "cluster.key"
         write_key(self.key_file)
@@ -177,6 +180,12 @@ class World:
         self._arrivals.update({(host, act): self.now for act in arrived})
         for judge in self.judges if found else ():
             judge.agent_changed(host, found, arrived)
+
+    def hold_ended(self, host: Host, has_lapsed: bool) -> None:
+        since = self.held_since.pop(host, self.now) - _HOLDING
+        if has_lapsed:
+            arrivals = {act for (one, act), time in self._arrivals.items() if one is host and time >= since}
+            self.record.hold_lapsed(host.number, arrivals)
 
     async def status(self, host: Host) -> Status | None:
         """Ask an agent, and judge its answer."""
