@@ -152,7 +152,8 @@ class CommitDirectories:
                 check()
                 if not self._inplace.directory(entry, before) and self._holds_more(job, directory):
                     raise Unsynced(_HOLDS_MORE)
-            if opens and (above := self._exposed_by(job.path, Access.of(entry))) is not None:
+            widens = opens or grants_more(Access.of(before), Access.of(entry))
+            if widens and (above := self._exposed_by(job.path, Access.of(entry))) is not None:
                 if is_suspended:
                     raise Unsynced(f"it is not opened to more users until {display_path(above)} is closed")
                 give_open(self._interim(entry), directory, xattrs)

@@ -31,7 +31,7 @@ from l2sync.store.fs.stat import (
     without_ctime,
 )
 from l2sync.store.fs.tree_root import Beneath
-from l2sync.store.history.exposure import lets_more_through
+from l2sync.store.history.exposure import grants_more, lets_more_through
 from l2sync.store.index.index import Index, Row
 from l2sync.store.staging.staging import StagedBatch
 from l2sync.store.staging.swap import Raced, take
@@ -161,21 +161,33 @@ class Finishing:
             wanted = entry if self._may_complete(entry, before) else before
             if {wanted.uid, status.st_uid} != {before.uid} and not self._inplace.only_roots(entry.path):
                 return  # the old owner may have put the new owner's directory there
-            if wanted is entry or (owner_of(status) != self._own(before) and self._may_undo(entry)):
+            if wanted is entry or (owner_of(status) != self._own(before) and self._may_undo(entry, before)):
                 give_open(wanted, fd, xattrs)
 
     def _may_complete(self, entry: Entry, before: Entry) -> bool:
-        """Whether a directory's change admits no new user, or has begun to: then the commit's checks had passed."""
-        if not lets_more_through(Access.of(before), Access.of(entry)):
-            return True
-        return self._exceeds(before) and not any(map(self._exceeds, self._above(entry.path)))
+        """Whether a directory's change admits no new user, or has begun to: then the commit's checks had passed.
 
-    def _may_undo(self, entry: Entry) -> bool:
-        """Whether nothing in the commit, above a directory or below it, relies on its narrower permissions."""
-        above = (self._indexed(one.path) for one in self._above(entry.path))
-        below = (one for one in self._entries.values() if one.kind is not Kind.DIR and covers(entry.path, one.path))
-        is_relied_on = any(relies_on(entry, self._indexed(one.path), one) for one in below)
-        return not is_relied_on and not any(map(self._exceeds, filter(None, above)))
+        One that grants any right also needs the directories above it to be closed.
+        """
+        old, new = Access.of(before), Access.of(entry)
+        if lets_more_through(old, new) and not self._exceeds(before):
+            return False
+        return not (grants_more(old, new) and any(map(self._exceeds, self._above(entry.path))))
+
+    def _may_undo(self, entry: Entry, before: Entry) -> bool:
+        """Whether nothing that the commit has done, above a directory or below it, relies on its being narrower."""
+        above = filter(None, (self._indexed(one.path) for one in self._above(entry.path)))
+        below = (one for one in self._entries.values() if covers(entry.path, one.path) and self._is_placed(one))
+        closes = lets_more_through(Access.of(entry), Access.of(before))
+        is_relied_on = closes and any(relies_on(entry, self._indexed(one.path), one) for one in below)
+        return not is_relied_on and not any(map(self._exceeds, above))
+
+    def _is_placed(self, entry: Entry) -> bool:
+        """Whether something new may stand at an entry's path. An old directory waits for those above it."""
+        row, status = self._rows.get(entry.path), self._directories.stat(entry.path)
+        if row is None or status is None:
+            return status is not None
+        return signature(status) != row.signature and not (row.kind is kind_of(status) is Kind.DIR)
 
     def _above(self, path: TreePath) -> Iterator[Entry]:
         return filter(None, map(self._entries.get, ancestors(path)))

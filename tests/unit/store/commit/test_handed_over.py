@@ -4,7 +4,6 @@ import errno
 import os
 import stat
 import subprocess
-from contextlib import nullcontext
 from itertools import count
 from unittest.mock import Mock
 
@@ -290,21 +289,84 @@ def test_a_crash_before_an_opening_spreads_no_permissions_that_nobody_set(pair, 
     assert not b.receive(a, entries).failed and not differences(a, b)
 
 
-@pytest.mark.parametrize("crashes", [False, True])
-def test_a_narrowing_that_is_undone_shows_no_opened_subdirectory(pair, monkeypatch, crashes):
-    a, b = with_groups(pair, 0, THIRD)
-    give(a.root / "D", NEW, NEW, 0o700)
-    give(a.root / "D/S", 0, THIRD, 0o755)
-    entries, finish = a.scan(), CommitDirectories.finish
+def crash_before_the_parent(monkeypatch, a, b):
+    """Crash a commit when all below D has its attributes, and restart."""
+    finish = CommitDirectories.finish
 
     def crashing(self, job, check):
         if job.path == b"D":
             raise Crash
         return finish(self, job, check)
 
-    with monkeypatch.context() as patch, pytest.raises(Crash) if crashes else nullcontext():
-        patch.setattr(CommitDirectories, "finish", crashing) if crashes else refuse_hand_over(patch, b.root / "D")
-        assert b"D" in b.receive(a, entries).failed
+    with monkeypatch.context() as patch, pytest.raises(Crash):
+        patch.setattr(CommitDirectories, "finish", crashing)
+        b.mirror(a)
     b.reopen()
+
+
+def writes(directory, user):
+    return lets_in(directory.parent, user) and bool(directory.stat().st_mode & stat.S_IWOTH)
+
+
+def with_permissions(pair, parent, child):
+    a, b = with_groups(pair, 0, FORMER)
+    give(a.root / "D", *parent)
+    give(a.root / "D/S", *child)
+    assert not b.mirror(a).failed
+    return a, b
+
+
+@pytest.mark.parametrize("crashes", [False, True])
+def test_a_narrowing_that_is_undone_shows_no_opened_subdirectory(pair, monkeypatch, crashes):
+    a, b = with_groups(pair, 0, THIRD)
+    give(a.root / "D", NEW, NEW, 0o700)
+    give(a.root / "D/S", 0, THIRD, 0o755)
+    if crashes:
+        crash_before_the_parent(monkeypatch, a, b)
+    else:
+        refuse_hand_over(monkeypatch, b.root / "D")
+        assert b"D" in b.mirror(a).failed
     b.scan()
     assert not reads(b.root, FORMER)
+
+
+@pytest.mark.parametrize("path", ["D/S", "D/new"])
+@pytest.mark.parametrize("parent", [(FORMER, FORMER, 0o700), (0, FORMER, 0o750)], ids=str)
+def test_a_narrowing_that_is_undone_lets_nobody_write_below(pair, monkeypatch, parent, path):
+    a, b = with_permissions(pair, parent, (0, 0, 0o755))
+    give(a.root / "D", 0 if parent[0] else NEW, NEW, 0o750 if parent[0] else 0o700)
+    (a.root / path).mkdir(exist_ok=True)
+    give(a.root / path, 0, NEW, 0o777)
+    crash_before_the_parent(monkeypatch, a, b)
+    assert not writes(b.root / path, FORMER)
+
+
+def test_recovery_lets_nobody_write_below_a_directory_that_is_not_closed_yet(pair, monkeypatch):
+    a, b = with_permissions(pair, (0, FORMER, 0o750), (0, 0, 0o755))
+    give(a.root / "D", 0, NEW, 0o750)
+    give(a.root / "D/S", 0, 0, 0o777)
+    crash(monkeypatch, a, b, a.scan(), applier.Applier, "run")
+    os.utime(b.root / "D/S")
+    b.reopen()
+    assert not writes(b.root / "D/S", FORMER)
+
+
+@pytest.mark.parametrize(("owner", "before", "after"), [(0, 0o770, 0o755), (0, 0o2770, 0o775), (FORMER, 0o700, 0o755)])
+def test_a_new_file_prevents_no_undo_that_shows_it_to_nobody_else(pair, monkeypatch, owner, before, after):
+    a, b = with_permissions(pair, (owner, FORMER, before), (0, 0, 0o755))
+    (a.root / "D/new").touch()
+    give(a.root / "D", 0, FORMER, after)
+    crash_before_the_parent(monkeypatch, a, b)
+    assert not b.scan()
+
+
+def test_a_file_that_was_only_staged_prevents_no_undo(pair, monkeypatch):
+    a, b = with_groups(pair, 0, FORMER)
+    (a.root / "D/new").touch()
+    give(a.root / "D", 0, NEW, 0o710)
+    key, entries = b.prepare(a.scan())
+    with monkeypatch.context() as patch, pytest.raises(Crash):
+        patch.setattr(CommitDirectories, "finish", Mock(side_effect=Crash))
+        b.commit(key, [one for one in entries if one.path == b"D"])
+    b.reopen()
+    assert not b.scan()
