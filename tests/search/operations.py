@@ -297,8 +297,7 @@ class Faults:
                 host.disks_replaced += 1
                 host.in_doubt = True
                 with world.trouble(host, "replaced"):
-                    for act in world.user_acted(host):
-                        world.record.void[act] = world.record.perished[act] = "a tree that was set back"
+                    world.record.tree_set_back(host.number, world.user_acted(host))
 
     async def reinstall(self, op: Operation) -> None:
         """Replace the host by a new one, which is invited. Host 0 stays, so that the cluster goes on.

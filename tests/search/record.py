@@ -166,6 +166,15 @@ class Record:
             is_stashed(path) for path, state in old.view.items() if same_content(state, act.after)
         )
 
+    def tree_set_back(self, host: int, acts: list[Act]) -> None:
+        """A rollback of a tree alone has made these acts. It may be undone, but not what it has destroyed unsent."""
+        reason, others = "a tree that was set back", [disk for disk in self.disks if disk is not self.disks[host]]
+        for act in acts:
+            self.void[act] = self.perished[act] = reason
+            for one in self.by_path[act.path]:
+                if one.host == host and not any(disk.arrived & one.bit for disk in others):
+                    self.void.setdefault(one, reason)
+
     def state_lost(self, hosts: list[int]) -> None:
         """What only these hosts have can no longer be told from what the others have replaced."""
         others = [disk for number, disk in enumerate(self.disks) if number not in hosts]
