@@ -22,8 +22,8 @@ from .runner import Runner, Unavailable
 from .scenario import Outcome, Scenario
 from .shrink import shrink
 
-_MUTATED = 0.3
-"""The share of scenarios that are mutations of those which reached new code."""
+_MUTATED = 0.2
+"""The share of CPU time for mutations of the scenarios which reached new code."""
 _UNMUTATED = 200
 """So many scenarios are all new ones, since most of them still reach new code."""
 _PROGRESS_INTERVAL = 1000
@@ -72,35 +72,38 @@ class Search:
         self._taken = 0
         self._transitions: set[str] = set()
         self._judged, self._exempt = Counter[str](), Counter[str]()
-        self._ran, self._cpu_s = 0, 0.0
+        self._ran, self._cpu_s, self._mutated_cpu_s = 0, 0.0, 0.0
         self.failures = Counter[str]()
 
     def work(self) -> None:
         """Run scenarios in one process, until the search is over."""
         with Runner(self._arguments.plant, measure=not self._arguments.unguided) as runner:
             self._branches = runner.branches
-            while (scenario := self._next()) is not None:
+            while (chosen := self._next()) is not None:
+                scenario, is_mutated = chosen
                 outcome = runner.run(scenario)
-                self._add(scenario, outcome)
+                self._add(scenario, outcome, is_mutated)
                 if outcome.fault:
                     self._report(runner, scenario, outcome)
 
     def stop(self) -> None:
         self._end = 0
 
-    def _next(self) -> Scenario | None:
+    def _next(self) -> tuple[Scenario, bool] | None:
+        """The next scenario, and whether it is a mutation."""
         with self._lock:
             if time.monotonic() > self._end or (seed := next(self._seeds, None)) is None:
                 return None
             rng = Random(f"mutation {seed}")
-            if self._ran >= _UNMUTATED and self._corpus and rng.random() < _MUTATED:
+            if self._ran >= _UNMUTATED and self._corpus and self._mutated_cpu_s < _MUTATED * self._cpu_s:
                 # Later ones reach rarer code. They also tend to be slow, so the faster of two is taken.
                 pair = (self._corpus[int(len(self._corpus) * rng.random() ** 0.5)] for _ in range(2))
-                return mutate(min(pair, key=lambda kept: kept[0])[1], seed)
-            return make(seed)
+                return mutate(min(pair, key=lambda kept: kept[0])[1], seed), True
+            return make(seed), False
 
-    def _add(self, scenario: Scenario, outcome: Outcome) -> None:
+    def _add(self, scenario: Scenario, outcome: Outcome, is_mutated: bool) -> None:
         with self._lock:
+            self._mutated_cpu_s += outcome.cpu_s * is_mutated
             self._ran, self._cpu_s = self._ran + 1, self._cpu_s + outcome.cpu_s
             self._judged.update(outcome.judged)
             self._exempt.update(outcome.exempt)
