@@ -125,7 +125,7 @@ class PendingDeletions:
         if held is None:
             held = shared.holds.deletions = Withheld(now, now, None)
             shared.deletion_guard.waiting(now)
-        held.last, held.count = now, len(shared.local_only.known)
+        held.last, held.revision = now, shared.local_only.revision
         held.judge_at = now + QUIET
         if held.loss is None:
             if _is_slow(shared, held, now):
@@ -143,8 +143,8 @@ class PendingDeletions:
                 if shared.scanned:
                     self._remember(shared, None)
                 continue
-            if len(shared.local_only.known) != held.count:
-                held.count, held.last, held.judge_at = len(shared.local_only.known), now, now + _BACK
+            if shared.local_only.revision != held.revision:
+                held.revision, held.last, held.judge_at = shared.local_only.revision, now, now + _BACK
                 if held.loss is None:  # new files in a held directory must not put it off for ever
                     held.judge_at = min(now + _BACK, held.begun + _MOST)
             if (due := _judgement_due(held)) is not None and due <= now:
@@ -171,7 +171,7 @@ class PendingDeletions:
             if held is None and shared.holds.kept is not None:
                 times.append(self.ctx.timed_at + _BACK)
             if held is not None:
-                changed = len(shared.local_only.known) != held.count
+                changed = shared.local_only.revision != held.revision
                 times += [_judgement_due(held), held.alarm_at, self.ctx.timed_at if changed else None]
             for other in shared.holds.deletions_elsewhere.values():
                 times.append(other.alarm_at)

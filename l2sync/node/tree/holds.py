@@ -32,8 +32,8 @@ class Withheld:
     last: int
     """When a path last vanished or came back."""
     judge_at: int | None
-    count: int = 0
-    """The number of held paths at the last check."""
+    revision: tuple[int, int] = (0, 0)
+    """`LocalOnly.revision` at the last check."""
     since: int = 0
     loss: Loss | None = None
     """Why they are held; None while they only wait for the deletion to come to rest."""

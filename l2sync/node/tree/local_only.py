@@ -53,6 +53,12 @@ class LocalOnly:
     """Versions that were deleted here, and whose held deletion gave way to another version of the same path."""
     above: set[TreePath] = field(default_factory=set)
     """The directories above held changes. Some may be left over from changes that are no longer held."""
+    _kind_changes: int = 0
+
+    @property
+    def revision(self) -> tuple[int, int]:
+        """Changes when the number of held paths does, or the kind of one."""
+        return len(self.known), self._kind_changes
 
     def note(self, tree: ModTree, found: Iterable[Observation]) -> None:
         """Record what a scan found different from the index."""
@@ -67,6 +73,7 @@ class LocalOnly:
     def keep(self, found: Iterable[Observation]) -> None:
         """Hold these changes. Later they are sent or undone."""
         for seen in found:
+            self._kind_changes += seen.path in self.known and self.known[seen.path].kind is not seen.kind
             self.known[seen.path] = _NOTHING if seen.deleted else Standing(seen.kind, face(seen), seen)
             for above in ancestors(seen.path):
                 if above in self.above:
