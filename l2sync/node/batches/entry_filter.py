@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from l2sync.modtree import Entry, Kind, Order, looks_new
+from l2sync.modtree import Entry, Kind, Order, TreePath, ancestors, looks_new
 from l2sync.modtree.opened_directory import is_closed, opens
 from l2sync.node.api import Persist
 from l2sync.node.base.context import Context
@@ -64,19 +64,30 @@ def adopt_standing(ctx: Context, batch: IncomingBatch, now: int) -> None:
 def without_held_paths(batch: IncomingBatch, entries: list[Entry]) -> list[Entry]:
     """Put off the entries to which a held change must not give way.
 
-    One is a change of a directory whose opening is held, unless it keeps somebody out: to merge it, the opening would
-    be sent, and show the files whose deletions are held. The other is a restriction of a deleted file: it is no edit.
+    To merge an entry, the held change gets a version. If that opens a directory, it shows the files whose deletions are
+    held. A file in a closed directory's place does so, too: it lingers as a directory with its own permissions. Only
+    an entry that keeps somebody out goes on. And a restriction of a deleted file is no edit.
     """
     shared, known = batch.shared, batch.shared.local_only.known
     if shared.holds.deletions is None:
         return entries
     for entry in entries:
         if (standing := known.get(entry.path)) and (old := as_peers_have_it(shared.tree.get(entry.path))):
-            is_opened = entry.kind is Kind.DIR and opens(old, standing.seen) and not opens(entry, old)
+            is_opened = (opens(old, standing.seen) or _is_displaced(shared, entry.path)) and not opens(entry, old)
             is_restricted = entry.kind is Kind.FILE and entry.dot == old.dot and not old.same_state(entry)
             if is_opened or (is_restricted and standing.kind is Kind.TOMBSTONE):
                 batch.put_off[entry.path] = CATCHING_UP
+        if not entry.deleted and any(_is_displaced(shared, above) for above in ancestors(entry.path)):
+            batch.put_off[entry.path] = CATCHING_UP
     return [entry for entry in entries if entry.path not in batch.put_off]
+
+
+def _is_displaced(shared: SharedTree, path: TreePath) -> bool:
+    """Whether a held file or link stands where other nodes have a closed directory."""
+    standing = shared.local_only.known.get(path)
+    if standing is None or standing.kind in (Kind.DIR, Kind.TOMBSTONE):
+        return False
+    return (old := as_peers_have_it(shared.tree.get(path))) is not None and is_closed(old)
 
 
 def _is_standing(shared: SharedTree, entry: Entry) -> bool:
