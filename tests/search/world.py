@@ -238,8 +238,20 @@ class World:
         first, *others = (self._comparable(host) for host in self.hosts)
         for host, other in zip(self.hosts[1:], others, strict=True):
             for path, one, two in changes(first, other):
+                if one and two and one[:-1] == two[:-1] and self._has_stale_time(path, 0, host.number):
+                    self.exempt["convergence: 0.2.0 has sent a held directory's outdated time"] = 1
+                    continue
                 return f"{path or '.'} is {one or 'missing'} on h0, and {two or 'missing'} on {host.name}"
         return None
+
+    def _has_stale_time(self, directory: str, *hosts: int) -> bool:
+        """Whether one of these hosts had 0.2.0, and has put back into a directory what a mass deletion removed."""
+        for host in set(hosts).intersection(self.scenario.released):
+            gone = {act.path for act in self.record.acts if act.host == host and act.after is None}
+            back = gone.intersection(self.record.disks[host].view)
+            if len(gone) >= judges.MASS and any(path.rpartition("/")[0] == directory for path in back):
+                return True
+        return False
 
     def _comparable(self, host: Host) -> View:
         """The copies of a removed directory stay in its folder until a full scan. They are no part of the tree.
