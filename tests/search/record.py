@@ -149,6 +149,8 @@ class Record:
         for act in self.acts:
             if old.arrived & act.bit and not any(disk.arrived & act.bit for disk in self.disks):
                 self.void.setdefault(act, reason)
+                if any(act.follows(one) and same_content(one.after, act.after) for one in self.by_path[act.path]):
+                    self.perished.setdefault(act, reason)  # what other disks hold is the earlier write
             holders = [disk for disk in self.disks if disk.holds(act)]
             is_only_here = all(disk is new for disk in holders)
             if old.holds(act) and is_only_here and (not holders or self._is_orphaned(act, host, old)):
