@@ -270,6 +270,9 @@ class Order(Judge):
             return "two acts have made the same pointer"
         if pointer in self.world.unwatched:
             return UNWATCHED
+        near = (act for act in self.record.acts if act.host == file.host and abs(act.time - file.time) < 60 * SECOND)
+        if self.record.is_older(file) and sum(act.after is None and not act.moved for act in near) >= MASS:
+            return "a file that was replaced by an older one is held with a deletion"
         if file.path in host.open_paths():
             return "a file that is open on the receiver holds up no other path"
         if self.world.troubled(host, max(file.time, pointer.time - 60 * SECOND), "full"):
