@@ -125,10 +125,10 @@ class HoldManager(Component):
 
         Returns the observations that are new and not losses.
         """
-        kept, replaced = [], list[Target]()
+        kept, replaced, undoing = [], list[Target](), undone(shared.tree, seen)
         for one in seen:
             old = shared.tree.get(one.path)
-            if old is not None and undone(one, old):
+            if old is not None and one.path in undoing:
                 replaced.append(Target(old, unversioned(one, old)))
             else:
                 kept.append(one)

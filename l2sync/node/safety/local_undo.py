@@ -91,11 +91,12 @@ def let_go(
     tree that sends changes, a local change becomes a version now and is merged as any other. That holds for files that
     fell back to an older state, too, unless a user wants to ``undo`` that.
     """
-    dropped = _Dropped()
+    dropped, known = _Dropped(), shared.local_only.known
+    undoing = undone(shared.tree, [one.seen for one in known.values() if one.seen is not None] if undo else ())
     for path in sorted(paths):
-        standing = shared.local_only.known.pop(path)
+        standing = known.pop(path)
         if standing.kind is not Kind.TOMBSTONE and standing.seen is not None and not shared.receives_only:
-            _send(shared, standing.seen, undo, dropped)
+            _send(shared, standing.seen, path in undoing, dropped)
         else:
             _give_up(shared, path, standing, path in staying, dropped)
     _forget_below(shared, dropped.aside)
@@ -117,7 +118,7 @@ def let_go(
 def _send(shared: SharedTree, seen: Observation, undo: bool, dropped: _Dropped) -> None:
     """A local change in a tree that sends changes becomes a version, unless it is to be undone."""
     old = shared.tree.get(seen.path)
-    if undo and old is not None and undone(seen, old):
+    if undo and old is not None:
         dropped.entries.append(unversioned(seen, old))
         dropped.replaced.append(Target(old, dropped.entries[-1]))
     else:

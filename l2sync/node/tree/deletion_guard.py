@@ -3,13 +3,24 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass, field
 
 import msgspec
 
 from l2sync.base.display_path import display_path
-from l2sync.modtree import ROOT, Entry, Kind, ModTree, Observation, TreePath, VersionVector, parent, tombstone_xattrs
+from l2sync.modtree import (
+    ROOT,
+    Entry,
+    Kind,
+    ModTree,
+    Observation,
+    TreePath,
+    VersionVector,
+    directories_above,
+    parent,
+    tombstone_xattrs,
+)
 from l2sync.modtree.entry import lingering
 from l2sync.modtree.opened_directory import opens
 from l2sync.modtree.renames import Moves
@@ -208,11 +219,18 @@ def as_peers_have_it(old: Entry | None) -> Entry | None:
     return lingering(old) if old is not None and old.deleted and not old.version.dots else old
 
 
-def undone(seen: Observation, old: Entry | None) -> bool:
-    """Whether a restore undoes this observation. What a user has edited or made since stays.
+def undone(tree: ModTree, seen: Sequence[Observation]) -> set[TreePath]:
+    """The paths of the observations that a restore undoes. What a user has edited or made since stays.
 
-    An opened directory is closed again, since the files that come back were not meant for it.
+    An opened directory is closed again, since the files that come back were not meant for it. But not if that would
+    show a file that stays to a user whom the directory keeps out now. Then those that come back are restricted.
     """
+    found = {one.path for one in seen if _is_undone(one, tree.get(one.path))}
+    above = directories_above({one.path for one in seen if one.kind is not Kind.DIR and not one.deleted} - found)
+    return found - {one.path for one in seen if one.path in above and opens(one, as_peers_have_it(tree.get(one.path)))}
+
+
+def _is_undone(seen: Observation, old: Entry | None) -> bool:
     if old is None or old.path == ROOT:
         return False
     if seen.deleted:
