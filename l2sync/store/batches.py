@@ -150,6 +150,7 @@ class Batches:
             batch = self._staged[key] = StagedBatch(beneath, _label(key))
         # Before the disk is changed: after a crash, recovery finishes the commit by the journal (decision 27).
         batch.journaled |= self._index.journal.write(batch.label, _not_noted(targets, batch.journaled))
+        batch.targeted.update([entry.chunks for entry in entries])
         note_openings(self._index, targets)
         interrupted = self.interrupted.journals
         self.waiting.release(beneath, (target.entry.path for target in targets))
@@ -196,7 +197,7 @@ class Batches:
             self._end(key, keep=True)
         elif last:
             self._close_committed(self._staged.pop(key))
-        self._reusable_staging.forget(beneath, (entry.path for entry, _ in records))
+        self._reusable_staging.committed(beneath, (entry for entry, _ in records))
         self._versions.thin(beneath, time.time_ns())
         return result
 
@@ -211,11 +212,13 @@ class Batches:
         return found
 
     def _close_committed(self, batch: StagedBatch) -> None:
-        """What was received of withdrawn entries is kept: their next versions need most of it."""
-        unfinished = [] if batch.complete else [path for path, file in batch.files.items() if file.left and file.made]
+        """What was received of withdrawn or deferred entries is kept: they, or their next versions, come again."""
+        unused = batch.by_content.keys() - batch.targeted
+        files = batch.files.items() if unused or not batch.complete else ()
+        unfinished = [path for path, file in files if file.made and (file.left or file.entry.chunks in unused)]
         batch.close(keep=batch.received and bool(unfinished))
         if batch.received and unfinished:
-            batch.journaled = {path: batch.journaled[path] for path in unfinished if path in batch.journaled}
+            batch.files = {path: batch.files[path] for path in unfinished}
             self._reusable_staging.keep(batch)
 
     def discard(self, key: BatchKey) -> None:

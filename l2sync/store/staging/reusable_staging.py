@@ -56,7 +56,7 @@ class ReusableStaging:
     def keep(self, batch: StagedBatch) -> None:
         """Take over the files of a batch that was closed with ``keep``."""
         self._index.journal.keep(batch.label)
-        self._take(batch.beneath, batch.label, [noted.entry for noted in batch.journaled.values()])
+        self._take(batch.beneath, batch.label, [file.entry for file in batch.files.values()])
         if batch.label not in self._batches:
             self._drop(batch.beneath, batch.label)
         self._thin(batch.beneath)
@@ -74,8 +74,15 @@ class ReusableStaging:
                     offset += length
         return found
 
+    def committed(self, beneath: Beneath, entries: Iterable[Entry]) -> None:
+        """Remove the staged files of these entries' paths, unless they are of a later write."""
+        for entry in entries if self._batches else ():
+            kept = (batch[entry.path] for batch in self._batches.values() if entry.path in batch)
+            if not any(one.dot != entry.dot and one.version.counter(entry.dot[0]) >= entry.dot[1] for one in kept):
+                self.forget(beneath, [entry.path])
+
     def forget(self, beneath: Beneath, paths: Iterable[TreePath]) -> None:
-        """Remove the staged files of these paths: the paths have been committed."""
+        """Remove the staged files of these paths."""
         for path in paths if self._batches else ():
             for label in [label for label, entries in self._batches.items() if path in entries]:
                 del self._batches[label][path]

@@ -83,6 +83,8 @@ class StagedBatch:
         """Directories of the batch on file systems that are no longer mounted."""
         self.files: dict[TreePath, StagedFile] = {}
         self.by_content: dict[bytes, list[StagedFile]] = {}
+        self.targeted: set[bytes] = set()
+        """The chunk lists of the entries that commits were asked for."""
         self.journaled: dict[TreePath, Noted] = {}
         self.broken: dict[TreePath, str] = {}
         """Files that could not be written, with the reason. The other files go on."""
