@@ -395,9 +395,20 @@ class Holds(Judge):
                 if held.whole or not held.gone:
                     own = (act for act in self.record.acts if act.host == host.number)
                     host.in_doubt |= len({act.path for act in own if self.record.is_older(act)}) >= MASS
-                    self.check(host.in_doubt, f"{host.name} holds an ordinary tree: {held.text}")
+                    fault = f"{host.name} holds an ordinary tree: {held.text}"
+                    self.check(host.in_doubt, fault, None if host.in_doubt else self._misread_swap(host))
                 elif not host.in_doubt:
                     self._check_deletion(host, held)
+
+    def _misread_swap(self, host: Host) -> str | None:
+        """The exemption for 0.2.0 if it holds many renamed files. A restore then takes them back to their old paths."""
+        renames = [act for act in self.record.acts if act.host == host.number and act.moved]
+        if not host.released or len(renames) < MASS:
+            return None
+        reason, host.in_doubt = "0.2.0 takes a directory swap for a rollback", True
+        for act in renames:
+            self.record.void[act] = self.record.perished[act] = reason
+        return reason
 
     def _check_deletion(self, host: Host, held: HeldInfo) -> None:
         disk = self.record.disks[host.number]
