@@ -13,7 +13,7 @@ from l2sync.store.fs.file_handle import FileHandle, same_thing, with_attributes
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.staging.checked_directories import same_place
 from l2sync.store.staging.staging import StagedBatch
-from l2sync.store.staging.swap import Raced, put
+from l2sync.store.staging.swap import Raced, put, take
 
 from .content_sources import ContentSources, read_again
 from .job import Job
@@ -87,12 +87,27 @@ class SharedInodes:
     def _copy_aside(self, job: Job) -> None:
         shared = job.inode
         self._ended.remove(job)
-        job.inode = part(job.entry, shared, self._batch, self._directories)
+        try:
+            job.inode = part(job.entry, shared, self._batch, self._directories)
+        except OSError:
+            for one in (job, *self._links.followers(job.path)):
+                self._outcomes.attempt(one, lambda one: self._unlink(one, shared))
+            raise
         for mate in self._links.followers(job.path):
             self._outcomes.attempt(mate, lambda mate: self._move_over(mate, job, shared))
         if not job.inode:
             raise Raced
         self._ended.append(job)
+
+    def _unlink(self, job: Job, shared: int) -> None:
+        """Remove a new name that can't get a copy. A scan would take the link for a user's, and undo the removal."""
+        status = self._directories.stat(job.path)
+        if job.before is None and status is not None and status.st_ino == shared and status.st_nlink > 1:
+            if job in self._ended:
+                self._ended.remove(job)
+                self._outcomes.change(job)
+            spare, area = self._batch.fresh_name(), self._batch.at(job.path)
+            take(name(job.path), self._directories.holder(job.path), spare, area, status)
 
     def _move_over(self, mate: Job, leader: Job, shared: int) -> None:
         """Link a follower to its leader's new inode."""
