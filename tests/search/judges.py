@@ -383,8 +383,8 @@ class Holds(Judge):
     """Only a mass deletion, or a tree in doubt, is held. A hold counts no more than users have deleted.
 
     Once the deletion has come to rest, it counts all that the other hosts still have of it, unless they have changed
-    that meanwhile. A tree is also in doubt if many files were replaced by older ones, as from a backup
-    (docs/protocol.md, "Whole trees").
+    that meanwhile, or something in it. A tree is also in doubt if many files were replaced by older ones, as from a
+    backup (docs/protocol.md, "Whole trees").
     """
 
     name = "holds"
@@ -428,7 +428,7 @@ class Holds(Judge):
         if self.world.now - max(act.time for act in self.record.acts) > 5 * SECOND:
             others = [other.view for other in self.record.disks if other is not disk]
             kept = {path for path in real if path not in disk.view and all(path in view for view in others)}
-            kept -= {act.path for act in deletions if any(map(act.is_concurrent, self.record.by_path[act.path]))}
+            kept -= {act.path for act in deletions if any(map(act.is_concurrent, self.record.rivals(act)))}
             calm = not any(self.world.troubled(one, self.world.now - 5 * SECOND) for one in self.world.hosts)
             self.check(not calm or held.gone >= len(kept), f"{told}, but the others have {len(kept)} that it lacks")
 
