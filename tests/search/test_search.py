@@ -18,6 +18,11 @@ CASES = sorted(Path(__file__).with_name("cases").glob("*.json"))
 SEEDS_PER_TEST = 10
 
 
+def tier(case: Path) -> pytest.MarkDecorator:
+    """Cases with dozens of files take several times as long as the others."""
+    return pytest.mark.system if '"unpack"' in case.read_text() else pytest.mark.quick
+
+
 def started(measure: bool = False) -> Runner:
     try:
         return Runner(measure=measure)
@@ -44,7 +49,7 @@ def test_scenarios_keep_all_promises(runner: Runner, seed: int) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("case", CASES, ids=lambda case: case.stem)
+@pytest.mark.parametrize("case", [pytest.param(case, marks=tier(case), id=case.stem) for case in CASES])
 def test_a_fault_that_was_fixed_stays_fixed(runner: Runner, case: Path) -> None:
     assert_passes(runner, Scenario.load(case))
 
