@@ -141,6 +141,7 @@ class Record:
             equal = [act for act in equal if shown is None or act.follows(shown)]
         elif not equal and after.kind != "dir":  # the agent has restricted it
             equal = [act for act in acts if same_content(act.after, after) and act.after[-1] == after[-1]]
+            equal = [act for act in equal if act.after.uid == after.uid] or equal
         return next((act for act in equal if not disk.arrived & act.bit), equal[-1] if equal else None)
 
     def disk_replaced(self, host: int, new: Knowledge, reason: str) -> None:
