@@ -82,12 +82,13 @@ class HoldManager(Component):
             known = shared.local_only.known  # a scan of their directory reports held deletions again and again
             news = [one for one in seen if not (one.deleted and one.path in known)] if known else seen
             restored = self._kept_deletions.restored(shared)
-            lost = losses(shared.tree, news, restored)
+            lost = losses(shared.tree, news, restored, shared.renamed)
             if (lost.older or lost.vanished) and shared.found:
                 # What passed in an earlier scan may still wait for its version. It is not judged a second time.
                 deleted = {one.path: one.deleted for one in shared.found}
                 news = [one for one in news if not (one.deleted and deleted.get(one.path))]
-                lost = losses(shared.tree, news, {*restored, *(one.path for one in shared.found if not one.deleted)})
+                passed = {*restored, *(one.path for one in shared.found if not one.deleted)}
+                lost = losses(shared.tree, news, passed, shared.renamed)
             restored.difference_update(one.path for one in (seen if restored else ()))
             if len(lost.older) >= shared.deletion_guard.least:
                 paths = [*(() if shared.deletion_guard.off(now) else lost.vanished), *lost.older]

@@ -189,17 +189,24 @@ class Losses:
     """Paths that exist now and did not before."""
 
 
-def losses(tree: ModTree, seen: Iterable[Observation], restored: Collection[TreePath] = ()) -> Losses:
-    """Sort out which observations are losses. ``restored`` paths were put back on purpose, and are none."""
+def losses(
+    tree: ModTree, seen: Iterable[Observation], restored: Collection[TreePath] = (), renamed: Collection[TreePath] = ()
+) -> Losses:
+    """Sort out which observations are losses. ``restored`` paths were put back on purpose, and are none.
+
+    Nor is a deleted path that is ``renamed`` into place: each deployment may move the same files to the same old name.
+    """
     gone, older, fresh = dict[TreePath, Entry](), dict[TreePath, Observation](), list[Observation]()
     for one in seen:
         old = tree.get(one.path)
         if one.deleted:
             if old is not None and not old.deleted:
                 gone[one.path] = old
-        elif old is not None and fell_back(one, old) and one.path not in restored:
+        elif old is None or (old.deleted and one.path in renamed):
+            fresh.append(one)
+        elif fell_back(one, old) and one.path not in restored:
             older[one.path] = one
-        elif old is None or old.deleted:
+        elif old.deleted:
             fresh.append(one)
     return Losses(gone, older, fresh)
 
