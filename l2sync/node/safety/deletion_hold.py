@@ -126,7 +126,7 @@ class HoldManager(Component):
 
         Returns the observations that are new and not losses.
         """
-        kept, replaced, undoing = [], list[Target](), undone(shared.tree, seen)
+        kept, replaced, undoing = [], list[Target](), undone(shared.tree, seen, whole=True)
         for one in seen:
             old = shared.tree.get(one.path)
             if old is not None and one.path in undoing:

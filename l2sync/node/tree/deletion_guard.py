@@ -194,7 +194,7 @@ def losses(
 ) -> Losses:
     """Sort out which observations are losses. ``restored`` paths were put back on purpose, and are none.
 
-    Nor is a deleted path that is ``renamed`` into place: each deployment may move the same files to the same old name.
+    Nor is a deleted path whose directory is ``renamed``: each deployment may move the same files to the same old name.
     """
     gone, older, fresh = dict[TreePath, Entry](), dict[TreePath, Observation](), list[Observation]()
     for one in seen:
@@ -202,7 +202,7 @@ def losses(
         if one.deleted:
             if old is not None and not old.deleted:
                 gone[one.path] = old
-        elif old is None or (old.deleted and one.path in renamed):
+        elif old is None or (old.deleted and one.path in renamed and parent(one.path) in renamed):
             fresh.append(one)
         elif fell_back(one, old) and one.path not in restored:
             older[one.path] = one
@@ -226,18 +226,19 @@ def as_peers_have_it(old: Entry | None) -> Entry | None:
     return lingering(old) if old is not None and old.deleted and not old.version.dots else old
 
 
-def undone(tree: ModTree, seen: Sequence[Observation]) -> set[TreePath]:
+def undone(tree: ModTree, seen: Sequence[Observation], whole: bool = False) -> set[TreePath]:
     """The paths of the observations that a restore undoes. What a user has edited or made since stays.
 
     An opened directory is closed again, since the files that come back were not meant for it. But not if that would
     show a file that stays to a user whom the directory keeps out now. Then those that come back are restricted.
+    ``whole``: the whole tree is held. Then a file that is back at the path from which it was moved is undone, too.
     """
-    found = {one.path for one in seen if _is_undone(one, tree.get(one.path))}
+    found = {one.path for one in seen if _is_undone(one, tree.get(one.path), whole)}
     above = directories_above({one.path for one in seen if one.kind is not Kind.DIR and not one.deleted} - found)
     return found - {one.path for one in seen if one.path in above and opens(one, as_peers_have_it(tree.get(one.path)))}
 
 
-def _is_undone(seen: Observation, old: Entry | None) -> bool:
+def _is_undone(seen: Observation, old: Entry | None, whole: bool) -> bool:
     if old is None or old.path == ROOT:
         return False
     if seen.deleted:
@@ -246,7 +247,7 @@ def _is_undone(seen: Observation, old: Entry | None) -> bool:
         return True
     if seen.kind is old.kind is Kind.DIR:
         return (seen.mode, seen.uid, seen.gid, seen.attributes) == (old.mode, old.uid, old.gid, old.attributes)
-    return fell_back(seen, old)
+    return fell_back(seen, old) or (whole and old.moved and seen.kind is Kind.FILE and seen.mtime_ns == old.mtime_ns)
 
 
 def unversioned(seen: Observation, old: Entry) -> Entry:

@@ -454,3 +454,13 @@ def test_a_start_lets_nothing_go_that_was_held_with_what_had_gone_before() -> No
     again.shared.initial_scan = InitialScan.DONE
     again.wait(2 * WINDOW)
     assert again.told(tree.old) == 80 and again.asked and again.reason == tree.reason
+
+
+@pytest.mark.parametrize(("renamed", "is_loss"), [((), True), ((b"d/f",), True), ((b"d", b"d/f"), False)])
+def test_a_deleted_file_that_returns_is_a_loss_unless_its_directory_is_renamed(renamed, is_loss):
+    """rsync puts a backup's files in place by renames, too."""
+    seen = Observation(path=TreePath(b"d/f"), kind=Kind.FILE, mode=0o644, mtime_ns=5)
+    gone = Entry(
+        path=seen.path, kind=Kind.TOMBSTONE, mode=0o644, mtime_ns=5, version=VersionVector(((1, 2),)), dot=(1, 2)
+    )
+    assert bool(losses(ModTree([gone]), [seen], (), renamed).older) == is_loss
