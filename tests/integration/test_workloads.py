@@ -120,7 +120,6 @@ def _name(agent: Agent) -> str:
     return f"web{agent.number}"
 
 
-@pytest.mark.quick
 def test_a_shop_opens_elsewhere_when_its_host_is_killed(place: Path) -> None:
     with site(place) as here:
         first = here.add()

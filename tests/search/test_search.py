@@ -18,11 +18,6 @@ CASES = sorted(Path(__file__).with_name("cases").glob("*.json"))
 SEEDS_PER_TEST = 10
 
 
-def tier(case: Path) -> pytest.MarkDecorator:
-    """Cases with dozens of files take several times as long as the others."""
-    return pytest.mark.system if '"unpack"' in case.read_text() else pytest.mark.quick
-
-
 def started(measure: bool = False) -> Runner:
     try:
         return Runner(measure=measure)
@@ -41,7 +36,7 @@ def assert_passes(runner: Runner, scenario: Scenario) -> None:
     assert not outcome.fault, "\n".join([*outcome.history[-100:], f"seed {scenario.seed}: {outcome.judge}"])
 
 
-@pytest.mark.seeds(quick=10, deep=200, step=SEEDS_PER_TEST)
+@pytest.mark.seeds(quick=9, deep=200, step=SEEDS_PER_TEST)
 def test_scenarios_keep_all_promises(runner: Runner, seed: int) -> None:
     """To shrink one that fails: tools/search --from SEED --seeds 1"""
     for number in range(seed, seed + SEEDS_PER_TEST):
@@ -49,18 +44,29 @@ def test_scenarios_keep_all_promises(runner: Runner, seed: int) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("case", [pytest.param(case, marks=tier(case), id=case.stem) for case in CASES])
+@pytest.mark.sampled
+@pytest.mark.parametrize("case", CASES, ids=lambda case: case.stem)
 def test_a_fault_that_was_fixed_stays_fixed(runner: Runner, case: Path) -> None:
     assert_passes(runner, Scenario.load(case))
 
 
-@pytest.mark.seeds(quick=1, deep=10, step=3)
-def test_another_process_repeats_each_frame_and_each_change_at_the_same_time(runner: Runner, seed: int) -> None:
+def assert_repeats(runner: Runner, seed: int) -> None:
     with started(measure=True) as other:
         for scenario in map(make, range(seed, seed + 3)):
             first, second = (one.run(scenario, history=True) for one in (runner, other))
             assert (first.history, first.trace) == (second.history, second.trace)
             assert any(second.branches)
+
+
+@pytest.mark.system
+@pytest.mark.slow
+def test_another_process_repeats_each_frame_and_each_change_at_the_same_time(runner: Runner) -> None:
+    assert_repeats(runner, 0)
+
+
+@pytest.mark.seeds(quick=0, deep=10, step=3)
+def test_another_process_repeats_new_scenarios(runner: Runner, seed: int) -> None:
+    assert_repeats(runner, seed)
 
 
 @pytest.mark.parametrize("name", PLANTS)

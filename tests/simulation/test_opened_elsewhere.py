@@ -167,6 +167,7 @@ def seed_a_host(world):
 @pytest.mark.parametrize("how", ["delete", "overwrite", "chmod"])
 @pytest.mark.parametrize("owner", ["same", pytest.param("other", marks=pytest.mark.root)])
 @pytest.mark.parametrize("disk_s", [0, 2])
+@pytest.mark.sampled
 def test_a_stale_seed(world, how, owner, disk_s):
     key = world.closed[OPENER] / "sub/key"
     os.utime(key, (1000, 1000))

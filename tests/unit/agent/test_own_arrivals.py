@@ -126,6 +126,7 @@ CASES = [(moment, act) for moment in MOMENTS for act in (CREATIONS if moment == 
 
 @pytest.mark.parametrize("way", WAYS)
 @pytest.mark.parametrize(("moment", "act"), CASES)
+@pytest.mark.sampled
 async def test_a_users_change_during_a_commit_is_found(
     tmp_path: Path, source: Replica, monkeypatch: pytest.MonkeyPatch, way: str, moment: str, act: str
 ):
