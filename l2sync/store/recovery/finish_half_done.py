@@ -11,10 +11,11 @@ from __future__ import annotations
 import contextlib
 import os
 import stat
+from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Mapping
 from functools import cached_property
 
-from l2sync.modtree import ROOT, Entry, Kind, Order, TreePath, ancestors, covers, may_follow, name, parent
+from l2sync.modtree import ROOT, Entry, Kind, Order, TreePath, ancestors, may_follow, name, parent
 from l2sync.modtree.opened_directory import relies_on
 from l2sync.store.commit.in_place import InPlace
 from l2sync.store.commit.unshare import part
@@ -50,6 +51,7 @@ class Finishing:
             known = self._entries.get(entry.path)
             if known is None or may_follow(entry, known):
                 self._entries[entry.path] = entry
+        self._paths = sorted(self._entries)
         self._rows = index.rows(self._entries.keys() | {parent(path) for path in self._entries})
         self._inplace = InPlace(index, self._entries, self._entries)
         self._index = index
@@ -57,8 +59,7 @@ class Finishing:
 
     def run(self) -> None:
         """Finish them. What fails is left as it is, and the next scan reports it."""
-        paths = sorted(self._entries)
-        for step, order in ((self._end_move, paths[::-1]), (self._end_attributes, paths)):
+        for step, order in ((self._end_move, self._paths[::-1]), (self._end_attributes, self._paths)):
             for path in order:
                 with contextlib.suppress(OSError, ValueError, OverflowError, Raced):
                     step(self._entries[path])
@@ -177,7 +178,8 @@ class Finishing:
     def _may_undo(self, entry: Entry, before: Entry) -> bool:
         """Whether nothing that the commit has done, above a directory or below it, relies on its being narrower."""
         above = filter(None, (self._indexed(one.path) for one in self._above(entry.path)))
-        below = (one for one in self._entries.values() if covers(entry.path, one.path) and self._is_placed(one))
+        first, end = (bisect_left(self._paths, entry.path + byte) for byte in (b"/", b"0"))  # "0" follows "/"
+        below = filter(self._is_placed, map(self._entries.__getitem__, self._paths[first:end]))
         closes = lets_more_through(Access.of(entry), Access.of(before))
         is_relied_on = closes and any(relies_on(entry, self._indexed(one.path), one) for one in below)
         return not is_relied_on and not any(map(self._exceeds, above))
