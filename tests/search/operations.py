@@ -113,7 +113,7 @@ class Commands:
     async def decide(self, op: Operation) -> None:
         """`l2sync approve TREE` if ``n`` is set, else `l2sync restore TREE`. Nobody tells a new host to give up."""
         world, tree = self._world, self._host.named("")
-        if op.n and self._host.joining and not self._host.in_doubt:
+        if op.n and self._host.joining and not (self._host.in_doubt or self._host.has_joined):
             return
         for host in world.hosts:
             if host.in_doubt and op.n:
@@ -340,7 +340,7 @@ class Faults:
         self._empty()
         disk.erase(self._disk.state, 0o700)
         self._world.snapshots.pop(host.number, None)
-        host.package, host.joining, host.in_doubt = CURRENT, True, False
+        host.package, host.joining, host.in_doubt, host.has_joined = CURRENT, True, False, False
         host.configure(invited)
 
     def _copy_tree(self, image: disk.Image) -> None:

@@ -88,6 +88,8 @@ def _log(world: World, logger: object, level: str, fields: dict[str, Any]) -> No
     if error and agent is not None and not agent.host.released:
         error = error if isinstance(error, BaseException) else sys.exception()
         world.fail("errors", f"{agent.host.name}: {fields['event']}: " + "".join(traceback.format_exception(error)))
+    if agent and fields["event"] == "tree_joined":
+        agent.host.has_joined = True
     if agent and fields["event"] == "tree_held":
         world.held_since.setdefault(agent.host, world.now)
     if agent and fields["event"] == "tree_released":
