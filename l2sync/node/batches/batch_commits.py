@@ -14,7 +14,7 @@ from l2sync.node.base.context import Context
 from l2sync.node.safety.local_undo import make_way
 from l2sync.node.tree.shared_tree import SharedTree
 
-from .closed_ancestors import protect_survivors, report_restricted
+from .closed_ancestors import keep_closed, protect_survivors, report_restricted
 from .commit_queue import CommitQueue
 from .commit_stages import CommitStages
 from .entry_filter import adopt_standing, without_held_paths
@@ -96,6 +96,7 @@ class BatchCommits:
             entries += make_way(self.ctx, shared, entries, now)
             set_obsolete_aside(self.ctx, shared, entries, now)
             plan = make_plan(shared.tree, entries, shared.receives_only, merge_rule(shared, self.ctx.day(now)))
+            keep_closed(plan, batch.closed)
             protect_survivors(plan, entries, batch.closed, unconfirmed)
             report_restricted(self.ctx, shared, plan)
             if shared.stale_rejoin is not None:

@@ -26,7 +26,7 @@ from l2sync.modtree import (
 )
 from l2sync.modtree.acl import ACCESS_ACL
 from l2sync.modtree.generations import writes
-from l2sync.modtree.merge import graves, has_beaten, is_copy, supersedes
+from l2sync.modtree.merge import graves, has_beaten, is_copy, supersedes, with_rights_of
 from l2sync.modtree.opened_directory import (
     NOT_OWNER,
     admits_owner,
@@ -44,15 +44,15 @@ from l2sync.node.tree.shared_tree import SharedTree
 
 from .merge_plan import MergePlan
 
-_FILE, _DIR = Kind.FILE, Kind.DIR
+_FILE, _DIR, _TOMBSTONE = Kind.FILE, Kind.DIR, Kind.TOMBSTONE
 
 
 def closed_ancestors(shared: SharedTree, entries: Sequence[Entry]) -> list[Entry]:
-    """The closed directories above a batch's files and directories that it lacks. Even a pointer goes out of turn.
+    """The closed directories above a batch's living entries that it lacks. Even a pointer goes out of turn.
 
     One that a joining tree withholds goes without its version, so that it replaces nothing.
     """
-    above = directories_above({entry.path for entry in entries if entry.kind in (_FILE, _DIR)})
+    above = directories_above({entry.path for entry in entries if entry.kind is not _TOMBSTONE})
     above = above.difference(entry.path for entry in entries if entry.kind is _DIR)
     found = (shared.tree.get(path) for path in sorted(above))
     closed = (one for one in found if one is not None and is_closed(one) and one.version.dots)
@@ -88,6 +88,13 @@ def possible_openers(shared: SharedTree, closed: Entry, opened: Entry) -> set[in
 def is_other_file(mine: Entry | None, theirs: Entry) -> bool:
     """Whether their entry is a file whose content is not at its path here."""
     return theirs.kind is _FILE and (mine is None or not mine.same_content(theirs))
+
+
+def keep_closed(plan: MergePlan, closed: Iterable[Entry]) -> None:
+    """If a file gives way to the content of a closed directory, that directory returns with its own rights."""
+    for one in closed:
+        if one.path in plan.gave_way and opens(one, target := plan.targets.get(one.path)) and target and target.lingers:
+            plan.targets[one.path] = lingering(with_rights_of(as_written(target), one))
 
 
 def protect_survivors(

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
-import pytest
+from types import SimpleNamespace
 
-from l2sync.modtree import Entry, ModTree, Observation, copy_of, lingering
+import pytest
+from msgspec.structs import replace
+
+from l2sync.modtree import Entry, Kind, ModTree, Observation, copy_of, lingering
+from l2sync.node.batches.closed_ancestors import closed_ancestors, keep_closed
 from l2sync.node.batches.merge_plan import MergePlan, make_plan
 from l2sync.node.tree.deletion_guard import unversioned
 from tests.unit.modtree.make import file, folder, nothing, written
@@ -79,3 +83,20 @@ def test_a_receiver_keeps_a_file_without_a_version_that_nobody_else_has() -> Non
     mine = unversioned(file(b"f", b"the only one"), written(file(b"f", b"newer")))
     plan = make_plan(tree_of([mine]), [_undone(nothing(b"f"), mtime=9)], yields=True)
     assert plan.view(mine.path) == mine
+
+
+@pytest.mark.parametrize("kind", [Kind.FILE, Kind.LINK])
+def test_a_file_gives_way_to_the_content_of_a_closed_directory_with_that_directorys_rights(kind) -> None:
+    closed = replace(written(folder(b"d")), mode=0o750, gid=33)
+    in_its_place = written(file(b"d", b"new"), by=2, over=closed)
+    content = replace(written(file(b"d/secret", b"old"), count=2), kind=kind)
+    sender = SimpleNamespace(tree=tree_of([closed, content]), withholds=lambda path: False)
+    plan = planned(tree_of([in_its_place]), [content])
+    plain = plan.targets[closed.path]
+    keep_closed(plan, closed_ancestors(sender, [content]))
+    kept = plan.targets[closed.path]
+    assert (kept.lingers, kept.mode, kept.gid) == (True, 0o750, 33)
+    assert copy_of(in_its_place).path in plan.targets
+    # Nodes that have the file, or the directory that 0.2.0 makes of it, end with the same.
+    for mine in (in_its_place, plain):
+        assert planned(tree_of([mine]), [kept, content]).targets[closed.path] == kept
