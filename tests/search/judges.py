@@ -537,7 +537,12 @@ class Together(Judge):
                         doubt = "the directory has changed since, while the hosts were apart"
                     if directory in self.world.unwatched:
                         doubt = UNWATCHED
+                    if any(one.after == directory.after for one in self._made_elsewhere(directory)):
+                        doubt = "another host has made a directory of the same name"
                     self.check(not self.record.is_behind(host.number, act), fault, doubt)
+
+    def _made_elsewhere(self, act: Act) -> list[Act]:
+        return [one for one in self.record.by_path[act.path] if one.host != act.host]
 
     def _changed_while_apart(self, host: Host, directory: Act) -> bool:
         later = (act for act in self.record.acts if act.time > directory.time)
