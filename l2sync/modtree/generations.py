@@ -39,6 +39,11 @@ def is_deliberate(closed: Entry, opened: Entry) -> bool:
     return all(opened.version.counter(replica) > counter for replica, counter in _closings(closed.version))
 
 
+def lacks_closing(directory: Entry, later: Entry) -> bool:
+    """Whether a later version of the path includes a closing that is in force, and that the directory has not seen."""
+    return any(directory.version.counter(replica) < counter for replica, counter in _closings(later.version))
+
+
 def with_generation(new: Entry, old: Entry | None) -> Entry:
     """A write over ``old``, in the next generation if it gives a directory other attributes."""
     if new.kind is not Kind.DIR or (old is not None and old.kind is Kind.DIR and _attributes(new) == _attributes(old)):

@@ -10,7 +10,7 @@ from typing import NamedTuple
 import msgspec
 from blake3 import blake3
 
-from .entry import MOVED, Entry, Kind, owner_xattrs, tombstone_xattrs
+from .entry import MOVED, Entry, Kind, owner_xattrs
 from .generations import generation
 from .opened_directory import as_marked
 from .paths import MAX_NAME, TreePath, child_path, name, parent
@@ -236,21 +236,6 @@ def moved_aside(loser: Entry) -> Entry:
         version=loser.version.advance(*dot),
         author=loser.author,
         dot=dot,
-    )
-
-
-def with_rights_of(aside: Entry, directory: Entry) -> Entry:
-    """A result of `moved_aside` with the mode, owner and ACL of the directory that the file had replaced.
-
-    It keeps the dot and supersedes ``aside``. All nodes derive the same entry from the same two.
-    """
-    return msgspec.structs.replace(
-        aside,
-        mode=directory.mode,
-        uid=directory.uid,
-        gid=directory.gid,
-        xattrs=tombstone_xattrs(directory),
-        version=aside.version.advance(*_derived_dot(b"rights of", directory.version, aside.path)),
     )
 
 

@@ -105,7 +105,7 @@ def as_marked(file: Entry, marked: Entry) -> Entry:
 def while_unreadable(file: Entry, to_root: bool = False) -> Entry:
     """As `owner_only` or `root_only`, but `lifted` can undo it: the mark's counter ends in the rights' fingerprint."""
     rounds = file.version.counter(mark_of(file)) // _FINGERPRINTS + 1
-    restricted = _restricted(file, rounds * _FINGERPRINTS + _fingerprint(file))
+    restricted = _restricted(file, rounds * _FINGERPRINTS + fingerprint(file))
     return _for_root(restricted) if to_root else restricted
 
 
@@ -122,7 +122,7 @@ def lifted(restricted: Entry, seen: Observation) -> Entry | None:
     file = msgspec.structs.replace(
         restricted, mode=seen.mode, uid=seen.uid, gid=seen.gid, xattrs=seen.xattrs, link_group=seen.link_group
     )
-    if not _FINGERPRINTS < counter < MOST_COUNT or counter % _FINGERPRINTS != _fingerprint(file):
+    if not _FINGERPRINTS < counter < MOST_COUNT or counter % _FINGERPRINTS != fingerprint(file):
         return None
     version = file.version.advance(mark, counter + 1)
     if of_root % 2:
@@ -130,7 +130,7 @@ def lifted(restricted: Entry, seen: Observation) -> Entry | None:
     return msgspec.structs.replace(file, version=version) if file.same_state(seen) else None
 
 
-def _fingerprint(file: Entry) -> int:
+def fingerprint(file: Entry) -> int:
     """An odd number below `_FINGERPRINTS` for all that a restriction changes."""
     rights = msgspec.msgpack.encode((file.mode, file.uid, file.gid, file.xattrs, file.link_group))
     return int.from_bytes(blake3(rights).digest(length=8), "big") % _FINGERPRINTS | 1

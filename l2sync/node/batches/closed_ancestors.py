@@ -26,7 +26,7 @@ from l2sync.modtree import (
 )
 from l2sync.modtree.acl import ACCESS_ACL
 from l2sync.modtree.generations import writes
-from l2sync.modtree.merge import graves, has_beaten, is_copy, supersedes, with_rights_of
+from l2sync.modtree.merge import graves, has_beaten, is_copy, supersedes
 from l2sync.modtree.opened_directory import (
     NOT_OWNER,
     admits_owner,
@@ -37,6 +37,7 @@ from l2sync.modtree.opened_directory import (
     owner_only,
     root_only,
 )
+from l2sync.modtree.replaced_directory import has_rights_of_file, with_rights_of
 from l2sync.modtree.replicas import lineage
 from l2sync.node.base.context import Context
 from l2sync.node.tree.late_deletions import stamps
@@ -91,10 +92,12 @@ def is_other_file(mine: Entry | None, theirs: Entry) -> bool:
 
 
 def keep_closed(plan: MergePlan, closed: Iterable[Entry]) -> None:
-    """If a file gives way to the content of a closed directory, that directory returns with its own rights."""
-    for one in closed:
-        if one.path in plan.gave_way and opens(one, target := plan.targets.get(one.path)) and target and target.lingers:
-            plan.targets[one.path] = lingering(with_rights_of(as_written(target), one))
+    """A closed directory of the sender or of this node keeps its rights if it lingers in place of a file."""
+    own = (plan.standing(path) for path, one in plan.targets.items() if one.kind is _DIR and not plan.yields)
+    for one in (*closed, *filter(None, own)):
+        if (entry := plan.view(one.path)) is not None and has_rights_of_file(entry) and opens(one, entry):
+            plan.targets[one.path] = with_rights_of(entry, one)
+            plan.gave_way.add(one.path)
 
 
 def protect_survivors(

@@ -8,6 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from l2sync.modtree import Entry, Kind, ModTree, Observation, copy_of, lingering
+from l2sync.modtree.generations import with_generation
 from l2sync.node.batches.closed_ancestors import closed_ancestors, keep_closed
 from l2sync.node.batches.merge_plan import MergePlan, make_plan
 from l2sync.node.tree.deletion_guard import unversioned
@@ -100,3 +101,34 @@ def test_a_file_gives_way_to_the_content_of_a_closed_directory_with_that_directo
     # Nodes that have the file, or the directory that 0.2.0 makes of it, end with the same.
     for mine in (in_its_place, plain):
         assert planned(tree_of([mine]), [kept, content]).targets[closed.path] == kept
+
+
+def _replaced_and_deleted(directory):
+    in_its_place = written(file(b"d", b"new"), by=2, count=2, over=directory)
+    return written(nothing(b"d"), by=2, count=3, over=in_its_place)
+
+
+@pytest.mark.parametrize("here", ["the directory", "the tombstone"])
+def test_a_closed_directory_stays_closed_if_the_file_in_its_place_is_deleted_again(here) -> None:
+    closed = replace(written(folder(b"d")), mode=0o750, gid=33)
+    gone, content = _replaced_and_deleted(closed), written(file(b"d/secret", b"old"), count=2)
+    if here == "the directory":
+        plan, carried = planned(tree_of([closed, content]), [gone]), []
+    else:
+        plan, carried = planned(tree_of([gone]), [content]), [closed]
+    keep_closed(plan, carried)
+    kept = plan.targets[closed.path]
+    assert (kept.lingers, kept.mode, kept.gid) == (True, 0o750, 33)
+    assert closed.path in plan.gave_way, "it is sent"
+    again = planned(tree_of([replace(closed, uid=7), content]), [kept])
+    keep_closed(again, [])
+    assert again.targets[closed.path] == kept, "two hosts with different rights don't outbid each other"
+
+
+def test_the_outdated_rights_of_a_replaced_directory_do_not_return() -> None:
+    outdated = replace(written(folder(b"d")), mode=0o750, gid=33)
+    narrowed = with_generation(replace(written(folder(b"d"), by=2, over=outdated), mode=0o700), outdated)
+    plan = planned(tree_of([_replaced_and_deleted(narrowed)]), [written(file(b"d/secret", b"old"), count=2)])
+    keep_closed(plan, [outdated])
+    kept = plan.targets[outdated.path]
+    assert (kept.mode, kept.uid, kept.gid) == (0o700, 0, 0)
