@@ -155,7 +155,7 @@ class Outcome(Judge):
             replacers = [list(self.record.replacers(act)) for act in acts]
             if state.kind == "dir" and self._kept_for_content(path):
                 gave_way = [act for act in self.record.by_path[path] if _as_directory(act.after) == state]
-                replacers = [[]] * len(acts + gave_way)
+                replacers = [[]] * (len(acts + gave_way) + self._is_left_to_root(path, state))
             doubts = [self._doubt(others) for others in replacers]
             if state.kind == "dir":  # 0.2.0 lets a new time beat new attributes (decision 16)
                 doubts.append(self.by_release(*range(len(self.world.hosts))))
@@ -165,6 +165,13 @@ class Outcome(Judge):
                 doubts.append("chown -R or chmod -R has changed a kept version (decision 49)")
             replaced = f", which {replacers[-1][0]} has replaced" if acts and replacers[-1] else ", which nobody made"
             self.check(not all(replacers), f"{path or '.'} is {state}{replaced}", next(filter(None, doubts), None))
+
+    def _is_left_to_root(self, path: str, state: State) -> bool:
+        """Whether only root may use a directory that has had several closed states, and a file in its place."""
+        states = {act.after for act in self.record.by_path[path] if act.after}
+        closed = [one for one in states if one.kind == "dir" and one.mode & 0o055 != 0o055]
+        was_file = any(one.kind != "dir" for one in states)
+        return (state.mode, state.uid, state.gid) == (0o700, 0, 0) and was_file and len(closed) > 1
 
     def _gives(self, path: str, written: State, state: State) -> bool:
         """Whether a state is what a user wrote, or that restricted: to its owner, or to root if he was kept out."""
