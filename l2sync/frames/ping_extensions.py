@@ -32,8 +32,10 @@ ANNOUNCE_GRANTS = Feature(0x100)
 """A node sends a user's lock again with logical time 0 as soon as that is granted."""
 POSITIONS = Feature(0x200)
 """A node reads the ``positions`` payload of an updtree, and announces the epochs of its trees."""
+CLOSED_ANCESTORS = Feature(0x400)
+"""A node's batches carry the closed directories above their living entries."""
 
-ALL_FEATURES = Feature(sum(Feature)) | ANNOUNCE_GRANTS | POSITIONS
+ALL_FEATURES = Feature(sum(Feature)) | ANNOUNCE_GRANTS | POSITIONS | CLOSED_ANCESTORS
 """The features of this agent."""
 
 

@@ -65,7 +65,7 @@ class Batches:
         self._scans = scans
         self._staged: dict[BatchKey, StagedBatch] = {}
         self._reusable_staging = ReusableStaging(index)
-        self._unclosed = UnclosedDirectories(index)
+        self.unclosed = UnclosedDirectories(index)
         self._outdated = BoundedDict[int, OutdatedFiles](_MAX_SESSIONS)
         """By the origin's session. In its next one, the origin may have lost a version in a rollback."""
         self.waiting = WaitingPaths(index, scans.placed)
@@ -142,7 +142,7 @@ class Batches:
         refused = self._trust.refused(entries, beneath)
         self._note_unapplied(key, entries, refused)
         outdated = self._outdated_for(key)
-        refused |= self._unclosed.refused([entry for entry in entries if entry.path not in refused])
+        refused |= self.unclosed.refused([entry for entry in entries if entry.path not in refused])
         targets = [target for target in targets if target.entry.path not in refused]
         self._guard.before_commit(beneath)
         batch = self._of(key, beneath)
@@ -204,7 +204,7 @@ class Batches:
     def _note_unapplied(self, key: BatchKey, entries: list[Entry], paths: Collection[TreePath]) -> None:
         """Other hosts rely on the entries at these paths, which are not in place here."""
         unapplied = [entry for entry in entries if entry.path in paths] if paths else []
-        self._unclosed.note(unapplied)
+        self.unclosed.note(unapplied)
         self._outdated_for(key).note(unapplied)
 
     def _outdated_for(self, key: BatchKey) -> OutdatedFiles:

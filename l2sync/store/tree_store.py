@@ -15,6 +15,7 @@ from l2sync.modtree import Chunk, Entry, ModTree, Observation, Target, TreePath,
 from .batches import Batches, BatchKey
 from .commit.outcomes import CommitResult
 from .commit.read_chunks import read_chunks
+from .commit.unclosed_directories import UnclosedDirectories
 from .fs.tree_root import Beneath
 from .history.ancestor_records import RecordWriter
 from .history.opened_directories import forget_openings
@@ -544,6 +545,10 @@ def run_scan(store: TreeStore, request: ScanRequest) -> ScanReport:
     report = store._scan(request)  # noqa: SLF001
     store.note_databases([*(one.path for one in report.observations), *report.deferred])
     return report
+
+
+def unclosed_directories(store: TreeStore) -> UnclosedDirectories:
+    return store._batches.unclosed  # noqa: SLF001
 
 
 def own_arrivals(store: TreeStore) -> OwnArrivals:

@@ -25,7 +25,7 @@ from l2sync.node.api.events import PositionsStored
 from l2sync.store import Seen, TreeOptions, TreeStore
 from l2sync.store.history.restore import RestoreResult
 from l2sync.store.index.positions import read_positions, write_positions
-from l2sync.store.tree_store import own_arrivals
+from l2sync.store.tree_store import own_arrivals, unclosed_directories
 
 from .crash_marker import Work
 from .disk_jobs import DiskJobs
@@ -275,6 +275,7 @@ class TreeExecutor:
             arrivals.unconfirmed = unconfirmed  # the next commit may begin before this one is reported
             with self.store.checked_once():
                 staged.extend(step.work() for step in staging)
+                unclosed_directories(self.store).relied_on = effect.relied_on
                 result = self.store.commit(effect.key, effect.targets, effect.last)
             applied, changed = tuple(result.applied), tuple(result.changed)
             return api.Committed(self.name, effect.key, applied, changed, dict(result.failed))

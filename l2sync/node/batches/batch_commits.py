@@ -14,7 +14,7 @@ from l2sync.node.base.context import Context
 from l2sync.node.safety.local_undo import make_way
 from l2sync.node.tree.shared_tree import SharedTree
 
-from .closed_ancestors import keep_closed, protect_survivors, report_restricted
+from .closed_ancestors import keep_closed, protect_survivors, relied_on, report_restricted
 from .commit_queue import CommitQueue
 from .commit_stages import CommitStages
 from .entry_filter import adopt_standing, without_held_paths
@@ -102,7 +102,7 @@ class BatchCommits:
             if shared.stale_rejoin is not None:
                 shared.stale_rejoin.made.update(*plan.conflict_copies.values())
             batch.advance(CommitState.COMMITTING)
-            batch.rounds = CommitStages.of(plan)
+            batch.rounds, batch.relied_on = CommitStages.of(plan), relied_on(self.ctx, batch, entries)
             self._receive_budget.forget(batch.key)
             if any(batch.rounds.waiting):
                 if batch.content is ContentState.IN_MEMORY:
@@ -121,7 +121,7 @@ class BatchCommits:
         targets = batch.rounds.next()
         last = not batch.rounds.waiting
         wake = Wake.COMMITTED if last and batch.is_small else Wake.RESULT
-        self.ctx.emit(Commit(batch.shared.name, batch.key, targets, last, wake.urgency))
+        self.ctx.emit(Commit(batch.shared.name, batch.key, targets, last, wake.urgency, batch.relied_on))
 
     def committed(self, event: Committed, now: int) -> None:
         """The disk has committed a stage: adopt its entries, scan again what a user changed, and tell the origin."""

@@ -11,6 +11,7 @@ from collections.abc import Iterable, Sequence, Set
 import msgspec
 
 from l2sync.base.display_path import display_path
+from l2sync.frames.ping_extensions import CLOSED_ANCESTORS
 from l2sync.modtree import (
     Entry,
     Kind,
@@ -43,7 +44,8 @@ from l2sync.node.base.context import Context
 from l2sync.node.tree.late_deletions import stamps
 from l2sync.node.tree.shared_tree import SharedTree
 
-from .merge_plan import MergePlan
+from .incoming_batch import IncomingBatch
+from .merge_plan import MergePlan, is_news
 
 _FILE, _DIR, _TOMBSTONE = Kind.FILE, Kind.DIR, Kind.TOMBSTONE
 
@@ -62,6 +64,16 @@ def closed_ancestors(shared: SharedTree, entries: Sequence[Entry]) -> list[Entry
 
 def _without_version(entry: Entry) -> Entry:
     return msgspec.structs.replace(entry, version=VersionVector(), dot=(0, 0))
+
+
+def relied_on(ctx: Context, batch: IncomingBatch, merged: Iterable[Entry]) -> frozenset[TreePath] | None:
+    """See `Commit.relied_on`. It is unknown for 0.2.0, and if directories of other batches are merged, too."""
+    peer = ctx.cluster.cluster_state.sessions.get(batch.key[0])
+    others = {one for one in merged if one.kind is _DIR} - {one for one in batch.relevant if one.kind is _DIR}
+    if others or peer is None or not ctx.supports(peer, CLOSED_ANCESTORS):
+        return None
+    get = batch.shared.tree.get
+    return frozenset(one.path for one in batch.closed if not one.version.dots or is_news(get(one.path), one))
 
 
 def as_directory(entry: Entry) -> Entry:

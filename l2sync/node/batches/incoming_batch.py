@@ -61,6 +61,7 @@ class IncomingBatch:
     """The new entries that equal a local change of a receive-only tree. They need no content, and are not relevant."""
     closed: tuple[Entry, ...] = ()
     """The closed directories among ``entries``."""
+    relied_on: frozenset[TreePath] | None = None
     table: ChunkTable | None = None
     batch_receiver: BatchReceiver | None = None
     early: list[SymbolSpan] = field(default_factory=list)

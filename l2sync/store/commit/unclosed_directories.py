@@ -7,7 +7,7 @@ file fails, also in later batches. After a restart, the comparison of trees brin
 from __future__ import annotations
 
 import time
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Sequence, Set
 
 from l2sync.base.display_path import display_path
 from l2sync.base.time_units import SECOND
@@ -18,6 +18,7 @@ from l2sync.store.history.exposure import OPEN, opened_level
 from l2sync.store.index.index import Index
 from l2sync.store.staging.checked_directories import indexed_access
 
+_REFUSAL = "{} could not be closed as on the other host: see l2sync why"
 LIFETIME = 900 * SECOND
 """For how long a version counts after its last failure. Peers repeat one at least every five minutes, so by then none
 has it: it was lost with its host's disk."""
@@ -28,8 +29,9 @@ class UnclosedDirectories:
 
     def __init__(self, index: Index) -> None:
         self._index = index
-        self._wanted: dict[TreePath, Entry] = {}
-        self._failed_at: dict[TreePath, int] = {}
+        self._wanted: dict[TreePath, tuple[Entry, int]] = {}
+        self.relied_on: Set[TreePath] | None = None
+        """The only ones that count for the next commit; None: all. An origin can't rely on a closing that it lacks."""
 
     def note(self, unapplied: Iterable[Entry]) -> None:
         """Remember entries that were refused, have failed, or met a user's change.
@@ -37,31 +39,28 @@ class UnclosedDirectories:
         The root doesn't count: its permissions are each host's own decision (decision 71).
         """
         for entry in unapplied:
-            if entry.kind is Kind.DIR and entry.path != ROOT and self._exposes(entry, OPEN):
-                self._wanted[entry.path], self._failed_at[entry.path] = entry, time.monotonic_ns()
+            if entry.kind is Kind.DIR and entry.path != ROOT and self._exposes(entry):
+                self._wanted[entry.path] = entry, time.monotonic_ns()
 
     def refused(self, entries: Sequence[Entry]) -> dict[TreePath, str]:
         """Those of a commit's entries that would be open to more users here than on their host, with the reason."""
+        relied_on, self.relied_on = self.relied_on, None
         if not self._wanted:
             return {}
         oldest = time.monotonic_ns() - LIFETIME
-        for path in [path for path, at in self._failed_at.items() if at < oldest]:
-            del self._wanted[path], self._failed_at[path]
-        self._wanted = {path: entry for path, entry in self._wanted.items() if self._exposes(entry, OPEN)}
-        self._failed_at = {path: self._failed_at[path] for path in self._wanted}
+        self._wanted = {path: one for path, one in self._wanted.items() if one[1] > oldest and self._exposes(one[0])}
+        unclosed = {path for path in self._wanted if relied_on is None or path in relied_on}
         # The commit itself checks the directories of which it has a version.
-        unclosed = self._wanted.keys() - {entry.path for entry in entries}
+        unclosed -= {entry.path for entry in entries}
         found = dict[TreePath, str]()
         for entry in entries:
             for above in unclosed.intersection(ancestors(entry.path)) if not entry.deleted else ():
-                wanted = self._wanted[above]
+                wanted, _ = self._wanted[above]
                 if self._exposes(wanted, Access.of(entry)) and self._shows_more(entry, wanted):
-                    found[entry.path] = (
-                        f"{display_path(above)} could not be closed as on the other host: see l2sync why"
-                    )
+                    found[entry.path] = _REFUSAL.format(display_path(above))
         return found
 
-    def _exposes(self, wanted: Entry, file: Access) -> bool:
+    def _exposes(self, wanted: Entry, file: Access = OPEN) -> bool:
         row = self._index.row(wanted.path)
         if row is None or row.kind is not Kind.DIR or row.entry().version.covers(wanted.version):
             return False

@@ -16,7 +16,7 @@ from msgspec.structs import replace
 
 from l2sync.base.time_units import DAY
 from l2sync.modtree import Entry, TreePath
-from l2sync.store import CannotResolve
+from l2sync.store import CannotResolve, tree_store
 from l2sync.store.commit import unclosed_directories
 from l2sync.store.fs.openat import RENAME_EXCHANGE, rename_beneath
 from l2sync.store.fs.xattrs import Xattrs
@@ -401,6 +401,22 @@ def test_a_closing_that_no_host_repeats_holds_up_no_file_for_ever(two: Pair, mon
     assert a.receive(b, edit).failed
     monkeypatch.setattr(unclosed_directories, "LIFETIME", 0)
     assert not a.receive(b, edit).failed and (a.root / "top/open/f").read_text() == "second"
+
+
+def test_a_closing_holds_up_only_the_files_of_hosts_that_have_it(two):
+    a, b = two
+    make_directory(b.root / "top/open", 0o755)
+    a.mirror(b)
+    (b.root / "top/open").chmod(0o700)
+    os.utime(a.root / "top/open", ns=(5, 5))
+    assert a.receive(b, b.scan()).changed == [b"top/open"]
+    a.scan()
+    for name, relied_on, fails in (("f", {b"top/open"}, True), ("g", set(), False)):
+        (b.root / "top/open" / name).write_text(name)
+        tree_store.unclosed_directories(a.store).relied_on = relied_on
+        assert bool(a.receive(b, [one for one in b.scan() if one.path != b"top/open"]).failed) == fails
+    (b.root / "top/open/h").write_text("h")
+    assert a.receive(b, [one for one in b.scan() if one.path != b"top/open"]).failed, "it holds for one commit"
 
 
 def test_it_is_private_while_an_absent_host_may_have_made_the_directory_again(two: Pair) -> None:
