@@ -236,7 +236,7 @@ def to_entry(seen: Observation, old: Entry | None, replica: int, counter: int, a
     """
     mode, uid, gid, mtime, xattrs = seen.mode, seen.uid, seen.gid, seen.mtime_ns, seen.xattrs
     if old is not None and seen.deleted:
-        mode, uid, gid, mtime = old.mode, old.uid, old.gid, old.mtime_ns
+        mode, uid, gid, mtime = tombstone_mode(old), old.uid, old.gid, old.mtime_ns
         # A move loses no content, so its tombstone needn't name any.
         xattrs = owner_xattrs(old) if seen.size & MOVED and old.kind in (FILE, LINK) else tombstone_xattrs(old)
     return Entry(
@@ -256,6 +256,11 @@ def to_entry(seen: Observation, old: Entry | None, replica: int, counter: int, a
         author=author,
         dot=(replica, counter),
     )
+
+
+def tombstone_mode(old: Observation) -> int:
+    """The mode that a path's tombstone keeps. That of a link would let all users write to a lingering directory."""
+    return 0o755 if old.kind is LINK else old.mode
 
 
 def tombstone_xattrs(old: Observation) -> Xattrs:

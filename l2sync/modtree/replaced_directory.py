@@ -10,28 +10,29 @@ import stat
 import msgspec
 from blake3 import blake3
 
-from .entry import CONTENT_NAME, Entry, as_written
-from .generations import lacks_closing
-from .merge import is_discarded
-from .opened_directory import fingerprint
+from .entry import Entry, Kind
+from .generations import is_deliberate, lacks_closing
+from .opened_directory import fingerprint, is_closed, opens
 
 
-def has_rights_of_file(entry: Entry) -> bool:
-    """Whether this is a lingering directory whose rights follow from those of a file or link."""
-    if not entry.lingers or entry.version.counter(_mark_of(entry)):
-        return False
-    gone = as_written(entry)
-    return CONTENT_NAME in dict(gone.xattrs) or not (gone.moved or is_discarded(gone))
+def kept_closed(entry: Entry, directory: Entry | None) -> Entry | None:
+    """The entry that has to supersede a lingering directory, since no user has opened it so far; None if none has to.
 
-
-def with_rights_of(entry: Entry, directory: Entry) -> Entry:
-    """A lingering directory with the mode, owner and ACL of the replaced one. It keeps its dot, and supersedes itself.
-
-    If a user has changed those since ``directory``, they are unknown, and only root gets any. All nodes derive the
-    same entry from the same rights.
+    ``directory``: a node's earlier entry for the path. If that is a directory, the result has its mode, owner and ACL.
+    If a user has changed those since, they are unknown, and only root gets any. All nodes derive the same entry from
+    the same rights, and derive none from the result.
     """
-    if lacks_closing(directory, entry):
-        directory = msgspec.structs.replace(directory, mode=stat.S_IRWXU, uid=0, gid=0, xattrs=())
+    if not entry.lingers or entry.version.counter(_mark_of(entry)):
+        return None
+    directory = directory if directory is not None and directory.kind is Kind.DIR else None
+    if directory is None or not is_closed(directory):
+        is_opened = not is_closed(entry) and lacks_closing(directory, entry)
+    else:
+        is_opened = opens(directory, entry) and not is_deliberate(directory, entry)
+    if not is_opened:
+        return None
+    if directory is None or lacks_closing(directory, entry):
+        directory = msgspec.structs.replace(entry, mode=stat.S_IRWXU, uid=0, gid=0, xattrs=(), link_group=b"")
     return msgspec.structs.replace(
         entry,
         mode=directory.mode | stat.S_IXUSR,  # else `lingering` would add more
@@ -43,5 +44,5 @@ def with_rights_of(entry: Entry, directory: Entry) -> Entry:
 
 
 def _mark_of(entry: Entry) -> int:
-    """The replica id by which a vector shows `with_rights_of`."""
+    """The replica id by which a vector shows `kept_closed`."""
     return int.from_bytes(blake3(b"rights of directory %d %d" % entry.dot).digest(length=8), "big")

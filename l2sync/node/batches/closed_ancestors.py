@@ -38,7 +38,7 @@ from l2sync.modtree.opened_directory import (
     owner_only,
     root_only,
 )
-from l2sync.modtree.replaced_directory import has_rights_of_file, with_rights_of
+from l2sync.modtree.replaced_directory import kept_closed
 from l2sync.modtree.replicas import lineage
 from l2sync.node.base.context import Context
 from l2sync.node.tree.late_deletions import stamps
@@ -105,11 +105,12 @@ def is_other_file(mine: Entry | None, theirs: Entry) -> bool:
 
 def keep_closed(plan: MergePlan, closed: Iterable[Entry]) -> None:
     """A closed directory of the sender or of this node keeps its rights if it lingers in place of a file."""
-    own = (plan.standing(path) for path, one in plan.targets.items() if one.kind is _DIR and not plan.yields)
-    for one in (*closed, *filter(None, own)):
-        if (entry := plan.view(one.path)) is not None and has_rights_of_file(entry) and opens(one, entry):
-            plan.targets[one.path] = with_rights_of(entry, one)
-            plan.gave_way.add(one.path)
+    theirs = {one.path: one for one in closed if one.version.dots}
+    for path in theirs.keys() | {path for path, one in plan.targets.items() if one.kind is _DIR and not plan.yields}:
+        entry, known = plan.view(path), theirs.get(path) or plan.standing(path)
+        if entry is not None and (kept := kept_closed(entry, known)) is not None:
+            plan.targets[path] = kept
+            plan.gave_way.add(path)
 
 
 def protect_survivors(

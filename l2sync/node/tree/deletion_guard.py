@@ -21,7 +21,7 @@ from l2sync.modtree import (
     parent,
     tombstone_xattrs,
 )
-from l2sync.modtree.entry import lingering
+from l2sync.modtree.entry import lingering, tombstone_mode
 from l2sync.modtree.opened_directory import opens
 from l2sync.modtree.renames import Moves
 
@@ -216,7 +216,8 @@ def fell_back(seen: Observation, old: Entry) -> bool:
     if old.deleted:
         if not old.version.dots or old.moved:  # no node has deleted it: it is expected back, or is moved back
             return False
-        return not seen.deleted and seen.mtime_ns == old.mtime_ns and (seen.mode, seen.uid) == (old.mode, old.uid)
+        has_mode = old.mode in (seen.mode, tombstone_mode(seen))
+        return not seen.deleted and has_mode and (seen.mtime_ns, seen.uid) == (old.mtime_ns, old.uid)
     both_files = seen.kind is old.kind is Kind.FILE
     return both_files and seen.mtime_ns < old.mtime_ns and not old.same_content(seen)
 
@@ -259,8 +260,8 @@ def unversioned(seen: Observation, old: Entry) -> Entry:
     made = Entry(**fields, version=VersionVector(), author=old.author)
     if not seen.deleted:
         return made
-    xattrs = tombstone_xattrs(old)
-    return msgspec.structs.replace(made, mode=old.mode, uid=old.uid, gid=old.gid, mtime_ns=old.mtime_ns, xattrs=xattrs)
+    mode, xattrs = tombstone_mode(old), tombstone_xattrs(old)
+    return msgspec.structs.replace(made, mode=mode, uid=old.uid, gid=old.gid, mtime_ns=old.mtime_ns, xattrs=xattrs)
 
 
 def _alive(tree: ModTree) -> int:

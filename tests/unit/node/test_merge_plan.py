@@ -132,3 +132,19 @@ def test_the_outdated_rights_of_a_replaced_directory_do_not_return() -> None:
     keep_closed(plan, [outdated])
     kept = plan.targets[outdated.path]
     assert (kept.mode, kept.uid, kept.gid) == (0o700, 0, 0)
+
+
+def test_a_directory_that_lingers_in_place_of_a_deleted_link_is_not_writable_for_all() -> None:
+    link = written(Observation(path=b"d", kind=Kind.LINK, mode=0o777, target=b"elsewhere"), by=2)
+    plan = planned(tree_of([written(nothing(b"d"), by=2, count=2, over=link)]), [written(file(b"d/f"))])
+    assert plan.targets[link.path].mode == 0o755
+
+
+@pytest.mark.parametrize(("by_a_user", "mode"), [(True, 0o755), (False, 0o700)])
+def test_a_deleted_directory_lingers_open_only_if_a_user_has_opened_it(by_a_user, mode) -> None:
+    closed = with_generation(replace(written(folder(b"d")), mode=0o700), None)
+    last = written(folder(b"d") if by_a_user else file(b"d"), by=2, over=closed)
+    gone = replace(written(nothing(b"d"), by=2, count=2, over=with_generation(last, closed)), xattrs=())
+    plan = planned(tree_of([gone]), [written(file(b"d/f"), count=2)])
+    keep_closed(plan, [closed])
+    assert plan.targets[closed.path].mode == mode
