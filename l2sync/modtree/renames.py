@@ -6,12 +6,13 @@ a path that vanished is not lost if the same thing appears elsewhere, even as a 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Container, Iterable, Mapping
 from itertools import islice, takewhile
 from typing import TypeAlias, TypeVar
 
 from .entry import Entry, Observation
 from .paths import ROOT, TreePath, name, parent
+from .tree import ModTree
 
 _Key = TypeVar("_Key")
 _Value = TypeVar("_Value")
@@ -39,6 +40,21 @@ def renamed_by_inode(
                 break
         renamed.add(new)
     return renamed
+
+
+def without_copies(tree: ModTree, seen: Iterable[Observation], gone: Container[TreePath]) -> list[Observation]:
+    """The observations, except for deleted paths that are back with what the tree has under that name elsewhere.
+
+    A directory swap leaves those if no watcher sees it: the old release gets the name that the one before it had.
+    ``gone``: paths of the tree that have vanished. This goes through the whole tree.
+    """
+    living = (one for one in tree.entries(ROOT) if not one.deleted and one.path not in gone)
+    present = {(name(one.path), one.mtime_ns, likeness(one)) for one in living}
+    return [
+        one
+        for one in seen
+        if (name(one.path), one.mtime_ns, likeness(one)) not in present or not (tree.get(one.path) or one).deleted
+    ]
 
 
 class RenameTargets:

@@ -56,8 +56,7 @@ def closed_ancestors(shared: SharedTree, entries: Sequence[Entry]) -> list[Entry
     One that a joining tree withholds goes without its version, so that it replaces nothing.
     """
     above = directories_above({entry.path for entry in entries if entry.kind is not _TOMBSTONE})
-    above = above.difference(entry.path for entry in entries if entry.kind is _DIR)
-    found = (shared.tree.get(path) for path in sorted(above))
+    found = map(shared.tree.get, sorted(above.difference(entry.path for entry in entries if entry.kind is _DIR)))
     closed = (one for one in found if one is not None and is_closed(one) and one.version.dots)
     return [_without_version(one) if shared.withholds(one.path) else one for one in closed]
 
