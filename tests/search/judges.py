@@ -183,8 +183,14 @@ class Outcome(Judge):
         return state == private or (kept_out and state == private._replace(uid=0, gid=0))
 
     def _doubt(self, replacers: list[Act]) -> str | None:
-        reasons = [self.record.void.get(act) for act in replacers]
+        reasons = [self.record.void.get(act) or self._has_no_source(act) for act in replacers]
         return reasons[0] if reasons and all(reasons) else None
+
+    def _has_no_source(self, act: Act) -> str | None:
+        """A restore can't bring back a write if users have deleted it on each disk that is known to have had it."""
+        undone = (one for one in self.record.replacers(act) if self.record.void.get(one) == UNDONE)
+        having = {host for host, disk in enumerate(self.record.disks) if disk.arrived & act.bit}
+        return UNDONE if having and having <= {one.host for one in undone if one.after is None} else None
 
     def _was_changed_while_kept(self, path: str, state: State) -> bool:
         of_root = [op for op in self.world.scenario.operations if not op.path]
