@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, ClassVar, NoReturn
 
 from l2sync.frames import Kind
 from l2sync.schema.status import HeldInfo, Status
+from tests.rig.simulated_segment import Rules
 
 from .disk import State, View, ancestors, is_copy, is_stashed
 from .kernel import SECOND, START
@@ -569,12 +570,19 @@ class Together(Judge):
         acts = self.record.acts
         if not self.world.is_calm or sum(act.after is None for act in acts) >= MASS:
             return
+        deadline = self._PROMPT + self._queueing_delay()
         for act in acts:
             if act.time > START and self._is_small_write(act):
                 times = [self.world.arrival(host, act) for host in self.world.hosts if host.number != act.host]
                 took = ", ".join(f"{(time - act.time) / SECOND:.3f} s" for time in times)
-                is_prompt = max(times) - act.time < self._PROMPT and max(times) - min(times) < self._SPREAD
+                is_prompt = max(times) - act.time < deadline and max(times) - min(times) < self._SPREAD
                 self.check(is_prompt, f"{act} has reached the others after {took}", self.by_release(act.host))
+
+    def _queueing_delay(self) -> int:
+        """For how long (ns) a frame waits in an interface's full FIFO, if any file is large enough to fill that."""
+        scenario, queue = self.world.scenario, Rules().send_queue
+        fills = scenario.rate_mbit and any(op.n >= queue for op in scenario.operations)
+        return queue * 8000 // scenario.rate_mbit if fills else 0
 
     def _is_small_write(self, act: Act) -> bool:
         """Whether an act writes a small file, and is the only one since the start at its path and above it."""
