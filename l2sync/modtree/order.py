@@ -16,6 +16,7 @@ from typing import NamedTuple
 from .entry import Entry, Kind, Observation
 from .paths import TreePath
 from .repeats import write_order
+from .tree import ModTree
 
 
 class Moment(NamedTuple):
@@ -54,6 +55,14 @@ def changes_in_order(changes: Iterable[Change]) -> Iterator[Change]:
     unreported.sort(key=lambda one: (one[0].made, one[1].rank, one[1].seen.path))
     yield from sorted(ordinary, key=lambda change: change.seen.path)
     yield from (change for _, change in heapq.merge(unreported, reported, key=lambda one: one[0].made))
+
+
+def is_ordered(tree: ModTree, entry: Entry) -> bool:
+    """Whether a node that catches up gets an entry with the pointers.
+
+    Deletions are ordered, too. So is what replaces a directory, since it can't be committed before those below it.
+    """
+    return entry.is_pointer or entry.deleted or (entry.kind is not Kind.DIR and tree.has_children(entry.path))
 
 
 def paths_in_order(entries: Iterable[Entry]) -> list[TreePath]:

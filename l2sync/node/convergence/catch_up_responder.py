@@ -10,6 +10,7 @@ from l2sync.base.time_units import SECOND
 from l2sync.cluster import Event, PeerOffline, PeerOnline
 from l2sync.frames import Compare, Compared, Outcome, RemoteError
 from l2sync.modtree import Differences, ModTree, TreePath, ancestors, child_path
+from l2sync.modtree.order import is_ordered
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context
 from l2sync.node.base.per_tree import PerTree
@@ -74,8 +75,7 @@ class CatchUpResponder(Component):
         if shared.unsent.pointers.replay is None:
             shared.unsent.pointers.replay = set()
         for one in found:
-            asked = {path for path, _ in one.ask}
-            self._offer(shared, one.offer, set(one.offer) - asked, now)
+            self._offer(shared, one.offer, set(one.offer) - {path for path, _ in one.ask}, now)
         self._go_on(peer, shared, comparison, now)
 
     def _go_on(self, peer: int, shared: SharedTree, comparison: _Comparison, now: int) -> None:
@@ -102,7 +102,7 @@ class CatchUpResponder(Component):
         assert replay is not None
         for path in self._tombstone_gc.offerable(shared, paths, lacking):
             entry = shared.tree.get(path)
-            if entry is not None and (entry.is_pointer or entry.deleted or not replay.isdisjoint(ancestors(path))):
+            if entry is not None and (is_ordered(shared.tree, entry) or not replay.isdisjoint(ancestors(path))):
                 replay.add(path)
             else:
                 ordinary.append(path)
