@@ -153,7 +153,7 @@ class Outcome(Judge):
             if is_copy(path):
                 continue
             acts = [act for act in self.record.by_path[path] if act.after and self._gives(path, act.after, state)]
-            replacers = [list(self.record.replacers(act)) for act in acts]
+            replacers = [[one for one in self.record.replacers(act) if one not in self.record.restored] for act in acts]
             if state.kind == "dir" and self._kept_for_content(path):
                 gave_way = [act for act in self.record.by_path[path] if _as_directory(act.after) == state]
                 replacers = [[]] * (len(acts + gave_way) + self._is_left_to_root(path, state))
@@ -446,6 +446,32 @@ class Holds(Judge):
             kept -= {act.path for act in deletions if any(map(act.is_concurrent, self.record.rivals(act)))}
             calm = not any(self.world.troubled(one, self.world.now - 5 * SECOND) for one in self.world.hosts)
             self.check(not calm or held.gone >= len(kept), f"{told}, but the others have {len(kept)} that it lacks")
+
+
+class Restores(Judge):
+    """If a restore of a held deletion succeeds, each path is back that all other hosts had, and that no user touched.
+
+    Such a deletion has replaced nothing, so `Outcome` judges the path as if it had never been made.
+    """
+
+    name = "restores"
+
+    def held(self, host: Host) -> list[Act]:
+        """A host's deletions that have reached no other host."""
+        disk = self.record.disks[host.number]
+        others = [other for other in self.record.disks if other is not disk]
+        own = (act for act in disk.shown.values() if act.host == host.number and act.after is None and not act.moved)
+        unsent = (act for act in own if all(act.path in one.view and not one.arrived & act.bit for one in others))
+        return [act for act in unsent if not is_copy(act.path)]
+
+    def succeeded(self, host: Host, held: list[Act]) -> None:
+        """``held``: as it was before the restore."""
+        for act in held:
+            if all(rival in held for rival in self.record.rivals(act)):
+                is_back = act.path in self.record.disks[host.number].view
+                self.check(is_back, f"a restore has succeeded, but not undone {act}", self.by_release(host.number))
+                if is_back:
+                    self.record.restored.add(act)
 
 
 @dataclass

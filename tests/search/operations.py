@@ -110,20 +110,22 @@ class Commands:
         with self._changing():
             await self._ask(requests.ResolveQuery(_KEEP[op.n % len(_KEEP)]))
 
-    async def decide(self, op: Operation) -> None:
+    async def decide(self, op: Operation) -> Reply | None:
         """`l2sync approve TREE` if ``n`` is set, else `l2sync restore TREE`. Nobody tells a new host to give up."""
         world, tree = self._world, self._host.named("")
         if op.n and self._host.joining and not (self._host.in_doubt or self._host.has_joined):
-            return
+            return None
         for host in world.hosts:
             if host.in_doubt and op.n:
                 world.record.may_count_as_new(host.number, world.now, world.unsettled(host), "approved as it is")
         if not op.n:
             self._note_undone()
+        reply = None
         with trio.move_on_after(30, shield=True):
-            await self._ask(requests.DecideQuery(tree) if op.n else requests.RestoreQuery(tree))
+            reply = await self._ask(requests.DecideQuery(tree) if op.n else requests.RestoreQuery(tree))
         if not op.n:
             self._note_undone()
+        return reply
 
     def _note_undone(self) -> None:
         """Tell the oracle which acts a restore of the tree may undo, from its start to its end."""

@@ -95,6 +95,8 @@ class Record:
         """The acts whose content need not survive, each with the reason."""
         self.unconfirmed: dict[Act, int] = {}
         """The writes that were `replaced_unsent` in a restored snapshot, each with the time of the rollback."""
+        self.restored: set[Act] = set()
+        """The held deletions that a restore had to undo, and has undone."""
         self.found: set[Act] = set()
         """The acts that a host made before it first joined."""
 

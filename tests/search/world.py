@@ -95,6 +95,7 @@ class World:
         self.record = Record(scenario.hosts)
         self.true_words, self.locks = judges.TrueWords(self), judges.Locks(self)
         self.progress, self._wire, self._rights = judges.Progress(self), judges.Wire(self), judges.Rights(self)
+        self.restores = judges.Restores(self)
         others = judges.Intact, judges.Order, judges.Joining, judges.Holds, judges.Loss, judges.Outcome, judges.Together
         self.judges = [*(judge(self) for judge in others), self._rights, self.true_words, self._wire]
 
