@@ -110,6 +110,7 @@ class Loss(Judge):
                 survives = any(disk.holds(act) for disk in self.record.disks)
                 if not survives and self.record.void.get(act) == UNDONE:
                     survives = any(act.after.content in host.disk.kept_contents() for host in self.world.hosts)
+                    survives |= act.moved and act.after in self.record.disks[0].view.values()  # at its old path
                 self.check(survives, f"{act} is lost", self.record.perished.get(act) or self._swept(act))
 
     def _removes(self, other: Act, act: Act) -> bool:
