@@ -147,7 +147,7 @@ def test_what_a_user_has_edited_or_named_like_a_copy_stays() -> None:
     (copy,) = (path for path in contents(world.hosts[0]) if b".conflict-" in path)
     world.write(world.hosts[0], copy, b"mine\n")
     world.write(world.hosts[1], copy.replace(b"app", b"own"), b"3\n")
-    world.write(world.hosts[1], copy[:-5] + b"0.pid", b"2\n")
+    world.write(world.hosts[1], copy[:-5] + (b"1.pid" if copy.endswith(b"0.pid") else b"0.pid"), b"2\n")
     settled(world)
     world.delete(world.hosts[0], PID)
     world.run(12 * MINUTE)
