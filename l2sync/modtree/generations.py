@@ -39,10 +39,9 @@ def is_deliberate(closed: Entry, opened: Entry) -> bool:
     return all(opened.version.counter(replica) > counter for replica, counter in _closings(closed.version))
 
 
-def lacks_closing(directory: Entry | None, later: Entry) -> bool:
+def lacks_closing(directory: Entry, later: Entry) -> bool:
     """Whether a later version of the path includes a closing that is in force, and that the directory has not seen."""
-    seen = VersionVector() if directory is None else directory.version
-    return any(seen.counter(replica) < counter for replica, counter in _closings(later.version))
+    return any(directory.version.counter(replica) < counter for replica, counter in _closings(later.version))
 
 
 def with_generation(new: Entry, old: Entry | None) -> Entry:

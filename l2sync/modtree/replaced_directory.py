@@ -10,39 +10,39 @@ import stat
 import msgspec
 from blake3 import blake3
 
-from .entry import Entry, Kind
+from .entry import Entry, Kind, owner_xattrs
 from .generations import is_deliberate, lacks_closing
 from .opened_directory import fingerprint, is_closed, opens
 
 
 def kept_closed(entry: Entry, directory: Entry | None) -> Entry | None:
-    """The entry that has to supersede a lingering directory, since no user has opened it so far; None if none has to.
+    """The entry that supersedes a lingering directory which is more open than a user has made it; else None.
 
-    ``directory``: a node's earlier entry for the path. If that is a directory, the result has its mode, owner and ACL.
-    If a user has changed those since, they are unknown, and only root gets any. All nodes derive the same entry from
-    the same rights, and derive none from the result.
+    ``directory``: a node's earlier entry for the path. The result has its mode, owner and ACL. If a user has changed
+    those since, they are unknown, and only that owner gets any right: a tree that isn't privileged would refuse root.
+    All nodes derive the same entry from the same rights, and derive none from the result.
     """
-    if not entry.lingers or entry.version.counter(_mark_of(entry)):
+    if not entry.lingers or directory is None or directory.kind is not Kind.DIR or entry.version.counter(_mark(entry)):
         return None
-    directory = directory if directory is not None and directory.kind is Kind.DIR else None
-    if directory is None or not is_closed(directory):
-        is_opened = not is_closed(entry) and lacks_closing(directory, entry)
-    else:
+    is_outdated = lacks_closing(directory, entry)
+    if is_closed(directory):
         is_opened = opens(directory, entry) and not is_deliberate(directory, entry)
+    else:
+        is_opened = is_outdated and not is_closed(entry)
     if not is_opened:
         return None
-    if directory is None or lacks_closing(directory, entry):
-        directory = msgspec.structs.replace(entry, mode=stat.S_IRWXU, uid=0, gid=0, xattrs=(), link_group=b"")
+    if is_outdated:
+        directory = msgspec.structs.replace(directory, mode=stat.S_IRWXU, xattrs=owner_xattrs(directory))
     return msgspec.structs.replace(
         entry,
         mode=directory.mode | stat.S_IXUSR,  # else `lingering` would add more
         uid=directory.uid,
         gid=directory.gid,
         xattrs=directory.attributes,
-        version=entry.version.advance(_mark_of(entry), fingerprint(directory)),
+        version=entry.version.advance(_mark(entry), fingerprint(directory)),
     )
 
 
-def _mark_of(entry: Entry) -> int:
+def _mark(entry: Entry) -> int:
     """The replica id by which a vector shows `kept_closed`."""
     return int.from_bytes(blake3(b"rights of directory %d %d" % entry.dot).digest(length=8), "big")

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from l2sync.modtree import Entry, Kind, ModTree, Observation, copy_of, lingering
 from l2sync.modtree.generations import with_generation
+from l2sync.modtree.trust import refusal
 from l2sync.node.batches.closed_ancestors import closed_ancestors, keep_closed
 from l2sync.node.batches.merge_plan import MergePlan, make_plan
 from l2sync.node.tree.deletion_guard import unversioned
@@ -126,12 +127,13 @@ def test_a_closed_directory_stays_closed_if_the_file_in_its_place_is_deleted_aga
 
 
 def test_the_outdated_rights_of_a_replaced_directory_do_not_return() -> None:
-    outdated = replace(written(folder(b"d")), mode=0o750, gid=33)
+    outdated = replace(written(folder(b"d")), mode=0o750, uid=33, gid=33)
     narrowed = with_generation(replace(written(folder(b"d"), by=2, over=outdated), mode=0o700), outdated)
     plan = planned(tree_of([_replaced_and_deleted(narrowed)]), [written(file(b"d/secret", b"old"), count=2)])
     keep_closed(plan, [outdated])
     kept = plan.targets[outdated.path]
-    assert (kept.mode, kept.uid, kept.gid) == (0o700, 0, 0)
+    assert (kept.mode, kept.uid, kept.gid) == (0o700, 33, 33)
+    assert refusal(kept, None) is None, "a tree that isn't privileged takes it"
 
 
 def test_a_directory_that_lingers_in_place_of_a_deleted_link_is_not_writable_for_all() -> None:
