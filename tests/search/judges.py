@@ -157,7 +157,7 @@ class Outcome(Judge):
             replacers = [[one for one in self.record.replacers(act) if one not in self.record.restored] for act in acts]
             if state.kind == "dir" and self._kept_for_content(path):
                 gave_way = [act for act in self.record.by_path[path] if _as_directory(act.after) == state]
-                replacers = [[]] * (len(acts + gave_way) + self._is_left_to_root(path, state))
+                replacers = [[]] * (len(acts + gave_way) + self._is_left_to_owner(path, state))
             doubts = [self._doubt(others) for others in replacers]
             if state.kind == "dir":  # 0.2.0 lets a new time beat new attributes (decision 16)
                 doubts.append(self.by_release(*range(len(self.world.hosts))))
@@ -168,12 +168,13 @@ class Outcome(Judge):
             replaced = f", which {replacers[-1][0]} has replaced" if acts and replacers[-1] else ", which nobody made"
             self.check(not all(replacers), f"{path or '.'} is {state}{replaced}", next(filter(None, doubts), None))
 
-    def _is_left_to_root(self, path: str, state: State) -> bool:
-        """Whether only root may use a directory that has had several closed states, and a file in its place."""
+    def _is_left_to_owner(self, path: str, state: State) -> bool:
+        """Whether only its owner may use a directory that was closed further, and replaced by a file."""
         states = {act.after for act in self.record.by_path[path] if act.after}
-        closed = [one for one in states if one.kind == "dir" and one.mode & 0o055 != 0o055]
-        was_file = any(one.kind != "dir" for one in states)
-        return (state.mode, state.uid, state.gid) == (0o700, 0, 0) and was_file and len(closed) > 1
+        directories = [one for one in states if one.kind == "dir"]
+        was_closed = any(one.mode & 0o055 != 0o055 for one in directories)
+        is_private = any(state == one._replace(mode=0o700) for one in directories)
+        return is_private and was_closed and 1 < len(directories) < len(states)
 
     def _gives(self, path: str, written: State, state: State) -> bool:
         """Whether a state is what a user wrote, or that restricted: to its owner, or to root if he was kept out."""
