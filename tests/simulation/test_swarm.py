@@ -63,6 +63,12 @@ def test_a_directory_that_is_found_again_after_a_rollback_still_yields_to_a_late
 
 @pytest.mark.system
 @pytest.mark.slow
+def test_a_pointer_that_replaces_a_queued_relay_is_not_sent_without_its_predecessors():
+    assert told(make(666412915)) is None
+
+
+@pytest.mark.system
+@pytest.mark.slow
 def test_a_host_that_cannot_catch_up_yet_does_not_ask_without_a_pause(monkeypatch: pytest.MonkeyPatch) -> None:
     compare, begun = CatchUpResponder.compare, Counter()
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence, Set
 
-import msgspec
+from msgspec.structs import replace
 
 from l2sync.base.display_path import display_path
 from l2sync.frames.ping_extensions import CLOSED_ANCESTORS
@@ -58,11 +58,7 @@ def closed_ancestors(shared: SharedTree, entries: Sequence[Entry]) -> list[Entry
     above = directories_above({entry.path for entry in entries if entry.kind is not _TOMBSTONE})
     found = map(shared.tree.get, sorted(above.difference(entry.path for entry in entries if entry.kind is _DIR)))
     closed = (one for one in found if one is not None and is_closed(one) and one.version.dots)
-    return [_without_version(one) if shared.withholds(one.path) else one for one in closed]
-
-
-def _without_version(entry: Entry) -> Entry:
-    return msgspec.structs.replace(entry, version=VersionVector(), dot=(0, 0))
+    return [replace(one, version=VersionVector(), dot=(0, 0)) if shared.withholds(one.path) else one for one in closed]
 
 
 def relied_on(ctx: Context, batch: IncomingBatch, merged: Iterable[Entry]) -> frozenset[TreePath] | None:

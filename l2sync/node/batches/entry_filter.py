@@ -91,7 +91,9 @@ def _is_displaced(shared: SharedTree, path: TreePath) -> bool:
 
 
 def _is_standing(shared: SharedTree, entry: Entry) -> bool:
-    return shared.local_only.equals(entry) and _older(shared.tree.get(entry.path), entry)
+    if not shared.local_only.equals(entry):
+        return False
+    return (mine := shared.tree.get(entry.path)) is None or mine.version.compare(entry.version) is Order.BEFORE
 
 
 def _decline(shared: SharedTree, news: list[Entry], now: int) -> None:
@@ -115,7 +117,3 @@ def _news(shared: SharedTree, entry: Entry) -> bool:
 def _held_back(shared: SharedTree, entry: Entry, now: int) -> bool:
     failures = shared.path_failures
     return entry.path in failures.failing and failures.held_back(entry.path, digest_in_pieces(entry), now)
-
-
-def _older(mine: Entry | None, theirs: Entry) -> bool:
-    return mine is None or mine.version.compare(theirs.version) is Order.BEFORE

@@ -109,9 +109,8 @@ class CatchUpResponder(Component):
         shared.offer(ordinary, now)
 
     def _end(self, peer: int, shared: SharedTree) -> None:
-        comparisons = self._comparisons[shared]
-        comparisons.pop(peer, None)
-        if not comparisons:
+        self._comparisons[shared].pop(peer, None)
+        if not self._comparisons[shared]:
             shared.unsent.pointers.replay = None
 
     def cluster_reported(self, event: Event, now: int) -> None:

@@ -131,8 +131,7 @@ def _give_up(shared: SharedTree, path: TreePath, standing: Standing, stays: bool
     if standing.kind is not Kind.TOMBSTONE:
         same_kind = old is not None and old.kind is Kind.DIR and standing.kind is Kind.DIR
         if standing.seen is not None and (same_kind or stays or path == ROOT):
-            author = old if old is not None else Entry(path=path, kind=Kind.DIR)
-            dropped.entries.append(unversioned(standing.seen, author))
+            dropped.entries.append(unversioned(standing.seen, old or Entry(path=path, kind=Kind.DIR)))
             return
         dropped.aside.append(path)
     if old is not None and not old.deleted:
