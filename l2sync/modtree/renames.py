@@ -42,19 +42,17 @@ def renamed_by_inode(
     return renamed
 
 
-def without_copies(tree: ModTree, seen: Iterable[Observation], gone: Container[TreePath]) -> list[Observation]:
-    """The observations, except for deleted paths that are back with what the tree has under that name elsewhere.
+def are_copies(tree: ModTree, seen: Collection[Observation], gone: Container[TreePath], limit: int) -> bool:
+    """Whether all are deleted paths, and fewer than ``limit`` lack an equal entry of the same name elsewhere.
 
     A directory swap leaves those if no watcher sees it: the old release gets the name that the one before it had.
     ``gone``: paths of the tree that have vanished. This goes through the whole tree.
     """
+    if not all((tree.get(one.path) or one).deleted for one in seen):
+        return False
     living = (one for one in tree.entries(ROOT) if not one.deleted and one.path not in gone)
     present = {(name(one.path), one.mtime_ns, likeness(one)) for one in living}
-    return [
-        one
-        for one in seen
-        if (name(one.path), one.mtime_ns, likeness(one)) not in present or not (tree.get(one.path) or one).deleted
-    ]
+    return sum((name(one.path), one.mtime_ns, likeness(one)) not in present for one in seen) < limit
 
 
 class RenameTargets:

@@ -16,7 +16,7 @@ from l2sync.base.time_units import SECOND
 from l2sync.cluster import Event, PeerOffline, PeerOnline, PeerPinged
 from l2sync.frames import Decision, Kind, Message, TreeState, Verdict
 from l2sync.modtree import Observation, Target
-from l2sync.modtree.renames import without_copies
+from l2sync.modtree.renames import are_copies
 from l2sync.node.api import (
     AcceptRoot,
     Answer,
@@ -92,7 +92,7 @@ class HoldManager(Component):
                 lost = losses(shared.tree, news, passed, shared.renamed)
             restored.difference_update(one.path for one in (seen if restored else ()))
             guard, older = shared.deletion_guard, lost.older.values()
-            if len(older) >= guard.least and len(without_copies(shared.tree, older, lost.vanished)) >= guard.least:
+            if len(older) >= guard.least and not are_copies(shared.tree, older, lost.vanished, guard.least):
                 paths = [*(() if guard.off(now) else lost.vanished), *lost.older]
                 if (loss := guard.judge(shared.tree, paths, now, len(older))) is not None:
                     self._hold(shared, Hold(str(loss), loss), now)

@@ -9,6 +9,9 @@ from msgspec.structs import replace
 
 from l2sync.modtree import Entry, Kind, ModTree, Observation, copy_of, lingering
 from l2sync.modtree.generations import with_generation
+from l2sync.modtree.merge import supersedes
+from l2sync.modtree.renames import are_copies
+from l2sync.modtree.replaced_directory import kept_closed
 from l2sync.modtree.trust import refusal
 from l2sync.node.batches.closed_ancestors import closed_ancestors, keep_closed
 from l2sync.node.batches.merge_plan import MergePlan, make_plan
@@ -150,3 +153,22 @@ def test_a_deleted_directory_lingers_open_only_if_a_user_has_opened_it(by_a_user
     plan = planned(tree_of([gone]), [written(file(b"d/f"), count=2)])
     keep_closed(plan, [closed])
     assert plan.targets[closed.path].mode == mode
+
+
+@pytest.mark.parametrize("former", range(1001, 1009))
+def test_the_current_owner_of_a_replaced_directory_beats_a_former_one(former) -> None:
+    outdated = replace(written(folder(b"d")), mode=0o700, uid=former)
+    current = with_generation(replace(written(folder(b"d"), by=2, over=outdated), mode=0o700, uid=33), outdated)
+    lingers = lingering(_replaced_and_deleted(current))
+    stale, right = kept_closed(lingers, outdated), kept_closed(lingers, current)
+    assert (stale.uid, right.uid) == (former, 33)
+    assert supersedes(right, stale) and kept_closed(stale, current) == right
+    assert kept_closed(right, stale) is kept_closed(right, outdated) is None
+
+
+def test_returned_copies_excuse_no_living_file_that_fell_back() -> None:
+    gone = written(nothing(b"old/f"), count=2, over=written(file(b"old/f", b"same")))
+    tree = tree_of([gone, written(file(b"new/f", b"same")), written(file(b"edited", b"new", mtime=5))])
+    assert are_copies(tree, [file(b"old/f", b"same")], (), 1)
+    assert not are_copies(tree, [file(b"old/f", b"same")], {b"new/f"}, 1)
+    assert not are_copies(tree, [file(b"old/f", b"same"), file(b"edited", b"old")], (), 20)
