@@ -39,6 +39,11 @@ def is_deliberate(closed: Entry, opened: Entry) -> bool:
     return all(opened.version.counter(replica) > counter for replica, counter in _closings(closed.version))
 
 
+def has_closing(entry: Entry) -> bool:
+    """Whether the path is, or was, a directory that a user has closed and none has opened."""
+    return bool(_closings(entry.version))
+
+
 def lacks_closing(directory: Entry, later: Entry) -> bool:
     """Whether a later version of the path includes a closing that is in force, and that the directory has not seen."""
     return any(directory.version.counter(replica) < counter for replica, counter in _closings(later.version))
@@ -54,7 +59,8 @@ def with_generation(new: Entry, old: Entry | None) -> Entry:
         if len(old.version.dots) >= MOST_DOTS // 2:
             count = max(count, new.dot[1])  # a full vector drops its lowest counters
         version = version.advance(_GENERATION, count)
-        if opens(msgspec.structs.replace(old, kind=Kind.DIR) if old.deleted else old, new):
+        is_reopened = old.kind in (Kind.FILE, Kind.LINK) and has_closing(old) and not is_closed(new)
+        if is_reopened or opens(msgspec.structs.replace(old, kind=Kind.DIR) if old.deleted else old, new):
             ended = ((replica, min(counter + 1, MOST_COUNT)) for replica, counter in _closings(version))
             version = version.join(VersionVector((*ended, (_OPENED, count))))
     if is_closed(new):

@@ -10,28 +10,41 @@ import stat
 import msgspec
 from blake3 import blake3
 
-from .entry import Entry, Kind, owner_xattrs
-from .generations import is_deliberate, lacks_closing
+from .entry import CONTENT_NAME, Entry, Kind, owner_xattrs
+from .generations import has_closing, is_deliberate, lacks_closing
 from .opened_directory import fingerprint, is_closed, opens
 
+_UNKNOWN = 2
+"""The mark's counter while no node has told the directory's rights. No `fingerprint` is even."""
 _CURRENT = 1 << 24
 """Added to the mark's counter for rights that are not outdated. It exceeds each `fingerprint`."""
 
 
-def kept_closed(entry: Entry, directory: Entry | None) -> Entry | None:
+def kept_closed(entry: Entry, directory: Entry | None, was_file: bool = False) -> Entry | None:
     """The entry that supersedes a lingering directory which is more open than a user has made it; else None.
 
     ``directory``: a node's earlier entry for the path. The result has its mode, owner and ACL. If a user has changed
     those since, they are unknown, and only that owner gets any right: a tree that isn't privileged would refuse root.
     All nodes derive the same entry from the same rights. Only current rights replace a result of outdated ones.
+
+    Without ``directory``, only the file's owner gets any right, until a node that has the directory replies.
+    ``was_file``: whether a file was just moved aside for ``entry``. The tombstone of a deleted file shows that itself.
     """
-    if not entry.lingers or directory is None or directory.kind is not Kind.DIR:
+    if not entry.lingers:
         return None
     mark = _mark(entry)
+    counter = entry.version.counter(mark)
+    if directory is None or directory.kind is not Kind.DIR or is_provisional(directory):
+        was_file = was_file or any(name == CONTENT_NAME for name, _ in entry.xattrs)
+        if counter or not was_file or not has_closing(entry):
+            return None
+        return msgspec.structs.replace(entry, mode=stat.S_IRWXU, version=entry.version.advance(mark, _UNKNOWN))
     is_outdated = lacks_closing(directory, entry) or 0 < directory.version.counter(mark) < _CURRENT
-    if entry.version.counter(mark) > (0 if is_outdated else _CURRENT):
+    if counter > (_UNKNOWN if is_outdated else _CURRENT):
         return None
-    if is_closed(directory):
+    if counter == _UNKNOWN:
+        is_opened = directory.dot != entry.dot  # else it has the file's rights
+    elif is_closed(directory):
         is_opened = opens(directory, entry) and not is_deliberate(directory, entry)
     else:
         is_opened = is_outdated and not is_closed(entry)
@@ -47,6 +60,11 @@ def kept_closed(entry: Entry, directory: Entry | None) -> Entry | None:
         xattrs=directory.attributes,
         version=entry.version.advance(mark, fingerprint(directory) + (0 if is_outdated else _CURRENT)),
     )
+
+
+def is_provisional(directory: Entry) -> bool:
+    """Whether `kept_closed` has made this entry without knowing the directory's rights."""
+    return directory.lingers and directory.version.counter(_mark(directory)) == _UNKNOWN
 
 
 def _mark(entry: Entry) -> int:

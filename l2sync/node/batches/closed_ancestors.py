@@ -38,7 +38,7 @@ from l2sync.modtree.opened_directory import (
     owner_only,
     root_only,
 )
-from l2sync.modtree.replaced_directory import kept_closed
+from l2sync.modtree.replaced_directory import is_provisional, kept_closed
 from l2sync.modtree.replicas import lineage
 from l2sync.node.base.context import Context
 from l2sync.node.tree.late_deletions import stamps
@@ -100,10 +100,10 @@ def is_other_file(mine: Entry | None, theirs: Entry) -> bool:
 
 def keep_closed(plan: MergePlan, closed: Iterable[Entry]) -> None:
     """A closed directory of the sender or of this node keeps its rights if it lingers in place of a file."""
-    theirs = {one.path: one for one in closed if one.version.dots}
+    theirs = {one.path: one for one in closed if one.version.dots and not is_provisional(one)}
     for path in theirs.keys() | {path for path, one in plan.targets.items() if one.kind is _DIR and not plan.yields}:
         entry, known = plan.view(path), theirs.get(path) or plan.standing(path)
-        if entry is not None and (kept := kept_closed(entry, known)) is not None:
+        if entry is not None and (kept := kept_closed(entry, known, path in plan.gave_way)) is not None:
             plan.targets[path] = kept
             plan.gave_way.add(path)
 

@@ -8,7 +8,8 @@ import pytest
 from msgspec.structs import replace
 
 from l2sync.modtree import Entry, Kind, ModTree, Observation, copy_of, lingering
-from l2sync.modtree.generations import with_generation
+from l2sync.modtree.entry import tombstone_xattrs
+from l2sync.modtree.generations import has_closing, with_generation
 from l2sync.modtree.merge import supersedes
 from l2sync.modtree.renames import are_copies
 from l2sync.modtree.replaced_directory import kept_closed
@@ -137,6 +138,31 @@ def test_the_outdated_rights_of_a_replaced_directory_do_not_return() -> None:
     kept = plan.targets[outdated.path]
     assert (kept.mode, kept.uid, kept.gid) == (0o700, 33, 33)
     assert refusal(kept, None) is None, "a tree that isn't privileged takes it"
+
+
+@pytest.mark.parametrize("is_deleted", [False, True])
+def test_a_replaced_directory_stays_closed_if_its_content_comes_from_a_host_that_missed_the_closing(is_deleted) -> None:
+    missed, content = replace(written(folder(b"d")), uid=33), written(file(b"d/secret", b"old"), count=2)
+    closed = with_generation(replace(written(folder(b"d"), by=2, over=missed), mode=0o700, uid=33), missed)
+    last = written(file(b"d", b"new"), by=2, count=2, over=closed)
+    if is_deleted:
+        last = replace(_replaced_and_deleted(closed), xattrs=tombstone_xattrs(last))
+    plan = planned(tree_of([last]), [content])
+    keep_closed(plan, [])
+    at_first = plan.targets[missed.path]
+    assert at_first.mode == 0o700
+    reply = planned(tree_of([missed, content]), [at_first])
+    keep_closed(reply, [at_first])
+    final = reply.targets[missed.path]
+    assert (final.mode, final.uid) == (0o700, 33) and supersedes(final, at_first)
+    assert kept_closed(at_first, at_first) is kept_closed(final, at_first) is None
+
+
+def test_an_open_directory_in_place_of_a_file_ends_the_closing_of_the_one_before() -> None:
+    closed = with_generation(replace(written(folder(b"d")), mode=0o700), None)
+    between = written(file(b"d"), count=2, over=closed)
+    assert has_closing(between)
+    assert not has_closing(with_generation(written(folder(b"d"), count=3, over=between), between))
 
 
 def test_a_directory_that_lingers_in_place_of_a_deleted_link_is_not_writable_for_all() -> None:
