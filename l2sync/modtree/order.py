@@ -10,13 +10,15 @@ reads the order from the dots: `write_order`.
 from __future__ import annotations
 
 import heapq
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 
 from .entry import Entry, Kind, Observation
-from .paths import TreePath
+from .paths import TreePath, ancestors
 from .repeats import write_order
 from .tree import ModTree
+
+_FIRST = (False, (0, 0))
 
 
 class Moment(NamedTuple):
@@ -65,8 +67,21 @@ def is_ordered(tree: ModTree, entry: Entry) -> bool:
     return entry.is_pointer or entry.deleted or (entry.kind is not Kind.DIR and tree.has_children(entry.path))
 
 
-def paths_in_order(entries: Iterable[Entry]) -> list[TreePath]:
-    """Sort pointers as they were made. Counters of different lineages can't be compared: those with links come last."""
-    turns = [(write_order(entry), entry) for entry in entries]
-    with_links = {at[0] for at, entry in turns if entry.kind is Kind.LINK}
-    return [path for _, _, path in sorted((at[0] in with_links, at, entry.path) for at, entry in turns)]
+def paths_in_order(tree: ModTree, queued: Mapping[TreePath, bool]) -> list[TreePath]:
+    """Sort pointers as they were made. Counters of different lineages can't be compared: those with links come last.
+
+    ``queued``: for each path, whether it is a new local change. Another file in place of a directory follows only the
+    paths above and below it. It may have been written again after a link to it was made.
+    """
+    entries = list(filter(None, map(tree.get, queued)))
+    with_links = {write_order(entry)[0] for entry in entries if entry.kind is Kind.LINK}
+    turns = {entry.path: ((at := write_order(entry))[0] in with_links, at) for entry in entries}
+    files = (entry.path for entry in entries if entry.kind is Kind.FILE and not entry.is_pointer)
+    early = {path: _FIRST for path in files if not queued[path] and tree.has_children(path)}
+    for path, turn in turns.items() if early else ():
+        for above in ancestors(path):
+            if above in early:
+                early[above] = max(early[above], turn)
+            if path in early and above in turns:
+                early[path] = max(early[path], turns[above])
+    return sorted(turns, key=lambda path: (early.get(path, turns[path]), path in early, path))

@@ -181,7 +181,7 @@ class BatchCommits:
             if mine is None or mine.version.compare(entry.version) in (Order.BEFORE, Order.EQUAL):
                 taken.append((entry, mine))
                 if mine is not None and entry.is_pointer and mine.dot != entry.dot:
-                    shared.unsent.pointers.cancel_relay(entry.path)
+                    shared.unsent.cancel_relay(entry.path)
             else:
                 since.append(mine)
         writers = set(filter(shared.write_counter.is_own, {entry.dot[0] for entry, _ in taken}))

@@ -193,8 +193,7 @@ class BatchComposer:
         if pointers.maybe_missed:
             paths, pointers.maybe_missed = sorted(pointers.maybe_missed), set()
             shared.offer((path for path in paths if (one := shared.tree.get(path)) and not one.deleted), self.ctx.now)
-        entries = filter(None, map(shared.tree.get, pointers.waiting))
-        ordered = {path: pointers.waiting[path] for path in paths_in_order(entries)}
+        ordered = {path: pointers.waiting[path] for path in paths_in_order(shared.tree, pointers.waiting)}
         pointers.waiting = {}
         pointers.blockers = {path for paths in self._behind_locks[shared].values() for path in paths}
         idle = not (flying or pointers.blockers or self.ctx.cluster.lock_manager.users(shared.name_tag))

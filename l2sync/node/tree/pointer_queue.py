@@ -72,12 +72,6 @@ class PointerQueue:
         self.waiting.pop(path, None)
         self.group.pop(path, None)
 
-    def cancel_relay(self, path: TreePath) -> None:
-        """A peer's pointer has replaced what was to be relayed. It would leave without the pointers that it follows."""
-        if not (self.waiting.get(path) or self.group.get(path)):
-            self.discard(path)
-            (self.replay or set()).discard(path)
-
     def regroup(self) -> None:
         """Dissolve the current group, because more changes have turned up that it has to follow."""
         self.waiting.update(self.group)

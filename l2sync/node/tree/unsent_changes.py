@@ -131,6 +131,12 @@ class UnsentChanges:
         self.named.pop(path, None)
         self.pointers.discard(path)
 
+    def cancel_relay(self, path: TreePath) -> None:
+        """A peer's pointer has replaced what was to be relayed. It would leave without the pointers that it follows."""
+        if not (self.named.get(path) or self.pointers.waiting.get(path) or self.pointers.group.get(path)):
+            self.discard(path)
+            (self.pointers.replay or set()).discard(path)
+
     def sweep_on(self, tree: ModTree, replica: int) -> None:
         """Name some more of the changes that the walk finds."""
         for path in self.walk.more(tree, replica, SWEPT_AT_ONCE):

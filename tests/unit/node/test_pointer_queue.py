@@ -2,8 +2,13 @@
 
 from __future__ import annotations
 
-from l2sync.modtree import Entry, Kind, Observation, TreePath, to_entry
+import pytest
+
+from l2sync.modtree import Entry, Kind, ModTree, Observation, TreePath, to_entry
+from l2sync.modtree.order import paths_in_order
 from l2sync.node.tree.pointer_queue import PointerQueue
+from l2sync.node.tree.unsent_changes import UnsentChanges
+from tests.unit.modtree.make import file, nothing, written
 
 
 def entry_of(kind: Kind) -> Entry:
@@ -27,3 +32,22 @@ def test_an_intercepted_pointer_keeps_its_place_in_the_current_group() -> None:
     queue = PointerQueue(group={link.path: True})
     assert queue.intercept(link, own=False)
     assert (queue.group, queue.waiting) == ({link.path: True}, {})
+
+
+@pytest.mark.parametrize("own", [False, True])
+def test_a_peer_s_pointer_cancels_only_a_relay_of_an_ordinary_entry(own) -> None:
+    path = TreePath(b"current")
+    unsent = UnsentChanges(walk=None, named={path: own})
+    unsent.cancel_relay(path)
+    assert (path in unsent.named) == own
+
+
+@pytest.mark.parametrize("peer_has_the_deletion", [False, True])
+def test_a_relayed_file_in_place_of_a_directory_precedes_an_older_link_to_it(peer_has_the_deletion) -> None:
+    deletion = written(nothing(b"d/f"), count=2, over=written(file(b"d/f")))
+    link = written(Observation(TreePath(b"current"), Kind.LINK, target=b"d"), count=4)
+    rewritten, tree = written(file(b"d", b"again"), count=5), ModTree()
+    for entry in (deletion, link, rewritten):
+        tree.put(entry)
+    expected = [deletion.path, rewritten.path, link.path][peer_has_the_deletion:]
+    assert paths_in_order(tree, dict.fromkeys(reversed(expected), False)) == expected
