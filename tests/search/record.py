@@ -172,12 +172,13 @@ class Record:
         )
 
     def tree_set_back(self, host: int, acts: list[Act]) -> None:
-        """A rollback of a tree alone has made these acts. It may be undone, but not what it has destroyed unsent."""
+        """A rollback of a tree alone has made these acts. It may be undone, but not what no other disk has."""
         reason, others = "a tree that was set back", [disk for disk in self.disks if disk is not self.disks[host]]
         for act in acts:
             self.void[act] = self.perished[act] = reason
             for one in self.by_path[act.path]:
-                if one.host == host and not any(disk.arrived & one.bit for disk in others):
+                was_here = one.host == host or same_content(one.after, act.before)
+                if was_here and not any(disk.arrived & one.bit for disk in others):
                     self.void.setdefault(one, reason)
 
     def state_lost(self, hosts: list[int]) -> None:
