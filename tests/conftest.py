@@ -1,5 +1,6 @@
 """Property tests give the same examples on every run, and are not timed."""
 
+import gc
 import os
 import traceback
 from collections.abc import Generator
@@ -22,6 +23,16 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--walks", type=int, default=0, help="random runs of each model that the code walks")
     parser.addoption("--rewrite", action="store_true", help="write into tests/scenarios/*.txt what came out")
     parser.addoption("--merges", type=int, default=0, help="random orders in which the largest entries are merged")
+
+
+def pytest_configure() -> None:
+    gc.set_threshold(20_000, 10, 10)  # as in an agent; simulations allocate millions of short-lived objects
+
+
+def pytest_collection_finish() -> None:
+    """Keep the modules and the collected tests out of all later garbage collections."""
+    gc.collect()
+    gc.freeze()
 
 
 @pytest.fixture(scope="session", autouse=True)
