@@ -90,6 +90,8 @@ def _log(world: World, logger: object, level: str, fields: dict[str, Any]) -> No
         world.fail("errors", f"{agent.host.name}: {fields['event']}: " + "".join(traceback.format_exception(error)))
     if agent and fields["event"] == "tree_joined":
         agent.host.has_joined = True
+    if agent and fields["event"] == "index_not_writable":
+        world.index_refused.add(agent.host.number)
     if agent and fields["event"] == "tree_held":
         world.held_since.setdefault(agent.host, world.now)
     if agent and fields["event"] == "tree_released":

@@ -82,6 +82,8 @@ class World:
         self.unwatched: set[Act] = set()
         """The renames that no watch may have seen."""
         self.held_since: dict[Host, int] = {}
+        self.index_refused: set[int] = set()
+        """The numbers of the hosts that could not write a scan's entries to their index."""
         self.serials = count(1)
         self.key_file = home / "cluster.key"
         write_key(self.key_file)
@@ -240,14 +242,19 @@ class World:
         for host, other in zip(self.hosts[1:], others, strict=True):
             for path, one, two in changes(first, other):
                 if one and two and one[:-1] == two[:-1] and self._has_stale_time(path, 0, host.number):
-                    self.exempt["convergence: 0.2.0 has sent a held directory's outdated time"] = 1
+                    self.exempt["convergence: 0.2.0 has an outdated time of a directory"] = 1
                     continue
                 return f"{path or '.'} is {one or 'missing'} on h0, and {two or 'missing'} on {host.name}"
         return None
 
     def _has_stale_time(self, directory: str, *hosts: int) -> bool:
-        """Whether one of these hosts had 0.2.0, and has put back into a directory what a mass deletion removed."""
+        """Whether one of these hosts had 0.2.0, and has put back into a directory what a mass deletion removed.
+
+        0.2.0 may also miss the time that its own commit gives a directory whose entry its full index has refused.
+        """
         for host in set(hosts).intersection(self.scenario.released):
+            if host in self.index_refused:
+                return True
             gone = {act.path for act in self.record.acts if act.host == host and act.after is None}
             back = gone.intersection(self.record.disks[host].view)
             if len(gone) >= judges.MASS and any(path.rpartition("/")[0] == directory for path in back):
