@@ -232,7 +232,7 @@ class Scanner:
                     self.compare(above, status)
                 break
             top = above
-        if self._ignore(top, False) or self._ignore(top, True):
+        if self._ignores_missing(top):
             return
         self._know(top)
         if directories.stat(top) is not None:
@@ -271,7 +271,7 @@ class Scanner:
         for child in children:
             if child in self._kind_changed:
                 self._gone_below(child)
-            elif not (child in self._visited or self._conclusions.cannot_tell(child) or self._ignore(child, True)):
+            elif not (child in self._visited or self._conclusions.cannot_tell(child) or self._ignores_missing(child)):
                 self._missing(child)
                 self._gone_below(child)
             elif self._is_unlisted(child) and self._conclusions.reported_otherwise(child):
@@ -425,13 +425,15 @@ class Scanner:
         self._conclusions.missing(path)
 
     def _is_ignored(self, path: TreePath) -> bool:
-        """Whether a missing path is ignored, and so not reported as deleted.
-
-        It is reported if its directory is gone.
-        """
-        gone = self._conclusions.gone
+        """Whether a missing path is ignored. Its deletion is then reported only if its directory is gone."""
         places = [place for place in (path, *ancestors(path)) if place != ROOT]
-        return any(self._ignore(place, True) and parent(place) not in gone for place in places)
+        return any(self._ignores_missing(place) and parent(place) not in self._conclusions.gone for place in places)
+
+    def _ignores_missing(self, path: TreePath) -> bool:
+        """Whether a missing path is ignored as what the index has there: a pattern may match only directories."""
+        as_file, as_directory = self._ignore(path, False), self._ignore(path, True)
+        row = self._index.row(path) if as_file != as_directory else None
+        return as_file or as_directory if row is None else self._ignore(path, row.kind is Kind.DIR)
 
     def _done(self) -> ScanResult:
         self._changes.conclude_links()

@@ -224,3 +224,12 @@ def test_all_that_may_be_written_is_held() -> None:
     rules = Rules(patterns)
     assert rules.ignores(TreePath(b"zzzyx/a/b/999z"), False)
     assert not rules.ignores(TreePath(b"azzyx/a/b/999z"), False)
+
+
+@pytest.mark.parametrize("scanned", [(), (b"",), (b"build",)], ids=["the tree", "its directory", "the path"])
+def test_the_deletion_of_a_file_named_like_an_ignored_directory_is_reported(replica, scanned) -> None:
+    host = replica("a", ignore=("build/",))
+    (host.root / "build").write_text("a file")
+    assert b"build" in [entry.path for entry in host.scan()]
+    (host.root / "build").unlink()
+    assert [entry.path for entry in host.scan(*scanned) if entry.deleted] == [b"build"]
