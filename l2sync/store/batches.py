@@ -44,8 +44,7 @@ _REST = "~rest"
 class Batches:
     """The batches under way in one tree, each from its staging to its last commit.
 
-    The caller has checked the tree, and hands in its root. Errors that concern the whole tree come out as OSError or
-    sqlite3.Error.
+    The caller has checked the tree, and hands in its root. Errors of the whole tree are OSError or sqlite3.Error.
     """
 
     def __init__(
@@ -157,9 +156,9 @@ class Batches:
         started = time.time_ns()
         try:
             with self._versions.keeping(beneath, targets) as keeping:
-                rules, note, receive, own = self._ignore, self._guard.note, self._scans.receive, self.arrivals
+                rules, note, scans, own = self._ignore, self._guard.note, self._scans, self.arrivals
                 applier = Applier(
-                    beneath, self._index, rules, special, batch, note, outdated, own, keeping, self.freeing, receive
+                    beneath, self._index, rules, special, batch, note, outdated, own, keeping, self.freeing, scans
                 )
                 result, records = applier.run(targets)
             refreshed = applier.refreshed
@@ -174,8 +173,7 @@ class Batches:
             # The content of waiting paths stays staged, so that it need not be sent again.
             waiting = [path for path in self.waiting.paths if path in batch.files]
             closed = batch.label if last and not waiting and batch.label not in interrupted else None
-            # After the files are durable: else the index would name what a power failure undoes. Closes the journal,
-            # too.
+            # After the files are durable: else the index would name what a power failure undoes. Closes the journal.
             self._index.put(records, batch=closed, known=applier.known, noted=batch.journaled)
         except BaseException:
             interrupted.add(batch.label)

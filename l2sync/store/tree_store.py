@@ -301,13 +301,13 @@ class TreeStore:
         with self._access.index_errors():
             if any(row.alive for row in self.index.rows(digests).values()):
                 drop_positions(self.index)
+            self._scans.placed.clear()
             self.index.forget(digests, digests)
 
     def set_aside(
         self, digests: Mapping[TreePath, bytes], buried: Iterable[TreePath] = ()
     ) -> tuple[list[Path], dict[TreePath, str]]:
-        """Move what stands at these paths to `.l2sync/aside`, one for each file system, and remove the paths from the
-        index.
+        """Move what stands at these paths to `.l2sync/aside`, one for each file system, and out of the index.
 
         ``digests``: those of the entries that the node knows there. A path that has another entry by now stays as it
         is, and the directories above it stand. ``buried``: paths that stay in the index. Returns the directories that
@@ -319,6 +319,7 @@ class TreeStore:
             changed = self.index.changed(digests)
             standing = changed.union(*map(ancestors, changed))
             done = set_aside(beneath, [path for path in digests if path not in standing])
+            self._scans.placed.clear()
             self.index.forget(digests.keys() - changed - set(buried))
             return [self.guard.root / os.fsdecode(place) for place in done.places], done.left
 
@@ -380,8 +381,7 @@ class TreeStore:
     def look_at(
         self, paths: Iterable[TreePath], at_once: bool = False, attributes_only: Set[TreePath] = frozenset()
     ) -> tuple[list[Observation], bool]:
-        """As `scan`, but return only the first portion of what new directories hold, and whether there is more: see
-        `look_on`.
+        """As `scan`, but return only the first portion of new directories, and whether `look_on` has more.
 
         ``at_once``: report large files too that are being written. Else these are reported less often.
         ``attributes_only``: directories among the paths that need not be listed, as the watcher tells.
@@ -392,8 +392,7 @@ class TreeStore:
         """Scan the whole tree, in portions where the index knows nothing yet.
 
         ``anew``: start a scan. Else continue the one that is under way, also if `look_at` began it. Returns what was
-        found, parents first and durable on disk, and whether there is more. Persist each portion before asking for the
-        next.
+        found, parents first and durable on disk, and whether there is more. Persist each portion before the next call.
         """
         return self._run(ScanRequest(None, continues=not anew))
 
@@ -419,8 +418,7 @@ class TreeStore:
         return details
 
     def take_adopted(self) -> tuple[Entry, ...]:
-        """The entries that scans have adopted since the last call: interrupted commits had put them in place (decision
-        82).
+        """The entries of interrupted commits that scans have adopted since the last call (decision 82).
 
         They are in the index already. The node must learn of them before it gets the results of the same scan.
         """

@@ -32,6 +32,7 @@ from l2sync.store.history.exposure import lets_more_through
 from l2sync.store.history.versions import Keeping
 from l2sync.store.ignore.matcher import IgnoreMatcher
 from l2sync.store.index.index import Index, Row
+from l2sync.store.scan.scan_session import ScanSession
 from l2sync.store.staging.checked_directories import indexed_access
 from l2sync.store.staging.deferred_free import DeferredFree
 from l2sync.store.staging.staging import StagedBatch
@@ -73,11 +74,11 @@ class Applier:
         note: Callable[[OSError], object],
         outdated: OutdatedFiles,
         arrivals: OwnArrivals,
-        keeping: Keeping | None = None,
-        freeing: DeferredFree | None = None,
-        receive: bool = False,
+        keeping: Keeping | None,
+        freeing: DeferredFree | None,
+        scans: ScanSession,
     ) -> None:
-        self._receive = receive
+        self._receive, self._reported = scans.receive, {} if scans.receive else scans.seen
         self._beneath = beneath
         self._outdated = outdated
         self._keeping = keeping
@@ -128,8 +129,10 @@ class Applier:
             entries = [target.entry for target in targets]
             self._make_jobs(entries)
             self._plan()
-            # Before anything is put into them, because that changes their times and signatures.
-            self._check_directories()
+            # Directories are checked before anything is put into them, because that changes their signatures.
+            for job in self.outcomes.in_order():
+                if job.entry.kind is Kind.DIR or job.was_directory:
+                    self.outcomes.attempt(job, self._check_directory)
             self._change_names()
             SharedInodes(self.outcomes, self._sources, self._links, self._batch, self._directories).separate()
             self._outdated.forget(job.entry for job in self._ended)
@@ -145,8 +148,7 @@ class Applier:
             if self._keeping is not None:
                 self._keeping.sync()
             self._written.sync()
-            # Signatures are read after the sync: the index must name only what a power failure can't undo (decision
-            # 32).
+            # Signatures are read after the sync: the index names only what is durable (decision 32).
             records, unusual = self._new_files.records(self._directories)
             self._result.applied += [entry for entry, _ in records]
             self._records += records
@@ -212,9 +214,12 @@ class Applier:
         rows = self._index.rows(paths)
         self.known.update(rows)
         self.known.update(self._index.rows(directories_above(paths) - paths))
+        # The node gives a reported path a version. If a user has removed it since, a scan must report that first.
+        reported = (path for path in self._reported.keys() & paths if not self._reported[path][1].deleted)
+        gone = set(filter(self._directories.is_gone, reported))
         self._order = StepPlan(entries)
-        ordered = {entry.path for entry in entries if self._order.concerns(entry)} if self._order.needed else ()
-        for entry in self._new_files.take(entries, rows.keys() | ordered if ordered else rows):
+        ordered = {entry.path for entry in entries if self._order.concerns(entry)} if self._order.needed else set()
+        for entry in self._new_files.take(entries, rows.keys() | ordered | gone if ordered or gone else rows):
             row = rows.get(entry.path)
             known = None if row is None else row.entry()
             before = None if known is None or known.deleted else known
@@ -223,6 +228,8 @@ class Applier:
                 self._result.failed[entry.path] = "sockets are not synced"
             elif entry.kind in SPECIAL and not self._special:
                 self._result.failed[entry.path] = "FIFOs and devices are not synced here: see the option devices"
+            elif entry.path in gone and not entry.deleted:
+                self.outcomes.change(job)
             elif known is not None and _unseen_version(known, entry):
                 self._result.changed.append(entry.path)
             elif job.alike_by_name and not self._passes(job, self._judge.check_name):
@@ -246,12 +253,6 @@ class Applier:
         self.outcomes.attempt(job, check)
         return self._jobs.pop(job.path, None) is not None
 
-    def _check_directories(self) -> None:
-        """Check the preconditions of directories first: changes inside a directory change its signature."""
-        for job in self.outcomes.in_order():
-            if job.entry.kind is Kind.DIR or job.was_directory:
-                self.outcomes.attempt(job, self._check_directory)
-
     def _check_directory(self, job: Job) -> None:
         if self._may_proceed(job) and job.status is not None and kind_of(job.status) is Kind.DIR:
             self._directories.hold(job.path, job.status)
@@ -263,7 +264,7 @@ class Applier:
             self.outcomes.fail(job, "something that is not synced is there")
         elif verdict is Precondition.CHANGED:
             self.outcomes.change(job)
-            if job.path != ROOT and job.status is not None and self._has_writer(job):
+            if job.path != ROOT and self._has_writer(job):
                 self.outcomes.wait(job)  # else the version would be sent again and again while the scan waits, too
         return verdict
 
@@ -281,7 +282,7 @@ class Applier:
         return False
 
     def _has_writer(self, job: Job) -> bool:
-        return has_writer(name(job.path), self._directories.holder(job.path))
+        return job.status is not None and has_writer(name(job.path), self._directories.holder(job.path))
 
     def supply(self, job: Job) -> None:
         """Have a job's content in a staged file, if it needs one."""
@@ -384,7 +385,7 @@ class Applier:
             self._written.needs_full_sync = True
             self._ended.append(job)
             return None
-        if job.status is not None and self._has_writer(job):
+        if self._has_writer(job):
             raise InUse  # before the link is made, which changes the leader's signature
         job.staged = self._links.stage(job) or _UNLINKED
         return self.place(job)

@@ -61,8 +61,7 @@ class Conclusions:
         elif same and not self.reported_otherwise(seen.path):
             self.found.refreshed.append((seen.path, sig))
             return
-        self.found.observations.append(seen)
-        self.found.signatures[seen.path] = (sig, seen)
+        self.conclude_new(seen, sig)
 
     def _is_rename_target(self, sighting: Sighting) -> bool:
         # A hard link shares its inode with a deleted path without any rename.

@@ -50,7 +50,7 @@ class RecentCommits:
     def note(self, records: Iterable[tuple[Entry, bytes]], known: Mapping[TreePath, Row]) -> None:
         """Add a commit's entries with their signatures. ``known``: what the index had before."""
         records = list(records)
-        self._forget([entry.path for entry, _ in records])
+        self.forget([entry.path for entry, _ in records])
         directory, tombstone, paths = Kind.DIR, Kind.TOMBSTONE, list[TreePath]()
         for path in [entry.path for entry, _ in records if entry.kind is directory]:
             self._folders.add(path)
@@ -70,7 +70,7 @@ class RecentCommits:
         while self._held > _MOST:
             gone = self._commits.popleft()
             self._held -= len(gone)
-            self._forget(gone)
+            self.forget(gone)
 
     def clear(self) -> None:
         """Forget everything: a scan of the whole tree may bring the index more than commits have put in place."""
@@ -137,7 +137,8 @@ class RecentCommits:
         sig = self._signatures.get(path)
         return bool(sig) and directories.unchanged(path, sig or b"") is not None
 
-    def _forget(self, paths: list[TreePath]) -> None:
+    def forget(self, paths: Iterable[TreePath]) -> None:
+        """Call it when the index gets other entries for these paths."""
         for path in self._signatures.keys() & paths:
             del self._signatures[path]
             self._names.pop(path, None)

@@ -195,6 +195,8 @@ class ScanSession:
         The signature is empty if the file must be read to compare it. If the block fails, `seen` keeps the paths.
         """
         written = {entry.path: entry for entry in entries}
+        self.placed.forget(written)
+        self.placed.looked_at(written)
         rows = self._index.rows(written)
         records, kept = [], set()
         for path, entry in written.items():

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from l2sync.modtree import Entry, Kind, TreePath
 from l2sync.store.fs.stat import signature
@@ -184,3 +185,27 @@ def test_only_the_last_commits_are_held() -> None:
         paths = [TreePath(b"d%d/%d" % (commit, number)) for number in range(1000)]
         held.note([(Entry(path=path, kind=Kind.FILE), b"sig") for path in paths], {})
     assert 9000 <= len(held) <= 10_000
+
+
+def test_a_committed_file_is_scanned_again_if_the_index_gets_another_entry_for_it(placed: Pair) -> None:
+    _, b = placed
+    other = replace(b.entries[TreePath(b"old/h")], mode=0o600)
+    b.store.persist([other], b.counter)
+    assert other.path in [one.path for one in b.store.look_at([other.path])[0]]
+
+
+def test_a_committed_file_is_scanned_again_if_the_index_forgets_it(placed: Pair) -> None:
+    (_, b), path = placed, TreePath(b"old/h")
+    b.store.forget({path: b.store.index.row(path).digest})
+    assert path in [one.path for one in b.store.look_at([path])[0]]
+
+
+def test_a_commit_leaves_out_a_path_that_was_reported_and_removed_since(pair: Pair) -> None:
+    a, b = pair
+    for one in pair:
+        (one.root / "f").write_text(one.name)
+    reported = b.store.scan([TreePath(b"f")])
+    (b.root / "f").unlink()
+    assert b"f" in b.mirror(a).changed and not (b.root / "f").exists()
+    b.take(reported)
+    assert [entry.deleted for entry in b.scan(b"f") if entry.path == b"f"] == [True]
