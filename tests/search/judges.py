@@ -392,7 +392,13 @@ class TrueWords(Judge):
     def _doubt(self, other: Host, act: Act | None) -> str | None:
         if self.world.troubled(other, self.world.now - 5 * SECOND, "replaced"):
             return "the peer's disk was replaced, and it is not missed yet"
-        return None if act is None else self.record.void.get(act)
+        if act is None:
+            return None
+        inside = (one for one in self.record.acts if one.host == other.number and one.path.startswith(f"{act.path}/"))
+        if act.after is not None and act.after.kind == "dir" and any(map(act.is_concurrent, inside)):
+            # 0.2.0 confirms a batch although it has left out a directory that was changed meanwhile.
+            return self.by_release(other.number) or self.record.void.get(act)
+        return self.record.void.get(act)
 
 
 class Holds(Judge):
