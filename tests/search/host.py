@@ -200,6 +200,8 @@ class Host:
         """Held by the operation that has stopped the agent, until it has started the next one."""
         self.open_files: set[int] = set()
         """The descriptors that users' programs have in the tree."""
+        self.last_open: dict[str, int] = {}
+        """By path: when a file was last known to be open, as one of them was closed (ns)."""
         self.commands = 0
         """The number of commands under way that change the tree."""
         self.joining = False

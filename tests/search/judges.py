@@ -289,7 +289,9 @@ class Order(Judge):
         near = (act for act in self.record.acts if act.host == file.host and abs(act.time - file.time) < 60 * SECOND)
         if self.record.is_older(file) and sum(act.after is None and not act.moved for act in near) >= MASS:
             return "a file that was replaced by an older one is held with a deletion"
-        if file.path in host.open_paths():
+        # A change that has met an open file arrives about a second after the closing (docs/attributes.md).
+        was_open = host.last_open.get(file.path, 0) > max(file.time, self.world.now - 2 * SECOND)
+        if was_open or file.path in host.open_paths():
             return "a file that is open on the receiver holds up no other path"
         if self.world.troubled(host, max(file.time, pointer.time - 60 * SECOND), "full"):
             return "a file that can't be created holds up only the links to it"

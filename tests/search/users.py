@@ -94,6 +94,7 @@ class User:
                     os.write(fd, self._data())
                     yield
         finally:
+            self._host.last_open.update(dict.fromkeys(self._host.open_paths(), self._host.world.now))
             self._host.open_files.discard(fd)
             os.close(fd)
 
