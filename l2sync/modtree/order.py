@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import heapq
 from collections.abc import Iterable, Iterator, Mapping
+from itertools import islice
 from typing import NamedTuple
 
 from .entry import Entry, Kind, Observation
@@ -85,3 +86,13 @@ def paths_in_order(tree: ModTree, queued: Mapping[TreePath, bool]) -> list[TreeP
             if path in early and above in turns:
                 early[path] = max(early[path], turns[above])
     return sorted(turns, key=lambda path: (early.get(path, turns[path]), path in early, path))
+
+
+def before_renamed_directory(batch: dict[TreePath, Entry], path: TreePath) -> dict[TreePath, Entry]:
+    """The start of an ordered batch that has no room for ``path``, without the renamed directory that contains that.
+
+    The directory then appears in one step, by the next batch. If the batch begins with it, it has to be divided.
+    """
+    above = set(ancestors(path))
+    renamed = (at for at, entry in enumerate(batch.values()) if entry.path in above and entry.is_pointer)
+    return dict(islice(batch.items(), next(renamed, 0) or None))

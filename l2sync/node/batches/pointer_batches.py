@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 
 from l2sync.modtree import Entry, Kind, TreePath, ancestors, directories_above
+from l2sync.modtree.order import before_renamed_directory
 from l2sync.node.tree.shared_tree import SharedTree
 
 MAX_RENAMED = 20_000
@@ -29,15 +30,13 @@ def choose_pointers(
             skipped.append(path)
             continue
         if entry.kind is not Kind.DIR:
-            lock = lock_over(entry)
-            if locks and lock is not locks[0]:
-                break
-            locks = [lock]
+            locks = [*locks[:1], lock_over(entry)]
         if entry.kind is Kind.FILE and shared.delta_bases.came_from(entry) is None:
             size += entry.size
         lists += len(entry.chunks)
         full = len(taken) >= MAX_RENAMED if renames else len(taken) >= max_entries or size > max_bytes
-        if taken and (full or lists > MAX_CHUNK_LISTS):
+        if taken and (full or lists > MAX_CHUNK_LISTS or (locks and locks[0] is not locks[-1])):
+            taken = before_renamed_directory(taken, path)
             break
         taken[path] = entry
         renames = renames or entry.moved or (entry.kind is Kind.DIR and entry.is_pointer)
