@@ -147,6 +147,11 @@ class Outcome(Judge):
                 having = (one for one in self.world.hosts if act.path in one.disk.inodes)
                 if any((act.path, one.disk.times.get(act.path)) not in host.disk.past_times for one in having):
                     self._contested.add(act)
+        disk = self.record.disks[host.number]
+        for path, time in host.disk.times.items() if not acts else ():  # a temporary file has come and gone
+            missed = (act for act in self.record.by_path[path] if act.after is None and not disk.arrived & act.bit)
+            hosts = self.world.hosts
+            self._contested.update(act for act in missed if (path, time) not in hosts[act.host].disk.past_times)
 
     def converged(self) -> None:
         view = self.record.disks[0].view
