@@ -132,7 +132,8 @@ class Commands:
         world = self._world
         deletions = [act for act in world.record.acts if act.after is None]
         for act in world.record.acts:
-            if world.hosts[act.host].in_doubt and act.after is None:
+            is_unsent_directory = act.after and act.after.kind == "dir" and not world.was_everywhere(act, world.now)
+            if world.hosts[act.host].in_doubt and (act.after is None or is_unsent_directory):
                 world.record.void.setdefault(act, UNDONE)
             elif (world.hosts[act.host].in_doubt or len(deletions) >= MASS) and world.record.is_older(act):
                 world.record.void[act] = UNDONE
