@@ -178,6 +178,7 @@ async def test_what_a_failed_commit_has_put_in_place_is_told_before_what_a_look_
     (tree.root / "d").mkdir()
     seen = await tree.worker.run(lambda: tree.store.scan([TreePath(b"d")]))
     (tree.root / "d").rmdir()
+    await tree.worker.run(lambda: tree.store.scan([TreePath(b"d")]))
     target = Target(entry=to_entry(seen[-1], None, 7, 1, "other"), expected=None)
     with monkeypatch.context() as broken:
         broken.setattr(Index, "put", lambda *_, **__: (_ for _ in ()).throw(OSError(errno.EIO, "Input/output error")))
@@ -206,6 +207,7 @@ async def with_small_batch(tmp_path: Path) -> tuple[Tree, list[DiskRequest]]:
     (tree.root / "f").write_text("text")
     seen = await tree.worker.run(lambda: tree.store.scan([TreePath(b"f")]))
     (tree.root / "f").unlink()
+    await tree.worker.run(lambda: tree.store.scan([TreePath(b"f")]))
     tree.events.clear()
     entry = to_entry(seen[-1], None, 7, 1, "other")
     return tree, [
