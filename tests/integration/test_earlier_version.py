@@ -73,9 +73,14 @@ def write_all_kinds(tree: Path) -> None:
     (tree / "large").write_bytes(bytes(range(256)) * 12_000)
 
 
-@pytest.mark.quick
 @pytest.mark.root
 @pytest.mark.slow
+@pytest.mark.parametrize(
+    "earlier",
+    [pytest.param(one, marks=[pytest.mark.quick] * (commit_of(one) == "dc18690b")) for one in SAME_PROTOCOL],
+    ids=commit_of,
+    indirect=True,
+)
 def test_old_and_new_agents_keep_a_tree_identical(cluster: Make, earlier: Path) -> None:
     made = cluster(3)
     old, new, other_new = made.agents

@@ -18,7 +18,6 @@ from .test_earlier_version import unpack
 pytestmark = [pytest.mark.root, pytest.mark.slow]
 
 
-@pytest.mark.quick
 def test_a_deployment_under_a_lock_can_flush_whatever_others_write_meanwhile(tmp_path: Path) -> None:
     with Cluster(2, tmp_path) as cluster:
         cluster.start()

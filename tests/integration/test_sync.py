@@ -75,7 +75,6 @@ def test_edits_renames_and_deletions_on_three_nodes_at_once(cluster: Make) -> No
     assert not list(a.rglob("*conflict*"))
 
 
-@pytest.mark.quick
 def test_an_agent_killed_in_the_middle_converges_after_its_return(cluster: Make) -> None:
     made = started(cluster, 3)
     data = os.urandom(12 << 20)

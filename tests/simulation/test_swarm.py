@@ -44,7 +44,7 @@ def test_no_host_is_cut_off_farther_than_frames_are_handed_on(seed: int) -> None
         assert reached | 1 << host == everybody
 
 
-@pytest.mark.seeds(quick=3, deep=200)
+@pytest.mark.seeds(quick=1, deep=200)
 def test_a_seed_breaks_no_promise(seed: int) -> None:
     assert told(make(seed)) is None, f"tools/swarm --from {seed} --seeds 1 tells it in short"
 
