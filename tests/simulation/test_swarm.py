@@ -69,6 +69,12 @@ def test_a_pointer_that_replaces_a_queued_relay_is_not_sent_without_its_predeces
 
 @pytest.mark.system
 @pytest.mark.slow
+def test_a_file_that_a_joining_host_has_sent_and_then_moved_aside_may_return():
+    assert told(make(780589345)) is None
+
+
+@pytest.mark.system
+@pytest.mark.slow
 def test_a_host_that_cannot_catch_up_yet_does_not_ask_without_a_pause(monkeypatch: pytest.MonkeyPatch) -> None:
     compare, begun = CatchUpResponder.compare, Counter()
 

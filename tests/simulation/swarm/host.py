@@ -310,7 +310,8 @@ class Host:
         if not look:
             self.world.ledger.moved_aside(self, digests)
         self.store.index.forget(tuple(path for path in paths if path not in buried))
-        volume = self.store.volume
+        volume, farewells = self.store.volume, self.world.ledger.farewells
+        deleted = set(farewells.gone)
         if not look:
             going = {below for path in paths for below in (path, *volume.below(path)) if below in volume.live}
             self.aside |= {thing_of(volume.live[path]) for path in going}
@@ -320,6 +321,8 @@ class Host:
         for path in sorted(paths, reverse=True):
             self.users.remove(self, path)
         if not look:
+            for path in farewells.gone.keys() - deleted:  # the agent's own move is no user's deletion
+                del farewells.gone[path]
             return None
         return (yield from self.store.scan(None))
 
