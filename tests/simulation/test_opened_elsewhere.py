@@ -13,7 +13,7 @@ import pytest
 from l2sync.base.time_units import MS
 from l2sync.modtree import TreePath
 from l2sync.node import api
-from l2sync.node.batches import entry_filter
+from l2sync.node.batches import entry_filter, incoming_batches
 from tests.rig.world import SECOND
 
 from .opened import FORMER_OWNER, SECRET, USER, WatchedWorld, mode, world, write
@@ -130,6 +130,51 @@ def test_an_overtaken_file_keeps_its_mode_and_is_sent_once(world):
     world.converge()
     assert mode(world.closed[THIRD] / "film") == 0o644
     assert world.hosts[THIRD].node.components.incoming_batches.received["www"] < 5 << 20
+
+
+@pytest.mark.system
+@pytest.mark.parametrize("restart", ["never", "before the opening", "after the opening"])
+def test_an_overtaken_chmod_that_another_host_relays_is_not_undone(world, monkeypatch, restart):
+    world.hidden.clear()
+    write(file := world.closed[OPENER] / "report", b"report")
+    file.chmod(0o600)
+    world.scan(OPENER)
+    world.converge()
+    world.away(THIRD)
+    file.chmod(0o644)
+    world.scan(OPENER)
+    world.converge()
+    world.away(BEHIND)
+    for step in ("before the opening", "opening", "after the opening"):
+        if step == restart:
+            world.away(OPENER)
+            world.start(world.hosts[OPENER])
+            write(world.closed[OPENER] / "news", b"")
+        elif step == "opening":
+            file.parent.chmod(0o755)
+        world.scan(OPENER)
+        world.run(SECOND)
+    relayed, choose = [], incoming_batches.choose_relevant
+
+    def relayed_first(ctx, batch, now):
+        choose(ctx, batch, now)
+        others = tuple(entry for entry in batch.relevant if entry.path != b"closed/report")
+        if others != batch.relevant and batch.closed:
+            relayed.append(batch)
+        else:
+            batch.relevant = others
+
+    monkeypatch.setattr(incoming_batches, "choose_relevant", relayed_first)
+    world.start(world.hosts[THIRD])
+    assert world.run(30 * SECOND, lambda: mode(world.closed[THIRD]) == 0o755)
+    assert mode(world.closed[THIRD] / "report") == 0o600
+    world.hosts[BEHIND].slow = 3 * SECOND
+    world.start(world.hosts[BEHIND])
+    assert world.run(60 * SECOND, lambda: bool(relayed))
+    world.run(2 * SECOND)
+    monkeypatch.undo()
+    world.converge()
+    assert {mode(closed / "report") for closed in world.closed} == {0o644}
 
 
 @pytest.mark.system

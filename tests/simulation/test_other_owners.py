@@ -143,6 +143,11 @@ def test_a_file_that_a_joining_host_relays_from_its_closed_directory_keeps_its_r
     single_writer(world, 977366674)
 
 
+@pytest.mark.system
+def test_a_batch_that_an_opening_has_overtaken_restricts_no_file_of_the_opener(world: SiteWorld) -> None:
+    single_writer(world, 780589325)
+
+
 def single_writer(world: SiteWorld, seed: int) -> None:
     rng = Random(seed)
     world.start(origin := world.add_site(LIVE, WEB))

@@ -9,9 +9,10 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 
 from l2sync.base.time_units import SECOND
-from l2sync.frames import Digests, Kind, pack_updtree
+from l2sync.frames import Digests
 from l2sync.modtree import Entry, TreePath, ancestors, child_path, tree_path
 from l2sync.modtree.generations import is_deliberate
+from l2sync.modtree.overtaken import is_overtaken
 from l2sync.modtree.replicas import lineage
 from l2sync.node.api import BatchKey
 from l2sync.node.base.context import Context
@@ -30,15 +31,15 @@ _TIMEOUT = 5 * SECOND
 
 @dataclass(slots=True)
 class _Doubt:
-    """The new content of a batch in directories that are closed at its origin, and open here."""
+    """The new content and rights of a batch in directories that are closed at its origin, and open here."""
 
     files: dict[TreePath, Entry] = field(default_factory=dict)
     openers: set[int] = field(default_factory=set)
     """The lineages of the other nodes that may have opened the directories."""
     unopened: set[TreePath] = field(default_factory=set)
     """The files whose directory no user has opened. It has only lost a conflict."""
-    relayed: set[TreePath] = field(default_factory=set)
-    """Those of them that a joining host has from a member, and keeps in a closed directory of its own."""
+    stale: set[TreePath] = field(default_factory=set)
+    """The files that are overtaken, or that a joining host has from a member and keeps in its own closed directory."""
 
     def covers(self, other: _Doubt) -> bool:
         return other.openers <= self.openers and other.files.keys() <= self.files.keys()
@@ -80,8 +81,7 @@ class OpenerInquiries:
 
     def holds(self, batch: IncomingBatch, now: int) -> bool:
         """Whether a batch must wait for replies. This begins its inquiry, if it needs one."""
-        doubt = _doubt_about(batch)
-        if not doubt.files:
+        if not (doubt := _doubt_about(self.ctx, batch)).files:
             self.forget(batch.key)
             return False
         inquiry = self._inquiries.get(batch.key)
@@ -100,10 +100,10 @@ class OpenerInquiries:
         """
         if (inquiry := self._inquiries.pop(batch.key, None)) is None:
             return entries, set()
-        doubt = _doubt_about(batch)
+        doubt = _doubt_about(self.ctx, batch)
         files = doubt.files.keys()
         # A reply doesn't tell whether the opener's directory is still open. Its own batch will.
-        from_opener = inquiry.outdated | (inquiry.shown & doubt.relayed)
+        from_opener = inquiry.outdated | (inquiry.shown & doubt.stale)
         left_out = files & from_opener if inquiry.is_answered else set(files)
         batch.put_off.update(dict.fromkeys(sorted(left_out), CATCHING_UP))
         batch.shared.caught_up.skip(sorted(left_out), now)
@@ -133,8 +133,7 @@ class OpenerInquiries:
         peers = {peer.session: peer.id for peer in self.ctx.online()}
         for probe in inquiry.probes:
             for message in probe.requests(again) if probe.session in peers else ():
-                payload = pack_updtree(inquiry.shared.tag, 0, message)
-                self.ctx.cluster.send(Kind.UPDTREE, payload, now, peers[probe.session])
+                self.ctx.send_about(inquiry.shared, message, now, peers[probe.session])
 
     def handle_timer(self, now: int) -> None:
         """Repeat requests, and resume the commits whose inquiries have timed out."""
@@ -152,21 +151,23 @@ class OpenerInquiries:
         self._inquiries.pop(key, None)
 
 
-def _doubt_about(batch: IncomingBatch) -> _Doubt:
+def _doubt_about(ctx: Context, batch: IncomingBatch) -> _Doubt:
     shared, doubt = batch.shared, _Doubt()
     pairs = [(closed, mine) for closed in batch.closed if (mine := opened_here(shared, closed))]
     openers = {closed.path: possible_openers(shared, closed, mine) for closed, mine in pairs}
     lost = {closed.path for closed, mine in pairs if not is_deliberate(closed, mine)}
     written = {closed.path for closed, _ in pairs if closed.version.dots}
+    sender = next((state.replica for peer, state in ctx.sharing(shared) if peer.id == batch.peer), 0) if pairs else 0
     for entry in batch.relevant if pairs else ():
-        above = openers.keys() & ancestors(entry.path)
-        if above and is_other_file(mine := shared.tree.get(entry.path), entry) and is_news(mine, entry):
+        above, mine = openers.keys() & ancestors(entry.path), shared.tree.get(entry.path)
+        overtaken = is_overtaken(mine, entry, (pair for pair in pairs if pair[0].path in above), sender)
+        if above and (overtaken or is_other_file(mine, entry)) and is_news(mine, entry):
             doubt.files[entry.path] = entry
             doubt.openers.update(*(openers[path] for path in above))
             if above & lost:
                 doubt.unopened.add(entry.path)
-                if not entry.found and written.isdisjoint(above & lost):
-                    doubt.relayed.add(entry.path)
+            if overtaken or (above & lost and not entry.found and written.isdisjoint(above & lost)):
+                doubt.stale.add(entry.path)
     return doubt
 
 

@@ -1,0 +1,30 @@
+"""Recognises a write to a file that a later opening of its directory has overtaken (decision 135). Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from .entry import Entry, Kind
+from .generations import writes
+from .opened_directory import NOT_OWNER
+from .replicas import lineage
+
+
+def is_overtaken(mine: Entry | None, theirs: Entry, above: Iterable[tuple[Entry, Entry]], sender: int) -> bool:
+    """Whether a write that shares a private file arrives after its writer's opening, which waits for no such file.
+
+    ``above``: each opened directory above it, as its batch has it and as it is here. ``sender``: the current replica id
+    of the batch's origin. If that lacks what it wrote under an earlier id, it was rolled back: no newer batch follows.
+    """
+    if mine is None or not mine.kind is theirs.kind is Kind.FILE or mine.dot == theirs.dot or mine.mode & NOT_OWNER:
+        return False
+    if not theirs.mode & NOT_OWNER and theirs.uid == mine.uid:
+        return False
+    later = {
+        replica
+        for closed, opened in above
+        for replica, counter in writes(opened.version)
+        if closed.version.dots and counter > closed.version.counter(replica)
+    }
+    writer = lineage(theirs.dot[0])
+    return sender in later if lineage(sender) == writer else writer in map(lineage, later)
