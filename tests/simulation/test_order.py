@@ -9,6 +9,7 @@ import pytest
 
 from l2sync.modtree import Kind, tree_path
 from l2sync.node.api import LockRequest, UnlockRequest
+from l2sync.node.convergence.catch_up_responder import CatchUpResponder
 from tests.rig.simulated_segment import Rules
 from tests.rig.world import MS, SECOND, Host, World
 
@@ -139,6 +140,33 @@ def test_a_link_follows_what_another_host_has_built() -> None:
     assert world.run(60 * SECOND, lambda: files_in(deployer, b"releases/2") == FILES)
     world.symlink(deployer, b"current", b"releases/2")
     serves_whole_releases(world, b"releases/2")
+
+
+@pytest.mark.parametrize("compared_s_ago", [1, pytest.param(30, marks=pytest.mark.system)])
+def test_a_link_follows_another_hosts_rename_that_was_deferred(
+    monkeypatch: pytest.MonkeyPatch, compared_s_ago: int
+) -> None:
+    world = cluster()
+    builder, deployer, behind = world.hosts
+    state = behind.node.ctx.trees["www"].caught_up
+    write_release(world, builder, b"stage")
+    settled(world)
+    state.missed(world.now)
+    world.symlink(deployer, b"first", b"nothing")
+    assert world.run(5 * SECOND, lambda: b"first" in behind.disk.files)
+    world.run(compared_s_ago * SECOND)
+    compare = CatchUpResponder.compare  # the builder replies late
+    monkeypatch.setattr(
+        CatchUpResponder, "compare", lambda one, *more: one.ctx is builder.node.ctx or compare(one, *more)
+    )
+    state.forget(builder.node.ctx.cluster.session)
+    state.missed_at = world.now
+    world.rename(builder, b"stage", b"live")
+    assert world.run(SECOND, lambda: b"live" in deployer.disk.files)
+    assert b"live" not in behind.disk.files
+    world.symlink(deployer, b"current", b"live")
+    assert world.run(5 * SECOND, lambda: current(behind) == b"live")
+    assert files_in(behind, b"live") == FILES
 
 
 @pytest.mark.parametrize("has_to_compare", [False, True])

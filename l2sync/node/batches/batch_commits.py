@@ -134,7 +134,7 @@ class BatchCommits:
             shared.offer([entry.path for entry in event.applied if entry.path in batch.rounds.gave_way], now)
             self.opening_gate.committed(batch, batch.rounds.doing, now)
             if batch.maybe_missed:
-                shared.unsent.pointers.maybe_missed.update(entry.path for entry in event.applied if not entry.deleted)
+                shared.unsent.pointers.relay(event.applied)
             if batch.rounds.conflict_copies:
                 copies = shared.unsent.pointers.copies
                 copies.update(*batch.rounds.conflict_copies.values())

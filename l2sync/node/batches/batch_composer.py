@@ -81,10 +81,8 @@ class BatchComposer:
         self._name_changes(shared)
         while (lane := self._next_lane(shared, now)) is not None:
             if lane is Lane.POINTERS:
-                settings, lock_over = (
-                    self.ctx.settings,
-                    partial(_lock_over, self.ctx.cluster.lock_manager.users(shared.name_tag)),
-                )
+                settings = self.ctx.settings
+                lock_over = partial(_lock_over, self.ctx.cluster.lock_manager.users(shared.name_tag))
                 chosen, fresh = choose_pointers(shared, settings.batch_entries, settings.batch_bytes, lock_over)
                 over = next((lock_over(entry) for entry in chosen if entry.kind is not Kind.DIR), None)
             else:

@@ -98,6 +98,7 @@ class IncomingBatches(Component):
                 self._pass_over(peer, key, now)
                 return
             batch = self.batches[key] = IncomingBatch(key, peer, shared)
+            batch.maybe_missed = shared.unsent.pointers.replay is not None or now < shared.unsent.pointers.relays_until
         batch.progress_at = now
         if not message.entries and batch.content is not ContentState.LISTING:
             return  # the origin only says that the content is still to come

@@ -25,10 +25,9 @@ def without_early_pointers(ctx: Context, batch: IncomingBatch, entries: list[Ent
         return entries
     if peer.pinged and not ctx.supports(peer, Feature.CATCH_UP):
         return entries
-    if any(entry.is_pointer for entry in entries):
-        state.defer(peer, batch.number)
-    if peer.session not in state.deferred:
+    if not (has_pointers := any(entry.is_pointer for entry in entries)) and peer.session not in state.deferred:
         return entries
+    state.defer(peer, batch.number if has_pointers else 0, ctx.now)
     directories, known = state.directories, len(state.directories)
     added = list[TreePath]()
     for entry in sorted(entries, key=lambda one: one.path):

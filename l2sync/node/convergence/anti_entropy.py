@@ -162,11 +162,7 @@ class AntiEntropy(Component):
 
     def next_deadline(self) -> int | None:
         """When to check again (ns); None if all trees are equal."""
-        due = None
-        for name, shared in self.ctx.trees.items():
-            if self._rounds[name].differ_since is not None or self._waiting[name]:
-                due = earliest((due, self._deadline(shared)))
-        return due
+        return earliest(map(self._deadline, self.ctx.trees.values()))
 
     def _deadline(self, shared: SharedTree) -> int | None:
         if self._waiting[shared.name]:

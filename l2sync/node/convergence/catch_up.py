@@ -18,7 +18,7 @@ from l2sync.node.base.context import Context, TreeReadiness, readiness
 from l2sync.node.base.per_tree import PerTree
 from l2sync.node.batches.incoming_batches import IncomingBatches
 from l2sync.node.batches.probe import MAX_PREFIX, Place, parts
-from l2sync.node.tree.caught_up import stream_gaps
+from l2sync.node.tree.caught_up import RELAY_PERIOD, stream_gaps
 from l2sync.node.tree.shared_tree import SharedTree
 
 PIECES_PER_REQUEST = 64
@@ -78,7 +78,7 @@ class CatchUp(Component):
             for known, state in self.ctx.trees_of(peer):
                 if known.caught_up.with_peer(peer) or readiness(state) != TreeReadiness.READY:
                     continue
-                if now - known.caught_up.missed_at < _STALE_PING or peer.session in known.caught_up.deferred:
+                if now - known.caught_up.missed_at < _STALE_PING or known.caught_up.deferred:
                     continue
                 if not known.scanned or self._under_way(known):
                     continue
@@ -156,7 +156,7 @@ class CatchUp(Component):
             # The reply has another stream than the batches, so one that follows it may have been deferred already.
             overtaken = shared.caught_up.deferred.get(session, 0) > reply.last_batch
             if not overtaken and comparison.misses == _misses(shared, peer):
-                shared.caught_up.reached(peer, reply.last_batch)
+                shared.caught_up.reached(peer, reply.last_batch, now + RELAY_PERIOD // 2)
                 self.ctx.counters["catch_ups"] += 1
 
 

@@ -17,6 +17,7 @@ from l2sync.node.base.per_tree import PerTree
 from l2sync.node.batches.incoming_batches import IncomingBatches
 from l2sync.node.batches.outgoing_batches import OutgoingBatches
 from l2sync.node.safety.tombstone_gc import TombstoneGc
+from l2sync.node.tree.caught_up import RELAY_PERIOD
 from l2sync.node.tree.shared_tree import SharedTree
 
 from .anti_entropy import MANY, to_tree_piece
@@ -80,12 +81,11 @@ class CatchUpResponder(Component):
 
     def _go_on(self, peer: int, shared: SharedTree, comparison: _Comparison, now: int) -> None:
         """Offer some more of what the peer lacks, and reply after the last."""
-        request = comparison.request
-        if request is None or not _has_room(shared):
+        if (request := comparison.request) is None or not _has_room(shared):
             return
         paths = list(islice(comparison.lacking, _PATHS_AT_ONCE))
         self._offer(shared, paths, set(paths), now)
-        comparison.active_at = now
+        comparison.active_at, shared.unsent.pointers.relays_until = now, now + RELAY_PERIOD
         if len(paths) == _PATHS_AT_ONCE:
             return
         comparison.request = None
@@ -115,27 +115,22 @@ class CatchUpResponder(Component):
 
     def cluster_reported(self, event: Event, now: int) -> None:
         """A peer is online or offline."""
-        if isinstance(event, PeerOffline):
-            for shared in self.ctx.trees.values():
+        for shared in self.ctx.trees.values():
+            if isinstance(event, PeerOffline):
                 self._end(event.id, shared)
-        elif isinstance(event, PeerOnline):
-            for shared in self.ctx.trees.values():
+            elif isinstance(event, PeerOnline):
                 self._mark_batches(shared)
 
     def _mark_batches(self, shared: SharedTree) -> None:
         """Note that a peer may miss the batches now under way. Comparing with this node would not show it that."""
         for batch in self._incoming_batches.batches.values():
-            if batch.shared is shared:
-                batch.maybe_missed = True
+            batch.maybe_missed |= batch.shared is shared
         for own in self._outgoing_batches.batches.values():
-            if own.shared is shared:
-                own.maybe_missed = True
+            own.maybe_missed |= own.shared is shared
 
     def handle_timer(self, now: int) -> None:
         """Go on with long lists of what peers lack, and forget comparisons that were given up."""
         for shared in self.ctx.trees.values():
-            if shared.unsent.pointers.replay is None:
-                continue
             for peer, comparison in list(self._comparisons[shared].items()):
                 if now - comparison.active_at > _TIMEOUT:
                     self._end(peer, shared)
@@ -145,8 +140,7 @@ class CatchUpResponder(Component):
     def next_deadline(self) -> int | None:
         """When a list can go on (ns); None if none can."""
         for shared in self.ctx.trees.values():
-            may = shared.unsent.pointers.replay is not None and _has_room(shared)
-            if may and any(one.request is not None for one in self._comparisons[shared].values()):
+            if any(one.request is not None for one in self._comparisons[shared].values()) and _has_room(shared):
                 return self.ctx.timed_at
         return None
 

@@ -6,10 +6,13 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from itertools import islice
 
+from l2sync.base.time_units import SECOND
 from l2sync.cluster import Peer
 from l2sync.modtree import TreePath
 
 _MAX_SKIPPED = 10_000
+RELAY_PERIOD = 20 * SECOND
+"""For so long (ns) after a comparison, its responder counts all batches as maybe missed. Its peer relies on half."""
 
 
 @dataclass(slots=True)
@@ -26,23 +29,25 @@ class CaughtUp:
     """When the last one was, or was still under way (ns)."""
     skipped: set[TreePath] = field(default_factory=set)
     """The paths that `skip` has counted since all digests were last equal."""
-    _since: dict[int, tuple[int, int]] = field(default_factory=dict)
-    """The peers that are caught up with: the last batch that came too early, and `stream_gaps` then."""
+    _since: dict[int, tuple[int, int, int]] = field(default_factory=dict)
+    """The peers that are caught up with: the last batch that came too early, `stream_gaps`, and ``relays_until``."""
 
     def with_peer(self, peer: Peer, batch: int | None = None) -> bool:
         """Whether the pointers in this batch of a peer may be committed. None: in those that it begins from now on."""
         since = self._since.get(peer.session)
         return since is not None and since[1] == stream_gaps(peer) and (batch is None or batch > since[0])
 
-    def reached(self, peer: Peer, last_batch: int = 0) -> None:
+    def reached(self, peer: Peer, last_batch: int = 0, relays_until: int = 0) -> None:
         """This node has everything of a peer, or will get it before the pointers in batches after ``last_batch``."""
-        self._since[peer.session] = last_batch, stream_gaps(peer)
-        self._settle(peer.session)
+        self.forget(peer.session)
+        self._since[peer.session] = last_batch, stream_gaps(peer), relays_until
 
-    def defer(self, peer: Peer, batch: int) -> None:
-        """Pointers of this batch were not taken. No later pointer may be, until this node has caught up."""
-        self._since.pop(peer.session, None)
-        self.deferred[peer.session] = max(batch, self.deferred.get(peer.session, 0))
+    def defer(self, peer: Peer, batch: int, now: int) -> None:
+        """Pointers of this batch were not taken. Until a catch-up, only peers that relay them may send later ones."""
+        # Expired comparisons are repeated at once. Else two peers with backlogs would defer each other's replays.
+        self.deferred |= {one: 0 for one, since in self._since.items() if 0 < since[2] <= now}
+        self._since = {one: since for one, since in self._since.items() if one != peer.session and now < since[2]}
+        self.deferred[peer.session], self.missed_at = max(batch, self.deferred.get(peer.session, 0)), now
 
     def missed(self, now: int) -> None:
         """A batch will not be committed here. Any peer may have committed it."""
@@ -67,9 +72,6 @@ class CaughtUp:
     def forget(self, session: int) -> None:
         """A peer is offline, or can't help this node to catch up."""
         self._since.pop(session, None)
-        self._settle(session)
-
-    def _settle(self, session: int) -> None:
         self.deferred.pop(session, None)
         if not self.deferred:
             self.directories.clear()

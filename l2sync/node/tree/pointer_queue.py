@@ -33,6 +33,8 @@ class PointerQueue:
     """Conflict copies that this node has made as a receiver. No batch carried them, so the next group sends them."""
     maybe_missed: set[TreePath] = field(default_factory=set)
     """What this node has committed of batches that a peer may have missed unknowingly. The next group sends it."""
+    relays_until: int = 0
+    """All batches that arrive before this time (ns), or during a replay, are such. A peer may be deferring them."""
 
     def __len__(self) -> int:
         """The number of pointers that are in no batch yet."""
@@ -76,6 +78,14 @@ class PointerQueue:
         """Dissolve the current group, because more changes have turned up that it has to follow."""
         self.waiting.update(self.group)
         self.group, self.blockers = {}, set()
+
+    def relay(self, entries: Iterable[Entry]) -> None:
+        """Add committed entries to ``maybe_missed``. Pointers that they have replaced are queued again."""
+        paths = {entry.path: entry.deleted for entry in entries}
+        self.maybe_missed.update(path for path, deleted in paths.items() if not deleted)
+        if replaced := [path for path in paths if path in self.group or path in self.in_flight]:
+            self.regroup()
+            self.waiting = dict.fromkeys(replaced, False) | self.waiting
 
     def follow_successors(self, entries: Iterable[Entry], until: int) -> None:
         """These entries could not be sent, so later groups follow their next versions, if those come in time."""
