@@ -338,9 +338,14 @@ class Rights(Judge):
         above = [disk.shown[one] for one in ancestors(path) if one in disk.shown]
         writes = [disk.shown[path]] if path in disk.shown else []
         writes = writes or [act for act in self.record.acts if same_content(act.after, disk.view[path])]
-        changed = [act for one in ancestors(path) for act in self.record.by_path[one] if disk.arrived & act.bit]
-        changed = [act for act in changed if any(map(act.follows, self.record.by_path[act.path]))]
-        return any(one.is_concurrent(other) for one in changed for other in (*above, *writes))
+        acts = (act for one in ancestors(path) for act in self.record.by_path[one])
+        changed = [act for act in acts if any(map(act.follows, self.record.by_path[act.path]))]
+        # Of equal acts, the record takes the earliest for the one that has arrived. It may have been a later one.
+        equal = [act for act in changed if (one := disk.shown.get(act.path)) and act.follows(one)]
+        equal = [act for act in equal if act.after == disk.view.get(act.path)]
+        if any(one.is_concurrent(write) for one in equal for write in writes):
+            return True
+        return any(one.is_concurrent(other) for one in changed if disk.arrived & one.bit for other in (*above, *writes))
 
 
 def _files_at(view: View, paths: Iterable[str]) -> list[str]:
