@@ -148,9 +148,10 @@ class ChangedPaths:
             told = self._options.ahead.get(path)
         return told if told is not None and told[0] == signature(status) and status.st_nlink == 1 else None
 
-    def linked_names(self) -> dict[TreePath, Row]:
-        """Other names that the inodes of changed paths have, or had, with their rows in the index."""
-        return self._links.linked_names()
+    def linked_names(self, replaced: set[TreePath], visited: set[TreePath]) -> dict[TreePath, Row]:
+        """Unvisited names of the inodes that changed, deleted or ``replaced`` paths have or had, with their rows."""
+        names = self._links.linked_names(self._conclusions.gone | replaced)
+        return {path: row for path, row in names.items() if path not in visited}
 
     def conclude_links(self) -> None:
         """Conclude what was read of names of one inode, when all of them are known."""

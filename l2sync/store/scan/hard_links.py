@@ -6,7 +6,8 @@ long as the disk groups the paths as the index does, the labels stay, whoever ch
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container, Hashable, Iterable, Iterator
+import itertools
+from collections.abc import Callable, Collection, Container, Hashable, Iterable, Iterator
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -94,12 +95,8 @@ def _kept_labels(inodes: dict[Hashable, list[Name]]) -> dict[Hashable, list[tupl
 
 def _fresh(paths: list[TreePath], taken: Callable[[bytes, list[TreePath]], bool]) -> bytes:
     """Make a label from the paths, so that nodes which find the same links by themselves agree on it."""
-    salt = 0
-    while True:
-        digest = blake3(b"%d\0" % salt + b"\0".join(paths)).digest(length=_LABEL)
-        if not taken(digest, paths):
-            return digest
-        salt += 1
+    digests = (blake3(b"%d\0" % salt + b"\0".join(paths)).digest(length=_LABEL) for salt in itertools.count())
+    return next(digest for digest in digests if not taken(digest, paths))
 
 
 @dataclass(slots=True)
@@ -127,14 +124,15 @@ class LinkedNames:
         """Add a path."""
         self._met[path] = sighting
 
-    def linked_names(self) -> dict[TreePath, Row]:
-        """Other paths that shared an inode or a label with these, with their rows in the index."""
+    def linked_names(self, gone: Collection[TreePath] = ()) -> dict[TreePath, Row]:
+        """Other paths that shared an inode or a label with these, or a label with ``gone``, with their index rows."""
         found: dict[TreePath, Row] = {}
         # Each inode and each label is looked up once, however many of its names were met.
         inodes = {self._inode(path, sighting.signature): path for path, sighting in self._met.items()}
         for path in inodes.values():
             found |= self._spaces.beside(path, self._index.sharing(signed_inode(self._met[path].signature)))
-        for label in {_label(sighting.row) for sighting in self._met.values()} - {b""}:
+        former = self._index.rows(gone).values() if gone else ()
+        for label in set(map(_label, (*former, *(sighting.row for sighting in self._met.values())))) - {b""}:
             found |= self._index.labelled(label)
         return {path: row for path, row in found.items() if path not in self._met and not self._beneath.closed(path)}
 

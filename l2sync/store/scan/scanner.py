@@ -146,8 +146,8 @@ class Scanner:
         return False
 
     def _scan_linked_names(self, directories: Directories) -> None:
-        """Scan the other hard links of what was scanned, since a change of one changes all."""
-        while mates := {path: row for path, row in self._changes.linked_names().items() if path not in self._visited}:
+        """Scan the other hard links of what was scanned, or is gone, since a change of one changes all."""
+        while mates := self._changes.linked_names(self._kind_changed, self._visited):
             for path, row in sorted(mates.items()):
                 self._known[path] = row.signature
                 self._visited.add(path)

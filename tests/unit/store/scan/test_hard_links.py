@@ -48,6 +48,16 @@ def test_links_arrive_as_links(linked: Pair) -> None:
     assert same(b.root, "p", "q", "d/r") and not same(b.root, "p", "alone")
 
 
+@pytest.mark.parametrize("successor", ["nothing", "file", "directory"])
+def test_a_write_through_a_name_that_is_gone_is_found_at_the_others(linked: Pair, successor: str) -> None:
+    a, _ = linked
+    (name := a.root / "d" / "r").write_text("two")
+    name.unlink()
+    if successor != "nothing":
+        name.mkdir() if successor == "directory" else name.touch()
+    assert {seen.path for seen in a.store.scan([TreePath(b"d/r")])} >= {b"p", b"q", b"d/r"}
+
+
 def test_their_content_is_staged_once(pair: Pair) -> None:
     a, b = pair
     (a.root / "p").write_bytes(random.Random(1).randbytes(300_000))
