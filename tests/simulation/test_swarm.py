@@ -44,6 +44,12 @@ def test_no_host_is_cut_off_farther_than_frames_are_handed_on(seed: int) -> None
         assert reached | 1 << host == everybody
 
 
+@pytest.mark.system
+@pytest.mark.slow
+def test_a_joining_host_that_may_be_the_opener_is_not_left_waiting_for_itself() -> None:
+    assert told(make(249771475)) is None
+
+
 @pytest.mark.seeds(quick=1, deep=200)
 def test_a_seed_breaks_no_promise(seed: int) -> None:
     assert told(make(seed)) is None, f"tools/swarm --from {seed} --seeds 1 tells it in short"

@@ -166,7 +166,8 @@ def _doubt_about(ctx: Context, batch: IncomingBatch) -> _Doubt:
             doubt.openers.update(*(openers[path] for path in above))
             if above & lost:
                 doubt.unopened.add(entry.path)
-            if overtaken or (above & lost and not entry.found and written.isdisjoint(above & lost)):
+            is_relayed = bool(above & lost) and not entry.found and written.isdisjoint(above & lost)
+            if overtaken or (is_relayed and not any(lineage(sender) in openers[path] for path in above)):
                 doubt.stale.add(entry.path)
     return doubt
 
