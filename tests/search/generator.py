@@ -5,6 +5,7 @@ Each scenario uses a random subset of the operations and of the paths (swarm tes
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from random import Random
 
 from msgspec.structs import replace
@@ -58,6 +59,8 @@ _OUTAGES_MS = (1, 1, 50, 300, 300, 1000, 2500, 2500, 4000, 4000, 4000, 6000, 12_
 _MAX_OPERATIONS = 30
 _PERMISSIONS = 0.15
 """The share of scenarios that are mostly about owners and modes: a disclosure takes several such changes."""
+_RACES = 0.3
+"""The share of scenarios in which changes race with scans and commits. A random gap seldom hits one."""
 
 
 def make(seed: int) -> Scenario:
@@ -70,6 +73,8 @@ def make(seed: int) -> Scenario:
         operations += chooser.next()
     if chooser.bulk and rng.random() < 0.3:  # the deletion guard counts entries that are older than a minute
         operations[0] = replace(operations[0], after_ms=61_000)
+    if (races := Random(f"races {seed}")).random() < _RACES:
+        operations = list(_with_races(operations, hosts, races))
     return Scenario(
         seed,
         hosts,
@@ -84,6 +89,17 @@ def make(seed: int) -> Scenario:
         approve=rng.random() < 0.5,
         mtu=rng.choice((1500, 9000)),
     )
+
+
+def _with_races(operations: list[Operation], hosts: int, rng: Random) -> Iterator[Operation]:
+    """Let some changes follow a similar one, just when their host scans or commits that."""
+    for op in operations:
+        if op.do not in CHANGES or rng.random() > (0.9 if op.do in ("deploy", "save") else 0.2):
+            yield op
+            continue
+        path = rng.choice([one for one in FILES if one != op.other]) if op.path in FILES else op.path
+        yield replace(op, host=rng.choice((op.host, op.host, rng.randrange(hosts))), path=path, ms=0)
+        yield replace(op, after_ms=30, after_jobs=rng.choice((1, 1, 1, 2, 3, 4)), ms=0)
 
 
 def mutate(scenario: Scenario, seed: int) -> Scenario:

@@ -214,6 +214,9 @@ class Host:
         self.full = False
         self.stalled_until = 0
         self._rng = Random(f"{world.scenario.seed} {number}")
+        self._job_steps = 0
+        self._races: dict[int, trio.Event] = {}
+        """By the number of a job's step: what the operations wait for that are to race with it."""
         self.configure(invited=False)
 
     @property
@@ -244,7 +247,15 @@ class Host:
     def job_delay(self, queued: int) -> int:
         slow = self._rng.random() < self.world.scenario.slow_jobs
         delay = int(100 * MS * self._rng.random() ** 2) if slow else self._rng.randrange(20_000, 400_000)
+        self._job_steps += 1
+        if (race := self._races.pop(self._job_steps, None)) is not None:
+            race.set()
+            delay += 2 * MS
         return max(queued + delay, self.stalled_until - self.world.now)
+
+    async def wait_for_jobs(self, count: int) -> None:
+        """Return when the agent has posted or finished so many further jobs. The last one is delayed for the caller."""
+        await self._races.setdefault(self._job_steps + count, trio.Event()).wait()
 
     async def start(self) -> None:
         self.note(f"the agent starts{' (0.2.0)' * self.released}")

@@ -28,6 +28,8 @@ async def carry_out(world: World, op: Operation) -> None:
     host = world.hosts[op.host]
     with trio.move_on_after(_FRAMES_S):
         await world.wait_for_frames(op.after_frames)
+        if op.after_jobs:
+            await host.wait_for_jobs(op.after_jobs)
     host.note(str(op))
     if hasattr(User, op.do):
         await _act(host, op)

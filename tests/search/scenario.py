@@ -21,6 +21,8 @@ class Operation(msgspec.Struct, frozen=True, omit_defaults=True):
     """The time since the operation before it began."""
     after_frames: int = 0
     """Then it waits until so many frames of changes were sent, for a moment at most. The next one doesn't."""
+    after_jobs: int = 0
+    """Or until its host's agent has posted or finished so many disk jobs. It runs before the agent's next step."""
 
     def __str__(self) -> str:
         numbers = [f"n={self.n}"] * bool(self.n) + [f"for {self.ms} ms"] * bool(self.ms)

@@ -53,7 +53,7 @@ def _simpler_operations(op: Operation) -> Iterator[Operation]:
         yield replace(op, n=0)
     if op.ms:
         yield replace(op, ms=0)
-    if op.after_frames:
-        yield replace(op, after_frames=0)
+    if op.after_frames or op.after_jobs:
+        yield replace(op, after_frames=0, after_jobs=0)
     if op.after_ms > 1000:
         yield replace(op, after_ms=1000)
