@@ -89,8 +89,7 @@ class IncomingBatches(Component):
 
     def entries(self, peer: int, key: BatchKey, shared: SharedTree, message: Entries, now: int) -> None:
         """Take one message of a batch's entries. Raises MalformedEntry."""
-        batch = self.batches.get(key)
-        if batch is None:
+        if (batch := self.batches.get(key)) is None:
             if message.first:
                 return  # it goes on with a batch that was dropped or passed over
             if sum(b.peer == peer for b in self.batches.values()) >= _MOST_BATCHES_PER_PEER:

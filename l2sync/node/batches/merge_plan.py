@@ -124,8 +124,7 @@ class MergePlan:
 
     def _settle(self, path: TreePath) -> bool:
         """Make a path what the things below it need. Returns whether the directory above may be affected."""
-        entry = self.view(path)
-        if entry is None:
+        if (entry := self.view(path)) is None:
             return True
         if entry.kind is Kind.DIR and not entry.lingers:
             return False

@@ -27,7 +27,6 @@ def without_early_pointers(ctx: Context, batch: IncomingBatch, entries: list[Ent
         return entries
     if not (has_pointers := any(entry.is_pointer for entry in entries)) and peer.session not in state.deferred:
         return entries
-    state.defer(peer, batch.number if has_pointers else 0, ctx.now)
     directories, known = state.directories, len(state.directories)
     added = list[TreePath]()
     for entry in sorted(entries, key=lambda one: one.path):
@@ -38,7 +37,9 @@ def without_early_pointers(ctx: Context, batch: IncomingBatch, entries: list[Ent
                 directories.add(entry.path)
                 added.append(entry.path)
     directories.difference_update(added[_MAX_DIRECTORIES - known :])
-    return [entry for entry in entries if entry.path not in batch.put_off]
+    if len(taken := [entry for entry in entries if entry.path not in batch.put_off]) < len(entries):
+        state.defer(peer, batch.number if has_pointers else 0, ctx.now)
+    return taken
 
 
 def _precedes_content(batch: IncomingBatch, entry: Entry) -> bool:
