@@ -93,8 +93,7 @@ class BusyFiles:
         file has changed during every scan for long. A large file that was overwritten once isn't busy. No other
         reading of the file may be under way.
         """
-        file = self._find(path, status)
-        if file is None:
+        if (file := self._find(path, status)) is None:
             return None
         rewritten = restless and file.rewritten_at_size == status.st_size
         whole = file.misses > (0 if status.st_size < SMALL or rewritten or file.chunks is not None else 1)
@@ -142,8 +141,7 @@ class BusyFiles:
         return next((file for file in self._files.values() if file.inode == (status.st_dev, status.st_ino)), None)
 
     def _add(self, path: TreePath, status: os.stat_result) -> _BusyFile | None:
-        file = self._find(path, status)
-        if file is None:
+        if (file := self._find(path, status)) is None:
             if len(self._files) >= MAX_FILES:
                 # Many files change once while they are sent. They must not take the places of those that go on.
                 suspects = (other for other, one in self._files.items() if one.chunks is None)

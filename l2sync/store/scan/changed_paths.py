@@ -54,6 +54,8 @@ class ChangedPaths:
             options.hasher.opened = conclusions.opened
         self._small_files = SmallFiles(beneath, options)
         self._links = LinkedNames(index, beneath)
+        self.skipped: set[TreePath] = set()
+        """Other names that are ignored or no files any more. They are left to the scans of their own changes."""
         self._list_bytes = 0
         """Bytes of the chunk lists that were collected."""
 
@@ -151,11 +153,11 @@ class ChangedPaths:
     def linked_names(self, replaced: set[TreePath], visited: set[TreePath]) -> dict[TreePath, Row]:
         """Unvisited names of the inodes that changed, deleted or ``replaced`` paths have or had, with their rows."""
         names = self._links.linked_names(self._conclusions.gone | replaced)
-        return {path: row for path, row in names.items() if path not in visited}
+        return {path: row for path, row in names.items() if path not in visited and path not in self.skipped}
 
     def conclude_links(self) -> None:
         """Conclude what was read of names of one inode, when all of them are known."""
-        for sighting in list(self._links.settle(self._conclusions.gone | self._conclusions.concluded)):
+        for sighting in list(self._links.settle(self._conclusions.gone | self._conclusions.concluded | self.skipped)):
             self._conclusions.found.unmatched_links.add(signed_inode(sighting.signature))
             self._conclusions.conclude(sighting)
 

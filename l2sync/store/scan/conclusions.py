@@ -82,8 +82,7 @@ class Conclusions:
         A directory that is removed and made again at once looks as the index has it, but other nodes have heard of its
         deletion.
         """
-        told = self._ahead.get(path)
-        if told is None:
+        if (told := self._ahead.get(path)) is None:
             return False
         row = self._index.row(path)
         return row is not None and row.alive and not row.entry().same_state(told[1])

@@ -61,8 +61,7 @@ class FileReader:
         moving = self._moving.get(owned(status))
         if moving is not None and moving[0].size <= status.st_size:
             return msgspec.structs.replace(moving[0], path=path, link_group=b""), moving[1]
-        known = self._read.get((status.st_dev, sig))
-        if known is None:
+        if (known := self._read.get((status.st_dev, sig))) is None:
             rows = self._spaces.beside(path, self._index.sharing(status.st_ino)).values()
             mates = [row.entry() for row in rows if row.signature == sig]
             if mates:

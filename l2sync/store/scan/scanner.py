@@ -149,6 +149,10 @@ class Scanner:
         """Scan the other hard links of what was scanned, or is gone, since a change of one changes all."""
         while mates := self._changes.linked_names(self._kind_changed, self._visited):
             for path, row in sorted(mates.items()):
+                is_directory = (status := directories.seen(path)) is not None and stat.S_ISDIR(status.st_mode)
+                if is_directory or directories.is_gone(path) or self._listing.leaves_out(path):
+                    self._changes.skipped.add(path)
+                    continue
                 self._known[path] = row.signature
                 self._visited.add(path)
                 self._scan_named(path, directories)
@@ -177,8 +181,7 @@ class Scanner:
 
     def _scan_named(self, path: TreePath, directories: Directories) -> None:
         try:
-            status = directories.stat(path)
-            if status is None:
+            if (status := directories.stat(path)) is None:
                 self._vanished(path, directories)
                 return
             if self._listing.is_private(status):

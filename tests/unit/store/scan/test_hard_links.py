@@ -58,6 +58,27 @@ def test_a_write_through_a_name_that_is_gone_is_found_at_the_others(linked: Pair
     assert {seen.path for seen in a.store.scan([TreePath(b"d/r")])} >= {b"p", b"q", b"d/r"}
 
 
+@pytest.mark.parametrize("fate", ["removed", "renamed", "ignored", "a directory"])
+@pytest.mark.parametrize("change", ["write", "unlink"])
+def test_another_name_that_is_no_synced_file_is_left_to_its_own_scan(linked: Pair, change: str, fate: str) -> None:
+    a, _ = linked
+    if fate == "ignored":
+        (a.root / ".l2syncignore").write_text("d/\n")
+        a.scan()
+    (a.root / "p").write_text("two")
+    if change == "unlink":
+        (a.root / "p").unlink()
+    if fate == "removed":
+        shutil.rmtree(a.root / "d")
+    elif fate == "renamed":
+        (a.root / "d").rename(a.root / "e")
+    elif fate == "a directory":
+        (a.root / "d/r").unlink()
+        (a.root / "d/r/s").mkdir(parents=True)
+    assert {entry.path for entry in a.scan(b"p")} - {b""} == {b"p", b"q"}
+    assert (b"d/r" in {entry.path for entry in a.scan(b"d", b"d/r", b"e")}) == (fate != "ignored")
+
+
 def test_their_content_is_staged_once(pair: Pair) -> None:
     a, b = pair
     (a.root / "p").write_bytes(random.Random(1).randbytes(300_000))
