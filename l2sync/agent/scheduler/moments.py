@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from l2sync.modtree import ROOT, Kind, Observation, TreePath, parent
+from l2sync.modtree import ROOT, Kind, Observation, TreePath, ancestors, parent
 from l2sync.modtree.order import Change, Moment
 from l2sync.store import Naming, ScanResult
 
@@ -69,7 +69,9 @@ class _Classifier:
         return self._moment(path, None)
 
     def _moment(self, path: TreePath, event: NameEvent | None) -> Moment:
-        heard, number = (self._now, 0) if event is None else event[:2]
+        """An event is void if a directory above the path was made later: a new directory is not watched at once."""
+        made = (one[:2] for one in map(self._event, ancestors(path)) if one and one.naming is Naming.CREATED)
+        heard, number = (self._now, 0) if event is None or max(made, default=(0, 0)) > event[:2] else event[:2]
         ctime = self._found.ctime(path)
         return Moment(heard, number, heard if ctime is None else min(heard, ctime - self._epoch))
 

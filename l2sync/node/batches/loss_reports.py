@@ -73,8 +73,7 @@ class LossReports:
         """
         assert batch.batch_receiver is not None
         for_all = batch.batch_receiver.for_all(now)  # first, since it depends on what is not reported yet
-        report = batch.batch_receiver.report(now)
-        if report is None:
+        if (report := batch.batch_receiver.report(now)) is None:
             return
         if report.lacks and for_all and self.ctx.cluster.cluster_state.way is not FanOut.CHAIN:
             self.ctx.cluster.send_now(Kind.REPAIR, replace(report, origin=batch.peer).pack())

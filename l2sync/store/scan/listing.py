@@ -87,8 +87,7 @@ class Listing:
 
     def names(self, path: TreePath, fd: int) -> Names:
         """The names in an open directory, with those of its conflict copies in the copy area. Raises OSError."""
-        folder = open_folder(self._beneath.system(path), fd)
-        if folder is None:
+        if (folder := open_folder(self._beneath.system(path), fd)) is None:
             return names_in(fd)
         copies = {name for name, directory in names_in(folder) if has_copy_name(name) and not directory}
         return chain(((name, False) for name in copies), (one for one in names_in(fd) if one[0] not in copies))
