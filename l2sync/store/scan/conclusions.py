@@ -82,10 +82,10 @@ class Conclusions:
         A directory that is removed and made again at once looks as the index has it, but other nodes have heard of its
         deletion.
         """
-        if (told := self._ahead.get(path)) is None:
+        if (reported := self._ahead.get(path)) is None:
             return False
         row = self._index.row(path)
-        return row is not None and row.alive and not row.entry().same_state(told[1])
+        return row is not None and row.alive and not row.entry().same_state(reported[1])
 
     def missing(self, path: TreePath) -> None:
         """Report a path as deleted, unless it is on a file system that can't be seen now."""
