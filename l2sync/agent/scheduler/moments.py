@@ -37,8 +37,7 @@ class _Classifier:
         own = self._renamed_at(path) if path in self._records or path in self._found.moved else None
         renamed = own is not None or above is not None
         if own is None and seen.kind is _LINK:
-            event = self._event(path)
-            own = self._moment(path, event) if event is not None or above is None else None
+            own = self._moment(path, self._event(path))
         elif not renamed:
             return Change(seen)
         is_pointer = seen.kind is _LINK or (own is not None and seen.kind is not _DIR)
@@ -90,4 +89,4 @@ def _later(own: Moment | None, above: Moment | None) -> Moment | None:
     """The moment of a path, which is never before the rename of its directory."""
     if own is None or above is None:
         return own or above
-    return own if (own.number, own.made) > (above.number, above.made) else above
+    return own if own.made > above.heard or (own.number, own.made) > (above.number, above.made) else above
