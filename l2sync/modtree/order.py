@@ -12,7 +12,7 @@ from __future__ import annotations
 import heapq
 from collections.abc import Iterable, Iterator, Mapping
 from itertools import islice
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 
 from .entry import Entry, Kind, Observation
 from .paths import TreePath, ancestors
@@ -60,12 +60,36 @@ def changes_in_order(changes: Iterable[Change]) -> Iterator[Change]:
     yield from (change for _, change in heapq.merge(unreported, reported, key=lambda one: one[0].made))
 
 
+class Uncommitted(Protocol):
+    """The pointers of a node that its peers have not committed yet."""
+
+    @property
+    def pending(self) -> bool:
+        """Whether there are any."""
+
+    def covers(self, path: TreePath) -> bool:
+        """Whether one is at or above a path."""
+
+
+def follows_pointer(seen: Observation, pointers: Uncommitted) -> bool:
+    """Whether a write must not overtake an uncommitted pointer, and so is marked as one.
+
+    A deletion may remove what the former version of a link points to. A link needs no mark.
+    """
+    return pointers.pending and seen.kind is not Kind.LINK and (seen.deleted or pointers.covers(seen.path))
+
+
+def must_follow(entry: Entry) -> bool:
+    """Whether a receiver holds an entry back with any older change that it holds back."""
+    return entry.is_pointer or entry.deleted
+
+
 def is_ordered(tree: ModTree, entry: Entry) -> bool:
     """Whether a node that catches up gets an entry with the pointers.
 
     Deletions are ordered, too. So is what replaces a directory, since it can't be committed before those below it.
     """
-    return entry.is_pointer or entry.deleted or (entry.kind is not Kind.DIR and tree.has_children(entry.path))
+    return must_follow(entry) or (entry.kind is not Kind.DIR and tree.has_children(entry.path))
 
 
 def paths_in_order(tree: ModTree, queued: Mapping[TreePath, bool]) -> list[TreePath]:

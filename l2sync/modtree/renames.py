@@ -10,7 +10,7 @@ from collections.abc import Callable, Collection, Container, Iterable, Mapping
 from itertools import islice, takewhile
 from typing import TypeAlias, TypeVar
 
-from .entry import Entry, Observation
+from .entry import MOVED, Entry, Observation
 from .paths import ROOT, TreePath, name, parent
 from .tree import ModTree
 
@@ -40,6 +40,12 @@ def renamed_by_inode(
                 break
         renamed.add(new)
     return renamed
+
+
+def moved_content(tree: ModTree, seen: Iterable[Observation]) -> set[bytes]:
+    """The chunk lists of the files that have vanished by a move. A write of one of them is the move's other half."""
+    gone = (tree.get(one.path) for one in seen if one.size & MOVED and one.deleted)
+    return {old.chunks for old in gone if old is not None and old.chunks}
 
 
 def are_copies(tree: ModTree, seen: Collection[Observation], gone: Container[TreePath], limit: int) -> bool:

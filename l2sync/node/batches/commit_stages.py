@@ -12,6 +12,7 @@ from functools import cache
 
 from l2sync.modtree import Kind, Target, TreePath, ancestors
 from l2sync.modtree.opened_directory import opens, relies_on
+from l2sync.modtree.order import must_follow
 from l2sync.node.api import Committed
 
 from .merge_plan import MergePlan
@@ -90,7 +91,7 @@ class CommitStages:
         """
         unclosed, stranded = self.changed.intersection(self.closing), list[Target]()
         for stage in self.waiting if unclosed else ():
-            left = {one.entry.path for one in stage if one.entry.is_pointer or one.entry.deleted} | unclosed
+            left = {one.entry.path for one in stage if must_follow(one.entry)} | unclosed
             late = {
                 one.entry.path for one in stage if not left.isdisjoint((one.entry.path, *ancestors(one.entry.path)))
             }

@@ -31,6 +31,7 @@ from l2sync.modtree.opened_directory import (
     owner_only,
     root_only,
 )
+from l2sync.modtree.order import must_follow
 from l2sync.node.tree.shared_tree import SharedTree
 
 from .closed_ancestors import as_directory
@@ -215,7 +216,7 @@ class OpeningCheck:
         """
         found = set[TreePath]()
         for entry in entries if self.withheld and not self._is_overdue(now) else ():
-            if entry.path in self.openings or not (entry.is_pointer or entry.deleted):
+            if entry.path in self.openings or not must_follow(entry):
                 continue
             mine = self.shared.tree.get(entry.path) if entry.path in self._differences else None
             if mine is not None and mine.kind is entry.kind is Kind.LINK and mine.target != entry.target:

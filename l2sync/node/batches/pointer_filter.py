@@ -6,6 +6,7 @@ from l2sync.base.display_path import display_path
 from l2sync.frames import Feature
 from l2sync.modtree import Entry, Kind, TreePath, ancestors, link_targets
 from l2sync.modtree.opened_directory import opens
+from l2sync.modtree.order import must_follow
 from l2sync.node.base.context import Context
 
 from .incoming_batch import IncomingBatch
@@ -30,8 +31,7 @@ def without_early_pointers(ctx: Context, batch: IncomingBatch, entries: list[Ent
     directories, known = state.directories, len(state.directories)
     added = list[TreePath]()
     for entry in sorted(entries, key=lambda one: one.path):
-        # A deletion may remove what a deferred link still points to.
-        if entry.is_pointer or entry.deleted or not directories.isdisjoint(ancestors(entry.path)):
+        if must_follow(entry) or not directories.isdisjoint(ancestors(entry.path)):
             batch.put_off[entry.path] = CATCHING_UP
             if entry.path not in directories and _precedes_content(batch, entry):
                 directories.add(entry.path)

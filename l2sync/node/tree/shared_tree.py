@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Container, Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 
@@ -29,6 +29,8 @@ from l2sync.modtree import (
 )
 from l2sync.modtree.generations import with_generation
 from l2sync.modtree.opened_directory import NOT_OWNER, admits_owner, can_be_restricted, lifted, opens, while_unreadable
+from l2sync.modtree.order import follows_pointer
+from l2sync.modtree.renames import moved_content
 from l2sync.modtree.repeats import as_repeat
 from l2sync.node.api import NodeSettings, ScanParts, TreeSetup
 
@@ -243,7 +245,7 @@ class SharedTree:
         made = list[Entry]()
         born = list[TreePath]()
         before = list[Entry | None]()
-        moved = self._moved_content(observations)
+        moved = moved_content(self.tree, observations)
         self.write_counter.end_scan()
         for seen in observations:
             old = self.tree.get(seen.path)
@@ -257,7 +259,9 @@ class SharedTree:
             if entry is None or rewritten:
                 repeats = is_unchanged or entry is not None
                 by = finder(author) if repeats and old is not None and old.found else author
-                replica, count = self.write_counter.next_dot(seen.path, old, self._must_follow(seen, moved))
+                is_renamed = seen.path in self.renamed or (bool(moved) and seen.chunks in moved)
+                is_pointer = is_renamed or (not self.first and follows_pointer(seen, self.unsent.pointers))
+                replica, count = self.write_counter.next_dot(seen.path, old, is_pointer)
                 entry = to_entry(seen, self.write_counter.without_unsent_dot(old), replica, count, by)
                 entry = as_repeat(entry) if repeats and not entry.found else entry
             if (overtaken := self.local_only.overtaken.pop(seen.path, None)) is not None:
@@ -307,21 +311,6 @@ class SharedTree:
         if self.replication_log is not None:
             self.replication_log.append(restricted)
         return restricted
-
-    def _moved_content(self, observations: Sequence[Observation]) -> set[bytes]:
-        """The chunk lists of the files that have vanished by a move."""
-        gone = (self.tree.get(one.path) for one in observations if one.size & MOVED and one.deleted)
-        return {old.chunks for old in gone if old is not None and old.chunks}
-
-    def _must_follow(self, seen: Observation, moved: Container[bytes]) -> bool:
-        """Whether to mark a write as a pointer: it is part of a rename, or must not overtake an uncommitted pointer."""
-        if seen.path in self.renamed or (moved and seen.chunks in moved):
-            return True
-        pointers = self.unsent.pointers
-        if not pointers.pending or self.first or seen.kind is Kind.LINK:
-            return False
-        # A deletion may remove what the former version of a link points to.
-        return seen.deleted or pointers.covers(seen.path)
 
     def _is_small(self, entry: Entry, old: Entry | None) -> bool:
         """Whether a change has little new content, and replaces no directory."""

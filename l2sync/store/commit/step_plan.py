@@ -6,6 +6,7 @@ from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from l2sync.modtree import ROOT, Entry, Kind, TreePath, ancestors, link_targets, parent
+from l2sync.modtree.order import must_follow
 from l2sync.modtree.renames import likeness
 from l2sync.modtree.repeats import write_order
 
@@ -68,7 +69,7 @@ class StepPlan:
             if job.entry.kind is Kind.DIR:
                 if hidden.get(path) == path:
                     turns[path] = _Turn(self._dot(job), _ADD)
-            elif path not in hidden and (job.entry.is_pointer or job.entry.deleted or _ends_directory(job)):
+            elif path not in hidden and (must_follow(job.entry) or _ends_directory(job)):
                 rank = _ADD if job.before is None else _REPLACE
                 turns[path] = _Turn(self._dot(job), _REMOVE if job.entry.deleted else rank)
         self._after_new_names(jobs, hidden, turns)
