@@ -51,3 +51,16 @@ def test_a_relayed_file_in_place_of_a_directory_precedes_an_older_link_to_it(pee
         tree.put(entry)
     expected = [deletion.path, rewritten.path, link.path][peer_has_the_deletion:]
     assert paths_in_order(tree, dict.fromkeys(reversed(expected), False)) == expected
+
+
+def test_committed_files_are_relayed_and_deletions_are_not():
+    queue = PointerQueue()
+    queue.relay([written(file(b"f")), written(nothing(b"gone"), count=2, over=written(file(b"gone")))])
+    assert queue.maybe_missed == {b"f"} and not queue.pending
+
+
+def test_a_pointer_that_a_relayed_entry_has_replaced_leaves_with_the_next_group():
+    link = entry_of(Kind.LINK)
+    queue = PointerQueue(group={link.path: True, TreePath(b"other"): True}, blockers={TreePath(b"f")})
+    queue.relay([link])
+    assert (queue.group, queue.blockers, queue.waiting) == ({}, set(), {link.path: True, b"other": True})
