@@ -90,10 +90,12 @@ class Disk:
         """The modification time of each directory in the last view that had it."""
         self.past_times: set[tuple[str, int]] = set()
         """All that `times` has ever held."""
+        self.stamped: set[str] = set()
+        """The files of the last view that had a new ctime."""
         self._known: dict[tuple[int, int], State] = {}
 
     def view(self) -> View:
-        root, view, self.inodes = str(self.root), View(), {}
+        root, view, self.inodes, self.stamped = str(self.root), View(), {}, set()
         self._add(view, "", root, os.lstat(root))
         for stash in _STASHES:
             if os.access(f"{root}/{stash}", os.F_OK):
@@ -103,6 +105,8 @@ class Disk:
     def _add(self, view: View, path: str, place: str, status: os.stat_result) -> None:
         if (state := self._known.get(key := (status.st_ino, status.st_ctime_ns))) is None:
             state = self._known[key] = _state(place, status)
+            if state.kind != "dir":
+                self.stamped.add(path)
         if state.kind != "dir" or not is_stashed(path):
             view[path], self.inodes[path] = state, status.st_ino
         if state.kind == "dir":

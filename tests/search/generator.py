@@ -61,6 +61,8 @@ _PERMISSIONS = 0.15
 """The share of scenarios that are mostly about owners and modes: a disclosure takes several such changes."""
 _RACES = 0.3
 """The share of scenarios in which changes race with scans and commits. A random gap seldom hits one."""
+_ODDITIES = 0.05
+"""The share of scenarios with unusual names, sizes or times."""
 
 
 def make(seed: int) -> Scenario:
@@ -75,6 +77,10 @@ def make(seed: int) -> Scenario:
         operations[0] = replace(operations[0], after_ms=61_000)
     if (races := Random(f"races {seed}")).random() < _RACES:
         operations = list(_with_races(operations, hosts, races))
+    if (oddities := Random(f"oddities {seed}")).random() < _ODDITIES:
+        odd = Operation("odd", oddities.randrange(hosts), oddities.choice(DIRECTORIES), n=oddities.randrange(1, 64))
+        operations.insert(oddities.randrange(len(operations)), odd)
+    operations = [replace(op, n=oddities.randrange(3) * seed) if op.do == "replay" else op for op in operations]
     return Scenario(
         seed,
         hosts,

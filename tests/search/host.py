@@ -25,7 +25,7 @@ from l2sync.schema.requests import Reply, StatusQuery, decode_reply, encode_line
 from l2sync.schema.status import Status
 
 from .disk import Disk
-from .kernel import MS
+from .kernel import MS, stat_calls
 from .runner import RELEASED
 from .simulated_io import IN_REQUEST, PROCESS, Link, SimulatedWorker, run_in_no_thread
 
@@ -115,7 +115,9 @@ class AgentProcess:
         return self.host.job_delay(queued)
 
     def do_job(self, job: Callable[[], T], commanded: bool) -> outcome.Outcome[T]:
-        result = outcome.capture(job)
+        with stat_calls() as inodes:
+            result = outcome.capture(job)
+        self.host.world.cost.job_done(self.host, inodes)
         self.host.world.agent_worked(self.host, commanded)
         return result
 
@@ -145,6 +147,8 @@ class AgentProcess:
 
     def _end(self) -> None:
         self.alive = False
+        if self.package == RELEASED:
+            self.host.released_until = self.timeline.now
         for database in self.databases:
             database.close()
         _close_files_below(self.host.disk.volumes, but=self.host.open_files)
@@ -192,6 +196,8 @@ class Host:
     def __init__(self, world: World, number: int, home: Path) -> None:
         self.world, self.number, self.name = world, number, f"h{number}"
         self.package = RELEASED if number in world.scenario.released else CURRENT
+        self.released_until = -1
+        """When an agent of 0.2.0 last ended here (ns)."""
         self.disk = Disk(home)
         self.config, self.socket = home / "l2sync.toml", home / "control"
         self.port = world.switch.add_port()
@@ -223,6 +229,10 @@ class Host:
     def released(self) -> bool:
         """Whether it has the agent of 0.2.0."""
         return self.package == RELEASED
+
+    def was_released(self, since: int) -> bool:
+        """Whether it has had that agent since a time."""
+        return self.released or self.released_until >= since
 
     def open_paths(self) -> set[str]:
         """The paths of the files that users' programs have open."""

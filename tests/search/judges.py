@@ -1,4 +1,4 @@
-"""The judges: one for each promise of docs/architecture.md that a scenario can break."""
+"""The judges: one for each promise that a scenario can break. docs/testing.md lists them."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import re
 from collections import defaultdict
 from collections.abc import Iterable
 from dataclasses import dataclass
+from itertools import permutations
 from typing import TYPE_CHECKING, ClassVar, NoReturn
 
 from l2sync.frames import Kind
@@ -29,6 +30,8 @@ MASS = 20
 UNWATCHED = "a rename that the kernel doesn't report can't be told from a write"
 NOT_JOINED = "a host that has not joined defers to the cluster"
 UNDONE = "undone by restore"
+RELEASE = "an agent of 0.2.0"
+IN_DOUBT = "the tree is in doubt"
 OUTAGES = "down", "cut", "pause", "stall", "full"
 REFUSED_OWNER = "a user's directory is above one whose new owner or mode is refused (decision 47)"
 
@@ -65,9 +68,13 @@ class Judge:
     def fail(self, fault: str) -> NoReturn:
         self.world.fail(self.name, fault)
 
-    def by_release(self, *hosts: int) -> str | None:
-        """The exemption for a known fault of 0.2.0, if one of these hosts has run it."""
-        return "an agent of 0.2.0" if set(hosts) & set(self.world.scenario.released) else None
+    def by_release(self, since: int, *hosts: int) -> str | None:
+        """The exemption for a known fault of 0.2.0, if one of these hosts has run it since a time."""
+        return RELEASE if any(self.world.hosts[number].was_released(since) for number in hosts) else None
+
+    def by_release_at(self, since: int, *paths: str) -> str | None:
+        """That exemption, if 0.2.0 has had a change at or directly in one of these paths since a time."""
+        return RELEASE if any(self.world.changed_by_release.get(path, -1) >= since for path in paths) else None
 
 
 class Intact(Judge):
@@ -165,7 +172,7 @@ class Outcome(Judge):
                 replacers = [[]] * (len(acts + gave_way) + self._is_left_to_owner(path, state))
             doubts = [self._doubt(others) for others in replacers]
             if state.kind == "dir":  # 0.2.0 lets a new time beat new attributes (decision 16)
-                doubts.append(self.by_release(*range(len(self.world.hosts))))
+                doubts.append(self.by_release_at(self.world.began, path))
             if any(map(self.record.may_return, acts)):
                 doubts.append("unsent in a snapshot")
             if self._was_changed_while_kept(path, state):
@@ -249,7 +256,7 @@ class Joining(Judge):
                 settled = [one for one in others if one.number < act.number and one not in self.record.found]
                 standing = [one for one in settled if set(self.record.replacers(one)) <= self.record.found]
                 safe = old is None or not any(self.world.was_everywhere(one, act.time) for one in standing)
-                doubt = self.by_release(host.number) or next(filter(None, map(self.record.void.get, standing)), None)
+                doubt = next(filter(None, map(self.record.void.get, standing)), self.by_release(act.time, host.number))
                 self.check(safe, f"{act}, of a new host, has replaced {old} on {host.name}", doubt)
 
 
@@ -300,7 +307,8 @@ class Order(Judge):
             return "a file that is open on the receiver holds up no other path"
         if self.world.troubled(host, max(file.time, pointer.time - 60 * SECOND), "full"):
             return "a file that can't be created holds up only the links to it"
-        return self.record.void.get(file) or self.record.void.get(pointer) or self.by_release(host.number, pointer.host)
+        by_release = self.by_release(file.time, host.number, pointer.host)
+        return self.record.void.get(file) or self.record.void.get(pointer) or by_release
 
 
 class Rights(Judge):
@@ -329,9 +337,17 @@ class Rights(Judge):
         for path in _files_at(view, (path for path, _, _ in changes)):
             gained = _readers(view, path) - self._readers[view[path].content]
             safe = not gained or view[path].content in resolved or self._both_take_effect(host, path)
-            doubt = self.by_release(*range(len(self.world.hosts)))
+            doubt = None if safe else self._doubt(host, path)
             self.check(safe, f"users {sorted(gained)} can read {path} = {view[path]} on {host.name}", doubt)
             self._readers[view[path].content] |= gained
+
+    def _doubt(self, host: Host, path: str) -> str | None:
+        """0.2.0 may disclose a file on its own host, and pass on what it has made of the path or a directory above."""
+        places = (path, *ancestors(path))
+        origins = (act for place in places for act in self.record.by_path[place] if act.time >= self.world.began)
+        doubts = (self.by_release(act.time, act.host) for act in origins)
+        merged = RELEASE if self.world.merged_by_release.intersection(places) else None
+        return self.by_release(self.world.now, host.number) or merged or next(filter(None, doubts), None)
 
     def _both_take_effect(self, host: Host, path: str) -> bool:
         disk = self.record.disks[host.number]
@@ -409,7 +425,7 @@ class TrueWords(Judge):
         inside = (one for one in self.record.acts if one.host == other.number and one.path.startswith(f"{act.path}/"))
         if act.after is not None and act.after.kind == "dir" and any(map(act.is_concurrent, inside)):
             # 0.2.0 confirms a batch although it has left out a directory that was changed meanwhile.
-            return self.by_release(other.number) or self.record.void.get(act)
+            return self.by_release(act.time, other.number) or self.record.void.get(act)
         return self.record.void.get(act)
 
 
@@ -431,8 +447,8 @@ class Holds(Judge):
                     host.in_doubt |= len({act.path for act in own if self.record.is_older(act)}) >= MASS
                     fault = f"{host.name} holds an ordinary tree: {held.text}"
                     self.check(host.in_doubt, fault, None if host.in_doubt else self._misread_swap(host))
-                elif not host.in_doubt:
-                    self._check_deletion(host, held)
+                else:
+                    self._check_deletion(host, held, IN_DOUBT if host.in_doubt else None)
 
     def _misread_swap(self, host: Host) -> str | None:
         """The exemption for 0.2.0 if it holds many renamed files. A restore then takes them back to their old paths."""
@@ -445,7 +461,7 @@ class Holds(Judge):
             self.record.void[act] = self.record.perished[act] = reason
         return reason
 
-    def _check_deletion(self, host: Host, held: HeldInfo) -> None:
+    def _check_deletion(self, host: Host, held: HeldInfo, doubt: str | None) -> None:
         disk = self.record.disks[host.number]
         own = [act for act in self.record.acts if act.host == host.number]
         deletions = [act for act in own if act.after is None and not is_stashed(act.path)]
@@ -455,17 +471,17 @@ class Holds(Judge):
         real = {act.path for act in deletions if not (act.moved and act.before in present - unscanned)}
         copies = {path for path in disk.view if is_stashed(path) and host.disk.is_orphan(path)}
         told = f"{host.name} holds {held.text!r}, with {held.told} sent"
-        self.check(
-            len(real | copies) >= MASS, f"{told}, but users have deleted {len(real)}", self.by_release(host.number)
-        )
+        by_release = self.by_release(self.world.held_since.get(host, self.world.began), host.number)
+        self.check(len(real | copies) >= MASS, f"{told}, but users have deleted {len(real)}", doubt or by_release)
         missing = {act.path for act in deletions} | copies
-        self.check(held.gone <= min(len(missing), held.of), f"{told}, but users have deleted {len(missing)}")
+        self.check(held.gone <= min(len(missing), held.of), f"{told}, but users have deleted {len(missing)}", doubt)
         if self.world.now - max(act.time for act in self.record.acts) > 5 * SECOND:
             others = [other.view for other in self.record.disks if other is not disk]
             kept = {path for path in real if path not in disk.view and all(path in view for view in others)}
             kept -= {act.path for act in deletions if any(map(act.is_concurrent, self.record.rivals(act)))}
-            calm = not any(self.world.troubled(one, self.world.now - 5 * SECOND) for one in self.world.hosts)
-            self.check(not calm or held.gone >= len(kept), f"{told}, but the others have {len(kept)} that it lacks")
+            if any(self.world.troubled(one, self.world.now - 5 * SECOND) for one in self.world.hosts):
+                doubt = "a host was in trouble in the last 5 s"
+            self.check(held.gone >= len(kept), f"{told}, but the others have {len(kept)} that it lacks", doubt)
 
 
 class Restores(Judge):
@@ -489,7 +505,8 @@ class Restores(Judge):
         for act in held:
             if all(rival in held for rival in self.record.rivals(act)):
                 is_back = act.path in self.record.disks[host.number].view
-                self.check(is_back, f"a restore has succeeded, but not undone {act}", self.by_release(host.number))
+                doubt = self.by_release(act.time, host.number)
+                self.check(is_back, f"a restore has succeeded, but not undone {act}", doubt)
                 if is_back:
                     self.record.restored.add(act)
 
@@ -533,7 +550,7 @@ class Locks(Judge):
             return
         vanished = [one.start for one in troubles if one.start > old.since] + [old.lost_at] * bool(old.lost_at)
         ago = self.world.now - min(vanished, default=self.world.now)
-        doubt = self.by_release(old.host.number, host.number)
+        doubt = self.by_release(old.since, old.host.number, host.number)
         if self.world.troubled(host, old.since, "down"):
             doubt = doubt or "the second holder has restarted"
         fault = f"{host.name} gets a lock {ago / SECOND:.1f} s after the vanishing of {old.host.name}, which holds it"
@@ -549,18 +566,18 @@ class Progress(Judge):
     def trouble_ends(self, host: Host) -> None:
         since = self.world.now - self.LIMIT
         others = [one for one in self.world.hosts if one is not host and not self.world.troubled(one, since)]
-        deletions = sum(act.after is None for act in self.record.acts)
-        if len(others) < 2 or deletions >= MASS or any(one.in_doubt or one.joining for one in self.world.hosts):
-            return
-        if any(self.world.troubled(one, since, "lock", "open", "deaf") for one in self.world.hosts):
-            return
-        for origin, other in (others, others[::-1]):
+        for origin, other in permutations(others, 2):
             for act in self.record.disks[origin.number].shown.values():
                 if act.time < since and act.host == origin.number and not is_copy(act.path):
                     fault = f"{other.name} still lacks {act}, while only {host.name} is in trouble"
-                    self.check(not self.record.is_behind(other.number, act), fault, self._doubt(act))
+                    self.check(not self.record.is_behind(other.number, act), fault, self._doubt(act, other))
 
-    def _doubt(self, act: Act) -> str | None:
+    def _doubt(self, act: Act, other: Host) -> str | None:
+        pair = self.world.hosts[act.host], other
+        if any(one.in_doubt or one.joining for one in pair):
+            return "one of the two trees is in doubt, or has not joined"
+        if any(one in self.world.held_since for one in pair):
+            return "one of the two hosts holds a deletion"
         is_directory = act.after is not None and act.after.kind == "dir"
         return REFUSED_OWNER if is_directory and self.record.is_below_a_user(act.path) else self.record.void.get(act)
 
@@ -568,11 +585,12 @@ class Progress(Judge):
 class Together(Judge):
     """A directory that is renamed to a new name appears in one step, with all closed files that are unchanged since.
 
-    Where nothing is slow or fails, a small write reaches all hosts at once, and overtakes any transfer.
+    While no host is in trouble, a small write reaches all hosts at once, and overtakes any transfer. Slow disks and
+    lost frames may delay it by seconds.
     """
 
     name = "together"
-    _PROMPT, _SPREAD = SECOND // 2, SECOND // 10
+    _PROMPT, _SPREAD, _SLOW = SECOND // 2, SECOND // 10, 10 * SECOND
 
     def __init__(self, world: World) -> None:
         super().__init__(world)
@@ -590,7 +608,7 @@ class Together(Judge):
             for act in self._content.get(directory, ()):
                 if not any(self.record.rivals(act)):
                     fault = f"{host.name} has the renamed {directory.path} without {act}"
-                    doubt = self.record.void.get(act) or self.by_release(host.number, act.host)
+                    doubt = self.record.void.get(act) or self.by_release(act.time, host.number, act.host)
                     if self.world.troubled(host, act.time, "full"):
                         doubt = "the disk is full"
                     if self._changed_while_apart(host, directory):
@@ -613,16 +631,21 @@ class Together(Judge):
         )
 
     def converged(self) -> None:
-        acts = self.record.acts
-        if not self.world.is_calm or sum(act.after is None for act in acts) >= MASS:
-            return
-        deadline = self._PROMPT + self._queueing_delay()
-        for act in acts:
-            if act.time > START and self._is_small_write(act):
-                times = [self.world.arrival(host, act) for host in self.world.hosts if host.number != act.host]
+        world, scenario = self.world, self.world.scenario
+        is_slow = scenario.loss or scenario.jitter_us or scenario.slow_jobs
+        deadline = (self._SLOW if is_slow else self._PROMPT) + self._queueing_delay()
+        for act in self.record.acts:
+            if act.time > START and self._is_small_write(act) and world.is_calm(act.time, act.time + deadline):
+                times = [world.arrival(host, act) for host in world.hosts if host.number != act.host]
                 took = ", ".join(f"{(time - act.time) / SECOND:.3f} s" for time in times)
-                is_prompt = max(times) - act.time < deadline and max(times) - min(times) < self._SPREAD
-                self.check(is_prompt, f"{act} has reached the others after {took}", self.by_release(act.host))
+                is_prompt = max(times) - act.time < deadline and (is_slow or max(times) - min(times) < self._SPREAD)
+                self.check(bool(is_prompt), f"{act} has reached the others after {took}", self._doubt(act))
+
+    def _doubt(self, act: Act) -> str | None:
+        near = (one for one in self.record.acts if abs(one.time - act.time) < 60 * SECOND)
+        if sum(one.after is None for one in near) >= MASS:
+            return "a mass deletion may be held"
+        return self.record.void.get(act) or self.by_release(act.time, act.host)
 
     def _queueing_delay(self) -> int:
         """For how long (ns) a frame waits in an interface's full FIFO, if any file is large enough to fill that."""
@@ -639,7 +662,10 @@ class Together(Judge):
 
 
 class Wire(Judge):
-    """No frame shows a file's bytes. Without faults, a file is sent once, however many hosts receive it."""
+    """No frame shows a file's bytes. While no host is in trouble, a file is sent once, however many hosts receive it.
+
+    Parity and repairs add to that where frames are lost or reordered.
+    """
 
     name = "wire"
 
@@ -648,15 +674,45 @@ class Wire(Judge):
         self._sent = 0
 
     def frame_sent(self, payload: bytes) -> None:
-        self._sent += len(payload) if payload[3] == Kind.DATA else 0
+        if payload[3] == Kind.DATA and self.world.is_calm(self.world.now, self.world.now):
+            self._sent += len(payload)
         if MARK in payload:
             self.fail("a frame has a file's bytes in plain text")
 
     def converged(self) -> None:
-        if not self.world.is_calm:
-            return
         writes = [act for act in self.record.acts if act.after is not None]
         # A host that loses a conflict sends its version, and may send it again as the copy.
         rivals = [act for act in writes if any(other.is_concurrent(act) for other in self.record.rivals(act))]
         size = sum(act.after.size for act in writes + rivals if act.after is not None)
-        self.check(self._sent <= 1.4 * size + 50_000, f"{self._sent} bytes were sent for {size}")
+        factor = 2 if self.world.scenario.loss or self.world.scenario.jitter_us else 1.4
+        self.check(self._sent <= factor * size + 50_000, f"{self._sent} bytes were sent for {size}")
+
+
+class Cost(Judge):
+    """While no host is in trouble and no command runs, no agent calls stat on a file that users have left alone.
+
+    A change of a directory's name or attributes concerns all that is in it. A file may be the source of a copy.
+    """
+
+    name = "cost"
+
+    def __init__(self, world: World) -> None:
+        super().__init__(world)
+        self._touched: set[str] = set()
+        self._written: set[str] = set()
+
+    def user_acted(self, host: Host, acts: list[Act]) -> None:
+        if self.world.now >= self.world.began:
+            self._touched.update((act.path for act in acts), host.disk.stamped)
+            self._written.update(act.after.content for act in acts if act.after is not None)
+
+    def job_done(self, host: Host, inodes: set[int]) -> None:
+        """``inodes``: the files of which one job has asked the status."""
+        world, view = self.world, self.record.disks[host.number].view
+        if world.now >= world.began and world.is_calm(world.now, world.now) and not world.was_commanded:
+            paths = (path for path, inode in host.disk.inodes.items() if inode in inodes and view[path].kind == "file")
+            for path in paths:
+                is_touched = is_copy(path) or not self._touched.isdisjoint((path, *ancestors(path)))
+                fault = f"{host.name} has examined {path}, which nobody has changed"
+                doubt = self.by_release(world.now, host.number)
+                self.check(is_touched or view[path].content in self._written, fault, doubt)

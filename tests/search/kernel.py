@@ -6,7 +6,8 @@ import ctypes
 import heapq
 import math
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from contextvars import Context, copy_context
 from itertools import count
 from pathlib import Path
@@ -54,6 +55,15 @@ def impersonate(path: str, inode: int, ctime_ns: int, birth_ns: int) -> None:
     """Let stat show a file with this inode number and birth time, and with this ctime until its next change."""
     numbers = ctypes.c_uint64(inode), ctypes.c_int64(ctime_ns), ctypes.c_int64(birth_ns)
     _check(_libc.search_impersonate(os.fsencode(path), *numbers), "statx")
+
+
+@contextmanager
+def stat_calls() -> Iterator[set[int]]:
+    """After the block, the set has the inode numbers of the regular files whose status it has got."""
+    inodes, count = set[int](), ctypes.c_int.in_dll(_libc, "search_seen_count")
+    count.value = 0
+    yield inodes
+    inodes.update((ctypes.c_uint64 * count.value).in_dll(_libc, "search_seen"))
 
 
 class Timeline(trio.abc.Clock, trio.abc.Instrument):

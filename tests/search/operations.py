@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager
+from functools import partial
+from random import Random
 
 import msgspec
 import trio
@@ -72,6 +74,7 @@ class Commands:
         self._host, self._world = host, host.world
 
     async def _ask(self, query: msgspec.Struct) -> Reply | None:
+        self._world.was_commanded = True
         if (reply := await self._host.ask(query)) is not None:
             self._host.note(f"{type(query).__name__}: {reply.code or 'ok'} {reply.text} {bytes(reply.data)[:300]!r}")
         return reply
@@ -177,6 +180,13 @@ class Commands:
                 grant.lost_at = world.now
 
 
+def _altered(rng: Random, frame: bytes) -> bytes:
+    at = rng.randrange(min(len(frame), rng.choice((32, len(frame)))))  # half of them in the header
+    if rng.random() < 0.2:
+        return frame[: max(at, 4)] + rng.randbytes(rng.choice((0, len(frame) - at)))
+    return frame[:at] + bytes([frame[at] ^ 1 << rng.randrange(8)]) + frame[at + 1 :]
+
+
 class Faults:
     """What happens to a host, each named as in `Operation.do`. Each lasts for ``ms``."""
 
@@ -223,8 +233,10 @@ class Faults:
             self._world.switch.cuts.subtract(pairs)
 
     async def replay(self, op: Operation) -> None:
-        """A stranger sends the last frames again after ``ms``."""
+        """A stranger sends the last frames again after ``ms``. ``n``: he alters each, by a bit or by its length."""
         frames, switch = list(self._world.frames), self._world.switch
+        if op.n:
+            frames = list(map(partial(_altered, Random(op.n)), frames))
         with self._world.trouble(self._host, "replay"):
             await trio.sleep(op.ms / 1000)
             port = switch.add_port()

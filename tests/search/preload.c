@@ -26,13 +26,15 @@
 #define NEXT(name) ({ static __typeof__(&name) next; next ? next : (next = dlsym(RTLD_NEXT, #name)); })
 
 enum { MTIME, CTIME, BTIME, TIMES };
-enum { INTERVALS = 1 << 22, INODES = 1 << 16 };
+enum { INTERVALS = 1 << 22, INODES = 1 << 16, SEEN = 1 << 12 };
 
 static struct { int64_t real, simulated; } intervals[INTERVALS];
 static struct inode { uint64_t dev, ino, alias; int64_t real[TIMES], shown[TIMES]; } *inodes;
 static int interval_count, inode_count, scratch = -1, has_aliases;
 static uint64_t random_state;
 int64_t search_now, search_wake_at;
+uint64_t search_seen[SEEN];
+int search_seen_count;
 
 static int64_t touch(void) {
     struct stat status;
@@ -101,6 +103,11 @@ static int64_t shown(struct inode *one, int which, int64_t real) {
         (stamp).tv_nsec = time % SECOND; \
     }
 
+static uint64_t seen(struct inode *one, mode_t mode) {
+    if (S_ISREG(mode) && search_seen_count < SEEN) search_seen[search_seen_count++] = one->alias;
+    return one->alias;
+}
+
 static int translated(int result, void *found) {
     struct stat *status = found;
     if (result || scratch < 0 || !is_stamp(status->st_ctim.tv_sec)) return result;
@@ -108,7 +115,7 @@ static int translated(int result, void *found) {
     TRANSLATE(one, MTIME, status->st_mtim)
     TRANSLATE(one, CTIME, status->st_ctim)
     status->st_atim = status->st_mtim;
-    status->st_ino = one->alias;
+    status->st_ino = seen(one, status->st_mode);
     return 0;
 }
 
@@ -132,7 +139,7 @@ int statx(int fd, const char *path, int flags, unsigned mask, struct statx *to) 
     TRANSLATE(one, CTIME, to->stx_ctime)
     TRANSLATE(one, BTIME, to->stx_btime)
     to->stx_atime = to->stx_mtime;
-    to->stx_ino = one->alias;
+    to->stx_ino = seen(one, to->stx_mode);
     return 0;
 }
 

@@ -29,7 +29,7 @@ from .kernel import SECOND
 from .operations import Commands, act_at_once, carry_out
 from .runner import RELEASED
 from .scenario import Operation, Outcome, Scenario
-from .world import World
+from .world import Trouble, World
 
 CONVERGENCE = 90 * SECOND
 """How long the hosts may take to agree once all faults have ended."""
@@ -92,12 +92,16 @@ def _log(world: World, logger: object, level: str, fields: dict[str, Any]) -> No
         agent.host.has_joined = True
     if agent and fields["event"] == "index_not_writable":
         world.index_refused.add(agent.host.number)
+    if agent and fields["event"] == "private_directory_restored":  # `chown -R` has cost it all that was staged
+        world.troubles.append(Trouble(agent.host, "untrusted", world.now - 5 * SECOND, world.now))
     if agent and fields["event"] == "tree_held":
         world.held_since.setdefault(agent.host, world.now)
     if agent and fields["event"] == "tree_released":
         world.hold_ended(agent.host, has_lapsed=fields["reason"].endswith("files are back"))
-    if fields["event"] == "peer_misbehaves" and not world.scenario.released:
-        world.fail("errors", text)
+    if agent and fields["event"] == "peer_misbehaves":
+        pair = (host for host in world.hosts if host is agent.host or host.name == fields["peer"])
+        if not any(host.released for host in pair):
+            world.fail("errors", text)
     raise structlog.DropEvent
 
 
@@ -138,6 +142,7 @@ async def _play(world: World) -> None:
         host.configure(invited=not host.released)
         await host.start()
     await _converge(world, 0)
+    world.began = world.now
     world.note("", "the scenario begins")
     async with trio.open_nursery() as operations:
         for op in world.scenario.operations:

@@ -19,6 +19,15 @@ Steps = Iterator[None]
 SIZE = 300
 """The usual size of a file. The agent may remove conflict copies of up to 256 bytes by itself."""
 _WRITE = os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW
+_ODD = (
+    (os.fsdecode(b"caf\xe9"), None),
+    ("-two\nlines \\*?[%s{}\x1b ", None),
+    ("e\u0301\u202e\U0001f600", None),
+    ("n" * 200, None),
+    ("before 1970", -(10**9)),
+    ("after 2106", 5 * 10**9),
+)
+"""Names, each with its modification time (s) if that is what is unusual."""
 
 
 class User:
@@ -158,6 +167,15 @@ class User:
         for number in range(op.n):
             self._write(self._place(f"{op.path}/n{number}", make=True), self._data())
             yield
+
+    def odd(self, op: Operation) -> Steps:
+        """Write unusual files into a directory. The bits of ``n`` choose them."""
+        for bit, (name, mtime_s) in enumerate(_ODD):
+            if op.n >> bit & 1:
+                self._write(place := self._place(f"{op.path}/{name}", make=True), self._data())
+                if mtime_s is not None:
+                    os.utime(place, (mtime_s, mtime_s))
+                yield
 
     def deploy(self, op: Operation) -> Steps:
         """Write a file of ``n`` bytes, and switch the link ``other`` to it."""

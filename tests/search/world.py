@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import hashlib
 import os
+import sys
 import traceback
 from collections import Counter, deque
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from itertools import count
@@ -33,6 +34,8 @@ _WATCHING = SECOND // 2
 """How long an agent may take to watch a directory."""
 _HOLDING = 5 * SECOND
 """How long deletions may wait before they are held."""
+_RECOVERY = 30 * SECOND
+"""For how long the end of a trouble may cause work or delays."""
 _OF_CHANGES = frozenset(kind for kind, row in FRAME_KINDS.items() if row.of_change) - {Kind.ACK}
 
 
@@ -74,6 +77,14 @@ class World:
         self.judged, self.exempt = Counter[str](), Counter[str]()
         self.transitions: set[str] = set()
         self.troubles: list[Trouble] = []
+        self.began = sys.maxsize
+        """When the cluster was first in sync, and the operations began."""
+        self.was_commanded = False
+        """Whether a command has run that may scan a tree."""
+        self.changed_by_release: dict[str, int] = {}
+        """By path: when it, or a name in it, last changed on a host with 0.2.0."""
+        self.merged_by_release: set[str] = set()
+        """The paths at which 0.2.0 has put something else than the next act of a user."""
         self.snapshots: dict[int, Snapshot] = {}
         self.frames = deque[bytes](maxlen=200)
         """The last frames that were sent."""
@@ -98,8 +109,9 @@ class World:
         self.true_words, self.locks = judges.TrueWords(self), judges.Locks(self)
         self.progress, self._wire, self._rights = judges.Progress(self), judges.Wire(self), judges.Rights(self)
         self.restores = judges.Restores(self)
+        self.cost = judges.Cost(self)
         others = judges.Intact, judges.Order, judges.Joining, judges.Holds, judges.Loss, judges.Outcome, judges.Together
-        self.judges = [*(judge(self) for judge in others), self._rights, self.true_words, self._wire]
+        self.judges = [*(judge(self) for judge in others), self._rights, self.true_words, self._wire, self.cost]
 
     @property
     def now(self) -> int:
@@ -112,9 +124,10 @@ class World:
         self.finish(judge, fault)
 
     def finish(self, judge: str = "", fault: str = "") -> NoReturn:
-        self._trace.update("".join(self.history).encode(errors="replace"))
+        fault, *history = (text.encode(errors="backslashreplace").decode() for text in (fault, *self.history))
+        self._trace.update("".join(history).encode())
         counts = dict(self.judged), dict(self.exempt)
-        self._finish(Outcome(judge, fault, self.history, self._trace.hexdigest(), *counts, sorted(self.transitions)))
+        self._finish(Outcome(judge, fault, history, self._trace.hexdigest(), *counts, sorted(self.transitions)))
 
     async def guarded(self, task: Callable[[], Awaitable[object]]) -> None:
         """Run a task, and end the run if it fails. Its nursery would wait for ever for the tasks of killed agents."""
@@ -154,6 +167,7 @@ class World:
         acts = self.record.user_changed(host.number, self.now, view, set() if by_command else moved, relinked)
         if moved and not self._is_watched(host, acts):
             self.unwatched.update(act for act in acts if act.moved)
+        self._note_release(host, (act.path for act in acts))
         for act in acts:
             host.note(f"    act {act.number}: {act.path or '.'} = {act.after or 'nothing'}")
             if host.joining:
@@ -164,6 +178,10 @@ class World:
             elif judge is self._rights:
                 judge.agent_changed(host, [(act.path, act.before, act.after) for act in acts], [])
         return acts
+
+    def _note_release(self, host: Host, paths: Iterable[str]) -> None:
+        for path in paths if host.released else ():
+            self.changed_by_release.update(dict.fromkeys((path, *ancestors(path)[-1:]), self.now))
 
     def _is_watched(self, host: Host, acts: list[Act]) -> bool:
         """Whether an agent has had the time to watch the directories above these acts."""
@@ -180,6 +198,10 @@ class World:
         found, arrived = self.record.agent_changed(host.number, host.disk.view())
         for path, _, after in found:
             host.note(f"    the agent: {path or '.'} = {after or 'nothing'}")
+        self._note_release(host, (path for path, _, _ in found))
+        if host.released and self.now >= self.began:
+            rivals = (act.path for act in arrived if any(map(act.is_concurrent, self.record.rivals(act))))
+            self.merged_by_release.update({path for path, _, _ in found} - {act.path for act in arrived}, rivals)
         self._arrivals.update({(host, act): self.now for act in arrived})
         for judge in self.judges if found else ():
             judge.agent_changed(host, found, arrived)
@@ -195,6 +217,7 @@ class World:
         if (status := await host.status()) is not None:
             if status.in_sync and status.attendance.here:
                 host.joining = False
+                host.in_doubt &= status.attendance.here < len(self.hosts) - 1 or bool(self.unsettled(host))
             for judge in self.judges:
                 judge.status_told(host, status)
         return status
@@ -213,10 +236,9 @@ class World:
 
     # --- what it is asked -------------------------------------------------------------------------
 
-    @property
-    def is_calm(self) -> bool:
-        """Whether no host has had trouble, no disk is slow, and no frame is lost or reordered."""
-        return not (self.troubles or self.scenario.loss or self.scenario.jitter_us or self.scenario.slow_jobs)
+    def is_calm(self, start: int, end: int) -> bool:
+        """Whether no host is in trouble between two times, or is still recovering from it."""
+        return not any(one.start <= end and one.lasted_until(start - _RECOVERY) for one in self.troubles)
 
     def troubled(self, host: Host, since: int, *kinds: str) -> bool:
         """Whether a host has had trouble since a time: of one of these kinds, or of any."""
