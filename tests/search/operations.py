@@ -183,7 +183,7 @@ class Commands:
 def _altered(rng: Random, frame: bytes) -> bytes:
     at = rng.randrange(min(len(frame), rng.choice((32, len(frame)))))  # half of them in the header
     if rng.random() < 0.2:
-        return frame[: max(at, 4)] + rng.randbytes(rng.choice((0, len(frame) - at)))
+        return frame[: at + 1] + rng.randbytes(rng.choice((0, len(frame) - at - 1)))
     return frame[:at] + bytes([frame[at] ^ 1 << rng.randrange(8)]) + frame[at + 1 :]
 
 
