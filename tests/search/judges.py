@@ -689,7 +689,7 @@ class Wire(Judge):
 
 
 class Cost(Judge):
-    """While no host is in trouble and no command runs, no agent calls stat on a file that users have left alone.
+    """Without a trouble, a command or a hold, no agent calls stat on a file that users have left alone.
 
     A change of a directory's name or attributes concerns all that is in it. A file may be the source of a copy.
     """
@@ -709,7 +709,7 @@ class Cost(Judge):
     def job_done(self, host: Host, inodes: set[int]) -> None:
         """``inodes``: the files of which one job has asked the status."""
         world, view = self.world, self.record.disks[host.number].view
-        if world.now >= world.began and world.is_calm(world.now, world.now) and not world.was_commanded:
+        if inodes and not world.may_scan_all:
             paths = (path for path, inode in host.disk.inodes.items() if inode in inodes and view[path].kind == "file")
             for path in paths:
                 is_touched = is_copy(path) or not self._touched.isdisjoint((path, *ancestors(path)))

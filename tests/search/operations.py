@@ -74,7 +74,7 @@ class Commands:
         self._host, self._world = host, host.world
 
     async def _ask(self, query: msgspec.Struct) -> Reply | None:
-        self._world.was_commanded = True
+        self._world.commanded_at = self._world.now
         if (reply := await self._host.ask(query)) is not None:
             self._host.note(f"{type(query).__name__}: {reply.code or 'ok'} {reply.text} {bytes(reply.data)[:300]!r}")
         return reply

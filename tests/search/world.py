@@ -79,8 +79,8 @@ class World:
         self.troubles: list[Trouble] = []
         self.began = sys.maxsize
         """When the cluster was first in sync, and the operations began."""
-        self.was_commanded = False
-        """Whether a command has run that may scan a tree."""
+        self.commanded_at = 0
+        """When a command last began, or a hold ended."""
         self.changed_by_release: dict[str, int] = {}
         """By path: when it, or a name in it, last changed on a host with 0.2.0."""
         self.merged_by_release: set[str] = set()
@@ -207,7 +207,7 @@ class World:
             judge.agent_changed(host, found, arrived)
 
     def hold_ended(self, host: Host, has_lapsed: bool) -> None:
-        since = self.held_since.pop(host, self.now) - _HOLDING
+        since, self.commanded_at = self.held_since.pop(host, self.now) - _HOLDING, self.now
         if has_lapsed:
             arrivals = {act for (one, act), time in self._arrivals.items() if one is host and time >= since}
             self.record.hold_lapsed(host.number, arrivals)
@@ -239,6 +239,12 @@ class World:
     def is_calm(self, start: int, end: int) -> bool:
         """Whether no host is in trouble between two times, or is still recovering from it."""
         return not any(one.start <= end and one.lasted_until(start - _RECOVERY) for one in self.troubles)
+
+    @property
+    def may_scan_all(self) -> bool:
+        """Whether agents have a reason to scan more than what has changed: a trouble, a command or a hold."""
+        is_asked = self.held_since or self.now < self.commanded_at + _RECOVERY
+        return bool(self.now < self.began or is_asked or not self.is_calm(self.now, self.now))
 
     def troubled(self, host: Host, since: int, *kinds: str) -> bool:
         """Whether a host has had trouble since a time: of one of these kinds, or of any."""
