@@ -22,7 +22,7 @@ from .runner import Runner, Unavailable
 from .scenario import Outcome, Scenario
 from .shrink import shrink
 
-_MUTATED = 0.2
+_MUTATED = 0.1
 """The share of CPU time for mutations of the scenarios which reached new code."""
 _UNMUTATED = 200
 """So many scenarios are all new ones, since most of them still reach new code."""

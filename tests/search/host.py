@@ -6,7 +6,7 @@ import os
 import sqlite3
 from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import asynccontextmanager, suppress
-from functools import partial
+from functools import cache, partial
 from importlib import import_module
 from pathlib import Path
 from random import Random
@@ -48,6 +48,7 @@ def replace_io() -> None:
         _module(package, "agent.node_runtime").Worker = partial(SimulatedWorker, ending)
         _module(package, "agent.agent").open_link = _open_link
     trio.to_thread.run_sync = run_in_no_thread
+    msgspec.structs.fields = cache(msgspec.structs.fields)  # it evaluates annotations for each configuration
     sqlite3.connect = partial(_connect, sqlite3.connect)
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import ast
-import mmap
 import sys
 from collections.abc import Sequence
 from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
@@ -14,7 +13,6 @@ from .plants import Plant
 
 ROOT = Path(__file__).parents[2]
 MEASURED = ("l2sync/store/", "l2sync/node/", "l2sync/agent/scheduler/", "l2sync/agent/runtime/")
-_MAX_BRANCHES = 1 << 15
 _TAKEN = "_branches_taken_"
 
 
@@ -24,7 +22,8 @@ class Loader:
     def __init__(self, plant: Plant | None, measure: bool) -> None:
         self.branches: list[str] = []
         """Each branch as "FILE:LINE ARM"."""
-        self.taken = mmap.mmap(-1, _MAX_BRANCHES, mmap.MAP_PRIVATE)
+        self.taken: list[int] = []
+        """1 for each branch that was taken. The interpreter stores into a list faster than into any buffer."""
         self._edits = plant.edits if plant else ()
         self._measured = MEASURED if measure else ()
 
@@ -65,6 +64,7 @@ class Loader:
         slot = ast.Subscript(ast.Name(_TAKEN, ast.Load()), ast.Constant(len(self.branches)), ast.Store())
         arm.insert(0, ast.fix_missing_locations(ast.copy_location(ast.Assign([slot], ast.Constant(1)), place)))
         self.branches.append(name)
+        self.taken.append(0)
 
 
 def _is_endless(node: ast.stmt) -> bool:

@@ -46,11 +46,12 @@ _WARM_UP = Scenario(
 )
 
 
-def prepare() -> None:
-    """Do once what all runs need. A first run fills the caches of Python and of the libraries."""
+def prepare(warm_ups: int) -> None:
+    """Do once what all runs need. A warm-up fills the libraries' caches, and more of them specialize more bytecode."""
     replace_io()
     os.umask(0o022)
-    _run(_WARM_UP, lambda outcome: sys.exit(f"{outcome.judge}: {outcome.fault}"), _warm_up)
+    for _ in range(warm_ups):
+        _run(_WARM_UP, lambda outcome: sys.exit(f"{outcome.judge}: {outcome.fault}"), _warm_up)
 
 
 def run(scenario: Scenario, finish: Callable[[Outcome], NoReturn]) -> None:

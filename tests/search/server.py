@@ -26,7 +26,7 @@ def _run_in_child(scenario: Scenario, history: bool, effects: bool, loader: Load
     if (child := os.fork()) == 0:
 
         def finish(outcome: Outcome) -> NoReturn:
-            outcome.branches = loader.taken[: len(loader.branches)]
+            outcome.branches = bytes(loader.taken)
             if not (history or outcome.fault):
                 outcome.history = []
             with open(writing, "wb") as pipe:
@@ -58,7 +58,7 @@ def main(plant: str, measure: str) -> None:
         return
     loader = Loader(PLANTS[plant] if plant else None, bool(measure))
     loader.install()
-    import_module("tests.search.run").prepare()
+    import_module("tests.search.run").prepare(warm_ups=4 if measure else 1)
     gc.collect()
     gc.freeze()  # a collection in a child would copy all pages
     _send(loader.branches)
