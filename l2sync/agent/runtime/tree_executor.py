@@ -291,7 +291,7 @@ class TreeExecutor:
                 committed = api.Committed(self.name, effect.key, (), (), failed)
             self._scheduler.committed({entry.path for entry in committed.applied})
             self._scheduler.pending.again(unconfirmed, began)
-            if changed := set(committed.changed):  # their scan needs no listing: the watcher reports the names
+            if changed := set(committed.changed):  # new names in them are found as any others, so no listing
                 known = (one.entry for one in effect.targets if one.expected and one.expected.kind is Kind.DIR)
                 unlisted = changed.intersection(entry.path for entry in known if entry.kind is Kind.DIR)
                 self._scheduler.pending.report(unlisted, self._clock(), attributes_only=unlisted)

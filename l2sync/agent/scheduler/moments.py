@@ -37,7 +37,9 @@ class _Classifier:
         own = self._renamed_at(path) if path in self._records or path in self._found.moved else None
         renamed = own is not None or above is not None
         if own is None and seen.kind is _LINK:
-            own = self._moment(path, self._event(path))
+            event = self._event(path)
+            is_younger = above is None or seen.mtime_ns - self._epoch > above.heard  # chown changes only the ctime
+            own = self._moment(path, event) if event is not None or is_younger else None
         elif not renamed:
             return Change(seen)
         is_pointer = seen.kind is _LINK or (own is not None and seen.kind is not _DIR)
