@@ -173,6 +173,18 @@ def test_a_version_that_its_author_replaced_does_not_return_though_it_is_the_les
     assert merge(here, there).winner.dot == wanted.dot
 
 
+def test_a_version_that_its_author_replaced_does_not_return_by_beating_a_deletion():
+    other, replaced = written(file(b"f", b"other", mtime=5), by=2), written(file(b"f", b"replaced", mtime=1), by=3)
+    successor = written(file(b"f", b"successor", mtime=2), by=3, count=2, over=replaced)
+    deletion = written(nothing(b"f"), by=2, count=2, over=other)
+    lost = merge(successor, other)
+    here, there = merge(lost.winner, deletion).winner, merge(deletion, replaced).winner
+    assert here.deleted and there.dot == replaced.dot and lost.copies[0].content == successor.content
+    end = merge(here, there)
+    assert end.winner.deleted and end == merge(there, here)
+    assert end.winner.version.compare(there.version.join(here.version)) is Order.AFTER  # so that 0.2.0 takes it
+
+
 def test_equal_content_makes_no_copy() -> None:
     a, b = written(file(b"f", b"same", mtime=1), by=1), written(file(b"f", b"same", mtime=2), by=2)
     assert merge(a, b).copies == () and merge(a, b).winner.mtime_ns == 2
