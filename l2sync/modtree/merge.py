@@ -42,6 +42,11 @@ class Target(msgspec.Struct, frozen=True):
     expected: Entry | None
 
 
+def kept_directories(targets: Iterable[Target]) -> frozenset[TreePath]:
+    """The directories of which these targets change only the attributes."""
+    return frozenset(old.path for one in targets if (old := one.expected) and old.kind is one.entry.kind is Kind.DIR)
+
+
 def precedence(entry: Entry) -> tuple[object, ...]:
     """The sort key of the winner rule: of concurrent versions, the greatest wins.
 

@@ -112,8 +112,8 @@ class TreeExecutor:
                 self.jobs.do(lambda: self.store.discard(key), lambda _: None, lambda _: None)
             case api.ReadChunks():
                 self.read_chunks(effect)
-            case api.Rescan(_, paths, number):
-                self.scans.begin(paths, partial(self._rescanned, number) if number else None)
+            case api.Rescan(_, paths, number, unlisted):
+                self.scans.begin(paths, partial(self._rescanned, number) if number else None, unlisted)
             case api.ContinueScan():
                 self._scheduler.go_on()
                 self.scans.act()
@@ -291,10 +291,6 @@ class TreeExecutor:
                 committed = api.Committed(self.name, effect.key, (), (), failed)
             self._scheduler.committed({entry.path for entry in committed.applied})
             self._scheduler.pending.again(unconfirmed, began)
-            if changed := set(committed.changed):  # new names in them are found as any others, so no listing
-                known = (one.entry for one in effect.targets if one.expected and one.expected.kind is Kind.DIR)
-                unlisted = changed.intersection(entry.path for entry in known if entry.kind is Kind.DIR)
-                self._scheduler.pending.report(unlisted, self._clock(), attributes_only=unlisted)
             self.scans.set_timer()
             if quiet:
                 self.on_placing(False)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence, Set
 from dataclasses import replace
 from functools import partial
 
@@ -58,11 +58,13 @@ class TreeScans:
             with self._timer:
                 await trio.sleep_forever()
 
-    def begin(self, paths: Iterable[TreePath] | None, done: Done | None = None) -> None:
+    def begin(
+        self, paths: Iterable[TreePath] | None, done: Done | None = None, unlisted: Set[TreePath] = frozenset()
+    ) -> None:
         """See `Scheduler.request`. The whole tree (None) isn't in sync before the scan has ended."""
         if paths is None:
             self.scheduler.pending.report_all(self._clock())
-        self.scheduler.request(paths, done)
+        self.scheduler.request(paths, done, unlisted=unlisted)
         self.act()
 
     def act(self) -> None:

@@ -7,7 +7,7 @@ them, `advance` returns the effects.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Set
 from dataclasses import dataclass, field
 from enum import Enum, auto
 
@@ -78,6 +78,7 @@ class _Request:
     done: Done | None
     at_once: bool = False
     pending: bool = False
+    unlisted: Set[TreePath] = frozenset()
 
 
 @dataclass(slots=True, eq=False)
@@ -149,12 +150,19 @@ class Scheduler:
         if touched.overflow:
             self.pending.lost_events(now)
 
-    def request(self, paths: Iterable[TreePath] | None, done: Done | None = None, at_once: bool = False) -> None:
+    def request(
+        self,
+        paths: Iterable[TreePath] | None,
+        done: Done | None = None,
+        at_once: bool = False,
+        unlisted: Set[TreePath] = frozenset(),
+    ) -> None:
         """Scan these paths next, or the whole tree (None), even if the tree is paused.
 
-        ``done`` is called when the node has the result. ``at_once``: see `ScanRequest`.
+        ``done`` is called when the node has the result. ``at_once``: see `ScanRequest`. ``unlisted``: directories
+        among the paths of which only the attributes are wanted.
         """
-        self._requests.append(_Request(None if paths is None else list(paths), done, at_once))
+        self._requests.append(_Request(None if paths is None else list(paths), done, at_once, unlisted=unlisted))
 
     def catch_up(self, done: Done) -> None:
         """As `request`, for all reported paths, settled or not."""
@@ -317,10 +325,12 @@ class Scheduler:
         if whole and is_next and (paused or not self._view.has_backlog()):
             self._begin(None, of_all, now)
         elif requests := [one for one in self._requests if one.paths is not None]:
-            paths = {path for one in requests for path in one.paths or ()}
+            paths = {path for one in requests for path in one.paths or () if path not in one.unlisted}
+            unlisted = {path for one in requests for path in one.unlisted} - paths
+            self.pending.report(unlisted, now, attributes_only=unlisted)
             if any(one.pending for one in requests):
                 paths.update(self.pending.reported_by(now))
-            self._begin(paths, requests, now, any(one.at_once for one in requests))
+            self._begin(paths | unlisted, requests, now, any(one.at_once for one in requests))
         elif not (whole or paused):
             self._begin_due(now)
 

@@ -146,6 +146,8 @@ class Rescan:
     tree: str
     paths: tuple[TreePath, ...] | None
     number: int = 0
+    unlisted: frozenset[TreePath] = frozenset()
+    """Directories among the paths that need no listing."""
 
 
 @dataclass(frozen=True, slots=True)

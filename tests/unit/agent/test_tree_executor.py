@@ -241,22 +241,3 @@ async def test_each_request_of_a_small_batch_gets_its_reply_when_the_root_is_gon
     assert isinstance(committed := tree.events[-1], api.Committed) and list(committed.failed) == [b"f"]
     await tree.worker.run(tree.store.close)
     await tree.worker.close()
-
-
-async def test_a_directory_that_a_commit_finds_changed_is_scanned_without_a_listing(tmp_path):
-    tree = Tree(tmp_path)
-    await tree.open()
-    (tree.root / "d").mkdir()
-    seen = await tree.worker.run(lambda: tree.store.scan(None))
-    known = [to_entry(one, None, tree.store.replica, number, "here") for number, one in enumerate(seen, 1)]
-    await tree.worker.run(lambda: tree.store.persist(known, len(known)))
-    theirs = to_entry(msgspec.structs.replace(seen[-1], mtime_ns=1), known[-1], 7, 1, "other")
-    (tree.root / "d/unreported").write_text("text")
-    os.utime(tree.root / "d", (2, 2))
-    tree.tree_executor.carry_out(api.Commit("t", (1, 1), (Target(theirs, known[-1]),)))
-    await until(lambda: bool(tree.of(api.Committed)))
-    tree.tree_executor.carry_out(api.Rescan("t", tree.of(api.Committed)[0].changed))
-    await until(lambda: bool(tree.of(api.Observed)))
-    assert [one.path for one in tree.of(api.Observed)[0].observations] == [b"d"]
-    await tree.worker.run(tree.store.close)
-    await tree.worker.close()

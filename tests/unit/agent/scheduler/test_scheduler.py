@@ -288,3 +288,15 @@ def test_the_periodic_scan_gets_its_turn_between_other_scans():
         bench.write(b"log")
         bench.finish()
     assert [scan.paths for scan in bench.scans].count(None) == 2
+
+
+@pytest.mark.parametrize("wanted_by", [None, "the watcher", "another request"])
+def test_a_request_for_a_directory_s_attributes_lists_it_only_for_somebody_else(wanted_by):
+    bench = Bench()
+    bench.scheduler.request([b"d"], unlisted={b"d"})
+    if wanted_by == "the watcher":
+        bench.write(b"d")
+    elif wanted_by:
+        bench.scheduler.request([b"d"])
+    bench.act()
+    assert bench.running.paths == {b"d"} and (b"d" in bench.running.attributes_only) == (wanted_by is None)
