@@ -130,13 +130,14 @@ def _of_replaced(versions: list[Entry]) -> Entry:
     """The winner if each version was replaced by one that then lost to another of them on some node.
 
     A deleted version must not come back. It counts as deleted if a version that replaced it has beaten a deletion that
-    it doesn't include, or if a deletion includes its successor. If that is so for all versions, the path is deleted.
+    it doesn't include, or if such a version includes its successor. If all versions do, the path is deleted.
     """
     newest, vector = versions[0], versions[0].version
     for one in versions:
         vector = vector.join(one.version)
     standing = [one for one in versions if not any(_seen(one, v) and _buried_more(v, one) for v in versions)]
-    if not all(any(_deletes_successor(v, one) for v in versions) for one in standing):
+    buried = [one for one in versions if one not in standing]
+    if not all(any(_includes_successor(v, one) for v in buried) for one in standing):
         return _least_unreplaced(standing, vector)
     dot = _derived_dot(b"deletion of what had lost", vector, newest.path)
     return Entry(
@@ -153,10 +154,9 @@ def _of_replaced(versions: list[Entry]) -> Entry:
     )
 
 
-def _deletes_successor(other: Entry, one: Entry) -> bool:
-    """Whether a deletion includes what a file's own replica has written over it. That is deleted, or is a copy."""
-    is_content = one.kind not in (Kind.TOMBSTONE, Kind.DIR)
-    return is_content and other.deleted and other.version.counter(one.dot[0]) > one.dot[1]
+def _includes_successor(other: Entry, one: Entry) -> bool:
+    """Whether a version includes what a file's own replica has written over it. That is replaced too, or is a copy."""
+    return one.kind not in (Kind.TOMBSTONE, Kind.DIR) and other.version.counter(one.dot[0]) > one.dot[1]
 
 
 def _least_unreplaced(versions: list[Entry], vector: VersionVector) -> Entry:

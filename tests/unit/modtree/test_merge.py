@@ -180,9 +180,10 @@ def test_a_version_that_its_author_replaced_does_not_return_by_beating_a_deletio
     lost = merge(successor, other)
     here, there = merge(lost.winner, deletion).winner, merge(deletion, replaced).winner
     assert here.deleted and there.dot == replaced.dot and lost.copies[0].content == successor.content
-    end = merge(here, there)
-    assert end.winner.deleted and end == merge(there, here)
-    assert end.winner.version.compare(there.version.join(here.version)) is Order.AFTER  # so that 0.2.0 takes it
+    for met in (here, lost.winner):
+        end = merge(met, there)
+        assert end.winner.deleted and end == merge(there, met)
+        assert end.winner.version.compare(there.version.join(met.version)) is Order.AFTER  # so that 0.2.0 takes it
 
 
 def test_equal_content_makes_no_copy() -> None:
