@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Callable, Iterable, Sequence, Set
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from functools import partial
 
 import outcome
 import trio
 
-from l2sync.agent.scheduler.api import Done, Effect, ReadEvents, Reply
+from l2sync.agent.scheduler.api import Done, Effect, Paths, ReadEvents, Reply
 from l2sync.agent.scheduler.scheduler import Scheduler
 from l2sync.base.time_units import SECOND
 from l2sync.modtree import Entry, TreePath
@@ -58,9 +58,7 @@ class TreeScans:
             with self._timer:
                 await trio.sleep_forever()
 
-    def begin(
-        self, paths: Iterable[TreePath] | None, done: Done | None = None, unlisted: Set[TreePath] = frozenset()
-    ) -> None:
+    def begin(self, paths: Iterable[TreePath] | None, done: Done | None = None, unlisted: Paths = ()) -> None:
         """See `Scheduler.request`. The whole tree (None) isn't in sync before the scan has ended."""
         if paths is None:
             self.scheduler.pending.report_all(self._clock())

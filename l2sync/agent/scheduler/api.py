@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import NamedTuple, TypeAlias
 
+from l2sync.modtree import TreePath
 from l2sync.node.api import Observed
 from l2sync.store.scan.scan_request import ScanRequest
 
+Paths: TypeAlias = Collection[TreePath]
 Done: TypeAlias = Callable[[int | Exception], None]
 """Gets the number of differences that a scan has found, or its error."""
 

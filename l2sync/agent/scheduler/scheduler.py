@@ -7,7 +7,7 @@ them, `advance` returns the effects.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Collection, Iterable, Set
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from enum import Enum, auto
 
@@ -23,7 +23,7 @@ from l2sync.store import Debouncer, Touched
 from l2sync.store.scan.scan_request import ScanReport, ScanRequest
 from l2sync.store.scan.scan_result import Deferral, rewritten_paths
 
-from .api import Done, Effect, ReadEvents, Reply, TreeView
+from .api import Done, Effect, Paths, ReadEvents, Reply, TreeView
 from .barrier import HeldResults
 from .moments import classify
 from .own_writes import OwnWrites
@@ -74,11 +74,11 @@ SCAN = Transitions(
 class _Request:
     """Somebody's request for a scan. ``paths``: None for the whole tree. ``pending``: also all reported paths."""
 
-    paths: Collection[TreePath] | None
+    paths: Paths | None
     done: Done | None
     at_once: bool = False
     pending: bool = False
-    unlisted: Set[TreePath] = frozenset()
+    unlisted: Paths = ()
 
 
 @dataclass(slots=True, eq=False)
@@ -151,11 +151,7 @@ class Scheduler:
             self.pending.lost_events(now)
 
     def request(
-        self,
-        paths: Iterable[TreePath] | None,
-        done: Done | None = None,
-        at_once: bool = False,
-        unlisted: Set[TreePath] = frozenset(),
+        self, paths: Iterable[TreePath] | None, done: Done | None = None, at_once: bool = False, unlisted: Paths = ()
     ) -> None:
         """Scan these paths next, or the whole tree (None), even if the tree is paused.
 
@@ -215,7 +211,7 @@ class Scheduler:
         """A reading in the background has ended."""
         self._hashed = True
 
-    def committed(self, paths: Collection[TreePath]) -> None:
+    def committed(self, paths: Paths) -> None:
         """A commit has applied these paths, so what scans saw there may be out of date. Tell the node afterwards.
 
         They are scanned again: a commit that changes only a version causes no event, and a user's change still stands.
@@ -347,9 +343,7 @@ class Scheduler:
         if paths := paths or self.pending.due(now):
             self._begin(paths, [], now)
 
-    def _begin(
-        self, paths: Collection[TreePath] | None, requests: list[_Request], now: int, at_once: bool = False
-    ) -> None:
+    def _begin(self, paths: Paths | None, requests: list[_Request], now: int, at_once: bool = False) -> None:
         taken = set(requests)
         self._requests = [one for one in self._requests if one not in taken]
         wanted = None if paths is None else frozenset(paths)

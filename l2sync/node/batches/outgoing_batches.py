@@ -117,8 +117,7 @@ class OutgoingBatches(Component):
             self._composer.free_unlocked(shared)
             if not shared.unsent or shared.paused is not None or not shared.scanned:
                 continue
-            peers = [peer for peer, _ in self.ctx.sharing(shared)]
-            if not peers:
+            if not (peers := [peer for peer, _ in self.ctx.sharing(shared)]):
                 # A node that comes later learns of the changes when digests are compared.
                 if not self.ctx.awaits_trees():
                     shared.unsent.all_told(shared.counter)
@@ -193,8 +192,7 @@ class OutgoingBatches(Component):
 
     def done(self, peer: int, message: Done, now: int) -> None:
         """A receiver has staged or committed a batch, or says what failed."""
-        batch = self.batches.get(message.batch)
-        if batch is None:
+        if (batch := self.batches.get(message.batch)) is None:
             return
         self._note_reply(batch, peer)
         batch.done(peer, message.stage, now)

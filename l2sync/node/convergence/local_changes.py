@@ -166,8 +166,7 @@ class LocalChanges(Component):
 
     def go_on(self, shared: SharedTree, now: int) -> None:
         """Make versions of the next portion of what scans found. The rest follows after other work that is due."""
-        author = self._author(shared, now)
-        if author is None:
+        if (author := self._author(shared, now)) is None:
             return
         some = [shared.found.popleft() for _ in range(min(len(shared.found), _VERSIONS_AT_ONCE))]
         if shared.receives_only:

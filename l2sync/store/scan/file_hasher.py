@@ -77,8 +77,7 @@ class FileHasher:
         self, path: TreePath, status: os.stat_result, directory: int, system: System, before: Entry | None, may: May
     ) -> Read:
         """As `hash_file`. Raises Deferred if the file is left to a later scan."""
-        read = self._take(path, status, may) if path in self._background else None
-        if read is None:
+        if path not in self._background or (read := self._take(path, status, may)) is None:
             if status.st_size >= rewrite_limit.BULK and self._is_too_soon(path, status):
                 raise Deferred(Delay.PACED)
             read = self._read(path, status, directory, system, before, may)
@@ -119,8 +118,7 @@ class FileHasher:
 
     def _take(self, path: TreePath, status: os.stat_result, may: May) -> Read | None:
         """The result of a path's background reading; None if it is of no use. Raises Deferred until there is one."""
-        outcome = self._background.take(path, block=self._is_urgent(path))
-        if outcome is None:
+        if (outcome := self._background.take(path, block=self._is_urgent(path))) is None:
             raise Deferred(Delay.HASHING)
         try:
             read = outcome.result()
