@@ -122,7 +122,7 @@ class DeletionRestore(Component):
         """These paths have no version here now: fetch them from a peer, and report when they are back."""
         known = self._fetched.get(shared.name)
         wanted = set(paths) | (known[1].paths if known is not None else set())
-        self._fetched[shared.name] = len(wanted), _Expected(wanted, _by_somebody)
+        self._fetched[shared.name] = len(wanted), _Expected(wanted, lambda one: bool(one and one.version.dots))
         tops = [path for path in wanted if wanted.isdisjoint(ancestors(path))]
         self._ask_for(shared, tops, True, now)
 
@@ -262,10 +262,6 @@ class DeletionRestore(Component):
         detail = f"{back}; no node that is online {'may restore' if pending.notes else 'has'} the others: {names}"
         parts = [detail if lost else back, *dict.fromkeys(pending.notes)]
         self.ctx.emit(Answer(pending.request, not lost, "; ".join(parts)))
-
-
-def _by_somebody(entry: Entry | None) -> bool:
-    return entry is not None and bool(entry.version.dots)
 
 
 def _alive(entry: Entry | None) -> bool:

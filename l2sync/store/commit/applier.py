@@ -90,7 +90,7 @@ class Applier:
         self._directories = Directories(beneath, fixed=True)
         self.known: dict[TreePath, Row] = {}
         """The rows that the index has of the targets' paths and of the directories above them."""
-        self.outcomes = Outcomes(beneath, self.known, note)
+        self.outcomes = Outcomes(beneath, self.known, note, scans.unreadable)
         self._jobs, self._ended, self._result = self.outcomes.jobs, self.outcomes.ended, self.outcomes.result
         self._wanted_directories: dict[TreePath, Entry] = {}
         self._written = TouchedDirectories(
@@ -167,10 +167,8 @@ class Applier:
         jobs = self.outcomes.in_order()
         standing = [job for job in jobs if job.entry.kind not in (Kind.DIR, Kind.TOMBSTONE)]
         # Content is durable in the staging area before any name changes: a crash leaves no half file.
-        changed = len(self._result.changed)
         self.outcomes.each((job for job in standing if not self._links.follows(job)), self.supply)
-        if self._order.needed and len(self._result.changed) > changed:
-            # A file's local source is gone. Pointers must not overtake it, so they come again with its content.
+        if self._order.needed and self.outcomes.lacks_file:
             late = (job for job in jobs if job.entry.deleted or self._order.concerns(job.entry))
             self.outcomes.each(late, self.outcomes.change)
             jobs = self.outcomes.in_order()
@@ -191,6 +189,7 @@ class Applier:
         if self._hidden.top_of:
             self._written.sync()  # else a power failure could leave a revealed directory half filled
         for job in ordered:
+            self.outcomes.each([job] if self.outcomes.lacks_file else (), self.outcomes.change)
             if job.entry.kind is Kind.DIR:
                 self.outcomes.each([job], self._reveal)
                 self._hidden.drop(job.path)
@@ -296,6 +295,7 @@ class Applier:
             # The local file that was to supply the content has been changed since. That is no error: other nodes send
             # the entry again.
             self.outcomes.change(job)
+            self.outcomes.lacks_file = True
 
     # --- the steps --------------------------------------------------------------------------------
 

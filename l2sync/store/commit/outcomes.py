@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from l2sync.base.in_use import IN_USE
-from l2sync.modtree import ROOT, Entry, Kind, TreePath, parent
+from l2sync.modtree import ROOT, Entry, Kind, TreePath, ancestors, parent
 from l2sync.store.fs.in_use import InUse
 from l2sync.store.fs.openat import NOT_THERE, Swapped
 from l2sync.store.fs.tree_root import Beneath
@@ -18,6 +18,8 @@ from l2sync.store.root.root_guard import Paused
 from l2sync.store.staging.swap import Raced
 
 from .job import Job
+
+_Reasons = Mapping[TreePath, str]
 
 
 @dataclass(slots=True)
@@ -44,13 +46,15 @@ class Outcomes:
     """The open jobs of one commit, by path, and the results of the others.
 
     ``known``: the index' rows of the paths and of the directories above them. ``note`` is called for errors of
-    the tree's own file system.
+    the tree's own file system. ``unreadable``: the paths at which scans fail.
     """
 
-    def __init__(self, beneath: Beneath, known: Mapping[TreePath, Row], note: Callable[[OSError], object]) -> None:
-        self._beneath = beneath
-        self._known = known
-        self._note = note
+    def __init__(
+        self, beneath: Beneath, known: Mapping[TreePath, Row], note: Callable[[OSError], object], unreadable: _Reasons
+    ) -> None:
+        self._beneath, self._known, self._note, self._unreadable = beneath, known, note, unreadable
+        self.lacks_file = False
+        """Whether a file was left out that no user has replaced. It comes again, and pointers must not overtake it."""
         self.jobs: dict[TreePath, Job] = {}
         self.result = CommitResult()
         self._changed: set[TreePath] = set()
@@ -124,6 +128,9 @@ class Outcomes:
         """End a job because a user has changed its path. The path will be scanned."""
         self.result.changed.append(job.path)
         self._changed.add(job.path)
+        if job.before is None and job.status is None and job.entry.kind not in (Kind.DIR, Kind.TOMBSTONE):
+            faulty = (path in self.result.failed or path in self._unreadable for path in ancestors(job.path))
+            self.lacks_file |= not any(faulty)  # else it may be left out for ever
         self.jobs.pop(job.path, None)
 
     def wait(self, job: Job, below: bytes = b"") -> None:

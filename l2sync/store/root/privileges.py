@@ -54,10 +54,6 @@ def was_unprivileged(index: Path) -> bool:
         raise
 
 
-def _only_roots(entry: Entry) -> bool:
-    return entry.uid == 0 and not entry.mode & _OTHERS_WRITE
-
-
 class Privileges:
     """Decides for one tree. ``option``: the setting `privileged`; None: decided by who may write to the root.
 
@@ -110,7 +106,8 @@ class Privileges:
             return None
         if self._option:
             return None
-        if entry.path == ROOT and only_root_writes(os.fstat(beneath.fd)) and not _only_roots(entry):
+        lets_others_write = entry.uid != 0 or entry.mode & _OTHERS_WRITE
+        if entry.path == ROOT and lets_others_write and only_root_writes(os.fstat(beneath.fd)):
             return _OPENED
         if self.privileged:
             return borrowed_group(entry, before)

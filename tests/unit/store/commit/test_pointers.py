@@ -167,6 +167,18 @@ def test_a_directory_that_a_user_makes_meanwhile_is_left_alone(released: Pair, m
     assert listing(b.root / ".l2sync/staging") == set()
 
 
+@pytest.mark.parametrize("renamed", [(), (b"d",)])
+def test_a_link_does_not_overtake_a_new_file_whose_directory_a_user_has_made_too(released, renamed):
+    a, b = released
+    (a.root / "d").mkdir(0o755)
+    (a.root / "d/new").write_text("text")
+    point(a.root, "d")
+    made = scan(a, *renamed, b"current")
+    (b.root / "d").mkdir(0o700)
+    result = b.receive(a, made)
+    assert {b"d/new", b"current"} <= set(result.changed) and os.readlink(b.root / "current") == "releases/1"
+
+
 def test_an_open_file_in_a_renamed_directory_is_copied_and_keeps_its_old_name(released: Pair) -> None:
     a, b = released
     (a.root / "releases/1").rename(a.root / "releases/2")
