@@ -307,6 +307,9 @@ class Order(Judge):
             return "a file that is open on the receiver holds up no other path"
         if self.world.troubled(host, max(file.time, pointer.time - 60 * SECOND), "full"):
             return "a file that can't be created holds up only the links to it"
+        refused = (one for one in ancestors(file.path) if self.world.refused_at.get((host, one), 0) > file.time)
+        if file.path in self.record.disks[host.number].view and any(map(self.record.is_below_a_user, refused)):
+            return REFUSED_OWNER
         by_release = self.by_release(file.time, host.number, pointer.host)
         return self.record.void.get(file) or self.record.void.get(pointer) or by_release
 

@@ -36,6 +36,7 @@ CONVERGENCE = 90 * SECOND
 _CALM_S = 1.5
 """For how long they must then stay in sync."""
 _CPU_S = 60
+_BY_HAND = "set owner and mode by hand"
 _HOME = Path("/dev/shm")
 """A tmpfs of the run's own is mounted there."""
 _WARM_UP = Scenario(
@@ -95,6 +96,8 @@ def _log(world: World, logger: object, level: str, fields: dict[str, Any]) -> No
         world.index_refused.add(agent.host.number)
     if agent and fields["event"] == "private_directory_restored":  # `chown -R` has cost it all that was staged
         world.troubles.append(Trouble(agent.host, "untrusted", world.now - 5 * SECOND, world.now))
+    if agent and fields["event"] == "entries_failed" and fields["reason"].endswith(_BY_HAND):
+        world.refused_at[agent.host, fields["path"]] = world.now
     if agent and fields["event"] == "tree_held":
         world.held_since.setdefault(agent.host, world.now)
     if agent and fields["event"] == "tree_released":
@@ -180,7 +183,7 @@ async def _attend(world: World, host: Host) -> Status | None:
             if tree.paused_until is not None:
                 await Commands(host).resume()
             for failure in tree.failing:
-                if failure.reason.endswith("set owner and mode by hand"):
+                if failure.reason.endswith(_BY_HAND):
                     _set_by_hand(host, failure.path)
             asks = host.in_doubt and any(problem.code == "held" for problem in status.problems)
             if asks or any(held.by == host.name for held in tree.held):

@@ -93,6 +93,8 @@ class World:
         self.unwatched: set[Act] = set()
         """The renames that no watch may have seen."""
         self.held_since: dict[Host, int] = {}
+        self.refused_at: dict[tuple[Host, str], int] = {}
+        """By host and directory: when its new owner or mode was last refused there."""
         self.index_refused: set[int] = set()
         """The numbers of the hosts that could not write a scan's entries to their index."""
         self.serials = count(1)
