@@ -70,8 +70,12 @@ def test_writers_are_found_on_a_file_system_that_is_mounted_later(
             for hold in (writing, mapping):
                 with hold(top / "file"), store.checked_once():
                     assert has_writer(b"file", directory)
-            with store.checked_once():
-                assert not has_writer(b"file", directory)
+
+            def is_free():
+                with store.checked_once():
+                    return not has_writer(b"file", directory)
+
+            assert wait(is_free)  # in /proc, another file of this inode number counts if it is closed meanwhile
             warning = store.open_files.writers.warning
             assert (warning is None) == (leases and kind != "overlay")
             assert warning is None or warning.reason.startswith("at the mount below, its file system")
