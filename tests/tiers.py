@@ -38,8 +38,8 @@ def pytest_generate_tests(metafunc):
     step, first = marker.kwargs.get("step", 1), metafunc.config.getoption("--first-seed")
     cases = [
         pytest.param(seed, id=f"{tier}-{seed}", marks=[getattr(pytest.mark, tier), pytest.mark.slow])
-        for tier, start in (("quick", 0), ("deep", first))
-        for seed in range(start, start + step * marker.kwargs[tier], step)
+        for tier, start in (("quick", 0), ("system", 0), ("deep", first))
+        for seed in range(start, start + step * marker.kwargs.get(tier, 0), step)
     ]
     metafunc.parametrize("seed", cases)
 

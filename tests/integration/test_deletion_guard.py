@@ -210,7 +210,6 @@ def test_what_is_put_back_as_it_was_was_never_missed(braked: Cluster) -> None:
     assert all(is_as(agent.tree, before) for agent in braked.agents)
 
 
-@pytest.mark.quick
 def test_approved_it_goes_everywhere_and_for_a_time_all_does(braked: Cluster) -> None:
     a, b, c = braked.agents
     empty(a.tree)

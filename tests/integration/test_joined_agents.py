@@ -44,7 +44,6 @@ def bridges(cluster: JoinedCluster) -> list[object]:
     return [info and (info.role, [one.bridge for one in info.segments]) for info in infos]
 
 
-@pytest.mark.quick
 def test_a_file_crosses_between_two_segments_each_way(place: Path) -> None:
     with JoinedCluster([1, 1], place) as cluster:
         cluster.join()

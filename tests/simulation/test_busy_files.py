@@ -110,7 +110,7 @@ def test_a_host_that_was_away_gets_what_it_missed_while_a_log_is_written() -> No
     assert world.run(10 * SECOND, lambda: b"missed" in contents(away))
 
 
-@pytest.mark.seeds(quick=1, deep=20)
+@pytest.mark.seeds(system=1, deep=20)
 def test_the_copies_of_a_busy_file_stay_recent(seed: int) -> None:
     assert run(make_busy(seed)).fault is None
 

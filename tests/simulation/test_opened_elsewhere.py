@@ -361,7 +361,7 @@ def disturb(world, rng):
         world.scan(number)
 
 
-@pytest.mark.seeds(quick=1, deep=40)
+@pytest.mark.seeds(system=1, deep=40)
 def test_no_secret_is_shown_whoever_meets_whom(tmp_path, seed):
     rng = Random(seed)
     with closing(WatchedWorld(tmp_path, seed)) as world:

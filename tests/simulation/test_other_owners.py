@@ -133,7 +133,7 @@ def test_a_send_only_host_gets_in_sync_after_refusing_a_restricted_file(
     world.check(files, OTHER)
 
 
-@pytest.mark.seeds(quick=1, deep=30)
+@pytest.mark.seeds(system=1, deep=30)
 def test_a_single_writer_loses_no_rights(world: SiteWorld, seed: int) -> None:
     single_writer(world, seed)
 

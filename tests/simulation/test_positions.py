@@ -236,7 +236,7 @@ def test_an_agent_without_positions_gets_no_message_about_them() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.seeds(quick=1, deep=20)
+@pytest.mark.seeds(system=1, deep=20)
 def test_no_host_ever_holds_a_position_without_its_writes(seed: int) -> None:
     rng, world = Random(seed), started(4, seed=seed, rules=Rules(loss=0.05, delay=5_000_000))
     writer, *others = world.hosts
