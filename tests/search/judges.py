@@ -618,12 +618,17 @@ class Together(Judge):
                         doubt = "the directory has changed since, while the hosts were apart"
                     if directory in self.world.unwatched:
                         doubt = UNWATCHED
-                    if any(one.after == directory.after for one in self._made_elsewhere(directory)):
+                    if self._is_made_elsewhere(directory):
                         doubt = "another host has made a directory of the same name"
                     self.check(not self.record.is_behind(host.number, act), fault, doubt)
 
-    def _made_elsewhere(self, act: Act) -> list[Act]:
-        return [one for one in self.record.by_path[act.path] if one.host != act.host]
+    def _is_made_elsewhere(self, act: Act) -> bool:
+        """Whether another host has made an equal directory, or any in place of a renamed one above."""
+        above = (one for path in ancestors(act.path) for one in self.record.by_path[path])
+        renamed = [one for one in above if one.moved and one.after and (one.host, one.time) == (act.host, act.time)]
+        rivals = (one for top in renamed for one in self.record.by_path[top.path] if one.is_concurrent(top))
+        is_equal = any(one.host != act.host and one.after == act.after for one in self.record.by_path[act.path])
+        return is_equal or any(one.after is not None and one.after.kind == "dir" for one in rivals)
 
     def _changed_while_apart(self, host: Host, directory: Act) -> bool:
         later = (act for act in self.record.acts if act.time > directory.time)
