@@ -162,11 +162,11 @@ class PendingPaths:
             if record.name_event is not None:  # it may have been named again, so only its ctime tells when
                 record.name_event = NameEvent(now, 0, record.name_event.naming)
 
-    def again(self, paths: Collection[TreePath], since: int) -> None:
+    def again(self, paths: Collection[TreePath], since: int, attributes_only: bool = False) -> None:
         """Make paths pending again, as if reported at this time, because the result of their scan was not used."""
         for path in paths:
             record = self._touch(path, since)
-            record.since, record.attributes_only = min(record.since, since), False
+            record.since, record.attributes_only = min(record.since, since), record.attributes_only and attributes_only
         self.timers.touched(paths, since)
 
     def _touch(self, path: TreePath, now: int) -> Record:

@@ -221,9 +221,9 @@ class Scheduler:
         if self._scan is not None and (report := self._scan.report) is not None:
             stale.update(seen.path for seen in report.observations if seen.path in paths)
             report.observations[:] = [seen for seen in report.observations if seen.path not in stale]
-        for path in sorted(stale):
+        for path in sorted(stale):  # what a listing has found has results of its own
             record = self.pending.records.get(path)
-            self.pending.again([path], since if record is None else min(since, record.since))
+            self.pending.again([path], since if record is None else min(since, record.since), attributes_only=True)
 
     def idle(self, now: int) -> None:
         """The agent is awake anyway. Call it at least every `interval`, for the periodic scan of the whole tree."""
@@ -457,8 +457,7 @@ class Scheduler:
     def _reply(self) -> None:
         if self.held:
             return
-        self._effects += self._replies
-        self._replies = []
+        self._effects, self._replies = [*self._effects, *self._replies], []
         for waiting, oldest in (self._barriers, self.pending.oldest_complete), (self._flushes, self.pending.oldest):
             limit = oldest() if waiting else 0
             for done in [done for done, until in waiting.items() if until < limit]:

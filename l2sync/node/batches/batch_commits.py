@@ -8,7 +8,7 @@ from functools import partial
 from l2sync.base.display_path import display_path
 from l2sync.base.wakeups import Wake
 from l2sync.frames import Done, Kind, Stage
-from l2sync.modtree import Entry, Order, TreePath, as_written
+from l2sync.modtree import Entry, Order, Target, TreePath, as_written
 from l2sync.modtree.merge import kept_directories
 from l2sync.node.api import Adopted, BatchKey, Commit, Committed, Discard, Persist, Rescan
 from l2sync.node.base.context import Context
@@ -196,7 +196,8 @@ class BatchCommits:
         shared.offer(own, now)
         if since:
             self.ctx.emit(Persist(shared.name, tuple(since), shared.counter))
-            self.ctx.emit(Rescan(shared.name, tuple(entry.path for entry in since)))
+            kept = kept_directories(Target(entry, entry) for entry in since)
+            self.ctx.emit(Rescan(shared.name, tuple(entry.path for entry in since), unlisted=kept))
 
     def _report(self, batch: IncomingBatch, rounds: CommitStages, now: int) -> None:
         failed = {**rounds.failed, **batch.failed}

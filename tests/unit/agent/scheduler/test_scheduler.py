@@ -6,6 +6,7 @@ import pytest
 
 from l2sync.agent.scheduler.scheduler import MAX_UNSENT, STALL
 from l2sync.base.time_units import MS, SECOND
+from l2sync.modtree import Kind
 from l2sync.store import Naming, Touched
 from l2sync.store.scan.scan_result import Delay
 
@@ -300,3 +301,16 @@ def test_a_request_for_a_directory_s_attributes_lists_it_only_for_somebody_else(
         bench.scheduler.request([b"d"])
     bench.act()
     assert bench.running.paths == {b"d"} and (b"d" in bench.running.attributes_only) == (wanted_by is None)
+
+
+def test_a_directory_whose_result_a_commit_has_outdated_is_not_listed_again():
+    bench = Bench()
+    bench.delays[b"f"] = Delay.HASHING
+    bench.write(b"f")
+    bench.write(b"d", Kind.DIR, Naming.RENAMED)
+    bench.run(100 * MS)
+    assert b"d" in bench.scheduler.held.changes
+    bench.scans.clear()
+    bench.scheduler.committed({b"d"})
+    bench.run(SECOND)
+    assert [b"d" in scan.attributes_only for scan in bench.scans if b"d" in scan.paths] == [True]
