@@ -61,6 +61,16 @@ def test_an_unknown_name_is_found_though_its_directory_has_the_known_signature(o
     assert unreported_paths(one.store) == {b"dir"}
 
 
+@pytest.mark.parametrize("mode", [0o755, 0o700])
+def test_a_directory_in_a_file_s_place_is_always_listed(one: Replica, mode):
+    path = TreePath(b"dir/file")
+    (one.root / "dir/file").unlink()
+    (one.root / "dir/file").mkdir(mode)
+    (one.root / "dir/file/inside").write_text("new")
+    found = one.take(one.store.look_at([path], attributes_only={path})[0])
+    assert b"dir/file/inside" in [entry.path for entry in found]
+
+
 def test_a_file_without_a_signature_is_always_scanned(one: Replica):
     one.store.index.set_signatures([(TreePath(b"dir/file"), b"")])
     assert unreported_paths(one.store) == {b"dir/file"}
