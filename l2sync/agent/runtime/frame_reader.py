@@ -48,6 +48,8 @@ _DATA, _PING = bytes([Kind.DATA]), bytes([Kind.PING])
 OF_A_CHANGE = frozenset(bytes([kind]) for kind, row in FRAME_KINDS.items() if row.of_change)
 _AWAITED = OF_A_CHANGE - {bytes([Kind.ACK])}
 """Somebody waits for the change that these frames belong to. Housekeeping is left to the ack that follows it."""
+_OVERTAKE_PINGS = OF_A_CHANGE - {bytes([Kind.UPDTREE])}
+"""An updtree may begin a comparison. Which node replies depends on the digests in the latest pings."""
 
 
 def _kind(received: ReceivedRun) -> bytes:
@@ -189,13 +191,9 @@ class FrameReader:
     def _with_what_was_said_before(self, batch: Sequence[ReceivedRun]) -> list[ReceivedRun]:
         """Put waiting unhurried frames before a batch. Pings are held back while the batch belongs to a change only."""
         ahead = self._receive_unhurried()
-        first = list[ReceivedRun]()
-        for frame in ahead:
-            if frame[0][3:4] == _PING:
-                self._pings.append(frame)
-            else:
-                first.append(frame)
-        if self._pings and (len(self._pings) >= _BATCH or not OF_A_CHANGE.issuperset(map(_kind, batch))):
+        self._pings += [frame for frame in ahead if frame[0][3:4] == _PING]
+        first: list[ReceivedRun] = [frame for frame in ahead if frame[0][3:4] != _PING]
+        if self._pings and (len(self._pings) >= _BATCH or not _OVERTAKE_PINGS.issuperset(map(_kind, batch))):
             first += self._pings
             self._pings = []
         return [*first, *batch]

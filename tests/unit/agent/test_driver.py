@@ -264,6 +264,15 @@ async def test_no_ping_is_told_after_what_was_decided_since():
         assert b.node.seen == ["start", CHANGE, AHEAD[0], PING[0], PING[0], DECISION]
 
 
+async def test_pings_are_passed_on_before_digests_whose_reply_depends_on_them():
+    async with bench() as b:
+        digests = b"L2\x01" + bytes([Kind.UPDTREE])
+        b.link.unhurried = [PING]
+        b.link.other.send(digests)
+        await until(lambda: digests in b.node.seen)
+        assert b.node.seen == ["start", PING[0], digests]
+
+
 async def test_a_flood_of_pings_neither_keeps_the_agent_from_its_work_nor_fills_its_memory():
     async with bench() as b:
         b.link.flood = PING
