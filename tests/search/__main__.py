@@ -125,6 +125,7 @@ class Search:
         if not self._arguments.no_shrink:
             scenario = shrunk(runner, scenario, outcome.judge)
             outcome = runner.run(scenario)
+        self._arguments.out.mkdir(parents=True, exist_ok=True)
         file = self._arguments.out / f"search-{scenario.seed}.json"
         scenario.save(file)
         plant = f" --plant {self._arguments.plant}" if self._arguments.plant else ""
