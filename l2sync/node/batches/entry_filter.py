@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from l2sync.modtree import Entry, Kind, Order, TreePath, ancestors, looks_new
+from l2sync.modtree import Entry, Kind, Order, TreePath, ancestors, directories_above, looks_new
 from l2sync.modtree.opened_directory import is_closed, opens
 from l2sync.node.api import Persist
 from l2sync.node.base.context import Context
@@ -66,18 +66,24 @@ def without_held_paths(batch: IncomingBatch, entries: list[Entry]) -> list[Entry
 
     To merge an entry, the held change gets a version. If that opens a directory, it shows the files whose deletions are
     held. A file in a closed directory's place does so, too: it lingers as a directory with its own permissions. Only
-    an entry that keeps somebody out goes on. And a restriction of a deleted file is no edit.
+    an entry that keeps somebody out goes on. And a restriction of a deleted file is no edit. And a file that waits
+    for its directory would reach the other nodes before that is closed.
     """
     shared, known = batch.shared, batch.shared.local_only.known
     if shared.holds.deletions is None:
         return entries
+    files = (path for path, standing in known.items() if standing.kind is Kind.FILE)
+    private = {path for path in files if shared.local_only.needs_held_directory(shared.tree, path)}
+    holding = directories_above(private)
     for entry in entries:
         if (standing := known.get(entry.path)) and (old := as_peers_have_it(shared.tree.get(entry.path))):
             is_opened = (opens(old, standing.seen) or _is_displaced(shared, entry.path)) and not opens(entry, old)
             is_restricted = entry.kind is Kind.FILE and entry.dot == old.dot and not old.same_state(entry)
             if is_opened or (is_restricted and standing.kind is Kind.TOMBSTONE):
                 batch.put_off[entry.path] = CATCHING_UP
-        if not entry.deleted and any(_is_displaced(shared, above) for above in ancestors(entry.path)):
+        replaces = entry.path in private or (entry.kind is not Kind.DIR and entry.path in holding)
+        above = () if entry.deleted else ancestors(entry.path)
+        if replaces or any(one in private or _is_displaced(shared, one) for one in above):
             batch.put_off[entry.path] = CATCHING_UP
     return [entry for entry in entries if entry.path not in batch.put_off]
 

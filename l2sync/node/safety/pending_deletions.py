@@ -14,7 +14,7 @@ from collections.abc import Callable, Collection, Sequence
 
 from l2sync.base.deadlines import earliest
 from l2sync.base.time_units import SECOND
-from l2sync.modtree import MOVED, Entry, Kind, Observation, Target, TreePath, ancestors, covers, only_time
+from l2sync.modtree import MOVED, Entry, Kind, Observation, Target, TreePath, covers, only_time
 from l2sync.modtree.opened_directory import opens
 from l2sync.node.api import AwaitScans, Commit, Committed, KeptBack, Persist, RememberKept, ScanParts
 from l2sync.node.base.context import Context
@@ -101,7 +101,7 @@ class PendingDeletions:
         waits = [one for one in told if one.path in above and self._goes_with_it(shared, one)]
         shared.local_only.keep(waits)
         for one in told if shared.local_only.known else ():  # parents come first
-            if not one.deleted and _needs_held_directory(shared, one.path):
+            if not one.deleted and shared.local_only.needs_held_directory(shared.tree, one.path):
                 shared.local_only.keep([one])
         return [one for one in told if not shared.local_only.waits(one)]
 
@@ -303,17 +303,6 @@ def _is_confirmed(shared: SharedTree, held: Withheld) -> bool:
     if held.judge_at is None or held.scanned_until is None:
         return False
     return held.judge_at <= held.scanned_until or (held.loss is None and _is_slow(shared, held, held.scanned_until))
-
-
-def _needs_held_directory(shared: SharedTree, path: TreePath) -> bool:
-    """Whether a directory above a path is held, and other nodes lack it, or have it open to users whom it keeps out."""
-    for above in ancestors(path):
-        standing = shared.local_only.known.get(above)
-        if standing is not None and standing.kind is Kind.DIR:
-            old = shared.tree.get(above)
-            if old is None or old.kind is not Kind.DIR or opens(standing.seen, old):
-                return True
-    return False
 
 
 def _awaits_change(mine: Entry | None) -> bool:

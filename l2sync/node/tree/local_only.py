@@ -12,6 +12,7 @@ from typing import Literal, NamedTuple
 from blake3 import blake3
 
 from l2sync.modtree import Entry, Kind, ModTree, Observation, TreePath, ancestors, covers, only_time
+from l2sync.modtree.opened_directory import opens
 
 What = Literal["added", "changed", "deleted"]
 
@@ -84,6 +85,12 @@ class LocalOnly:
         """Whether exactly this change is held already."""
         standing = self.known.get(seen.path)
         return standing is not None and standing.kind is seen.kind and (seen.deleted or standing.face == face(seen))
+
+    def needs_held_directory(self, tree: ModTree, path: TreePath) -> bool:
+        """Whether a directory above a path is held, and peers lack it, or have it open to users whom it keeps out."""
+        above = ((self.known[one], tree.get(one)) for one in ancestors(path) if one in self.known)
+        directories = ((held.seen, old) for held, old in above if held.kind is Kind.DIR)
+        return any(old is None or old.kind is not Kind.DIR or opens(seen, old) for seen, old in directories)
 
     def gone(self) -> set[TreePath]:
         """The paths that are missing on disk."""
