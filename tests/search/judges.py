@@ -579,7 +579,7 @@ class Progress(Judge):
         pair = self.world.hosts[act.host], other
         if any(one.in_doubt or one.joining for one in pair):
             return "one of the two trees is in doubt, or has not joined"
-        if any(one in self.world.held_since for one in pair):
+        if any(one in self.world.held_since for one in pair) or pair[0] in self.world.in_grace:
             return "one of the two hosts holds a deletion"
         is_directory = act.after is not None and act.after.kind == "dir"
         return REFUSED_OWNER if is_directory and self.record.is_below_a_user(act.path) else self.record.void.get(act)

@@ -93,6 +93,8 @@ class World:
         self.unwatched: set[Act] = set()
         """The renames that no watch may have seen."""
         self.held_since: dict[Host, int] = {}
+        self.in_grace: set[Host] = set()
+        """The hosts that hold a mass deletion, from the start of its grace period."""
         self.refused_at: dict[tuple[Host, str], int] = {}
         """By host and directory: when its new owner or mode was last refused there."""
         self.index_refused: set[int] = set()
@@ -209,6 +211,7 @@ class World:
             judge.agent_changed(host, found, arrived)
 
     def hold_ended(self, host: Host, has_lapsed: bool) -> None:
+        self.in_grace.discard(host)
         since, self.commanded_at = self.held_since.pop(host, self.now) - _HOLDING, self.now
         if has_lapsed:
             arrivals = {act for (one, act), time in self._arrivals.items() if one is host and time >= since}
