@@ -50,6 +50,26 @@ def test_a_fault_that_was_fixed_stays_fixed(runner: Runner, case: Path) -> None:
     assert_passes(runner, Scenario.load(case))
 
 
+def agents_work(runner, case, host):
+    """What the agent of a host has put in place in a stored scenario, in order."""
+    history = runner.run(Scenario.load(CASES[0].with_name(f"{case}.json")), history=True).history
+    return [line.partition("the agent: ")[2] for line in history if line.split()[1:4] == [host, "the", "agent:"]]
+
+
+@pytest.mark.slow
+def test_a_held_file_is_restricted_if_its_directory_s_closing_loses(runner):
+    """No judge demands it: to them, a directory's new rights and a concurrent write in it both take effect."""
+    for host in ("h0", "h1"):
+        versions = [one for one in agents_work(runner, "a-held-closing-loses-to-a-chmod", host) if "d/g =" in one]
+        assert versions and all(" 600 0:0" in one for one in versions)
+
+
+@pytest.mark.slow
+def test_a_held_link_follows_its_directory_s_closing(runner):
+    done = agents_work(runner, "a-held-link-meets-a-write", "h0")
+    assert ["link secret" in one for one in done].index(True) > done.index("d = dir 750 0:0")
+
+
 def assert_repeats(runner: Runner, seed: int) -> None:
     with started(measure=True) as other:
         for scenario in map(make, range(seed, seed + 3)):

@@ -66,15 +66,17 @@ def without_held_paths(batch: IncomingBatch, entries: list[Entry]) -> list[Entry
 
     To merge an entry, the held change gets a version. If that opens a directory, it shows the files whose deletions are
     held. A file in a closed directory's place does so, too: it lingers as a directory with its own permissions. Only
-    an entry that keeps somebody out goes on. And a restriction of a deleted file is no edit. And a file that waits
-    for its directory would reach the other nodes before that is closed.
+    an entry that keeps somebody out goes on. And a restriction of a deleted file is no edit. A file that waits for
+    its directory's closing must neither reach other nodes before that, nor come under the directory's other rights.
     """
     shared, known = batch.shared, batch.shared.local_only.known
     if shared.holds.deletions is None:
         return entries
-    files = (path for path, standing in known.items() if standing.kind is Kind.FILE)
+    files = (path for path, standing in known.items() if standing.kind not in (Kind.DIR, Kind.TOMBSTONE))
     private = {path for path in files if shared.local_only.needs_held_directory(shared.tree, path)}
     holding = directories_above(private)
+    held = ((known[one.path].seen, one) for one in entries if one.path in holding and one.path in known)
+    private |= {theirs.path for mine, theirs in held if opens(mine, theirs)}
     for entry in entries:
         if (standing := known.get(entry.path)) and (old := as_peers_have_it(shared.tree.get(entry.path))):
             is_opened = (opens(old, standing.seen) or _is_displaced(shared, entry.path)) and not opens(entry, old)
@@ -97,9 +99,8 @@ def _is_displaced(shared: SharedTree, path: TreePath) -> bool:
 
 
 def _is_standing(shared: SharedTree, entry: Entry) -> bool:
-    if not shared.local_only.equals(entry):
-        return False
-    return (mine := shared.tree.get(entry.path)) is None or mine.version.compare(entry.version) is Order.BEFORE
+    mine = shared.tree.get(entry.path)
+    return shared.local_only.equals(entry) and (mine is None or mine.version.compare(entry.version) is Order.BEFORE)
 
 
 def _decline(shared: SharedTree, news: list[Entry], now: int) -> None:
@@ -115,9 +116,7 @@ def _news(shared: SharedTree, entry: Entry) -> bool:
     mine = shared.tree.get(entry.path)
     if shared.stale_rejoin is not None:
         shared.stale_rejoin.hear(mine, entry, shared.replica)
-    if not is_news(mine, entry):
-        return False
-    return shared.stale_rejoin is None or not shared.stale_rejoin.beats(mine, entry)
+    return is_news(mine, entry) and (shared.stale_rejoin is None or not shared.stale_rejoin.beats(mine, entry))
 
 
 def _held_back(shared: SharedTree, entry: Entry, now: int) -> bool:
