@@ -65,6 +65,14 @@ def test_a_held_file_is_restricted_if_its_directory_s_closing_loses(runner):
 
 
 @pytest.mark.slow
+def test_a_held_closing_gives_no_way_without_its_held_files(runner):
+    for host in ("h0", "h1"):
+        done = agents_work(runner, "a-held-closing-meets-a-closing-and-an-opening", host)
+        is_restricted = any(one.startswith("d/g =") and " 600 " in one for one in done)
+        assert is_restricted or not any(one.startswith("d = dir 755") for one in done)
+
+
+@pytest.mark.slow
 def test_a_held_link_follows_its_directory_s_closing(runner):
     done = agents_work(runner, "a-held-link-meets-a-write", "h0")
     assert ["link secret" in one for one in done].index(True) > done.index("d = dir 750 0:0")

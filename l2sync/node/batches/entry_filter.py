@@ -69,16 +69,16 @@ def without_held_paths(batch: IncomingBatch, entries: list[Entry]) -> list[Entry
     an entry that keeps somebody out goes on. And a restriction of a deleted file is no edit. A file that waits for
     its directory's closing must neither reach other nodes before that, nor come under the directory's other rights.
     """
-    shared, known = batch.shared, batch.shared.local_only.known
+    shared, known, get = batch.shared, batch.shared.local_only.known, batch.shared.tree.get
     if shared.holds.deletions is None:
         return entries
     files = (path for path, standing in known.items() if standing.kind not in (Kind.DIR, Kind.TOMBSTONE))
     private = {path for path in files if shared.local_only.needs_held_directory(shared.tree, path)}
     holding = directories_above(private)
     held = ((known[one.path].seen, one) for one in entries if one.path in holding and one.path in known)
-    private |= {theirs.path for mine, theirs in held if opens(mine, theirs)}
+    private |= {theirs.path for mine, theirs in held if opens(mine, theirs) or opens(mine, get(theirs.path))}
     for entry in entries:
-        if (standing := known.get(entry.path)) and (old := as_peers_have_it(shared.tree.get(entry.path))):
+        if (standing := known.get(entry.path)) and (old := as_peers_have_it(get(entry.path))):
             is_opened = (opens(old, standing.seen) or _is_displaced(shared, entry.path)) and not opens(entry, old)
             is_restricted = entry.kind is Kind.FILE and entry.dot == old.dot and not old.same_state(entry)
             if is_opened or (is_restricted and standing.kind is Kind.TOMBSTONE):

@@ -21,6 +21,7 @@ from l2sync.node.base.context import Context, TreeFlag
 from l2sync.node.tree.shared_tree import SharedTree
 
 from .closed_ancestors import as_directory, is_other_file, possible_openers
+from .entry_filter import without_held_paths
 from .incoming_batch import IncomingBatch
 from .merge_plan import MergePlan, is_news, make_plan
 from .opener_inquiries import OpenerInquiries
@@ -107,7 +108,8 @@ class OpeningGate(Component):
                 if is_news(check.deferred.get(path), openings[path]):
                     check.deferred[path] = openings[path]
             if not _is_behind(batch, check):
-                admitted += (one for one in check.deferred.values() if is_news(shared.tree.get(one.path), one))
+                deferred = [one for one in check.deferred.values() if is_news(shared.tree.get(one.path), one)]
+                admitted += without_held_paths(batch, deferred)  # a hold may have begun since
         before = None
         while before != len(admitted):  # an opening may have counted on what another one holds back
             before, plan = len(admitted), make_plan(shared.tree, admitted, shared.receives_only)
@@ -136,9 +138,8 @@ class OpeningGate(Component):
     def without_replies(self, session: int, shared: SharedTree, message: Digests, now: int) -> Digests:
         """Take the pieces that reply to probes, and return the others. Raises InvalidPath."""
         replies = set[int]()
-        for check in self._checks_of(shared):
-            taken = {at for at, piece in enumerate(message.pieces) if check.session == session and check.compare(piece)}
-            if taken:
+        for check in (one for one in self._checks_of(shared) if one.session == session):
+            if taken := {at for at, piece in enumerate(message.pieces) if check.compare(piece)}:
                 replies |= taken
                 self._probe(check, False, now)
                 check.due = now if check.is_listed else now + _RETRY
