@@ -79,8 +79,9 @@ class Probe:
 
     def take(self, piece: Piece) -> bool:
         """Returns whether a piece from the peer is a reply. Raises InvalidPath."""
-        place = tree_path(piece.path), piece.prefix
-        if place == self._echo:
+        if piece.buckets == _ZEROS:  # the peer's own probe, which may have the same number and places
+            return False
+        if (place := (tree_path(piece.path), piece.prefix)) == self._echo:
             self._echoed = True
             return True
         whole = place[0], place[1][:-1]
