@@ -15,7 +15,7 @@ from itertools import islice
 from typing import NamedTuple, Protocol
 
 from .entry import Entry, Kind, Observation
-from .paths import TreePath, ancestors
+from .paths import TreePath, ancestors, link_targets
 from .repeats import write_order
 from .tree import ModTree
 
@@ -120,3 +120,9 @@ def before_renamed_directory(batch: dict[TreePath, Entry], path: TreePath) -> di
     above = set(ancestors(path))
     renamed = (at for at, entry in enumerate(batch.values()) if entry.path in above and entry.is_pointer)
     return dict(islice(batch.items(), next(renamed, 0) or None))
+
+
+def needed_directories(seen: Observation) -> set[TreePath]:
+    """The paths above an entry, and for a symbolic link also those at and above its possible targets."""
+    targets = [TreePath(target) for target in link_targets(seen.path, seen.target)] if seen.kind is Kind.LINK else []
+    return {*targets, *(above for path in (seen.path, *targets) for above in ancestors(path))}

@@ -73,7 +73,7 @@ def without_held_paths(batch: IncomingBatch, entries: list[Entry]) -> list[Entry
     if shared.holds.deletions is None:
         return entries
     files = (path for path, standing in known.items() if standing.kind not in (Kind.DIR, Kind.TOMBSTONE))
-    private = {path for path in files if shared.local_only.needs_held_directory(shared.tree, path)}
+    private = {path for path in files if shared.local_only.holds_closing(shared.tree, ancestors(path))}
     holding = directories_above(private)
     held = ((known[one.path].seen, one) for one in entries if one.path in holding and one.path in known)
     private |= {theirs.path for mine, theirs in held if opens(mine, theirs) or opens(mine, get(theirs.path))}

@@ -16,6 +16,7 @@ from l2sync.base.deadlines import earliest
 from l2sync.base.time_units import SECOND
 from l2sync.modtree import MOVED, Entry, Kind, Observation, Target, TreePath, covers, only_time
 from l2sync.modtree.opened_directory import opens
+from l2sync.modtree.order import needed_directories
 from l2sync.node.api import AwaitScans, Commit, Committed, KeptBack, Persist, RememberKept, ScanParts
 from l2sync.node.base.context import Context
 from l2sync.node.base.per_tree import PerTree
@@ -97,11 +98,10 @@ class PendingDeletions:
 
         Other nodes still have the deleted files, and would show them in an opened one. Returns the other observations.
         """
-        above = shared.local_only.above
-        waits = [one for one in told if one.path in above and self._goes_with_it(shared, one)]
+        waits = [one for one in told if one.path in shared.local_only.above and self._goes_with_it(shared, one)]
         shared.local_only.keep(waits)
         for one in told if shared.local_only.known else ():  # parents come first
-            if not one.deleted and shared.local_only.needs_held_directory(shared.tree, one.path):
+            if not one.deleted and shared.local_only.holds_closing(shared.tree, needed_directories(one)):
                 shared.local_only.keep([one])
         return [one for one in told if not shared.local_only.waits(one)]
 
@@ -173,8 +173,7 @@ class PendingDeletions:
             if held is not None:
                 changed = shared.local_only.revision != held.revision
                 times += [_judgement_due(held), held.alarm_at, self.ctx.timed_at if changed else None]
-            for other in shared.holds.deletions_elsewhere.values():
-                times.append(other.alarm_at)
+            times += (other.alarm_at for other in shared.holds.deletions_elsewhere.values())
         return earliest(times) if times else None
 
     def scans_done(self, shared: SharedTree, asked_at: int) -> None:

@@ -86,10 +86,10 @@ class LocalOnly:
         standing = self.known.get(seen.path)
         return standing is not None and standing.kind is seen.kind and (seen.deleted or standing.face == face(seen))
 
-    def needs_held_directory(self, tree: ModTree, path: TreePath) -> bool:
-        """Whether a directory above a path is held, and peers lack it, or have it open to users whom it keeps out."""
-        above = ((self.known[one], tree.get(one)) for one in ancestors(path) if one in self.known)
-        directories = ((held.seen, old) for held, old in above if held.kind is Kind.DIR)
+    def holds_closing(self, tree: ModTree, paths: Iterable[TreePath]) -> bool:
+        """Whether one of the paths is a held directory that peers lack, or have open to users whom it keeps out."""
+        held = ((self.known[path], tree.get(path)) for path in paths if path in self.known)
+        directories = ((standing.seen, old) for standing, old in held if standing.kind is Kind.DIR)
         return any(old is None or old.kind is not Kind.DIR or opens(seen, old) for seen, old in directories)
 
     def gone(self) -> set[TreePath]:
