@@ -32,6 +32,7 @@ NOT_JOINED = "a host that has not joined defers to the cluster"
 UNDONE = "undone by restore"
 RELEASE = "an agent of 0.2.0"
 IN_DOUBT = "the tree is in doubt"
+HELD_RIGHTS = "a directory's new rights are held with a deletion"
 OUTAGES = "down", "cut", "pause", "stall", "full"
 REFUSED_OWNER = "a user's directory is above one whose new owner or mode is refused (decision 47)"
 
@@ -55,6 +56,16 @@ class Judge:
 
     def converged(self) -> None:
         """All is over, and the trees are equal."""
+
+    def _mass_deleted(self, host: int, time: int) -> bool:
+        near = (act for act in self.record.acts if act.host == host and abs(act.time - time) < 60 * SECOND)
+        return sum(act.after is None and not act.moved for act in near) >= MASS
+
+    def holds_rights(self, host: int, file: Act) -> bool:
+        """Whether a host may hold a mass deletion, and with it what its user has made of a directory above a file."""
+        above = (act for path in ancestors(file.path) for act in self.record.by_path[path] if act.host == host)
+        recent = (act for act in above if act.time >= self.world.began and abs(act.time - file.time) < 60 * SECOND)
+        return any(act.after is not None for act in recent) and self._mass_deleted(host, file.time)
 
     def check(self, holds: bool, fault: str, exemption: str | None = None) -> None:
         """Count one case. An exemption is used, and counted, only if the case would fail without it."""
@@ -298,9 +309,11 @@ class Order(Judge):
             return "two acts have made the same pointer"
         if pointer in self.world.unwatched:
             return UNWATCHED
-        near = (act for act in self.record.acts if act.host == file.host and abs(act.time - file.time) < 60 * SECOND)
-        if self.record.is_older(file) and sum(act.after is None and not act.moved for act in near) >= MASS:
+        if self.record.is_older(file) and self._mass_deleted(file.host, file.time):
             return "a file that was replaced by an older one is held with a deletion"
+        leads_to_it = pointer.after is not None and pointer.after.kind == "link" and pointer.after.content == file.path
+        if self.holds_rights(host.number, file) or (self.holds_rights(file.host, file) and not leads_to_it):
+            return HELD_RIGHTS
         # A change that has met an open file arrives about a second after the closing (docs/attributes.md).
         was_open = host.last_open.get(file.path, 0) > max(file.time, self.world.now - 2 * SECOND)
         if was_open or file.path in host.open_paths():
@@ -676,6 +689,8 @@ class Wire(Judge):
     """
 
     name = "wire"
+    _REPEATS = 20
+    """How often comparisons may bring a file again that a host can't take yet."""
 
     def __init__(self, world: World) -> None:
         super().__init__(world)
@@ -693,7 +708,11 @@ class Wire(Judge):
         rivals = [act for act in writes if any(other.is_concurrent(act) for other in self.record.rivals(act))]
         size = sum(act.after.size for act in writes + rivals if act.after is not None)
         factor = 2 if self.world.scenario.loss or self.world.scenario.jitter_us else 1.4
-        self.check(self._sent <= factor * size + 50_000, f"{self._sent} bytes were sent for {size}")
+        pairs = ((host.number, act) for host in self.world.hosts for act in writes if act.host != host.number)
+        refused = sum(act.after.size for host, act in pairs if act.after is not None and self.holds_rights(host, act))
+        excess = self._sent - factor * size - 50_000
+        doubt = HELD_RIGHTS if excess <= self._REPEATS * refused else None
+        self.check(excess <= 0, f"{self._sent} bytes were sent for {size}", doubt)
 
 
 class Cost(Judge):
