@@ -15,7 +15,7 @@ from itertools import islice
 from typing import NamedTuple, Protocol
 
 from .entry import Entry, Kind, Observation
-from .paths import TreePath, ancestors, link_targets
+from .paths import TreePath, ancestors, directories_above, link_targets
 from .repeats import write_order
 from .tree import ModTree
 
@@ -122,7 +122,16 @@ def before_renamed_directory(batch: dict[TreePath, Entry], path: TreePath) -> di
     return dict(islice(batch.items(), next(renamed, 0) or None))
 
 
-def needed_directories(seen: Observation) -> set[TreePath]:
-    """The paths above an entry, and for a symbolic link also those at and above its possible targets."""
-    targets = [TreePath(target) for target in link_targets(seen.path, seen.target)] if seen.kind is Kind.LINK else []
-    return {*targets, *(above for path in (seen.path, *targets) for above in ancestors(path))}
+def links_to(paths: Iterable[TreePath], seen: Iterable[Observation]) -> list[Observation]:
+    """The symbolic links that lead to one of the paths, to a directory above one, or likewise to an earlier result.
+
+    ``paths`` is only read if there are links.
+    """
+    links, found = [one for one in seen if one.kind is Kind.LINK], list[Observation]()
+    places = set(paths if links else ())
+    places |= directories_above(places)
+    for link in links:
+        if not places.isdisjoint(link_targets(link.path, link.target)):
+            places.update((link.path, *ancestors(link.path)))
+            found.append(link)
+    return found

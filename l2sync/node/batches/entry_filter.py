@@ -72,8 +72,7 @@ def without_held_paths(batch: IncomingBatch, entries: list[Entry]) -> list[Entry
     shared, known, get = batch.shared, batch.shared.local_only.known, batch.shared.tree.get
     if shared.holds.deletions is None:
         return entries
-    files = (path for path, standing in known.items() if standing.kind not in (Kind.DIR, Kind.TOMBSTONE))
-    private = {path for path in files if shared.local_only.holds_closing(shared.tree, ancestors(path))}
+    private = {path for path in shared.local_only.files() if shared.local_only.needs_held_directory(shared.tree, path)}
     holding = directories_above(private)
     held = ((known[one.path].seen, one) for one in entries if one.path in holding and one.path in known)
     private |= {theirs.path for mine, theirs in held if opens(mine, theirs) or opens(mine, get(theirs.path))}
@@ -92,8 +91,7 @@ def without_held_paths(batch: IncomingBatch, entries: list[Entry]) -> list[Entry
 
 def _is_displaced(shared: SharedTree, path: TreePath) -> bool:
     """Whether a held file or link stands where other nodes have a closed directory."""
-    standing = shared.local_only.known.get(path)
-    if standing is None or standing.kind in (Kind.DIR, Kind.TOMBSTONE):
+    if (standing := shared.local_only.known.get(path)) is None or standing.kind in (Kind.DIR, Kind.TOMBSTONE):
         return False
     return (old := as_peers_have_it(shared.tree.get(path))) is not None and is_closed(old)
 

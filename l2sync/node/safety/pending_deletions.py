@@ -16,7 +16,7 @@ from l2sync.base.deadlines import earliest
 from l2sync.base.time_units import SECOND
 from l2sync.modtree import MOVED, Entry, Kind, Observation, Target, TreePath, covers, only_time
 from l2sync.modtree.opened_directory import opens
-from l2sync.modtree.order import needed_directories
+from l2sync.modtree.order import links_to
 from l2sync.node.api import AwaitScans, Commit, Committed, KeptBack, Persist, RememberKept, ScanParts
 from l2sync.node.base.context import Context
 from l2sync.node.base.per_tree import PerTree
@@ -101,8 +101,9 @@ class PendingDeletions:
         waits = [one for one in told if one.path in shared.local_only.above and self._goes_with_it(shared, one)]
         shared.local_only.keep(waits)
         for one in told if shared.local_only.known else ():  # parents come first
-            if not one.deleted and shared.local_only.holds_closing(shared.tree, needed_directories(one)):
+            if not one.deleted and shared.local_only.needs_held_directory(shared.tree, one.path):
                 shared.local_only.keep([one])
+        shared.local_only.keep(links_to(shared.local_only.files(), told))
         return [one for one in told if not shared.local_only.waits(one)]
 
     def _goes_with_it(self, shared: SharedTree, one: Observation) -> bool:
@@ -261,9 +262,8 @@ class PendingDeletions:
         removing, again = self._removing[shared], list[Entry]()
         for path in (*event.changed, *(entry.path for entry in event.applied), *event.failed):
             old, target = removing.pop(path, (None, None))
-            if old is None or target is None or path not in event.changed:
-                continue
-            if shared.tree.get(path) != target.expected:  # else a user has changed the file, and a scan follows
+            # If the entry is as expected, a user has changed the file, and a scan follows.
+            if old and target and path in event.changed and shared.tree.get(path) != target.expected:
                 again.append(old)
         self._delete_versions(shared, again, True, now)
 

@@ -86,11 +86,15 @@ class LocalOnly:
         standing = self.known.get(seen.path)
         return standing is not None and standing.kind is seen.kind and (seen.deleted or standing.face == face(seen))
 
-    def holds_closing(self, tree: ModTree, paths: Iterable[TreePath]) -> bool:
-        """Whether one of the paths is a held directory that peers lack, or have open to users whom it keeps out."""
-        held = ((self.known[path], tree.get(path)) for path in paths if path in self.known)
+    def needs_held_directory(self, tree: ModTree, path: TreePath) -> bool:
+        """Whether a directory above a path is held, and peers lack it, or have it open to users whom it keeps out."""
+        held = ((self.known[above], tree.get(above)) for above in ancestors(path) if above in self.known)
         directories = ((standing.seen, old) for standing, old in held if standing.kind is Kind.DIR)
         return any(old is None or old.kind is not Kind.DIR or opens(seen, old) for seen, old in directories)
+
+    def files(self) -> Iterator[TreePath]:
+        """The paths at which something else than a directory stands."""
+        return (path for path, standing in self.known.items() if standing.kind not in (Kind.DIR, Kind.TOMBSTONE))
 
     def gone(self) -> set[TreePath]:
         """The paths that are missing on disk."""
@@ -114,10 +118,8 @@ class LocalOnly:
         for path in paths:
             if path not in found:
                 self.known.pop(path, None)
-        if not self.known:
-            return []
         tops = set(paths)
-        if self.above and tops.isdisjoint(self.above):
+        if not self.known or (self.above and tops.isdisjoint(self.above)):
             return []
         return [path for path in self.known if path not in found and not tops.isdisjoint(ancestors(path))]
 
