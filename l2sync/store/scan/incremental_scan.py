@@ -7,7 +7,7 @@ if nothing is missing (decision 43).
 from __future__ import annotations
 
 import os
-from collections.abc import Container, Generator, Iterable, Iterator
+from collections.abc import Container, Generator, Iterable, Iterator, Set
 
 from l2sync.modtree import ROOT, TreePath, ancestors
 from l2sync.store.fs.open_directories import Directories
@@ -99,7 +99,7 @@ class _Some(_Portioned):
     _later: dict[TreePath, Owned]
     """New directories. They are scanned after everything else."""
 
-    def run(self, paths: Iterable[TreePath]) -> _Portions:
+    def run(self, paths: Set[TreePath]) -> _Portions:
         self._later = {}
         with Directories(self._beneath, fixed=True) as directories:
             self._scan_paths(paths, directories)
@@ -107,7 +107,11 @@ class _Some(_Portioned):
         for top, seen in self._later.items():
             yield from self._walk_in_portions(top, seen)
         self._in_portions = False
+        # A walk finds nothing missing, and the index may have living rows below a deleted directory, as in a hold.
+        missed = self._signatures(path for path in paths if path not in self._visited and self._covered(path))
+        self._later = {}
         with Directories(self._beneath, fixed=True) as directories:
+            self._scan_paths(missed, directories)
             self._scan_linked_names(directories)
         self._done()
         return self._changes.take_portion()
