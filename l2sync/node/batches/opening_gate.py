@@ -16,6 +16,7 @@ from l2sync.modtree.generations import is_deliberate
 from l2sync.modtree.merge import supersedes
 from l2sync.modtree.opened_directory import opens, relies_on
 from l2sync.modtree.replicas import lineage
+from l2sync.node.api import DiskEvent, Observed
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context, TreeFlag
 from l2sync.node.tree.shared_tree import SharedTree
@@ -133,6 +134,13 @@ class OpeningGate(Component):
         for check in self._checks_of(batch.shared):
             if _is_behind(batch, check):
                 check.note_added(one.entry.path for one in targets if is_other_file(one.expected, one.entry))
+                self._probe(check, False, now)
+
+    def disk_reported(self, shared: SharedTree, event: DiskEvent, now: int) -> None:
+        """Compare the files that users have written in a directory since it has lost a conflict, too."""
+        for check in self._checks_of(shared):
+            if check.lost and isinstance(event, Observed):
+                check.note_added(one.path for one in event.observations if one.kind is EntryKind.FILE)
                 self._probe(check, False, now)
 
     def without_replies(self, session: int, shared: SharedTree, message: Digests, now: int) -> Digests:

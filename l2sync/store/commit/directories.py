@@ -6,6 +6,7 @@ import contextlib
 import errno
 import os
 import stat
+import time
 from collections.abc import Callable, Iterator, Mapping
 
 import msgspec
@@ -13,13 +14,15 @@ import msgspec
 from l2sync.base.display_path import display_path
 from l2sync.modtree import Entry, Kind, TreePath, ancestors, name
 from l2sync.modtree.acl import ACCESS_ACL, for_owner_only
-from l2sync.modtree.opened_directory import NOT_OWNER, is_marked
+from l2sync.modtree.generations import is_deliberate
+from l2sync.modtree.opened_directory import NOT_OWNER, is_marked, opens
 from l2sync.store.fs.access import Access
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.file_handle import give_open, make, narrowed, restrict, same_thing, set_time
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import DIRECTORY, rewound, stat_beneath
 from l2sync.store.fs.stat import kind_of, owner_of, signature, without_ctime
+from l2sync.store.fs.transit import is_transit
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.fs.xattrs import access_list
 from l2sync.store.history.exposure import grants_more, lets_more_through, opened_level
@@ -36,6 +39,9 @@ from .touched_directories import FOR_ALL
 
 NOT_EMPTY = (errno.ENOTEMPTY, errno.EEXIST)
 """Errors of removing or replacing a directory that isn't empty."""
+_MAX_UNSCANNED_S = 60
+"""What the index lacks for longer can't be synced, and must not keep a directory closed for ever."""
+_Child = tuple[TreePath, os.stat_result, bytes | None]
 _HOLDS_MORE = (
     "it contains files that are not synced or don't belong to its new owner: move them, or set owner and mode by hand"
 )
@@ -96,6 +102,8 @@ class CommitDirectories:
         """
         status, entry = job.status, self._beneath.system(job.path).xattrs.shown(job.entry)
         assert status is not None, "what is judged to stand was seen"
+        if job.before and opens(job.before, entry) and not is_deliberate(job.before, job.entry):
+            self._check_scanned(job.path, status)
         mode, uid, gid = owner_of(status)
         kept = narrowed(mode, entry.mode, (uid, gid) != (entry.uid, entry.gid))
         if job.before is not None and access_list(job.before) not in (None, access_list(entry)):
@@ -146,13 +154,13 @@ class CommitDirectories:
         mode, uid, gid = owner_of(job.status)
         before = msgspec.structs.replace(entry, mode=mode, uid=uid, gid=gid, xattrs=xattrs.seen(there, entry.xattrs))
         is_suspended, before = job.path in self.suspended, self.suspended.get(job.path, before)
-        opens = lets_more_through(Access.of(before), Access.of(entry))
+        is_opened = lets_more_through(Access.of(before), Access.of(entry))
         try:
             if not is_suspended:
                 check()
                 if not self._inplace.directory(entry, before) and self._holds_more(job, directory):
                     raise Unsynced(_HOLDS_MORE)
-            widens = opens or grants_more(Access.of(before), Access.of(entry))
+            widens = is_opened or grants_more(Access.of(before), Access.of(entry))
             if widens and (above := self._exposed_by(job.path, Access.of(entry))) is not None:
                 if is_suspended:
                     raise Unsynced(f"it is not opened to more users until {display_path(above)} is closed")
@@ -166,7 +174,7 @@ class CommitDirectories:
                     give_open(before, directory, xattrs)  # undo `narrow` and `_interim`
             raise
         self._unclosed.pop(job.path, None)
-        if opens:
+        if is_opened:
             self._opened[job.path] = Access.of(before)
         return True
 
@@ -212,7 +220,8 @@ class CommitDirectories:
                 return True
             if not stat.S_ISDIR(found.st_mode) and not _is_known(found, known):
                 raise Raced
-            if closed and stat.S_ISDIR(found.st_mode) and self._hides(child, found, ended):
+            below = self._descendants(child, found, into_unknown=True) if closed and stat.S_ISDIR(found.st_mode) else ()
+            if any(path not in ended and not _is_known(seen, indexed) for path, seen, indexed in below):
                 return True
         return False
 
@@ -221,8 +230,16 @@ class CommitDirectories:
         entry = self._index.entry(path)
         return entry is not None and entry.kind is Kind.FILE and not entry.mode & NOT_OWNER and is_marked(entry)
 
-    def _hides(self, path: TreePath, seen: os.stat_result, ended: set[TreePath]) -> bool:
-        """Whether a directory holds, at any depth, something that the index doesn't know."""
+    def _check_scanned(self, path: TreePath, seen: os.stat_result) -> None:
+        """Raise Raced if a directory that has lost a conflict has a new name below it. It may have to be restricted."""
+        since = time.time() - _MAX_UNSCANNED_S
+        for child, found, known in self._descendants(path, seen, into_unknown=False):
+            is_new = known is None and found.st_ctime > since and not is_transit(name(child), found)
+            if is_new and not self._ignore(child, stat.S_ISDIR(found.st_mode)):
+                raise Raced
+
+    def _descendants(self, path: TreePath, seen: os.stat_result, into_unknown: bool) -> Iterator[_Child]:
+        """As `_children`, at any depth. Raises Raced."""
         waiting = [(path, seen)]
         while waiting:
             path, seen = waiting.pop()
@@ -230,13 +247,11 @@ class CommitDirectories:
                 if not same_thing(os.fstat(fd), seen):
                     raise Raced
                 for child, found, known in self._children(path, fd):
-                    if stat.S_ISDIR(found.st_mode):
+                    if stat.S_ISDIR(found.st_mode) and (into_unknown or known is not None):
                         waiting.append((child, found))
-                    if child not in ended and not _is_known(found, known):
-                        return True
-        return False
+                    yield child, found, known
 
-    def _children(self, path: TreePath, directory: int) -> Iterator[tuple[TreePath, os.stat_result, bytes | None]]:
+    def _children(self, path: TreePath, directory: int) -> Iterator[_Child]:
         """The children of a directory with their status and the signature in the index (None if it has none)."""
         known, prefix = self._index.children(path), path + b"/" if path else b""
         with os.scandir(rewound(directory)) as listing:
