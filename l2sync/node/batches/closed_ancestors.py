@@ -158,9 +158,7 @@ def _undoes(plan: MergePlan, mine: Entry, theirs: Entry, admits_its_owner: bool)
     concurrent = mine.version.compare(theirs.version) is Order.CONCURRENT
     if mine.deleted:
         return concurrent or has_beaten(theirs, mine) or not mine.version.dots
-    if not mine.version.dots:  # a restore has given it up
-        return True
-    if admits_its_owner and theirs.uid != mine.uid:
+    if not mine.version.dots or (admits_its_owner and theirs.uid != mine.uid):  # no dots: a restore has given it up
         return True
     if theirs.mode & ~mine.mode & NOT_OWNER or _users(theirs) != _users(mine):
         return True

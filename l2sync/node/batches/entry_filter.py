@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from l2sync.modtree import Entry, Kind, Order, TreePath, ancestors, directories_above, looks_new
+from l2sync.modtree import Entry, Kind, Order, ancestors, directories_above, looks_new
 from l2sync.modtree.opened_directory import is_closed, opens
 from l2sync.node.api import Persist
 from l2sync.node.base.context import Context
@@ -72,28 +72,23 @@ def without_held_paths(batch: IncomingBatch, entries: list[Entry]) -> list[Entry
     shared, known, get = batch.shared, batch.shared.local_only.known, batch.shared.tree.get
     if shared.holds.deletions is None:
         return entries
-    private = {path for path in shared.local_only.files() if shared.local_only.needs_held_directory(shared.tree, path)}
+    files = {path: as_peers_have_it(get(path)) for path in shared.local_only.files()}
+    displaced = {path for path, old in files.items() if old is not None and is_closed(old)}
+    private = {path for path in files if shared.local_only.needs_held_directory(shared.tree, path)}
     holding = directories_above(private)
     held = ((known[one.path].seen, one) for one in entries if one.path in holding and one.path in known)
     private |= {theirs.path for mine, theirs in held if opens(mine, theirs) or opens(mine, get(theirs.path))}
     for entry in entries:
         if (standing := known.get(entry.path)) and (old := as_peers_have_it(get(entry.path))):
-            is_opened = (opens(old, standing.seen) or _is_displaced(shared, entry.path)) and not opens(entry, old)
+            is_opened = (opens(old, standing.seen) or entry.path in displaced) and not opens(entry, old)
             is_restricted = entry.kind is Kind.FILE and entry.dot == old.dot and not old.same_state(entry)
             if is_opened or (is_restricted and standing.kind is Kind.TOMBSTONE):
                 batch.put_off[entry.path] = CATCHING_UP
         replaces = entry.path in private or (entry.kind is not Kind.DIR and entry.path in holding)
         above = () if entry.deleted else ancestors(entry.path)
-        if replaces or any(one in private or _is_displaced(shared, one) for one in above):
+        if replaces or any(one in private or one in displaced for one in above):
             batch.put_off[entry.path] = CATCHING_UP
     return [entry for entry in entries if entry.path not in batch.put_off]
-
-
-def _is_displaced(shared: SharedTree, path: TreePath) -> bool:
-    """Whether a held file or link stands where other nodes have a closed directory."""
-    if (standing := shared.local_only.known.get(path)) is None or standing.kind in (Kind.DIR, Kind.TOMBSTONE):
-        return False
-    return (old := as_peers_have_it(shared.tree.get(path))) is not None and is_closed(old)
 
 
 def _is_standing(shared: SharedTree, entry: Entry) -> bool:

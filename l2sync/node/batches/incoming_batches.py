@@ -157,9 +157,7 @@ class IncomingBatches(Component):
 
     def _feed(self, key: BatchKey, spans: Sequence[SymbolSpan], now: int) -> None:
         batch = self.batches.get(key)
-        if batch is None or batch.committing or self.staging.overloaded:
-            return
-        if not self.receive_budget.takes(batch, now):
+        if batch is None or batch.committing or self.staging.overloaded or not self.receive_budget.takes(batch, now):
             return
         chunks = batch.feed(spans, now)
         if chunks:

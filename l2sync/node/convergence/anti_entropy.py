@@ -253,13 +253,11 @@ class AntiEntropy(Component):
         """A peer asks for entries: send them to all. Raises InvalidPath."""
         for raw, whole in message.items:
             path = tree_path(raw)
-            if whole:
-                if _many(shared):
-                    continue
+            if whole and not _many(shared):
                 paths = shared.tree.paths(path, MOST_ASKED)
                 self._tree_join.lacked(peer, shared, paths)
                 shared.offer(self.tombstone_gc.offerable(shared, paths, set(paths)), now)
-            elif path in shared.tree:
+            elif not whole and path in shared.tree:
                 shared.offer(self.tombstone_gc.offerable(shared, [path], set()), now)
 
     def _takes(self, shared: SharedTree, peer: int, paths: list[TreePath]) -> list[TreePath]:

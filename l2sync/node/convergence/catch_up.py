@@ -78,9 +78,8 @@ class CatchUp(Component):
             for known, state in self.ctx.trees_of(peer):
                 if known.caught_up.with_peer(peer) or readiness(state) != TreeReadiness.READY:
                     continue
-                if now - known.caught_up.missed_at < _STALE_PING or known.caught_up.deferred:
-                    continue
-                if not known.scanned or self._under_way(known):
+                is_stale = now - known.caught_up.missed_at < _STALE_PING
+                if is_stale or known.caught_up.deferred or not known.scanned or self._under_way(known):
                     continue
                 if self._has_batch_lock(known):  # a batch that this node lacks, and the peer has yet to commit
                     known.caught_up.missed_at = now

@@ -115,10 +115,8 @@ class LocalOnly:
             for path in [path for path in self.known if path not in found]:
                 del self.known[path]
             return []
-        for path in paths:
-            if path not in found:
-                self.known.pop(path, None)
-        tops = set(paths)
+        for path in (tops := set(paths)).difference(found):
+            self.known.pop(path, None)
         if not self.known or (self.above and tops.isdisjoint(self.above)):
             return []
         return [path for path in self.known if path not in found and not tops.isdisjoint(ancestors(path))]

@@ -285,9 +285,7 @@ class Applier:
 
     def supply(self, job: Job) -> None:
         """Have a job's content in a staged file, if it needs one."""
-        if job.keeps_content:
-            return
-        if self._sources.supply(job):
+        if job.keeps_content or self._sources.supply(job):
             return
         if job.path in self._batch.broken:
             self.outcomes.fail(job, self._batch.broken[job.path])

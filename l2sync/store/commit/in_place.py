@@ -45,9 +45,7 @@ class InPlace:
             return True
         if entry.mode & _SET_ID and (mode or group):
             return False
-        if _capability(entry) != _capability(before):
-            return False
-        return self._above(entry.path, entry.uid)
+        return _capability(entry) == _capability(before) and self._above(entry.path, entry.uid)
 
     def directory(self, entry: Entry, before: Entry) -> bool:
         """Whether a directory may get these attributes in place, together with all that is in it, ignored files

@@ -99,9 +99,7 @@ class IgnoreMatcher:
 
     def __call__(self, path: TreePath, directory: bool) -> bool:
         """Whether this path is ignored. The caller must ask about the directories above it."""
-        if path == PRIVATE or path.startswith(PRIVATE + b"/"):
-            return True
-        if self.private and path in self.private:
+        if path == PRIVATE or path.startswith(PRIVATE + b"/") or path in self.private:
             return True
         rules = self._rules(path)
         return bool(rules.patterns) and rules.ignores(path, directory)

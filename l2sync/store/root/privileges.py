@@ -102,9 +102,7 @@ class Privileges:
         return self._why(entry, None, beneath)
 
     def _why(self, entry: Entry, before: Entry | None, beneath: Beneath) -> str | None:
-        if entry.deleted:
-            return None
-        if self._option:
+        if entry.deleted or self._option:
             return None
         lets_others_write = entry.uid != 0 or entry.mode & _OTHERS_WRITE
         if entry.path == ROOT and lets_others_write and only_root_writes(os.fstat(beneath.fd)):
