@@ -127,7 +127,7 @@ class BatchCommits:
     def committed(self, event: Committed, now: int) -> None:
         """The disk has committed a stage: adopt its entries, scan again what a user changed, and tell the origin."""
         shared = self.ctx.trees[event.tree]
-        self._adopt(shared, event.applied, now)
+        self._adopt(shared, event.applied, now, is_own=event.key == (self.ctx.cluster.session, 0))
         batch = self._batches.get(event.key)
         if event.applied:  # the origin has these entries, of the other peers that is not known
             shared.peers_in_sync &= set() if batch is None else {batch.peer}
@@ -170,12 +170,12 @@ class BatchCommits:
         shared.peers_in_sync.clear()
         self._adopt(shared, event.applied, now)
 
-    def _adopt(self, shared: SharedTree, applied: Iterable[Entry], now: int) -> None:
+    def _adopt(self, shared: SharedTree, applied: Iterable[Entry], now: int, is_own: bool = False) -> None:
         """Adopt what the disk has put in place, except for paths that a scan has changed since the plan was made.
 
         The scan's version rests on what the scan saw, not on the commit (decision 28). It is written to the index
         again, so that index and tree have the same version. So is an adopted entry that replaces one without a version:
-        a restore may have written that to the index after the commit.
+        a restore may have written that to the index after the commit. A restore's own commit follows that write.
         """
         taken, since = list[tuple[Entry, Entry | None]](), list[Entry]()
         for entry in applied:
@@ -189,7 +189,7 @@ class BatchCommits:
         writers = set(filter(shared.write_counter.is_own, {entry.dot[0] for entry, _ in taken}))
         own = [entry.path for entry, mine in taken if entry.dot[0] in writers and _is_own_deletion(entry, mine)]
         author = shared.author(self.ctx.name)
-        if again := tuple(entry for entry, mine in taken if mine is not None and not mine.version.dots):
+        if again := tuple(entry for entry, mine in taken if mine is not None and not (mine.version.dots or is_own)):
             self.ctx.emit(Persist(shared.name, again, shared.counter, silent=True))
         if made := tuple(shared.delete_too(path, author) for path in shared.adopt(taken, now)):
             self.ctx.emit(Persist(shared.name, made, shared.counter, silent=True))
