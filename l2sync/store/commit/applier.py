@@ -301,7 +301,7 @@ class Applier:
         """Make one directory, or prepare the one that is there for what comes into it. Raises OSError or Raced."""
         if job.status is not None and kind_of(job.status) is Kind.DIR:
             self._written.needs_full_sync |= job.before is None
-            self._commit_directories.narrow(job)
+            self._commit_directories.narrow(job, self._receive)
             return
         if self._hidden.hides(job):
             self._hidden.make(job, self._written.enter)

@@ -94,15 +94,15 @@ class CommitDirectories:
         self._directories.hold(job.path, made)
         job.made = True
 
-    def narrow(self, job: Job) -> None:
+    def narrow(self, job: Job, receive: bool) -> None:
         """Remove the permissions from an existing directory that it won't have, before anything is put into it.
 
         If it becomes root's, the owner changes now, since the old owner could change the mode. So does the group,
-        unless that gives its members a right.
+        unless that gives its members a right. ``receive``: the tree only receives, so its new files are never indexed.
         """
         status, entry = job.status, self._beneath.system(job.path).xattrs.shown(job.entry)
         assert status is not None, "what is judged to stand was seen"
-        if job.before and opens(job.before, entry) and not is_deliberate(job.before, job.entry):
+        if job.before and opens(job.before, entry) and not (receive or is_deliberate(job.before, job.entry)):
             self._check_scanned(job.path, status)
         mode, uid, gid = owner_of(status)
         kept = narrowed(mode, entry.mode, (uid, gid) != (entry.uid, entry.gid))
@@ -220,7 +220,7 @@ class CommitDirectories:
                 return True
             if not stat.S_ISDIR(found.st_mode) and not _is_known(found, known):
                 raise Raced
-            below = self._descendants(child, found, into_unknown=True) if closed and stat.S_ISDIR(found.st_mode) else ()
+            below = self._descendants(child, found, synced_only=False) if closed and stat.S_ISDIR(found.st_mode) else ()
             if any(path not in ended and not _is_known(seen, indexed) for path, seen, indexed in below):
                 return True
         return False
@@ -232,32 +232,32 @@ class CommitDirectories:
 
     def _check_scanned(self, path: TreePath, seen: os.stat_result) -> None:
         """Raise Raced if a directory that has lost a conflict has a new name below it. It may have to be restricted."""
-        since = time.time() - _MAX_UNSCANNED_S
-        for child, found, known in self._descendants(path, seen, into_unknown=False):
-            is_new = known is None and found.st_ctime > since and not is_transit(name(child), found)
-            if is_new and not self._ignore(child, stat.S_ISDIR(found.st_mode)):
+        for child, found, known in self._descendants(path, seen, synced_only=True):
+            is_new = known is None and time.time() - found.st_ctime < _MAX_UNSCANNED_S
+            if is_new and not (is_transit(name(child), found) or self._ignore(child, stat.S_ISDIR(found.st_mode))):
                 raise Raced
 
-    def _descendants(self, path: TreePath, seen: os.stat_result, into_unknown: bool) -> Iterator[_Child]:
-        """As `_children`, at any depth. Raises Raced."""
-        waiting = [(path, seen)]
+    def _descendants(self, path: TreePath, seen: os.stat_result, synced_only: bool) -> Iterator[_Child]:
+        """As `_children`, at any depth. ``synced_only``: not in unknown directories, nor what fails, as mounts do."""
+        waiting, skipped = [(path, seen)], [OSError] if synced_only else []
         while waiting:
             path, seen = waiting.pop()
-            with opened(self._beneath.open(path, DIRECTORY)) as fd:
+            with contextlib.suppress(*skipped), opened(self._beneath.open(path, DIRECTORY)) as fd:
                 if not same_thing(os.fstat(fd), seen):
                     raise Raced
-                for child, found, known in self._children(path, fd):
-                    if stat.S_ISDIR(found.st_mode) and (into_unknown or known is not None):
+                for child, found, known in self._children(path, fd, *skipped):
+                    if stat.S_ISDIR(found.st_mode) and not (synced_only and known is None):
                         waiting.append((child, found))
                     yield child, found, known
 
-    def _children(self, path: TreePath, directory: int) -> Iterator[_Child]:
+    def _children(self, path: TreePath, directory: int, *skipped: type[OSError]) -> Iterator[_Child]:
         """The children of a directory with their status and the signature in the index (None if it has none)."""
         known, prefix = self._index.children(path), path + b"/" if path else b""
         with os.scandir(rewound(directory)) as listing:
             for item in listing:
-                child = TreePath(prefix + os.fsencode(item.name))
-                yield child, stat_beneath(directory, os.fsencode(item.name)), known.get(child)
+                with contextlib.suppress(*skipped):
+                    child = TreePath(prefix + os.fsencode(item.name))
+                    yield child, stat_beneath(directory, name(child)), known.get(child)
 
     def remove(self, job: Job, directory: int) -> bool:
         """Remove a directory, with what is expendable in it. Returns False if anything else is in it."""

@@ -5,11 +5,14 @@ import time
 
 import pytest
 
+from tests.rig.file_systems import mounted
+
 
 @pytest.fixture
-def opened_on_a(pair):
+def opened_on_a(replica, request):
     """No generation shows that a user has opened it, so to b it is the winner of a conflict."""
-    a, b = pair
+    a, b = replica("a", privileged=True), replica("b", privileged=True, receive=getattr(request, "param", False))
+    b.scan()
     (a.root / "d/s").mkdir(parents=True)
     (a.root / "d").chmod(0o700)
     (a.root / ".l2syncignore").write_text("*.tmp\n")
@@ -43,3 +46,19 @@ def test_a_file_that_is_never_indexed_does_not_keep_it_closed_for_ever(opened_on
     later = time.time() + 120
     monkeypatch.setattr(time, "time", lambda: later)
     assert not b.mirror(a).changed and mode(b) == 0o755
+
+
+@pytest.mark.parametrize("opened_on_a", [True], indirect=True)
+def test_a_tree_that_only_receives_does_not_wait_for_its_own_files(opened_on_a):
+    a, b = opened_on_a
+    (b.root / "d/s/local").write_text("never indexed")
+    assert not b.mirror(a).changed and mode(b) == 0o755
+
+
+@pytest.mark.root
+@pytest.mark.system
+def test_a_mount_point_does_not_keep_it_closed(opened_on_a, tmp_path):
+    a, b = opened_on_a
+    with mounted("tmpfs", b.root / "d/s", tmp_path / "image", 1):
+        result = b.mirror(a)
+    assert not result.changed and not result.failed and mode(b) == 0o755
