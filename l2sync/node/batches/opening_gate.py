@@ -168,8 +168,7 @@ class OpeningGate(Component):
 
     def _drop_ended(self, now: int) -> None:
         """Drop the checks that are done or can't go on, so that another peer may bring their openings."""
-        checks = (check for check in self._checks if check.openings and now - check.began < _LIFETIME)
-        self._checks = [check for check in checks if self._peer(check) is not None]
+        self._checks = [one for one in self._checks if one.openings and now - one.began < _LIFETIME and self._peer(one)]
 
     def handle_timer(self, now: int) -> None:
         """Repeat probes, and ask for what deferred openings wait for."""

@@ -125,9 +125,7 @@ class ContentSources:
             if self._directories.system(path) is not system:
                 continue  # hard links don't cross file systems: it is copied
             status = self._directories.unchanged(path, giver.row.signature)
-            if status is None or not same_attributes(entry, status, system):
-                continue
-            if not self._same_xattrs(entry, giver):
+            if status is None or not same_attributes(entry, status, system) or not self._same_xattrs(entry, giver):
                 continue  # the inode has one set of attributes, and the old name still shows it
             if not self._links.can_move_inode(giver, entry):
                 continue  # its other names would share the inode with this path

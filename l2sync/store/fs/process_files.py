@@ -14,7 +14,6 @@ import struct
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from functools import cache
-from pathlib import Path
 from typing import TypeAlias
 
 from .descriptor import opened
@@ -104,7 +103,9 @@ class ProcessFiles:
             with suppress(*_GONE):
                 if _is_file(link) and (flags := _FLAGS.search(_fdinfo(link))) and int(flags[1], 8) & os.O_ACCMODE:
                     self._descriptors.setdefault(_inode(link), []).append(link)
-        for _, write, device, inode, path in _SHARED_MAPPING.findall(maps := Path(task, "maps").read_bytes()):
+        with open(f"{task}/maps", "rb") as file:
+            maps = file.read()
+        for _, write, device, inode, path in _SHARED_MAPPING.findall(maps):
             if write == b"w":
                 self._writable.add((device, int(inode)))
             else:
@@ -145,7 +146,8 @@ def _shown_in_maps(fd: int) -> _MappedFile | None:
     with mapped(fd, mmap.PROT_READ) as address:
         if address is None:
             return None
-        lines = _SHARED_MAPPING.findall(Path("/proc/self/maps").read_bytes())
+        with open("/proc/self/maps", "rb") as file:
+            lines = _SHARED_MAPPING.findall(file.read())
     return next(((device, int(inode)) for start, _, device, inode, _ in lines if int(start, 16) == address), None)
 
 
@@ -162,7 +164,8 @@ def _is_file(link: str) -> bool:
 def _may_become_writable(task: str) -> set[_MappedFile]:
     """The files that a thread has mapped from a writable descriptor, so that `mprotect` can make them writable."""
     try:
-        found = _MAY_WRITE.findall(Path(task, "smaps").read_bytes())
+        with open(f"{task}/smaps", "rb") as file:
+            found = _MAY_WRITE.findall(file.read())
     except _GONE:
         return set()
     return {(device, int(inode)) for device, inode in found}
