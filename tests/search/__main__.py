@@ -15,6 +15,8 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from random import Random
 
+import msgspec
+
 from .generator import make, mutate
 from .loader import MEASURED
 from .plants import PLANTS
@@ -43,12 +45,18 @@ def _arguments(given: Sequence[str] | None) -> argparse.Namespace:
     add("--replay", type=Path, metavar="FILE", help="run one stored scenario, and print its history")
     add("--effects", action="store_true", help="add each node's scans, versions, batches and commits to a history")
     add("--shrink", type=Path, metavar="FILE", help="shrink a stored scenario that fails, in place")
+    add("--mutate", type=Path, nargs="+", default=[], metavar="FILE", help="run only mutations of stored scenarios")
     add("--keep-going", action="store_true", help="do not stop at the first scenario that fails")
     add("--no-shrink", action="store_true", help="leave a failing scenario as long as it is")
     add("--unguided", action="store_true", help="measure no branches, and mutate nothing")
     add("--coverage", type=Path, metavar="FILE", help="write the branches that were never taken to this file")
     add("--out", type=Path, default=Path(tempfile.gettempdir()), metavar="DIR", help="where failing scenarios go")
     arguments = parser.parse_args(given)
+    for file in filter(None, (arguments.replay, arguments.shrink, *arguments.mutate)):
+        try:
+            Scenario.load(file)
+        except (OSError, msgspec.DecodeError) as error:
+            parser.error(f"{file} is no scenario: {error}. Give a file that a search has saved.")
     if arguments.seeds is None:
         arguments.seeds = 200 if arguments.minutes is None else sys.maxsize
     return arguments
@@ -68,6 +76,7 @@ class Search:
         self._lock = threading.Lock()
         self._corpus: list[tuple[float, Scenario]] = []
         """The scenarios that reached new code, with their CPU time (s)."""
+        self._stored = [Scenario.load(file) for file in arguments.mutate]
         self._branches: list[str] = []
         self._taken = 0
         self._transitions: set[str] = set()
@@ -94,6 +103,8 @@ class Search:
         with self._lock:
             if time.monotonic() > self._end or (seed := next(self._seeds, None)) is None:
                 return None
+            if self._stored:
+                return mutate(self._stored[seed % len(self._stored)], seed), True
             rng = Random(f"mutation {seed}")
             if self._ran >= _UNMUTATED and self._corpus and self._mutated_cpu_s < _MUTATED * self._cpu_s:
                 # Later ones reach rarer code. They also tend to be slow, so the faster of two is taken.

@@ -97,6 +97,20 @@ def test_another_process_repeats_new_scenarios(runner: Runner, seed: int) -> Non
     assert_repeats(runner, seed)
 
 
+@pytest.mark.system
+@pytest.mark.slow
+def test_mutations_of_a_stored_scenario_are_run(runner, capsys):
+    assert main(["--mutate", str(CASES[0]), "--seeds", "2", "--unguided"]) == 0
+    assert capsys.readouterr().out.startswith("2 scenarios")
+
+
+@pytest.mark.parametrize("option", ["--mutate", "--replay", "--shrink"])
+def test_a_file_that_is_no_scenario_is_refused(option, capsys):
+    with pytest.raises(SystemExit, match="2"):
+        main([option, __file__])
+    assert "is no scenario" in capsys.readouterr().err
+
+
 @pytest.mark.parametrize("name", PLANTS)
 def test_a_plant_fits_the_source(name: str) -> None:
     for edit in PLANTS[name].edits:
