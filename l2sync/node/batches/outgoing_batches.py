@@ -95,8 +95,7 @@ class OutgoingBatches(Component):
         """The number of entries that are still to be sent, or sent and not committed."""
         waiting = sum(len(b.entries) for b in self.batches.values() if b.shared is shared and not b.released)
         unsent = len(shared.unsent.named) + len(shared.unsent.pointers) + bool(shared.unsent.walk)
-        unsent += self._composer.behind_locks(shared)
-        return len(shared.found) + unsent + waiting
+        return len(shared.found) + unsent + self._composer.behind_locks(shared) + waiting
 
     def left(self, shared: SharedTree, peer: int | None = None) -> int:
         """Bytes of content that were asked for and not sent yet, for a whole tree or for one receiver."""
@@ -178,11 +177,12 @@ class OutgoingBatches(Component):
             batch.wants(sender.id, message.ranges, now)
             self._begin_next_pass(batch, now)
             self._read(batch)
+        elif isinstance(message, Want):  # from a node outside its audience, which would else wait for `late_timeout`
+            self.ctx.cluster.send(Kind.DONE, Done(message.batch, Stage.GONE).pack(), now, sender.id)
 
     def repair(self, peer: int, report: Repair, now: int) -> None:
         """A receiver reports which symbols it has lost."""
-        batch = self.batches.get(report.batch)
-        if batch is None or batch.waits_for_its_pass(peer):
+        if (batch := self.batches.get(report.batch)) is None or batch.waits_for_its_pass(peer):
             return
         # The receiver's own done may have overtaken the report. Then it needs nothing more.
         if batch.audience.get(peer) not in (Progress.STAGED, Progress.COMMITTED):
