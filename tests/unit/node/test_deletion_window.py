@@ -413,6 +413,7 @@ def test_a_held_deletion_that_another_node_makes_too_gets_a_version() -> None:
     assert not came_back.deleted
     tree.delete(tree.old[:80])
     ctx = cast(Any, tree.ctx)
+    ctx.cluster = SimpleNamespace(session=7)
     commits = BatchCommits(ctx, {}, cast(Any, None), cast(Any, None))
     commits.committed(Committed("t", (9, 1), (merge(shared.tree.get(path), theirs).winner,), (), {}), tree.now)
     now = shared.tree.get(path)
