@@ -177,7 +177,7 @@ class OutgoingBatches(Component):
             batch.wants(sender.id, message.ranges, now)
             self._begin_next_pass(batch, now)
             self._read(batch)
-        elif isinstance(message, Want):  # from a node outside its audience, which would else wait for `late_timeout`
+        elif isinstance(message, Want) and message.ranges:  # else a node outside its audience awaits `late_timeout`
             self.ctx.cluster.send(Kind.DONE, Done(message.batch, Stage.GONE).pack(), now, sender.id)
 
     def repair(self, peer: int, report: Repair, now: int) -> None:
