@@ -311,7 +311,8 @@ class Order(Judge):
             return UNWATCHED
         if self.record.is_older(file) and self._mass_deleted(file.host, file.time):
             return "a file that was replaced by an older one is held with a deletion"
-        leads_to_it = pointer.after is not None and pointer.after.kind == "link" and pointer.after.content == file.path
+        target = pointer.after.content if pointer.after is not None and pointer.after.kind == "link" else None
+        leads_to_it = target in (file.path, *ancestors(file.path))
         if self.holds_rights(host.number, file) or (self.holds_rights(file.host, file) and not leads_to_it):
             return HELD_RIGHTS
         # A change that has met an open file arrives about a second after the closing (docs/attributes.md).
