@@ -192,12 +192,16 @@ class Outcome(Judge):
             self.check(not all(replacers), f"{path or '.'} is {state}{replaced}", next(filter(None, doubts), None))
 
     def _is_left_to_owner(self, path: str, state: State) -> bool:
-        """Whether only its owner may use a directory that was closed further, and replaced by a file."""
+        """Whether only its owner may use a directory that was closed further and replaced by a file, or that two hosts
+        have closed to different users.
+        """
         states = {act.after for act in self.record.by_path[path] if act.after}
         directories = [one for one in states if one.kind == "dir"]
         was_closed = any(one.mode & 0o055 != 0o055 for one in directories)
         is_private = any(state == one._replace(mode=0o700) for one in directories)
-        return is_private and was_closed and 1 < len(directories) < len(states)
+        closings = [act for act in self.record.by_path[path] if act.after in directories and not act.after.mode & 0o005]
+        is_disputed = any(one.host != other.host and one.after != other.after for one in closings for other in closings)
+        return is_private and was_closed and (is_disputed or 1 < len(directories) < len(states))
 
     def _gives(self, path: str, written: State, state: State) -> bool:
         """Whether a state is what a user wrote, or that restricted: to its owner, or to root if he was kept out."""
