@@ -14,6 +14,7 @@ from l2sync.frames import (
     Lock,
     Purpose,
     Unlockall,
+    Want,
     fragment,
     pack_prefix,
     pack_updtree,
@@ -34,6 +35,16 @@ class Byzantine:
     def __init__(self, world: World, host: Host) -> None:
         self.world, self.host = world, host
         self.keyring = Keyring("sim", {1: KEY}, 1, lambda: bytes(16))
+        self.forged: set[int] = set()
+        """The batches of `offer`. The node doesn't know them, and would tell all who want them that they have ended."""
+        outgoing = self.node.outgoing_batches
+        receive = outgoing.receive
+
+        def receive_unless_forged(sender, message, now):
+            if not (isinstance(message, Want) and message.batch in self.forged):
+                receive(sender, message, now)
+
+        outgoing.receive = receive_unless_forged
 
     @property
     def node(self) -> Node:
@@ -82,6 +93,7 @@ class Byzantine:
         self, batch: int, *entries: Entry, raw: tuple[bytes, ...] = (), last: bool = True, first: int = 0
     ) -> None:
         """A batch's list of entries (or of bytes that should be entries)."""
+        self.forged.add(batch)
         packed = tuple(pack_entry(entry) for entry in entries) + raw
         self.tell(Kind.UPDTREE, pack_updtree(WWW, batch, Entries(last, first, packed)))
 
