@@ -301,7 +301,7 @@ class Applier:
         """Make one directory, or prepare the one that is there for what comes into it. Raises OSError or Raced."""
         if job.status is not None and kind_of(job.status) is Kind.DIR:
             self._written.needs_full_sync |= job.before is None
-            self._commit_directories.narrow(job, self._receive)
+            self._commit_directories.narrow(job)
             return
         if self._hidden.hides(job):
             self._hidden.make(job, self._written.enter)
@@ -395,8 +395,7 @@ class Applier:
             held.give(job.entry, self._beneath.system(job.path).xattrs)
 
     def _remove(self, job: Job) -> None:
-        was_directory = job.was_directory
-        if not was_directory and not self._may_proceed(job):
+        if not (was_directory := job.was_directory) and not self._may_proceed(job):
             return
         directory = self._written.enter_for(job.path)
         if not was_directory:
@@ -413,12 +412,8 @@ class Applier:
         self._ended.append(job)
 
     def _end_not_empty(self, job: Job) -> None:
-        """End a job whose directory isn't empty.
-
-        If a scan would report what is in it, the path counts as changed, else as failed.
-        """
-        reason = self._commit_directories.why_not_empty(job)
-        if reason is None:
+        """End a job whose directory isn't empty: as changed if a scan would report what is in it, else as failed."""
+        if (reason := self._commit_directories.why_not_empty(job)) is None:
             self.outcomes.change(job)
         else:
             self.outcomes.fail(job, reason)
@@ -435,8 +430,7 @@ class Applier:
         """Raise OSError or Unsynced if a directory's new permissions would show what should be gone or closed."""
         if job.before is None or job.before.kind is not Kind.DIR:
             return
-        before, after = Access.of(job.before), Access.of(job.entry)
-        if not lets_more_through(before, after):
+        if not lets_more_through(before := Access.of(job.before), after := Access.of(job.entry)):
             return
         self._written.check_closed(job.path)
         for path in (*self._result.failed, *self._result.changed):

@@ -6,7 +6,6 @@ import contextlib
 import errno
 import os
 import stat
-import time
 from collections.abc import Callable, Iterator, Mapping
 
 import msgspec
@@ -15,14 +14,13 @@ from l2sync.base.display_path import display_path
 from l2sync.modtree import Entry, Kind, TreePath, ancestors, name
 from l2sync.modtree.acl import ACCESS_ACL, for_owner_only
 from l2sync.modtree.generations import is_deliberate
-from l2sync.modtree.opened_directory import NOT_OWNER, is_marked, opens
+from l2sync.modtree.opened_directory import NOT_OWNER, admits_owner, is_marked, opens
 from l2sync.store.fs.access import Access
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.file_handle import give_open, make, narrowed, restrict, same_thing, set_time
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import DIRECTORY, rewound, stat_beneath
-from l2sync.store.fs.stat import kind_of, owner_of, signature, without_ctime
-from l2sync.store.fs.transit import is_transit
+from l2sync.store.fs.stat import is_signature_of, kind_of, owner_of, signature, without_ctime
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.fs.xattrs import access_list
 from l2sync.store.history.exposure import grants_more, lets_more_through, opened_level
@@ -39,12 +37,12 @@ from .touched_directories import FOR_ALL
 
 NOT_EMPTY = (errno.ENOTEMPTY, errno.EEXIST)
 """Errors of removing or replacing a directory that isn't empty."""
-_MAX_UNSCANNED_S = 60
-"""What the index lacks for longer can't be synced, and must not keep a directory closed for ever."""
 _Child = tuple[TreePath, os.stat_result, bytes | None]
+_Filter = Callable[[TreePath, os.stat_result], bool]
 _HOLDS_MORE = (
     "it contains files that are not synced or don't belong to its new owner: move them, or set owner and mode by hand"
 )
+_LOST = "it has lost a conflict, and stays closed while {} is not synced: move that, or set owner and mode by hand"
 
 
 class Unsynced(Exception):
@@ -90,20 +88,17 @@ class CommitDirectories:
         job.staged = self._batch.fresh_name()
         area = self._batch.at(job.path)
         made = make(job.entry, job.staged, area, self._beneath.system(job.path).xattrs)
-        made = put(job.staged, area, name(job.path), directory, job.status, keep) or made
-        self._directories.hold(job.path, made)
+        self._directories.hold(job.path, put(job.staged, area, name(job.path), directory, job.status, keep) or made)
         job.made = True
 
-    def narrow(self, job: Job, receive: bool) -> None:
+    def narrow(self, job: Job) -> None:
         """Remove the permissions from an existing directory that it won't have, before anything is put into it.
 
         If it becomes root's, the owner changes now, since the old owner could change the mode. So does the group,
-        unless that gives its members a right. ``receive``: the tree only receives, so its new files are never indexed.
+        unless that gives its members a right.
         """
         status, entry = job.status, self._beneath.system(job.path).xattrs.shown(job.entry)
         assert status is not None, "what is judged to stand was seen"
-        if job.before and opens(job.before, entry) and not (receive or is_deliberate(job.before, job.entry)):
-            self._check_scanned(job.path, status)
         mode, uid, gid = owner_of(status)
         kept = narrowed(mode, entry.mode, (uid, gid) != (entry.uid, entry.gid))
         if job.before is not None and access_list(job.before) not in (None, access_list(entry)):
@@ -158,6 +153,8 @@ class CommitDirectories:
         try:
             if not is_suspended:
                 check()
+                if job.before and opens(job.before, entry) and not is_deliberate(job.before, job.entry):
+                    self._check_indexed(job.before, entry, status)
                 if not self._inplace.directory(entry, before) and self._holds_more(job, directory):
                     raise Unsynced(_HOLDS_MORE)
             widens = is_opened or grants_more(Access.of(before), Access.of(entry))
@@ -220,7 +217,7 @@ class CommitDirectories:
                 return True
             if not stat.S_ISDIR(found.st_mode) and not _is_known(found, known):
                 raise Raced
-            below = self._descendants(child, found, synced_only=False) if closed and stat.S_ISDIR(found.st_mode) else ()
+            below = self._descendants(child, found, lambda *_: True) if closed and stat.S_ISDIR(found.st_mode) else ()
             if any(path not in ended and not _is_known(seen, indexed) for path, seen, indexed in below):
                 return True
         return False
@@ -230,34 +227,43 @@ class CommitDirectories:
         entry = self._index.entry(path)
         return entry is not None and entry.kind is Kind.FILE and not entry.mode & NOT_OWNER and is_marked(entry)
 
-    def _check_scanned(self, path: TreePath, seen: os.stat_result) -> None:
-        """Raise Raced if a directory that has lost a conflict has a new name below it. It may have to be restricted."""
-        for child, found, known in self._descendants(path, seen, synced_only=True):
-            is_new = known is None and time.time() - found.st_ctime < _MAX_UNSCANNED_S
-            if is_new and not (is_transit(name(child), found) or self._ignore(child, stat.S_ISDIR(found.st_mode))):
-                raise Raced
+    def _check_indexed(self, old: Entry, new: Entry, seen: os.stat_result) -> None:
+        """Raise Unsynced if a lost conflict would show what the index lacks, which the node can't have restricted."""
 
-    def _descendants(self, path: TreePath, seen: os.stat_result, synced_only: bool) -> Iterator[_Child]:
-        """As `_children`, at any depth. ``synced_only``: not in unknown directories, nor what fails, as mounts do."""
-        waiting, skipped = [(path, seen)], [OSError] if synced_only else []
+        def is_open(path: TreePath, found: os.stat_result) -> bool:
+            owned = msgspec.structs.replace(new, uid=found.st_uid, gid=found.st_gid)
+            return bool(found.st_mode & NOT_OWNER) or path in self.suspended or admits_owner(old, new, owned)
+
+        ended = self._ended().union(self.suspended)
+        try:
+            for path, found, known in self._descendants(new.path, seen, is_open):
+                if path in ended or _is_known(found, known) or stat.S_ISLNK(found.st_mode) or not is_open(path, found):
+                    continue
+                entry = self._index.entry(path)  # a wait for a writer clears the signature
+                if entry is None or entry.deleted or not is_signature_of(signature(found), entry, found.st_ino):
+                    raise Unsynced(_LOST.format(display_path(path)))
+        except OSError as error:
+            raise Unsynced(_LOST.format("a mount point")) if error.errno == errno.EXDEV else error from None
+
+    def _descendants(self, path: TreePath, seen: os.stat_result, enters: _Filter) -> Iterator[_Child]:
+        """As `_children`, at any depth, in the subdirectories that the filter accepts."""
+        waiting = [(path, seen)]
         while waiting:
             path, seen = waiting.pop()
-            with contextlib.suppress(*skipped), opened(self._beneath.open(path, DIRECTORY)) as fd:
+            with opened(self._beneath.open(path, DIRECTORY)) as fd:
                 if not same_thing(os.fstat(fd), seen):
                     raise Raced
-                for child, found, known in self._children(path, fd, *skipped):
-                    if stat.S_ISDIR(found.st_mode) and not (synced_only and known is None):
-                        waiting.append((child, found))
-                    yield child, found, known
+                children = list(self._children(path, fd))
+            waiting += (child[:2] for child in children if stat.S_ISDIR(child[1].st_mode) and enters(*child[:2]))
+            yield from children
 
-    def _children(self, path: TreePath, directory: int, *skipped: type[OSError]) -> Iterator[_Child]:
+    def _children(self, path: TreePath, directory: int) -> Iterator[_Child]:
         """The children of a directory with their status and the signature in the index (None if it has none)."""
         known, prefix = self._index.children(path), path + b"/" if path else b""
-        with os.scandir(rewound(directory)) as listing:
-            for item in listing:
-                with contextlib.suppress(*skipped):
-                    child = TreePath(prefix + os.fsencode(item.name))
-                    yield child, stat_beneath(directory, name(child)), known.get(child)
+        tops = {system.top: system.fd for system in self._beneath.systems}
+        for base in map(os.fsencode, os.listdir(rewound(directory))):
+            child = TreePath(prefix + base)
+            yield child, os.fstat(tops[child]) if child in tops else stat_beneath(directory, base), known.get(child)
 
     def remove(self, job: Job, directory: int) -> bool:
         """Remove a directory, with what is expendable in it. Returns False if anything else is in it."""

@@ -70,7 +70,7 @@ def always_in_place() -> None:
 
 def closed_too_late() -> None:
     """A directory that is to be closed stays open until all is in it."""
-    _set(directories.CommitDirectories, "narrow", lambda self, job, receive: None)
+    _set(directories.CommitDirectories, "narrow", lambda self, job: None)
 
 
 def put_into_what_stays_open() -> None:

@@ -1,7 +1,6 @@
-"""A directory that has only lost a conflict is not opened while it has a name that no scan has reported."""
+"""A directory that has only lost a conflict is not opened while it would show a file that the index lacks."""
 
 import stat
-import time
 
 import pytest
 
@@ -29,36 +28,42 @@ def mode(replica):
 def test_it_stays_closed_until_a_new_file_is_scanned(opened_on_a):
     a, b = opened_on_a
     (b.root / "d/s/secret").write_text("private")
-    assert b.mirror(a).changed == [b"d"] and mode(b) == 0o700
+    assert "s/secret is not synced" in b.mirror(a).failed[b"d"] and mode(b) == 0o700
     b.scan()
-    assert not b.receive(a, [a.entries[b"d"]]).changed and mode(b) == 0o755
+    assert not b.receive(a, [a.entries[b"d"]]).failed and mode(b) == 0o755
 
 
-def test_an_ignored_file_does_not_keep_it_closed(opened_on_a):
+@pytest.mark.parametrize(("opened_on_a", "name"), [(False, "x.tmp"), (True, "local")], indirect=["opened_on_a"])
+def test_a_file_that_is_never_indexed_keeps_it_closed_until_it_is_private(opened_on_a, name):
     a, b = opened_on_a
-    (b.root / "d/s/x.tmp").write_text("ignored")
-    assert not b.mirror(a).changed and mode(b) == 0o755
+    (b.root / "d/s" / name).write_text("private")
+    assert f"s/{name} is not synced" in b.mirror(a).failed[b"d"] and mode(b) == 0o700
+    (b.root / "d/s" / name).chmod(0o600)
+    assert not b.receive(a, [a.entries[b"d"]]).failed and mode(b) == 0o755
 
 
-def test_a_file_that_is_never_indexed_does_not_keep_it_closed_for_ever(opened_on_a, monkeypatch):
+def test_it_stays_closed_until_an_edit_is_scanned(opened_on_a):
     a, b = opened_on_a
-    (b.root / "d/s/unsynced").write_text("old")
-    later = time.time() + 120
-    monkeypatch.setattr(time, "time", lambda: later)
-    assert not b.mirror(a).changed and mode(b) == 0o755
+    (b.root / "d/s/file").write_text("public")
+    b.scan()
+    (b.root / "d/s/file").write_text("now private")
+    assert "d/s/file is not synced" in b.mirror(a).failed[b"d"] and mode(b) == 0o700
 
 
-@pytest.mark.parametrize("opened_on_a", [True], indirect=True)
-def test_a_tree_that_only_receives_does_not_wait_for_its_own_files(opened_on_a):
+def test_what_stays_hidden_or_comes_along_does_not_keep_it_closed(opened_on_a):
     a, b = opened_on_a
-    (b.root / "d/s/local").write_text("never indexed")
-    assert not b.mirror(a).changed and mode(b) == 0o755
+    (b.root / "d/s/cache.tmp").mkdir(0o700)
+    (b.root / "d/s/cache.tmp/file").write_text("hidden")
+    (b.root / "d/s/link.tmp").symlink_to("..")
+    (a.root / "d/s/new").mkdir()
+    (a.root / "d/s/new/file").write_text("public")
+    assert not b.mirror(a).failed and mode(b) == 0o755
 
 
 @pytest.mark.root
 @pytest.mark.system
-def test_a_mount_point_does_not_keep_it_closed(opened_on_a, tmp_path):
+def test_a_skipped_mount_keeps_it_closed(opened_on_a, tmp_path):
     a, b = opened_on_a
     with mounted("tmpfs", b.root / "d/s", tmp_path / "image", 1):
         result = b.mirror(a)
-    assert not result.changed and not result.failed and mode(b) == 0o755
+    assert "a mount point is not synced" in result.failed[b"d"] and mode(b) == 0o700
