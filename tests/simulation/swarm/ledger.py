@@ -67,7 +67,7 @@ class Ledger:
         self.shared_at: dict[tuple[int, int], int] = {}
         """By the dot of a found version: the world's time (ns) at which another host first had it."""
         self.carried_aside: dict[tuple[int, int], set[TreePath]] = {}
-        """By the dot of a found version: the directories above it with which its host has moved it aside."""
+        """By the dot of a found version: the directories, itself among them, with which its host has moved it aside."""
         self.apart: set[tuple[int, TreePath, Thing]] = set()
         """What users left standing where nothing is told; what the agent moves is set aside."""
         self.secured: dict[int, dict[TreePath, Thing]] = {}
@@ -180,7 +180,8 @@ class Ledger:
         """A joining host is about to move these paths out of its tree."""
         for entry in filter(None, map(host.store.index.get, paths)):
             if entry.dot in self.unjoined:
-                self.carried_aside[entry.dot] = {above for above in ancestors(entry.path) if above in paths}
+                own = [entry.path] if entry.kind is Kind.DIR else []
+                self.carried_aside[entry.dot] = {top for top in (*own, *ancestors(entry.path)) if top in paths}
 
     def stepped(self, host: Host) -> None:
         """A step of disk work is done: look at what came to the index, and at what users can see."""
