@@ -404,3 +404,29 @@ def test_a_joining_host_s_file_is_not_opened_by_a_member_whose_closing_has_lost(
         world.run(25 * SECOND)
         world.converge()
         assert mode(world.closed[1] / "own") == 0o600
+
+
+@pytest.mark.system
+@pytest.mark.parametrize("opener", [1, 2])
+def test_an_opening_that_waits_for_another_host_s_opening_below_it(world, opener):
+    """Host 1 takes no content until host 0 has opened `sub`, which waits until host 1 has taken the edit in it."""
+    world.hidden.clear()
+    world.closed[0].chmod(0o750)
+    (world.closed[0] / "sub").chmod(0o737)
+    world.scan(0)
+    world.converge()
+    world.away(1, 2)
+    world.closed[0].chmod(0o721)
+    write(world.closed[0] / "sub/key", b"edited")
+    (world.closed[0] / "sub/directory").mkdir()
+    write(world.closed[0] / "sub/directory/new", b"new")
+    world.scan(0)
+    world.away(0)
+    (world.closed[opener] / "sub/key").unlink()
+    (world.closed[opener] / "sub").chmod(0o755)
+    world.start(world.hosts[1], world.hosts[2])
+    world.converge()
+    world.away(2)
+    world.start(world.hosts[0])
+    world.converge(90)
+    assert [mode(world.closed[1] / path) for path in (".", "sub", "sub/key")] == [0o721, 0o755, 0o600]

@@ -38,7 +38,7 @@ from .closed_ancestors import as_directory
 from .merge_plan import MergePlan
 from .probe import MAX_PREFIX, Probe, digest_in_pieces, parts, place_of
 
-_DEADLOCK_TIMEOUT = 10 * SECOND
+_DEADLOCK_TIMEOUT, _MAX_DEFERRAL = 10 * SECOND, 60 * SECOND
 
 
 def _includes(entry: Entry, dot: tuple[int, int]) -> bool:
@@ -90,6 +90,8 @@ class OpeningCheck:
     """The openings that no user has made: this node's directory has only lost a conflict."""
     due: int = 0
     """When the next request may be sent."""
+    asked_at: int = 0
+    """When the peer was first asked for what the openings wait for; 0 if it was not."""
     deferred: dict[TreePath, Entry] = field(default_factory=dict)
     """The openings that their sender has committed, and this node has not."""
     withheld: dict[TreePath, Entry] = field(default_factory=dict)
@@ -174,10 +176,9 @@ class OpeningCheck:
                 continue
             if mine.version.compare(entry.version) is Order.CONCURRENT:
                 one.mine, one.theirs = mine.dot, None
-        for copies in plan.conflict_copies.values():
-            for path in sorted(copies):
-                if not self.openings.keys().isdisjoint(ancestors(path)):
-                    self._add(plan.view(path))
+        for path in (path for copies in plan.conflict_copies.values() for path in sorted(copies)):
+            if not self.openings.keys().isdisjoint(ancestors(path)):
+                self._add(plan.view(path))
 
     def blockers(self, plan: MergePlan, ignored: Container[TreePath] = ()) -> dict[TreePath, TreePath]:
         """The directories that must stay closed after this plan, each with a path below it that is the reason."""
@@ -230,14 +231,15 @@ class OpeningCheck:
         return [path for path, one in self._differences.items() if one.theirs is None]
 
     def _is_overdue(self, now: int) -> bool:
-        """Whether new content has waited so long for an opening that both nodes may be waiting for each other."""
-        return bool(self.withheld) and now - self.began >= _DEADLOCK_TIMEOUT
+        """Whether both nodes may be waiting for each other: the peer for withheld content, or for the opening."""
+        is_waiting = bool(self.withheld) and now - self.began >= _DEADLOCK_TIMEOUT
+        return is_waiting or now - (self.asked_at or now) >= _MAX_DEFERRAL
 
-    def give_up_links(self, now: int) -> None:
-        """In a deadlock, stop waiting for the symbolic links that the peer has never had. They can't be restricted."""
-        for path, one in list(self._differences.items()) if self._is_overdue(now) else ():
-            mine = self.shared.tree.get(path)
-            if mine is not None and mine.kind is Kind.LINK and one.last is None and not one.digest:
+    def give_up_names(self, now: int) -> None:
+        """In a deadlock, stop waiting for what the peer has never had, unless it is a file, which can be restricted."""
+        may_give_up = self._is_overdue(now) and (self.withheld or self.shared.stale_rejoin is None)
+        for path, one in list(self._differences.items()) if may_give_up else ():
+            if (mine := self.shared.tree.get(path)) and mine.kind is not Kind.FILE and not (one.last or one.digest):
                 del self._differences[path]
 
     def restrictions(self, now: int) -> Iterator[Entry]:
@@ -248,8 +250,7 @@ class OpeningCheck:
         that beat their deletions. A file whose deletion is merely late is not restricted: its owner may be let in.
         What can't be restricted is deleted if a withheld entry replaces it.
         """
-        is_overdue = self._is_overdue(now)
-        is_refused = is_overdue or self.sends_only
+        is_refused = (is_overdue := self._is_overdue(now)) or self.sends_only
         for path in sorted(self._differences if is_refused else self.withheld.keys() & self._differences.keys()):
             mine, one = self.shared.tree.get(path), self._differences[path]
             if mine is None or self.deferred.keys().isdisjoint(ancestors(path)):

@@ -10,8 +10,7 @@ from l2sync.base.display_path import display_path
 from l2sync.base.time_units import SECOND
 from l2sync.cluster import Event, Peer, PeerOffline
 from l2sync.frames import Digests
-from l2sync.modtree import Entry, Target, TreePath, ancestors, as_written, merge
-from l2sync.modtree import Kind as EntryKind
+from l2sync.modtree import Entry, Kind, Target, TreePath, ancestors, as_written, merge
 from l2sync.modtree.generations import is_deliberate
 from l2sync.modtree.merge import supersedes
 from l2sync.modtree.opened_directory import opens, relies_on
@@ -30,7 +29,7 @@ from .opening_check import OpeningCheck
 from .pointer_filter import CATCHING_UP, without_early_pointers
 from .probe import Probe
 
-_DIRECTORY_OR_GONE = (EntryKind.DIR, EntryKind.TOMBSTONE)
+_DIRECTORY_OR_GONE = (Kind.DIR, Kind.TOMBSTONE)
 _RETRY = SECOND
 _REPORT_AFTER = 2 * SECOND
 """A directory that has to stay closed for so long (ns) is listed among the failures."""
@@ -104,7 +103,7 @@ class OpeningGate(Component):
             return entries
         admitted = [entry for entry in entries if entry.path not in openings]
         for check in checks:
-            check.give_up_links(now)
+            check.give_up_names(now)
             for path in sorted(check.openings.keys() & openings.keys()):
                 if is_news(check.deferred.get(path), openings[path]):
                     check.deferred[path] = openings[path]
@@ -140,7 +139,7 @@ class OpeningGate(Component):
         """Compare the files that users have written in a directory since it has lost a conflict, too."""
         for check in self._checks_of(shared):
             if check.lost and isinstance(event, Observed):
-                check.note_added(one.path for one in event.observations if one.kind is EntryKind.FILE)
+                check.note_added(one.path for one in event.observations if one.kind is Kind.FILE)
                 self._probe(check, False, now)
 
     def without_replies(self, session: int, shared: SharedTree, message: Digests, now: int) -> Digests:
@@ -184,7 +183,7 @@ class OpeningGate(Component):
 
     def _ask(self, check: OpeningCheck, now: int) -> None:
         """Ask for the differing paths, and for the openings that are free or wait for new content, to get a commit."""
-        shared = check.shared
+        shared, check.asked_at = check.shared, check.asked_at or now
         blockers = check.blockers(MergePlan(shared.tree))
         wanted = {*check.withheld, *check.unheard(), *(check.deferred.keys() - blockers.keys())}
         if (peer := self._peer(check)) is not None:
@@ -238,8 +237,7 @@ def _without_blocked(
 
 
 def _is_needed(mine: Entry | None, theirs: Entry) -> bool:
-    is_directory = mine is not None and mine.kind is theirs.kind is EntryKind.DIR
-    return mine is not None and is_directory and (opens(theirs, mine) or theirs.uid != mine.uid)
+    return mine is not None and mine.kind is theirs.kind is Kind.DIR and (opens(theirs, mine) or theirs.uid != mine.uid)
 
 
 def _is_behind(batch: IncomingBatch, check: OpeningCheck) -> bool:
