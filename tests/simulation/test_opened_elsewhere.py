@@ -430,3 +430,25 @@ def test_an_opening_that_waits_for_another_host_s_opening_below_it(world, opener
     world.start(world.hosts[0])
     world.converge(90)
     assert [mode(world.closed[1] / path) for path in (".", "sub", "sub/key")] == [0o721, 0o755, 0o600]
+
+
+def test_a_file_that_is_scanned_between_the_check_and_the_commit_of_a_lost_conflict(world):
+    public, private = (disk.root / "made twice" for disk in world.disks[:2])
+    world.away(0, 2)
+    private.mkdir(0o700)
+    write(private / "both", b"equal", 1000)
+    world.scan(1)
+    world.run(SECOND)
+    public.mkdir(0o755)
+    write(public / "both", b"equal", 1000)
+    write(public / "slow", os.urandom(1 << 20))
+    os.utime(public, (4_000_000_000, 4_000_000_000))
+    world.start(world.hosts[0])
+    gate = world.hosts[1].node.incoming_batches.commits.opening_gate
+    assert world.run(10 * SECOND, lambda: any(check.lost and check.is_listed for check in gate._checks))  # noqa: SLF001
+    (check,) = gate._checks  # noqa: SLF001
+    write(private / "late", b"late")
+    world.report(world.hosts[1], world.disks[1].scan(None))
+    assert world.run(SECOND, lambda: b"made twice/late" in check.unheard()) and mode(private) == 0o700
+    world.converge()
+    assert mode(private) == 0o755 and mode(private / "late") == 0o600
