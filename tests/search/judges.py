@@ -10,6 +10,7 @@ from itertools import permutations
 from typing import TYPE_CHECKING, ClassVar, NoReturn
 
 from l2sync.frames import Kind
+from l2sync.frames.header import MORE_FOLLOWS
 from l2sync.schema.status import HeldInfo, Status
 from tests.rig.simulated_segment import Rules
 
@@ -33,6 +34,7 @@ UNDONE = "undone by restore"
 RELEASE = "an agent of 0.2.0"
 IN_DOUBT = "the tree is in doubt"
 HELD_RIGHTS = "a directory's new rights are held with a deletion"
+LOST_LIST = "content that was pushed behind a lost lock or updtree is sent again"
 OUTAGES = "down", "cut", "pause", "stall", "full"
 REFUSED_OWNER = "a user's directory is above one whose new owner or mode is refused (decision 47)"
 
@@ -699,11 +701,20 @@ class Wire(Judge):
 
     def __init__(self, world: World) -> None:
         super().__init__(world)
-        self._sent = 0
+        self._sent = self._lost = self._unlisted = 0
+        self._awaits_list = False
+        """Whether a receiver has lost a lock or an updtree, and no host has asked for content since."""
 
     def frame_sent(self, payload: bytes) -> None:
+        kind, lost = payload[3] & ~MORE_FOLLOWS, self.world.switch.segment.counters["lost"]
+        if kind in (Kind.LOCK, Kind.UPDTREE) and lost > self._lost:
+            self._awaits_list = True
+        elif kind == Kind.WANT:
+            self._awaits_list = False
+        self._lost = lost
         if payload[3] == Kind.DATA and self.world.is_calm(self.world.now, self.world.now):
             self._sent += len(payload)
+            self._unlisted += len(payload) * self._awaits_list
         if MARK in payload:
             self.fail("a frame has a file's bytes in plain text")
 
@@ -717,6 +728,7 @@ class Wire(Judge):
         refused = sum(act.after.size for host, act in pairs if act.after is not None and self.holds_rights(host, act))
         excess = self._sent - factor * size - 50_000
         doubt = HELD_RIGHTS if excess <= self._REPEATS * refused else None
+        doubt = doubt or (LOST_LIST if excess <= min(self._unlisted, size) else None)
         self.check(excess <= 0, f"{self._sent} bytes were sent for {size}", doubt)
 
 
