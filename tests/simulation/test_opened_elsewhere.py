@@ -14,8 +14,10 @@ from l2sync.base.time_units import MS
 from l2sync.modtree import TreePath
 from l2sync.node import api
 from l2sync.node.batches import entry_filter, incoming_batches
+from l2sync.store import TreeOptions
 from tests.rig.world import SECOND
 
+from . import realdisk
 from .opened import FORMER_OWNER, SECRET, USER, WatchedWorld, mode, world, write
 
 __all__ = ["world"]
@@ -430,6 +432,25 @@ def test_an_opening_that_waits_for_another_host_s_opening_below_it(world, opener
     world.start(world.hosts[0])
     world.converge(90)
     assert [mode(world.closed[1] / path) for path in (".", "sub", "sub/key")] == [0o721, 0o755, 0o600]
+
+
+def test_a_fifo_that_the_relaying_host_cannot_take_keeps_its_directory_closed(tmp_path, monkeypatch):
+    options = iter(TreeOptions(devices=number == BEHIND) for number in range(3))
+    monkeypatch.setattr(realdisk, "TreeOptions", options.__next__)
+    with closing(WatchedWorld(tmp_path)) as world:
+        world.hidden.clear()
+        world.away(OPENER, THIRD)
+        os.mkfifo(world.closed[BEHIND] / "fifo")
+        world.scan(BEHIND)
+        world.away(BEHIND)
+        world.start(world.hosts[OPENER], world.hosts[THIRD])
+        world.closed[OPENER].chmod(0o755)
+        world.scan(OPENER)
+        assert world.run(10 * SECOND, lambda: mode(world.closed[THIRD]) == 0o755)
+        world.away(OPENER)
+        world.start(world.hosts[BEHIND])
+        world.run(90 * SECOND)
+        assert mode(world.closed[BEHIND]) == 0o700
 
 
 def test_a_file_that_is_scanned_between_the_check_and_the_commit_of_a_lost_conflict(world):

@@ -151,8 +151,7 @@ class OpeningCheck:
             one.last = entry
             if one.theirs is not None:
                 continue
-            mine = self.shared.tree.get(entry.path)
-            if is_lifted(mine, entry):
+            if is_lifted(mine := self.shared.tree.get(entry.path), entry):
                 continue  # the lift covers the peer's restriction, which may have another reason: it has to merge that
             may_restrict = mine is not None and mine.kind is Kind.FILE and (entry.deleted or not self.sends_only)
             if not may_restrict or _includes(entry, one.mine):
@@ -236,10 +235,11 @@ class OpeningCheck:
         return is_waiting or now - (self.asked_at or now) >= _MAX_DEFERRAL
 
     def give_up_names(self, now: int) -> None:
-        """In a deadlock, stop waiting for what the peer has never had, unless it is a file, which can be restricted."""
+        """In a deadlock, stop waiting for the links and directories that the peer has never had."""
         may_give_up = self._is_overdue(now) and (self.withheld or self.shared.stale_rejoin is None)
         for path, one in list(self._differences.items()) if may_give_up else ():
-            if (mine := self.shared.tree.get(path)) and mine.kind is not Kind.FILE and not (one.last or one.digest):
+            mine = None if one.last or one.digest else self.shared.tree.get(path)
+            if mine is not None and mine.kind in (Kind.LINK, Kind.DIR):
                 del self._differences[path]
 
     def restrictions(self, now: int) -> Iterator[Entry]:
