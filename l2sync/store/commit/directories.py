@@ -20,7 +20,7 @@ from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.file_handle import give_open, make, narrowed, restrict, same_thing, set_time
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import DIRECTORY, rewound, stat_beneath
-from l2sync.store.fs.stat import is_signature_of, kind_of, owner_of, signature, without_ctime
+from l2sync.store.fs.stat import kind_of, owner_of, signature, without_ctime
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.fs.xattrs import access_list
 from l2sync.store.history.exposure import grants_more, lets_more_through, opened_level
@@ -30,6 +30,7 @@ from l2sync.store.staging.checked_directories import Checked
 from l2sync.store.staging.staging import StagedBatch
 from l2sync.store.staging.swap import Keep, Raced, put
 
+from .content_sources import is_already
 from .expendable import clear
 from .in_place import InPlace
 from .job import Job
@@ -39,10 +40,9 @@ NOT_EMPTY = (errno.ENOTEMPTY, errno.EEXIST)
 """Errors of removing or replacing a directory that isn't empty."""
 _Child = tuple[TreePath, os.stat_result, bytes | None]
 _Filter = Callable[[TreePath, os.stat_result], bool]
-_HOLDS_MORE = (
-    "it contains files that are not synced or don't belong to its new owner: move them, or set owner and mode by hand"
-)
-_LOST = "it has lost a conflict, and stays closed while {} is not synced: move that, or set owner and mode by hand"
+_ADVICE = "or set owner and mode by hand"
+_HOLDS_MORE = f"it contains files that are not synced or don't belong to its new owner: move them, {_ADVICE}"
+_LOST = "it has lost a conflict, and stays closed while {} is not synced: make that private, move it, " + _ADVICE
 
 
 class Unsynced(Exception):
@@ -237,10 +237,11 @@ class CommitDirectories:
         ended = self._ended().union(self.suspended)
         try:
             for path, found, known in self._descendants(new.path, seen, is_open):
-                if path in ended or _is_known(found, known) or stat.S_ISLNK(found.st_mode) or not is_open(path, found):
+                is_indexed = known is not None and (stat.S_ISDIR(found.st_mode) or known == signature(found))
+                if is_indexed or path in ended or stat.S_ISLNK(found.st_mode) or not is_open(path, found):
                     continue
-                entry = self._index.entry(path)  # a wait for a writer clears the signature
-                if entry is None or entry.deleted or not is_signature_of(signature(found), entry, found.st_ino):
+                entry = self._index.entry(path)  # a signature may be racy, cleared, or changed by a hard link
+                if entry is None or entry.deleted or not is_already(entry, found, self._directories):
                     raise Unsynced(_LOST.format(display_path(path)))
         except OSError as error:
             raise Unsynced(_LOST.format("a mount point")) if error.errno == errno.EXDEV else error from None

@@ -1,5 +1,6 @@
 """A directory that has only lost a conflict is not opened while it would show a file that the index lacks."""
 
+import os
 import stat
 
 import pytest
@@ -48,6 +49,19 @@ def test_it_stays_closed_until_an_edit_is_scanned(opened_on_a):
     b.scan()
     (b.root / "d/s/file").write_text("now private")
     assert "d/s/file is not synced" in b.mirror(a).failed[b"d"] and mode(b) == 0o700
+
+
+@pytest.mark.parametrize("content", ["public", "secret"])
+def test_a_rewrite_that_keeps_size_and_mtime_is_judged_by_its_content(opened_on_a, content):
+    a, b = opened_on_a
+    file = b.root / "d/s/file"
+    file.write_text("public")
+    b.scan()
+    before = file.stat()
+    file.write_text(content)
+    os.utime(file, ns=(before.st_atime_ns, before.st_mtime_ns))
+    b.mirror(a)
+    assert mode(b) == (0o755 if content == "public" else 0o700)
 
 
 def test_what_stays_hidden_or_comes_along_does_not_keep_it_closed(opened_on_a):
