@@ -434,13 +434,14 @@ def test_an_opening_that_waits_for_another_host_s_opening_below_it(world, opener
     assert [mode(world.closed[1] / path) for path in (".", "sub", "sub/key")] == [0o721, 0o755, 0o600]
 
 
-def test_a_fifo_that_the_relaying_host_cannot_take_keeps_its_directory_closed(tmp_path, monkeypatch):
+@pytest.mark.parametrize(("fifo", "directory"), [(0o644, 0o700), (0o600, 0o755)])
+def test_a_fifo_that_the_relaying_host_cannot_take_is_not_shown(tmp_path, monkeypatch, fifo, directory):
     options = iter(TreeOptions(devices=number == BEHIND) for number in range(3))
     monkeypatch.setattr(realdisk, "TreeOptions", options.__next__)
     with closing(WatchedWorld(tmp_path)) as world:
         world.hidden.clear()
         world.away(OPENER, THIRD)
-        os.mkfifo(world.closed[BEHIND] / "fifo")
+        os.mkfifo(world.closed[BEHIND] / "fifo", fifo)
         world.scan(BEHIND)
         world.away(BEHIND)
         world.start(world.hosts[OPENER], world.hosts[THIRD])
@@ -450,7 +451,7 @@ def test_a_fifo_that_the_relaying_host_cannot_take_keeps_its_directory_closed(tm
         world.away(OPENER)
         world.start(world.hosts[BEHIND])
         world.run(90 * SECOND)
-        assert mode(world.closed[BEHIND]) == 0o700
+        assert mode(world.closed[BEHIND]) == directory
 
 
 def test_a_file_that_is_scanned_between_the_check_and_the_commit_of_a_lost_conflict(world):

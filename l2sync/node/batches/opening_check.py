@@ -169,8 +169,7 @@ class OpeningCheck:
     def note_conflicts(self, entries: Iterable[Entry], plan: MergePlan) -> None:
         """These entries are merged by this plan. The peer has to see the results of its conflicts, too."""
         for entry in entries if self._differences else ():
-            one = self._differences.get(entry.path)
-            mine = None if one is None else plan.standing(entry.path)
+            mine = None if (one := self._differences.get(entry.path)) is None else plan.standing(entry.path)
             if one is None or mine is None or _includes(entry, mine.dot):
                 continue
             if mine.version.compare(entry.version) is Order.CONCURRENT:
@@ -235,11 +234,12 @@ class OpeningCheck:
         return is_waiting or now - (self.asked_at or now) >= _MAX_DEFERRAL
 
     def give_up_names(self, now: int) -> None:
-        """In a deadlock, stop waiting for the links and directories that the peer has never had."""
+        """In a deadlock, stop waiting for the links, directories and private special files that the peer never had."""
         may_give_up = self._is_overdue(now) and (self.withheld or self.shared.stale_rejoin is None)
         for path, one in list(self._differences.items()) if may_give_up else ():
-            mine = None if one.last or one.digest else self.shared.tree.get(path)
-            if mine is not None and mine.kind in (Kind.LINK, Kind.DIR):
+            if one.last or one.digest or (mine := self.shared.tree.get(path)) is None or mine.kind is Kind.FILE:
+                continue
+            if mine.kind in (Kind.LINK, Kind.DIR) or not (mine.mode & NOT_OWNER or self._admits_owner(mine)):
                 del self._differences[path]
 
     def restrictions(self, now: int) -> Iterator[Entry]:
