@@ -119,8 +119,7 @@ class Batches:
 
         They are durable once the batch is complete. An unknown batch is ignored.
         """
-        batch = self._of(key, beneath)
-        if batch is None:
+        if (batch := self._of(key, beneath)) is None:
             return
         batch.write_many(list(chunks))
         batch.received = True
@@ -144,8 +143,7 @@ class Batches:
         refused |= self.unclosed.refused([entry for entry in entries if entry.path not in refused])
         targets = [target for target in targets if target.entry.path not in refused]
         self._guard.before_commit(beneath)
-        batch = self._of(key, beneath)
-        if batch is None:
+        if (batch := self._of(key, beneath)) is None:
             batch = self._staged[key] = StagedBatch(beneath, _label(key))
         # Before the disk is changed: after a crash, recovery finishes the commit by the journal (decision 27).
         batch.journaled |= self._index.journal.write(batch.label, _not_noted(targets, batch.journaled))

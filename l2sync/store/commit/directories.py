@@ -232,17 +232,19 @@ class CommitDirectories:
 
         def is_open(path: TreePath, found: os.stat_result) -> bool:
             owned = msgspec.structs.replace(new, uid=found.st_uid, gid=found.st_gid)
-            return bool(found.st_mode & NOT_OWNER) or path in self.suspended or admits_owner(old, new, owned)
+            is_shown = bool(found.st_mode & NOT_OWNER) or path in self.suspended or admits_owner(old, new, owned)
+            return is_shown and not stat.S_ISLNK(found.st_mode)
 
-        ended = self._ended().union(self.suspended)
-        try:
-            for path, found, known in self._descendants(new.path, seen, is_open):
-                is_indexed = known is not None and (stat.S_ISDIR(found.st_mode) or known == signature(found))
-                if is_indexed or path in ended or stat.S_ISLNK(found.st_mode) or not is_open(path, found):
-                    continue
-                entry = self._index.entry(path)  # a signature may be racy, cleared, or changed by a hard link
-                if entry is None or entry.deleted or not is_already(entry, found, self._directories):
-                    raise Unsynced(_LOST.format(display_path(path)))
+        ended, read = self._ended().union(self.suspended), dict[TreePath, bytes]()
+        try:  # a signature may be racy or cleared. Reading takes time, so a second pass finds what changed meanwhile
+            for may_read in (True, False):
+                for path, found, known in self._descendants(new.path, seen, is_open):
+                    is_same = stat.S_ISDIR(found.st_mode) or signature(found) == read.get(path, known)
+                    if (known is not None and is_same) or path in ended or not is_open(path, found):
+                        continue
+                    entry, read[path] = self._index.entry(path), signature(found)
+                    if not (may_read and entry and not entry.deleted and is_already(entry, found, self._directories)):
+                        raise Unsynced(_LOST.format(display_path(path)))
         except OSError as error:
             raise Unsynced(_LOST.format("a mount point")) if error.errno == errno.EXDEV else error from None
 

@@ -5,6 +5,7 @@ import stat
 
 import pytest
 
+from l2sync.store.commit import directories
 from tests.rig.file_systems import mounted
 
 
@@ -62,6 +63,21 @@ def test_a_rewrite_that_keeps_size_and_mtime_is_judged_by_its_content(opened_on_
     os.utime(file, ns=(before.st_atime_ns, before.st_mtime_ns))
     b.mirror(a)
     assert mode(b) == (0o755 if content == "public" else 0o700)
+
+
+def test_a_file_that_is_written_while_another_is_read_keeps_it_closed(opened_on_a, monkeypatch):
+    a, b = opened_on_a
+    (b.root / "d/s/file").write_text("public")
+    b.scan()
+    (b.root / "d/s/file").chmod((b.root / "d/s/file").stat().st_mode)
+    compare = directories.is_already
+
+    def compare_slowly(*arguments):
+        (b.root / "d/secret").write_text("private")
+        return compare(*arguments)
+
+    monkeypatch.setattr(directories, "is_already", compare_slowly)
+    assert "d/secret is not synced" in b.mirror(a).failed[b"d"] and mode(b) == 0o700
 
 
 def test_what_stays_hidden_or_comes_along_does_not_keep_it_closed(opened_on_a):
