@@ -21,14 +21,14 @@ def make_way(ctx: Context, shared: SharedTree, entries: Sequence[Entry], now: in
 
     Returns further entries to commit: directories of the other nodes that were deleted here and are needed again.
     """
-    known = shared.local_only.known
-    if not known:
+    if not (known := shared.local_only.known):
         return []
     going, needed = set[TreePath](), dict[TreePath, Entry]()
     given = {entry.path for entry in entries}
     for entry in entries:
-        standing = known.get(entry.path)
-        if standing is not None and (standing.kind is not Kind.TOMBSTONE or not _as_it_is(shared, entry)):
+        if (standing := known.get(entry.path)) is not None:
+            if standing.kind is Kind.TOMBSTONE and _as_it_is(shared, entry):
+                continue  # it stays missing, so it needs no directory either
             going.add(entry.path)
             _note_overtaken(shared, entry.path, standing)
         for above in ancestors(entry.path) if not entry.deleted else ():
