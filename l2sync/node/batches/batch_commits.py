@@ -216,9 +216,11 @@ class BatchCommits:
         by_path = {entry.path: entry for entry in batch.relevant} if failed else {}
         for path, reason in failed.items():
             # Another batch may have brought this version or a newer one meanwhile. Then the path did not fail.
-            if path in by_path and is_news(batch.shared.tree.get(path), by_path[path]):
-                entry = by_path[path]
+            if (entry := by_path.get(path)) is not None and is_news(batch.shared.tree.get(path), entry):
                 batch.shared.path_failures.cannot_apply(path, reason, digest_in_pieces(entry), now, entry.deleted)
+        if failed and batch.was_paused:
+            batch.shared.path_failures.retry_now(now)
+            batch.shared.caught_up.missed(now)
         if failed:
             path, reason = next(iter(failed.items()))
             self.ctx.notify(

@@ -72,6 +72,8 @@ class IncomingBatch:
     """Entries that are not tried yet, as after a failure a short while ago, with the reason. The origin is told."""
     has_pointers: bool = False
     """Whether any of the relevant entries is a pointer."""
+    was_paused: bool = False
+    """Whether a pause may have caused its failures. They get no retry delay, in which pointers would overtake them."""
     follows: frozenset[BatchKey] = frozenset()
     """If it has pointers: the batches that the origin may have had when it released this one."""
     entry_bytes: int = 0

@@ -169,7 +169,7 @@ class PathFailures:
     # --- time -------------------------------------------------------------------------------------
 
     def retry_now(self, now: int) -> None:
-        """The whole tree was scanned: accept all failed versions at the next occasion."""
+        """Accept all failed versions at the next occasion: after a full scan, or a pause."""
         for failure in self.failing.values():
             failure.retry_at = min(failure.retry_at, now)
 
