@@ -327,6 +327,9 @@ class Order(Judge):
             return "a file that is open on the receiver holds up no other path"
         if self.world.troubled(host, max(file.time, pointer.time - 60 * SECOND), "full"):
             return "a file that can't be created holds up only the links to it"
+        relays = (one for one in self.world.hosts if self.record.disks[one.number].arrived & pointer.bit)
+        if any(one is not host and self.record.is_behind(one.number, file) for one in relays):
+            return "another host, which could not update the file, relays the pointer"  # it was judged there
         refused = (one for one in ancestors(file.path) if self.world.refused_at.get((host, one), 0) > file.time)
         if file.path in self.record.disks[host.number].view and any(map(self.record.is_below_a_user, refused)):
             return REFUSED_OWNER
