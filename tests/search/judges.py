@@ -499,8 +499,9 @@ class Holds(Judge):
         told = f"{host.name} holds {held.text!r}, with {held.told} sent"
         by_release = self.by_release(self.world.held_since.get(host, self.world.began), host.number)
         self.check(len(real | copies) >= MASS, f"{told}, but users have deleted {len(real)}", doubt or by_release)
-        missing = {act.path for act in deletions} | copies
-        self.check(held.gone <= min(len(missing), held.of), f"{told}, but users have deleted {len(missing)}", doubt)
+        resolved = {act.path for act in own if act.after is None and is_stashed(act.path)}
+        missing = len({act.path for act in deletions} | copies) + min(len(resolved), held.told)
+        self.check(held.gone <= min(missing, held.of), f"{told}, but users have deleted {missing}", doubt)
         if self.world.now - max(act.time for act in self.record.acts) > 5 * SECOND:
             others = [other.view for other in self.record.disks if other is not disk]
             kept = {path for path in real if path not in disk.view and all(path in view for view in others)}
