@@ -588,7 +588,7 @@ class Progress(Judge):
     """While one host is in trouble, the others sync with each other."""
 
     name = "progress"
-    LIMIT = 20 * SECOND
+    LIMIT, _INDEX_TIMEOUT = 20 * SECOND, 25 * SECOND
 
     def trouble_ends(self, host: Host) -> None:
         since = self.world.now - self.LIMIT
@@ -597,7 +597,18 @@ class Progress(Judge):
             for act in self.record.disks[origin.number].shown.values():
                 if act.time < since and act.host == origin.number and not is_copy(act.path):
                     fault = f"{other.name} still lacks {act}, while only {host.name} is in trouble"
-                    self.check(not self.record.is_behind(other.number, act), fault, self._doubt(act, other))
+                    doubt = self._doubt(act, other) or self._awaits_index(host, act, other)
+                    self.check(not self.record.is_behind(other.number, act), fault, doubt)
+
+    def _awaits_index(self, host: Host, act: Act, other: Host) -> str | None:
+        """The exemption while a disk may have stalled in the index write for an unsent change (docs/limits.md)."""
+        own = (one for one in self.record.disks[host.number].shown.values() if one.host == host.number)
+        unsent = [one for one in own if self.record.is_behind(other.number, one)]
+        is_young = act.time > self.world.now - self._INDEX_TIMEOUT
+        stalls = (one for one in self.world.troubles if one.host is host and one.kind == "stall")
+        if is_young and any(one.time < stall.start for stall in stalls for one in unsent):
+            return "a host whose index write hangs has not timed out yet"
+        return None
 
     def _doubt(self, act: Act, other: Host) -> str | None:
         pair = self.world.hosts[act.host], other
