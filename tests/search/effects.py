@@ -48,7 +48,7 @@ def _all(entries: Iterable[Observation]) -> str:
 
 
 def _one(seen: Observation) -> str:
-    text = f"{seen.path.decode() or '.'} {seen.kind.name.lower()} {seen.mode:o} {seen.uid}"
+    text = f"{seen.path.decode(errors='backslashreplace') or '.'} {seen.kind.name.lower()} {seen.mode:o} {seen.uid}"
     if not isinstance(seen, Entry):
         return text
     dots = (f"{'*' * (dot == seen.dot)}{dot[0] % 0xFFF:03x}:{dot[1]}" for dot in seen.version.dots)
