@@ -679,7 +679,8 @@ class Together(Judge):
         deadline = (self._SLOW if is_slow else self._PROMPT) + self._queueing_delay()
         for act in self.record.acts:
             if act.time > START and self._is_small_write(act) and world.is_calm(act.time, act.time + deadline):
-                times = [world.arrival(host, act) for host in world.hosts if host.number != act.host]
+                others = (host for host in world.hosts if host.number != act.host)
+                times = [world.first_arrivals.get((host, act), act.time) for host in others]
                 took = ", ".join(f"{(time - act.time) / SECOND:.3f} s" for time in times)
                 is_prompt = max(times) - act.time < deadline and (is_slow or max(times) - min(times) < self._SPREAD)
                 self.check(bool(is_prompt), f"{act} has reached the others after {took}", self._doubt(act))

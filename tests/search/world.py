@@ -105,6 +105,8 @@ class World:
         self._change_frames, self._waiting = 0, trio.lowlevel.ParkingLot()
         self._trace = hashlib.sha256()
         self._arrivals: dict[tuple[Host, Act], int] = {}
+        self.first_arrivals: dict[tuple[Host, Act], int] = {}
+        """After a rollback, an act arrives a second time."""
         rate = scenario.rate_mbit * 1_000_000
         rules = Rules(loss=scenario.loss, jitter=scenario.jitter_us * 1000, rate=rate, mtu=scenario.mtu)
         self.switch = Switch(SimulatedSegment(Random(scenario.seed), rules), self.timeline, self._frame_sent)
@@ -206,7 +208,9 @@ class World:
         if host.released and self.now >= self.began:
             rivals = (act.path for act in arrived if any(map(act.is_concurrent, self.record.rivals(act))))
             self.merged_by_release.update({path for path, _, _ in found} - {act.path for act in arrived}, rivals)
-        self._arrivals.update({(host, act): self.now for act in arrived})
+        for act in arrived:
+            self._arrivals[host, act] = self.now
+            self.first_arrivals.setdefault((host, act), self.now)
         for judge in self.judges if found else ():
             judge.agent_changed(host, found, arrived)
 
