@@ -160,18 +160,23 @@ class Outcome(Judge):
         super().__init__(world)
         self._contested: set[Act] = set()
         """The removals of directories that had a time elsewhere which had not reached the removing host."""
+        self._seen_times: dict[Act, set[tuple[str, int]]] = {}
+        """For each removal of a directory, the times that its host had seen by then. A rollback may undo it there."""
 
     def user_acted(self, host: Host, acts: list[Act]) -> None:
         for act in acts:
             if act.after is None and act.before is not None and act.before.kind == "dir":
+                self._seen_times[act] = set(host.disk.past_times)
                 having = (one for one in self.world.hosts if act.path in one.disk.inodes)
                 if any((act.path, one.disk.times.get(act.path)) not in host.disk.past_times for one in having):
                     self._contested.add(act)
         disk = self.record.disks[host.number]
         for path, time in host.disk.times.items() if not acts else ():  # a temporary file has come and gone
             missed = (act for act in self.record.by_path[path] if act.after is None and not disk.arrived & act.bit)
-            hosts = self.world.hosts
-            self._contested.update(act for act in missed if (path, time) not in hosts[act.host].disk.past_times)
+            for act in missed:
+                seen = self.world.hosts[act.host].disk.past_times
+                if (path, time) not in (self._seen_times.get(act, seen) if act.host == host.number else seen):
+                    self._contested.add(act)
 
     def converged(self) -> None:
         view = self.record.disks[0].view
