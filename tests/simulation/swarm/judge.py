@@ -256,9 +256,11 @@ def _went_aside_with_its_directory(world: World, found: Entry) -> bool:
 
 
 def _was_restricted(world: World, file: Entry) -> bool:
-    """Whether a node has restricted a file to its owner, and a directory above it has been both closed and open."""
+    """Whether a node has restricted a file to its owner, and a directory above it has been closed, and less so."""
     modes = ({one.mode for one in world.ledger.version_log.surviving(path)} for path in ancestors(file.path))
-    return is_marked(file) and any(len({mode & 0o055 == 0o055 for mode in one}) == 2 for one in modes)
+    return is_marked(file) and any(
+        closed & 0o055 != 0o055 and other & ~closed & 0o077 for one in modes for closed in one for other in one
+    )
 
 
 def _as_the_rules_say(world: World) -> None:
