@@ -61,6 +61,7 @@ def directories_by_path() -> None:
 def directories_given_away() -> None:
     """A directory gets its new owner whatever is in it, and whoever could have put it there."""
     _set(InPlace, "directory", lambda self, entry, before: True)
+    _set(directories.CommitDirectories, "_check_indexed", lambda self, old, new, seen: None)
 
 
 def always_in_place() -> None:
@@ -138,7 +139,7 @@ SEEDS = {
     "inode-not-compared": 192,
     "links-not-counted": 3,
     "directories-by-path": 62,
-    "directories-given-away": 149,
+    "directories-given-away": 983,
     "always-in-place": 5036,
     "closed-too-late": 124,
     "put-into-what-stays-open": 289,
