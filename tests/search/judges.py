@@ -453,7 +453,7 @@ class TrueWords(Judge):
             return "the peer's disk was replaced, and it is not missed yet"
         if act is None:
             return None
-        inside = (one for one in self.record.acts if one.host == other.number and one.path.startswith(f"{act.path}/"))
+        inside = (one for one in self.record.acts if one.host == other.number and act.path in ancestors(one.path))
         if act.after is not None and act.after.kind == "dir" and any(map(act.is_concurrent, inside)):
             # 0.2.0 confirms a batch although it has left out a directory that was changed meanwhile.
             return self.by_release(act.time, other.number) or self.record.void.get(act)
