@@ -52,6 +52,9 @@ def _arguments(given: Sequence[str] | None) -> argparse.Namespace:
     add("--coverage", type=Path, metavar="FILE", help="write the branches that were never taken to this file")
     add("--out", type=Path, default=Path(tempfile.gettempdir()), metavar="DIR", help="where failing scenarios go")
     arguments = parser.parse_args(given)
+    for option in ("seeds", "minutes", "jobs"):
+        if (value := getattr(arguments, option)) is not None and not value > 0:
+            parser.error(f"--{option} {value} would run nothing. Give a number above 0.")
     for file in filter(None, (arguments.replay, arguments.shrink, *arguments.mutate)):
         try:
             Scenario.load(file)

@@ -104,6 +104,13 @@ def test_mutations_of_a_stored_scenario_are_run(runner, capsys):
     assert capsys.readouterr().out.startswith("2 scenarios")
 
 
+@pytest.mark.parametrize("given", ["--seeds=-1", "--jobs=0", "--minutes=0", "--minutes=nan"])
+def test_a_search_of_nothing_is_refused(given, capsys):
+    with pytest.raises(SystemExit, match="2"):
+        main([given])
+    assert "Give a number above 0" in capsys.readouterr().err
+
+
 @pytest.mark.parametrize("option", ["--mutate", "--replay", "--shrink"])
 def test_a_file_that_is_no_scenario_is_refused(option, capsys):
     with pytest.raises(SystemExit, match="2"):
