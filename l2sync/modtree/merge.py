@@ -126,6 +126,14 @@ def _seen(one: Entry, other: Entry) -> bool:
     return one.dot != other.dot and 0 < counter <= other.version.counter(replica)
 
 
+def has_replaced(mine: Entry, theirs: Entry) -> bool:
+    """Whether ours was written over their write, so that a merge needs only their vector, and not their content.
+
+    Their vector must have more, such as the mark of a restriction. A found version may defer to any (decision 72).
+    """
+    return _seen(theirs, mine) and not (_seen(mine, theirs) or mine.found or mine.version.covers(theirs.version))
+
+
 def _of_replaced(versions: list[Entry]) -> Entry:
     """The winner if each version was replaced by one that then lost to another of them on some node.
 

@@ -10,6 +10,7 @@ from itertools import accumulate, groupby
 from typing import TypeVar
 
 from l2sync.modtree import Chunk, Entry, Kind, TreePath, chunk_hash, is_zeros, name
+from l2sync.modtree.merge import has_replaced
 from l2sync.store.fs.chunker import READ
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.open_directories import Directories
@@ -129,24 +130,19 @@ class Preparation:
         return found
 
     def _needing_content(self, entries: list[Entry]) -> list[Entry]:
-        """The files whose content has to be staged: it is neither at their path, nor in a file that this batch removes
-        or replaces.
-        """
+        """The files to stage: their content is needed, and neither at their path nor in a file that the batch frees."""
         rows = self._index.rows(entry.path for entry in entries)
-        leaving: dict[bytes, TreePath] = {}
-        staying: set[TreePath] = set()
+        leaving, staying, replaced, file = set[bytes](), set[TreePath](), set[TreePath](), Kind.FILE
         for entry in entries if rows else ():
-            row = rows.get(entry.path)
-            if row is None or row.kind is not Kind.FILE:
+            if (row := rows.get(entry.path)) is None or file not in (row.kind, entry.kind):
                 continue
             before = row.entry()
-            if same_content(entry, before):
-                if self._directories.seen(entry.path) is not None:  # else its deletion waits, or was not noticed yet
-                    staying.add(entry.path)
-            elif before.size and self._directories.unchanged(entry.path, row.signature):
-                leaving[before.chunks] = entry.path
-        staying |= self._linked(entries)
-        file = Kind.FILE
+            if (is_same := row.kind is file and same_content(entry, before)) or has_replaced(before, entry):
+                if before.deleted or self._directories.seen(entry.path) is not None:  # else its deletion is unsent
+                    (staying if is_same else replaced).add(entry.path)
+            elif row.kind is file and before.size and self._directories.unchanged(entry.path, row.signature):
+                leaving.add(before.chunks)
+        staying |= replaced | self._linked([one for one in entries if one.path not in replaced])
         return [one for one in entries if one.kind is file and one.path not in staying and one.chunks not in leaving]
 
     def _linked(self, entries: list[Entry]) -> set[TreePath]:
