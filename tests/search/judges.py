@@ -593,7 +593,7 @@ class Progress(Judge):
     """While one host is in trouble, the others sync with each other."""
 
     name = "progress"
-    LIMIT, _INDEX_TIMEOUT = 20 * SECOND, 25 * SECOND
+    LIMIT, _INDEX_TIMEOUT, _VIEW_TIMEOUT = 20 * SECOND, 25 * SECOND, 40 * SECOND
 
     def trouble_ends(self, host: Host) -> None:
         since = self.world.now - self.LIMIT
@@ -602,8 +602,17 @@ class Progress(Judge):
             for act in self.record.disks[origin.number].shown.values():
                 if act.time < since and act.host == origin.number and not is_copy(act.path):
                     fault = f"{other.name} still lacks {act}, while only {host.name} is in trouble"
-                    doubt = self._doubt(act, other) or self._awaits_index(host, act, other)
+                    excuse = self._awaits_index(host, act, other) or self._awaits_view(host, act, other)
+                    doubt = self._doubt(act, other) or excuse
                     self.check(not self.record.is_behind(other.number, act), fault, doubt)
+
+    def _awaits_view(self, host: Host, act: Act, other: Host) -> str | None:
+        """The exemption while only one of two hosts has a third one online, which is cut off one way."""
+        views = {self.world.is_online.get((one, host.name)) for one in (self.world.hosts[act.host], other)}
+        is_young = act.time > self.world.now - self._VIEW_TIMEOUT
+        if is_young and len(views) > 1 and self.world.troubled(host, self.world.now, "deaf"):
+            return "two hosts disagree on who is online, and have not timed out yet"
+        return None
 
     def _awaits_index(self, host: Host, act: Act, other: Host) -> str | None:
         """The exemption while a disk may have stalled in the index write for an unsent change (docs/limits.md)."""

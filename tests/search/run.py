@@ -92,6 +92,8 @@ def _log(world: World, logger: object, level: str, fields: dict[str, Any]) -> No
         world.fail("errors", f"{agent.host.name}: {fields['event']}: " + "".join(traceback.format_exception(error)))
     if agent and fields["event"] == "tree_joined":
         agent.host.has_joined = True
+    if agent and fields["event"] in ("peer_online", "peer_offline"):
+        world.is_online[agent.host, fields["peer"]] = fields["event"] == "peer_online"
     if agent and fields["event"] == "index_not_writable":
         world.index_refused.add(agent.host.number)
     if agent and fields["event"] == "private_directory_restored":  # `chown -R` has cost it all that was staged

@@ -105,6 +105,8 @@ class World:
         self._change_frames, self._waiting = 0, trio.lowlevel.ParkingLot()
         self._trace = hashlib.sha256()
         self._arrivals: dict[tuple[Host, Act], int] = {}
+        self.is_online: dict[tuple[Host, str], bool] = {}
+        """By host and peer's name: what its agent has logged last."""
         self.first_arrivals: dict[tuple[Host, Act], int] = {}
         """After a rollback, an act arrives a second time."""
         rate = scenario.rate_mbit * 1_000_000
