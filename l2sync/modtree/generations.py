@@ -59,7 +59,7 @@ def with_generation(new: Entry, old: Entry | None) -> Entry:
         if len(old.version.dots) >= MOST_DOTS // 2:
             count = max(count, new.dot[1])  # a full vector drops its lowest counters
         version = version.advance(_GENERATION, count)
-        is_reopened = old.kind in (Kind.FILE, Kind.LINK) and has_closing(old) and not is_closed(new)
+        is_reopened = old.kind not in (Kind.DIR, Kind.TOMBSTONE) and has_closing(old) and not is_closed(new)
         if is_reopened or opens(msgspec.structs.replace(old, kind=Kind.DIR) if old.deleted else old, new):
             ended = ((replica, min(counter + 1, MOST_COUNT)) for replica, counter in _closings(version))
             version = version.join(VersionVector((*ended, (_OPENED, count))))

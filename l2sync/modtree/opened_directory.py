@@ -11,6 +11,8 @@ from .acl import ACCESS_ACL, GROUP_OBJ, USER, effective_entries
 from .entry import OWNER_NAMES, Entry, Kind, Observation
 from .version import MOST_COUNT
 
+FILES = frozenset((Kind.FILE, Kind.FIFO, Kind.CHAR, Kind.BLOCK))
+"""Regular and special files. Users open them by their own permissions, so all of them count as files here."""
 NOT_OWNER = 0o077
 """The mode bits of group and others."""
 _GROUP_AND_OTHERS = 0o055
@@ -50,7 +52,7 @@ def relies_on(directory: Entry, mine: Entry | None, theirs: Entry) -> bool:
     """Whether an entry adds a path, makes or replaces a file, or admits a user whom a directory may keep out."""
     if theirs.deleted:
         return False
-    if mine is None or mine.deleted or (Kind.FILE in (mine.kind, theirs.kind) and not mine.same_content(theirs)):
+    if mine is None or mine.deleted or (FILES & {mine.kind, theirs.kind} and not mine.same_content(theirs)):
         return True
     return mine.kind is theirs.kind is not Kind.LINK and admits_others(mine, theirs, directory)
 
@@ -79,7 +81,7 @@ def _lets_owner_search(directory: Observation, file: Observation) -> bool:
 
 def can_be_restricted(entry: Entry) -> bool:
     """Whether this is a file with a version. One that a restore has given up has none that a mark could extend."""
-    return entry.kind is Kind.FILE and bool(entry.version.dots)
+    return entry.kind in FILES and bool(entry.version.dots)
 
 
 def owner_only(file: Entry) -> Entry:
@@ -115,7 +117,7 @@ def lifted(restricted: Entry, seen: Observation) -> Entry | None:
     It keeps the dot. As a new write, it would undo a concurrent deletion, and conflict with a concurrent edit.
     """
     is_wider = seen.mode & NOT_OWNER or seen.uid != restricted.uid
-    if restricted.kind is not Kind.FILE or restricted.mode & NOT_OWNER or not is_wider:
+    if restricted.kind not in FILES or restricted.mode & NOT_OWNER or not is_wider:
         return None
     mark, root_mark = mark_of(restricted), root_mark_of(restricted)
     counter, of_root = restricted.version.counter(mark), restricted.version.counter(root_mark)

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from .entry import Entry, Kind
+from .entry import Entry
 from .generations import writes
-from .opened_directory import NOT_OWNER
+from .opened_directory import FILES, NOT_OWNER
 from .replicas import lineage
 
 
@@ -16,7 +16,7 @@ def is_overtaken(mine: Entry | None, theirs: Entry, above: Iterable[tuple[Entry,
     ``above``: each opened directory above it, as its batch has it and as it is here. ``sender``: the current replica id
     of the batch's origin. If that lacks what it wrote under an earlier id, it was rolled back: no newer batch follows.
     """
-    if mine is None or not mine.kind is theirs.kind is Kind.FILE or mine.dot == theirs.dot or mine.mode & NOT_OWNER:
+    if mine is None or not {mine.kind, theirs.kind} <= FILES or mine.dot == theirs.dot or mine.mode & NOT_OWNER:
         return False
     if not theirs.mode & NOT_OWNER and theirs.uid == mine.uid:
         return False

@@ -32,6 +32,11 @@ class State(NamedTuple):
     def size(self) -> int:
         return int(self.content.split("/")[1]) if self.kind == "file" else 0
 
+    @property
+    def secret(self) -> str | None:
+        """What its permissions protect; None for a directory or link. FIFOs are told apart by their times."""
+        return {"file": self.content, "fifo": f"fifo {self.mtime_ns}"}.get(self.kind)
+
     def __str__(self) -> str:
         time = f" @{self.mtime_ns / 1e9 % 1000:.4f}" if self.mtime_ns else ""
         return f"{self.kind} {self.content}{' ' * bool(self.content)}{self.mode:o} {self.uid}:{self.gid}{time}"
@@ -137,6 +142,8 @@ def _state(place: str, status: os.stat_result) -> State:
         return State("dir", "", *rights, 0)
     if stat.S_ISLNK(status.st_mode):
         return State("link", os.readlink(place), *rights, status.st_mtime_ns)
+    if stat.S_ISFIFO(status.st_mode):
+        return State("fifo", "", *rights, status.st_mtime_ns)
     data = Path(place).read_bytes()
     label = data[:8].partition(b" ")[0].decode("ascii", "replace")
     return State("file", f"{label}/{len(data)}/{zlib.crc32(data):08x}", *rights, status.st_mtime_ns)
@@ -152,7 +159,7 @@ def take_image(top: Path, path: str = "") -> Image:
         return [_Inode(path, status, birth, os.fsencode(os.readlink(place)), {})]
     xattrs = {name: os.getxattr(place, name) for name in os.listxattr(place)}
     if not stat.S_ISDIR(status.st_mode):
-        return [_Inode(path, status, birth, Path(place).read_bytes(), xattrs)]
+        return [_Inode(path, status, birth, Path(place).read_bytes() if stat.S_ISREG(status.st_mode) else b"", xattrs)]
     children = (take_image(top, os.path.join(path, name)) for name in sorted(os.listdir(place)))
     return [_Inode(path, status, birth, b"", xattrs), *(inode for child in children for inode in child)]
 
@@ -175,6 +182,8 @@ def put_image(top: Path, image: Image, exact: bool) -> None:
             os.mkdir(place)
         elif stat.S_ISLNK(inode.status.st_mode):
             os.symlink(inode.data, place)
+        elif stat.S_ISFIFO(inode.status.st_mode):
+            os.mkfifo(place)
         else:
             Path(place).write_bytes(inode.data)
     for place, (_, status, _, _, xattrs) in zip(places, image, strict=True):

@@ -63,6 +63,8 @@ _RACES = 0.3
 """The share of scenarios in which changes race with scans and commits. A random gap seldom hits one."""
 _ODDITIES = 0.05
 """The share of scenarios with unusual names, sizes or times."""
+_FIFOS = 0.06
+"""The share of scenarios in which users make FIFOs in place of most files."""
 
 
 def make(seed: int) -> Scenario:
@@ -81,6 +83,8 @@ def make(seed: int) -> Scenario:
         odd = Operation("odd", oddities.randrange(hosts), oddities.choice(DIRECTORIES), n=oddities.randrange(1, 64))
         operations.insert(oddities.randrange(len(operations)), odd)
     operations = [replace(op, n=oddities.randrange(3) * seed) if op.do == "replay" else op for op in operations]
+    if (fifos := Random(f"fifos {seed}")).random() < _FIFOS:
+        initial, operations = _with_fifos(initial, fifos), _with_fifos(operations, fifos)
     return Scenario(
         seed,
         hosts,
@@ -106,6 +110,11 @@ def _with_races(operations: list[Operation], hosts: int, rng: Random) -> Iterato
         path = rng.choice([one for one in FILES if one != op.other]) if op.path in FILES else op.path
         yield replace(op, host=rng.choice((op.host, op.host, rng.randrange(hosts))), path=path, ms=0)
         yield replace(op, after_ms=30, after_jobs=rng.choice((1, 1, 1, 2, 3, 4)), ms=0)
+
+
+def _with_fifos(operations: list[Operation], rng: Random) -> list[Operation]:
+    writes = ("write", "save", "append", "log")
+    return [replace(op, do="mkfifo", n=0) if op.do in writes and rng.random() < 0.7 else op for op in operations]
 
 
 def mutate(scenario: Scenario, seed: int) -> Scenario:

@@ -247,6 +247,8 @@ class Host:
         """Write the configuration as `l2sync init` does. With ``privileged``, the root may get any owner."""
         node = {"state_dir": str(self.disk.state), "control_socket": str(self.socket)}
         tree = {"privileged": True, "watch": "inotify", "conflicts": "aside" if self.world.scenario.aside else "beside"}
+        if any(op.do == "mkfifo" for op in (*self.world.scenario.initial, *self.world.scenario.operations)):
+            tree["devices"] = True
         key, trees = str(self.world.key_file), [(TREE, str(self.disk.root))]
         options: dict[str, Any] = {"settings": {"node": node}, "tree_settings": {TREE: tree}}
         self.config.write_text(configuration_text("search", key, Link.interface, self.name, trees, **options))

@@ -212,7 +212,7 @@ class Outcome(Judge):
 
     def _gives(self, path: str, written: State, state: State) -> bool:
         """Whether a state is what a user wrote, or that restricted: to its owner, or to root if he was kept out."""
-        if state == written or state.kind != "file":
+        if state == written or state.secret is None:
             return state == written
         private = written._replace(mode=written.mode & 0o700)
         above = (act.after for one in ancestors(path) for act in self.record.by_path[one] if act.after)
@@ -353,24 +353,24 @@ class Rights(Judge):
 
     def __init__(self, world: World) -> None:
         super().__init__(world)
-        self._readers = defaultdict[str, set[int]](set)
-        """By content: who could read it somewhere, after a user's act."""
+        self._readers = defaultdict[str | None, set[int]](set)
+        """By `State.secret`: who could read it somewhere, after a user's act."""
 
     def user_acted(self, host: Host, acts: list[Act]) -> None:
         view = self.record.disks[host.number].view
         for path in _files_at(view, (act.path for act in acts)):
-            self._readers[view[path].content] |= _readers(view, path)
+            self._readers[view[path].secret] |= _readers(view, path)
 
     def agent_changed(self, host: Host, changes: list[Change], arrived: list[Act]) -> None:
         view = self.record.disks[host.number].view
         # `resolve` puts a copy that was aside into its directory, which users may have opened on purpose meanwhile.
-        resolved = {old.content for path, old, new in changes if host.commands and is_stashed(path) and old and not new}
+        resolved = {old.secret for path, old, new in changes if host.commands and is_stashed(path) and old and not new}
         for path in _files_at(view, (path for path, _, _ in changes)):
-            gained = _readers(view, path) - self._readers[view[path].content]
-            safe = not gained or view[path].content in resolved or self._both_take_effect(host, path)
+            gained = _readers(view, path) - self._readers[view[path].secret]
+            safe = not gained or view[path].secret in resolved or self._both_take_effect(host, path)
             doubt = None if safe else self._doubt(host, path)
             self.check(safe, f"users {sorted(gained)} can read {path} = {view[path]} on {host.name}", doubt)
-            self._readers[view[path].content] |= gained
+            self._readers[view[path].secret] |= gained
 
     def _doubt(self, host: Host, path: str) -> str | None:
         """0.2.0 may disclose a file on its own host, and pass on what it has made of the path or a directory above."""
@@ -384,7 +384,7 @@ class Rights(Judge):
         disk = self.record.disks[host.number]
         above = [disk.shown[one] for one in ancestors(path) if one in disk.shown]
         writes = [disk.shown[path]] if path in disk.shown else []
-        writes = writes or [act for act in self.record.acts if same_content(act.after, disk.view[path])]
+        writes = writes or [act for act in self.record.acts if act.after and act.after.secret == disk.view[path].secret]
         acts = (act for one in ancestors(path) for act in self.record.by_path[one])
         changed = [act for act in acts if any(map(act.follows, self.record.by_path[act.path]))]
         # Of equal acts, the record takes the earliest for the one that has arrived. It may have been a later one.
@@ -396,9 +396,9 @@ class Rights(Judge):
 
 
 def _files_at(view: View, paths: Iterable[str]) -> list[str]:
-    """The regular files at and below some paths."""
+    """The regular files and FIFOs at and below some paths."""
     tops = set(paths)
-    files = (path for path, state in view.items() if state.kind == "file" and not is_stashed(path))
+    files = (path for path, state in view.items() if state.secret and not is_stashed(path))
     return [path for path in files if path in tops or not tops.isdisjoint(ancestors(path))]
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import shutil
+import stat
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -18,7 +19,7 @@ Steps = Iterator[None]
 """An operation. Agents can work wherever it yields."""
 SIZE = 300
 """The usual size of a file. The agent may remove conflict copies of up to 256 bytes by itself."""
-_WRITE = os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW
+_WRITE = os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW | os.O_NONBLOCK
 _ODD = (
     (os.fsdecode(b"caf\xe9"), None),
     ("-two\nlines \\*?[%s{}\x1b ", None),
@@ -134,6 +135,13 @@ class User:
             temporary.unlink()
         yield
 
+    def mkfifo(self, op: Operation) -> Steps:
+        """`rm -f` and `mkfifo`."""
+        place = self._place(op.path, make=True)
+        place.unlink(missing_ok=True)
+        os.mkfifo(place, 0o644)
+        yield
+
     def hardlink(self, op: Operation) -> Steps:
         if not self._place(op.path).is_symlink():
             os.link(self._place(op.path), self._place(op.other))
@@ -238,6 +246,9 @@ def _copy(source: Path, target: Path) -> None:
         target.mkdir(status.st_mode)
     elif os.path.lexists(target):
         raise FileExistsError(target)
+    elif stat.S_ISFIFO(status.st_mode):
+        os.mkfifo(target)
+        shutil.copystat(source, target)
     else:
         shutil.copy2(source, target, follow_symlinks=False)
     os.lchown(target, status.st_uid, status.st_gid)

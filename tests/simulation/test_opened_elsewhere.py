@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import shutil
+import stat
 from contextlib import closing
 from dataclasses import replace
 from random import Random
@@ -434,8 +435,36 @@ def test_an_opening_that_waits_for_another_host_s_opening_below_it(world, opener
     assert [mode(world.closed[1] / path) for path in (".", "sub", "sub/key")] == [0o721, 0o755, 0o600]
 
 
-@pytest.mark.parametrize(("fifo", "directory"), [(0o644, 0o700), (0o600, 0o755)])
-def test_a_fifo_that_the_relaying_host_cannot_take_is_not_shown(tmp_path, monkeypatch, fifo, directory):
+@pytest.mark.parametrize("kind", [stat.S_IFIFO, stat.S_IFCHR], ids=["fifo", "device"])
+@pytest.mark.parametrize("takers", [(0, 1, 2), (1,)], ids=["all take it", "no other takes it"])
+def test_a_special_file_is_restricted_if_its_directory_loses_a_conflict(tmp_path, monkeypatch, kind, takers):
+    options = iter(TreeOptions(devices=number in takers, privileged=True) for number in range(3))
+    monkeypatch.setattr(realdisk, "TreeOptions", options.__next__)
+    with closing(WatchedWorld(tmp_path)) as world:
+        directories = [disk.root / "made twice" for disk in world.disks]
+        world.away(0, 2)
+        directories[1].mkdir(0o700)
+        os.mknod(directories[1] / "special", kind | 0o644, os.makedev(1, 3))
+        inode = (directories[1] / "special").stat().st_ino
+        world.scan(1)
+        directories[0].mkdir(0o755)
+        os.utime(directories[0], (4_000_000_000, 4_000_000_000))
+
+        def is_opened():
+            shown = [one for one in directories if (one / "special").exists() and mode(one) & mode(one / "special") & 4]
+            assert not shown
+            return all(one.exists() and mode(one) == 0o755 for one in directories)
+
+        world.observer = lambda *_: is_opened()
+        world.start(world.hosts[0], world.hosts[2])
+        assert world.run(120 * SECOND, is_opened)
+        world.run(5 * SECOND)
+        assert [mode(directories[number] / "special") for number in takers] == [0o600] * len(takers)
+        assert (directories[1] / "special").stat().st_ino == inode
+
+
+@pytest.mark.parametrize("fifo", [0o644, 0o600])
+def test_a_fifo_that_the_relaying_host_cannot_take_is_not_shown(tmp_path, monkeypatch, fifo):
     options = iter(TreeOptions(devices=number == BEHIND) for number in range(3))
     monkeypatch.setattr(realdisk, "TreeOptions", options.__next__)
     with closing(WatchedWorld(tmp_path)) as world:
@@ -451,7 +480,7 @@ def test_a_fifo_that_the_relaying_host_cannot_take_is_not_shown(tmp_path, monkey
         world.away(OPENER)
         world.start(world.hosts[BEHIND])
         world.run(90 * SECOND)
-        assert mode(world.closed[BEHIND]) == directory
+        assert (mode(world.closed[BEHIND]), mode(world.closed[BEHIND] / "fifo")) == (0o755, 0o600)
 
 
 def test_a_file_that_is_scanned_between_the_check_and_the_commit_of_a_lost_conflict(world):

@@ -29,6 +29,7 @@ from l2sync.modtree.acl import ACCESS_ACL
 from l2sync.modtree.generations import writes
 from l2sync.modtree.merge import graves, has_beaten, is_copy, supersedes
 from l2sync.modtree.opened_directory import (
+    FILES,
     NOT_OWNER,
     admits_owner,
     as_marked,
@@ -47,7 +48,7 @@ from l2sync.node.tree.shared_tree import SharedTree
 from .incoming_batch import IncomingBatch
 from .merge_plan import MergePlan, is_news
 
-_FILE, _DIR, _TOMBSTONE = Kind.FILE, Kind.DIR, Kind.TOMBSTONE
+_DIR, _TOMBSTONE = Kind.DIR, Kind.TOMBSTONE
 
 
 def closed_ancestors(shared: SharedTree, entries: Sequence[Entry]) -> list[Entry]:
@@ -95,7 +96,7 @@ def possible_openers(shared: SharedTree, closed: Entry, opened: Entry) -> set[in
 
 def is_other_file(mine: Entry | None, theirs: Entry) -> bool:
     """Whether their entry is a file whose content is not at its path here."""
-    return theirs.kind is _FILE and (mine is None or not mine.same_content(theirs))
+    return theirs.kind in FILES and (mine is None or not mine.same_content(theirs))
 
 
 def keep_closed(plan: MergePlan, closed: Iterable[Entry]) -> None:
@@ -118,7 +119,7 @@ def protect_survivors(
     """
     opened = {one.path: one for one in closed if _is_opened(plan, one)}
     for theirs in merged:
-        if theirs.kind is not _FILE:
+        if theirs.kind not in FILES:
             continue
         mine, target = plan.standing(theirs.path), plan.targets.get(theirs.path)
         # Of two merges of one write, the winner rule takes the one with the wider mode, or else the greater owner.
@@ -140,7 +141,7 @@ def protect_survivors(
 
 def report_restricted(ctx: Context, shared: SharedTree, plan: MergePlan) -> None:
     """Warn of the restricted files in a commit."""
-    private = (one for one in plan.targets.values() if not one.mode & NOT_OWNER and one.kind is _FILE)
+    private = (one for one in plan.targets.values() if not one.mode & NOT_OWNER and one.kind in FILES)
     if files := [one for one in private if is_marked(one)]:
         ctx.notify("files_restricted", "warning", tree=shared.name, count=len(files), path=display_path(files[0].path))
 
@@ -171,6 +172,6 @@ def _users(file: Entry) -> tuple[int, bytes | None]:
 
 def _restrict(plan: MergePlan, target: Entry, restricted: Entry) -> None:
     """Replace a target by its restricted version, if that keeps out anybody else."""
-    if target.kind is _FILE and (target.mode, target.uid) != (restricted.mode, restricted.uid):
+    if target.kind in FILES and (target.mode, target.uid) != (restricted.mode, restricted.uid):
         plan.targets[target.path] = restricted
         plan.gave_way.add(target.path)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from l2sync.modtree import Entry, Kind, Order, ancestors, directories_above, looks_new
-from l2sync.modtree.opened_directory import is_closed, opens
+from l2sync.modtree.opened_directory import FILES, is_closed, opens
 from l2sync.node.api import Persist
 from l2sync.node.base.context import Context
 from l2sync.node.safety.rollback import check_incoming
@@ -81,7 +81,7 @@ def without_held_paths(batch: IncomingBatch, entries: list[Entry]) -> list[Entry
     for entry in entries:
         if (standing := known.get(entry.path)) and (old := as_peers_have_it(get(entry.path))):
             is_opened = (opens(old, standing.seen) or entry.path in displaced) and not opens(entry, old)
-            is_restricted = entry.kind is Kind.FILE and entry.dot == old.dot and not old.same_state(entry)
+            is_restricted = entry.kind in FILES and entry.dot == old.dot and not old.same_state(entry)
             if is_opened or (is_restricted and standing.kind is Kind.TOMBSTONE):
                 batch.put_off[entry.path] = CATCHING_UP
         replaces = entry.path in private or (entry.kind is not Kind.DIR and entry.path in holding)

@@ -22,6 +22,7 @@ from l2sync.modtree import (
 )
 from l2sync.modtree import Piece as TreePiece
 from l2sync.modtree.opened_directory import (
+    FILES,
     NOT_OWNER,
     admits_owner,
     can_be_restricted,
@@ -137,7 +138,7 @@ class OpeningCheck:
 
     def _is_unopened(self, entry: Entry | None) -> bool:
         """Whether this is a file in a directory that has only lost a conflict."""
-        return entry is not None and entry.kind is Kind.FILE and not self.lost.isdisjoint(ancestors(entry.path))
+        return entry is not None and entry.kind in FILES and not self.lost.isdisjoint(ancestors(entry.path))
 
     def _add(self, mine: Entry | None, digest: bytes = b"") -> None:
         if mine is not None and not mine.deleted:
@@ -153,7 +154,7 @@ class OpeningCheck:
                 continue
             if is_lifted(mine := self.shared.tree.get(entry.path), entry):
                 continue  # the lift covers the peer's restriction, which may have another reason: it has to merge that
-            may_restrict = mine is not None and mine.kind is Kind.FILE and (entry.deleted or not self.sends_only)
+            may_restrict = mine is not None and mine.kind in FILES and (entry.deleted or not self.sends_only)
             if not may_restrict or _includes(entry, one.mine):
                 one.theirs = entry.version
 
@@ -195,14 +196,14 @@ class OpeningCheck:
     def _is_settled(self, entry: Entry | None, difference: _Difference) -> bool:
         if entry is None or entry.deleted:
             return True
-        if entry.kind is Kind.FILE and not entry.mode & NOT_OWNER and not self._admits_owner(entry):
+        if entry.kind in FILES and not entry.mode & NOT_OWNER and not self._admits_owner(entry):
             above = self.shared.tree.get(parent(entry.path))
             is_private = entry.uid == 0 or (above is not None and above.uid == entry.uid)
             # The store gives a private directory to a new owner only if the other files in it are marked.
             if is_marked(entry) or (is_private and self.withheld.get(entry.path, entry).uid == entry.uid):
                 return True
         new = self.withheld.get(entry.path)
-        if new is not None and entry.kind is not Kind.FILE and not (opens(new, entry) or self._must_go(entry)):
+        if new is not None and entry.kind not in FILES and not (opens(new, entry) or self._must_go(entry)):
             return True  # its successor waits for the opening, and it has no content of its own
         if difference.theirs is not None and entry.version.covers(difference.theirs):
             return True
@@ -234,12 +235,10 @@ class OpeningCheck:
         return is_waiting or now - (self.asked_at or now) >= _MAX_DEFERRAL
 
     def give_up_names(self, now: int) -> None:
-        """In a deadlock, stop waiting for the links, directories and private special files that the peer never had."""
+        """In a deadlock, stop waiting for the links and directories that the peer never had."""
         may_give_up = self._is_overdue(now) and (self.withheld or self.shared.stale_rejoin is None)
         for path, one in list(self._differences.items()) if may_give_up else ():
-            if one.last or one.digest or (mine := self.shared.tree.get(path)) is None or mine.kind is Kind.FILE:
-                continue
-            if mine.kind in (Kind.LINK, Kind.DIR) or not (mine.mode & NOT_OWNER or self._admits_owner(mine)):
+            if not (one.last or one.digest) and (mine := self.shared.tree.get(path)) and mine.kind not in FILES:
                 del self._differences[path]
 
     def restrictions(self, now: int) -> Iterator[Entry]:
@@ -270,7 +269,7 @@ class OpeningCheck:
 
     def _must_go(self, entry: Entry) -> bool:
         """Whether a withheld entry replaces a link or file that can't be restricted."""
-        new, has_content = self.withheld.get(entry.path), entry.kind in (Kind.FILE, Kind.LINK)
+        new, has_content = self.withheld.get(entry.path), entry.kind in FILES or entry.kind is Kind.LINK
         return has_content and not can_be_restricted(entry) and new is not None and _includes(new, entry.dot)
 
     def _admits_owner(self, file: Entry) -> bool:

@@ -13,7 +13,7 @@ from l2sync.frames import Digests
 from l2sync.modtree import Entry, Kind, Target, TreePath, ancestors, as_written, merge
 from l2sync.modtree.generations import is_deliberate
 from l2sync.modtree.merge import supersedes
-from l2sync.modtree.opened_directory import opens, relies_on
+from l2sync.modtree.opened_directory import FILES, opens, relies_on
 from l2sync.modtree.replicas import lineage
 from l2sync.node.api import DiskEvent, Observed
 from l2sync.node.base.component import Component
@@ -139,7 +139,7 @@ class OpeningGate(Component):
         """Compare the files that users have written in a directory since it has lost a conflict, too."""
         for check in self._checks_of(shared):
             if check.lost and isinstance(event, Observed):
-                check.note_added(one.path for one in event.observations if one.kind is Kind.FILE)
+                check.note_added(one.path for one in event.observations if one.kind in FILES)
                 self._probe(check, False, now)
 
     def without_replies(self, session: int, shared: SharedTree, message: Digests, now: int) -> Digests:

@@ -14,7 +14,7 @@ from l2sync.base.display_path import display_path
 from l2sync.modtree import Entry, Kind, TreePath, ancestors, name
 from l2sync.modtree.acl import ACCESS_ACL, for_owner_only
 from l2sync.modtree.generations import is_deliberate
-from l2sync.modtree.opened_directory import NOT_OWNER, admits_owner, is_marked, opens
+from l2sync.modtree.opened_directory import FILES, NOT_OWNER, admits_owner, is_marked, opens
 from l2sync.store.fs.access import Access
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.file_handle import give_open, make, narrowed, restrict, same_thing, set_time
@@ -225,7 +225,7 @@ class CommitDirectories:
     def _is_restricted(self, path: TreePath) -> bool:
         """Whether a file is restricted. Its successor may be waiting for the directory's new owner (decision 135)."""
         entry = self._index.entry(path)
-        return entry is not None and entry.kind is Kind.FILE and not entry.mode & NOT_OWNER and is_marked(entry)
+        return entry is not None and entry.kind in FILES and not entry.mode & NOT_OWNER and is_marked(entry)
 
     def _check_indexed(self, old: Entry, new: Entry, seen: os.stat_result) -> None:
         """Raise Unsynced if a lost conflict would show what the index lacks, which the node can't have restricted."""
