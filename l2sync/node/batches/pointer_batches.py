@@ -12,10 +12,11 @@ MAX_RENAMED = 20_000
 """The most entries in a batch with a renamed directory. Up to this size, the directory appears in one commit."""
 MAX_CHUNK_LISTS = 4 << 20
 """Limit in bytes of all chunk lists in a batch of several entries. Receivers use about ten times as much memory."""
+_LockOver = Callable[[Entry], object]
 
 
 def choose_pointers(
-    shared: SharedTree, max_entries: int, max_bytes: int, lock_over: Callable[[Entry], object]
+    shared: SharedTree, max_entries: int, max_bytes: int, lock_over: _LockOver
 ) -> tuple[list[Entry], bool]:
     """Take the next batch from the front of the current group. The second value: are all of them new changes made here?
 
@@ -25,7 +26,7 @@ def choose_pointers(
     taken, skipped, locks = dict[TreePath, Entry](), list[TreePath](), list[object]()
     size = lists = 0
     renames = False
-    for path, entry in _with_prerequisites(shared):
+    for path, entry in _with_prerequisites(shared, lock_over):
         if entry is None or shared.path_failures.withholds(entry):
             skipped.append(path)
             continue
@@ -51,11 +52,11 @@ def choose_pointers(
     return [taken[path] for path in sorted(taken)], all(fresh)
 
 
-def _with_prerequisites(shared: SharedTree) -> Iterator[tuple[TreePath, Entry | None]]:
+def _with_prerequisites(shared: SharedTree, lock_over: _LockOver) -> Iterator[tuple[TreePath, Entry | None]]:
     """The group in order, but each path after the directories above it, and after the content that it replaces.
 
     The old name of a moved file follows its new name, so that receivers still have the content. It waits no longer
-    than for the next link.
+    than for the next link. Under another lock it waits that long, or it would divide a renamed directory.
     """
     tree, group, seen = shared.tree, shared.unsent.pointers.group, set[TreePath]()
     old_names = dict[TreePath, Entry]()
@@ -80,5 +81,5 @@ def _with_prerequisites(shared: SharedTree) -> Iterator[tuple[TreePath, Entry | 
             yield from once(reversed(tree.paths(path)))
         yield from once((path,))
         if entry is not None and (before := shared.delta_bases.came_from(entry)) in old_names:
-            yield from once((before,))
+            yield from once((before,) if lock_over(old_names[before]) is lock_over(entry) else ())
     yield from once(sorted(old_names, reverse=True))
