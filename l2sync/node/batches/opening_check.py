@@ -246,8 +246,8 @@ class OpeningCheck:
 
         Those are the ones whose replacements are withheld here, and those that the peer lacks, if it takes none: it is
         send-only, or may withhold them in turn. While this node joins, members withhold only pointers, and files
-        that beat their deletions. A file whose deletion is merely late is not restricted: its owner may be let in.
-        What can't be restricted is deleted if a withheld entry replaces it.
+        that beat their deletions; they may refuse special files. A file whose deletion is merely late is not
+        restricted: its owner may be let in. What can't be restricted is deleted if a withheld entry replaces it.
         """
         is_refused = (is_overdue := self._is_overdue(now)) or self.sends_only
         for path in sorted(self._differences if is_refused else self.withheld.keys() & self._differences.keys()):
@@ -260,7 +260,8 @@ class OpeningCheck:
                 continue
             is_replaced = path in self.withheld and (one.last is None or one.last.dot != mine.dot)
             is_deleted = one.last is not None and one.last.deleted
-            may_deadlock = one.is_lacked(mine) and (is_deleted or mine.is_pointer or not self.shared.joining)
+            may_be_refused = mine.is_pointer or mine.kind is not Kind.FILE or not self.shared.joining
+            may_deadlock = one.is_lacked(mine) and (is_deleted or may_be_refused)
             is_declined = not one.digest or (one.last is not None and is_lifted(mine, one.last))
             is_stuck = (is_overdue and may_deadlock) or (self.sends_only and is_declined)
             if (is_replaced or is_stuck) and not self._is_settled(mine, one):
