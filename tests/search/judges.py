@@ -715,6 +715,8 @@ class Together(Judge):
         """Whether an act writes a small file, and is the only one since the start at its path and above it."""
         if act.after is None or act.after.kind != "file" or act.moved or same_content(act.before, act.after):
             return False
+        if any(is_copy(one.path) and one.time == act.time and one.before == act.after for one in self.record.acts):
+            return False  # `resolve` has renamed a copy, which is a pointer
         others = (one for path in (act.path, *ancestors(act.path)) for one in self.record.by_path[path])
         return act.after.size < 10_000 and all(one is act or one.time <= START for one in others)
 
