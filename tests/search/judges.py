@@ -505,7 +505,7 @@ class Holds(Judge):
         by_release = self.by_release(self.world.held_since.get(host, self.world.began), host.number)
         self.check(len(real | copies) >= MASS, f"{told}, but users have deleted {len(real)}", doubt or by_release)
         resolved = {act.path for act in own if act.after is None and is_stashed(act.path)}
-        missing = len({act.path for act in deletions} | copies) + min(len(resolved), held.told)
+        missing = len({act.path for act in deletions} | copies) + len(resolved)
         self.check(held.gone <= min(missing, held.of), f"{told}, but users have deleted {missing}", doubt)
         if self.world.now - max(act.time for act in self.record.acts) > 5 * SECOND:
             others = [other.view for other in self.record.disks if other is not disk]
