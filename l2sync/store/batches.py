@@ -147,7 +147,6 @@ class Batches:
             batch = self._staged[key] = StagedBatch(beneath, _label(key))
         # Before the disk is changed: after a crash, recovery finishes the commit by the journal (decision 27).
         batch.journaled |= self._index.journal.write(batch.label, _not_noted(targets, batch.journaled))
-        batch.targeted.update([entry.chunks for entry in entries])
         note_openings(self._index, targets)
         interrupted = self.interrupted.journals
         self.waiting.release(beneath, (target.entry.path for target in targets))
@@ -178,7 +177,8 @@ class Batches:
             raise
         for one in self._outdated.values():
             one.forget(result.applied)
-        self._note_unapplied(key, entries, {*result.failed, *result.changed})
+        self._note_unapplied(key, entries, (changed := set(result.changed)).union(result.failed))
+        batch.targeted.update([entry.chunks for entry in entries if entry.path not in changed])
         result.failed.update(refused)
         self._scans.placed.note(records, applier.known)
         self.arrivals.unconfirmed -= {entry.path for entry, sig in records if sig}
@@ -208,7 +208,7 @@ class Batches:
         return found
 
     def _close_committed(self, batch: StagedBatch) -> None:
-        """What was received of withdrawn or deferred entries is kept: they, or their next versions, come again."""
+        """Content is kept if its entry was withdrawn, deferred, or met a change: it or its successor comes again."""
         unused = batch.by_content.keys() - batch.targeted
         files = batch.files.items() if unused or not batch.complete else ()
         unfinished = [path for path, file in files if file.made and (file.left or file.entry.chunks in unused)]

@@ -84,7 +84,7 @@ class StagedBatch:
         self.files: dict[TreePath, StagedFile] = {}
         self.by_content: dict[bytes, list[StagedFile]] = {}
         self.targeted: set[bytes] = set()
-        """The chunk lists of the entries that commits were asked for."""
+        """The chunk lists of the entries that commits were asked for, and that met no user's change."""
         self.journaled: dict[TreePath, Noted] = {}
         self.broken: dict[TreePath, str] = {}
         """Files that could not be written, with the reason. The other files go on."""
