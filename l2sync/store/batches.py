@@ -269,8 +269,7 @@ class Batches:
         return batch
 
     def _end(self, key: BatchKey, keep: bool) -> None:
-        batch = self._staged.pop(key, None)
-        if batch is not None:
+        if (batch := self._staged.pop(key, None)) is not None:
             batch.close(keep)
             if keep:
                 self._reusable_staging.keep(batch)

@@ -237,8 +237,7 @@ class HoldManager(Component):
             self.ctx.notify("tree_held", "warning", tree=shared.name, reason=shared.question)
 
     def _kept_no_more(self, shared: SharedTree, session: int) -> None:
-        kept = shared.holds.deletions_elsewhere.pop(session, None)
-        if kept is None:
+        if (kept := shared.holds.deletions_elsewhere.pop(session, None)) is None:
             return
         if not shared.holds.deletions_elsewhere:
             self._kept_deletions.keep(shared, False)
@@ -300,8 +299,7 @@ class HoldManager(Component):
         """A user has decided. The decision holds for all nodes that hold changes of this tree."""
         if not isinstance(request, DecideRequest):
             return
-        shared = self.ctx.trees.get(request.tree)
-        if shared is None:
+        if (shared := self.ctx.trees.get(request.tree)) is None:
             self.ctx.emit(Answer(request.request, False, f"no tree is named {request.tree!r}"))
         elif shared.outage is not None:
             if request.verdict is not Verdict.APPROVE:  # else `TreeOutages` retries the tree

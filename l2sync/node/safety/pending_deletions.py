@@ -115,15 +115,13 @@ class PendingDeletions:
 
     def _under_way(self, shared: SharedTree, now: int) -> bool:
         """Whether one more loss belongs to a deletion that waits already."""
-        held = shared.holds.deletions
-        if held is None:
+        if (held := shared.holds.deletions) is None:
             return shared.holds.kept is not None
         return held.loss is None or now - held.last < _MOST
 
     def _more(self, shared: SharedTree, now: int) -> None:
         """More was deleted: set the time of the next judgement."""
-        held = shared.holds.deletions
-        if held is None:
+        if (held := shared.holds.deletions) is None:
             held = shared.holds.deletions = Withheld(now, now, None)
             shared.deletion_guard.waiting(now)
         held.last, held.revision = now, shared.local_only.revision
@@ -139,8 +137,7 @@ class PendingDeletions:
         """Judge deletions that have come to rest. Ask a user about those that did not come back in time."""
         for shared in self.ctx.trees.values():
             self._alarm_elsewhere(shared, now)
-            held = shared.holds.deletions
-            if held is None:
+            if (held := shared.holds.deletions) is None:
                 if shared.scanned:
                     self._remember(shared, None)
                 continue

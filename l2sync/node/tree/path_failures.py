@@ -142,8 +142,7 @@ class PathFailures:
         for path in healed:
             del self.unreadable[path]
         for path, reason in paths.items():
-            known = self.unreadable.get(path)
-            if known is None:
+            if (known := self.unreadable.get(path)) is None:
                 self._note(self.unreadable, path, reason, b"", now)
             else:
                 known.reason, known.version = reason, b""

@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from l2sync.base.bounded_dict import BoundedDict
 from l2sync.modtree import Entry, TreePath, has_copy_name, is_copy, is_discarded, original_path
 
 from .conflict_copies import SMALL
@@ -72,8 +73,8 @@ class ShortLivedFiles:
 
     def __init__(self, gap: int) -> None:
         self._gap = gap
-        self._bursts: dict[TreePath, _Burst] = {}
-        self._deleted: dict[TreePath, _Burst] = {}
+        self._bursts = BoundedDict[TreePath, _Burst](MAX_BURSTS)
+        self._deleted = BoundedDict[TreePath, _Burst](MAX_BURSTS)
         """The bursts that have copies, and whose file is deleted now. Both are ordered by their newest version."""
 
     def note(self, entries: Sequence[Entry], has_copies: bool, now: int) -> None:
@@ -101,9 +102,6 @@ class ShortLivedFiles:
         self._deleted.pop(path, None)
         if burst.is_deleted and burst.copies:
             self._deleted[path] = burst
-        for known in (self._bursts, self._deleted):
-            if len(known) > MAX_BURSTS:
-                del known[next(iter(known))]
 
     @property
     def quiet_since(self) -> int | None:

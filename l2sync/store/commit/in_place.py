@@ -69,8 +69,7 @@ class InPlace:
         passed, only = list[TreePath](), True
         while path != ROOT and only:
             path = parent(path)
-            known = self._closed.get((path, owner))
-            if known is not None:
+            if (known := self._closed.get((path, owner))) is not None:
                 only = known
                 break
             passed.append(path)

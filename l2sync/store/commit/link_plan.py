@@ -117,8 +117,7 @@ class LinkPlan:
 
     def _inode(self, leader: TreePath) -> int:
         """The inode of a leader, as the commit put it in place or changed it, or as it was checked."""
-        job = self._leading.get(leader)
-        if job is None:
+        if (job := self._leading.get(leader)) is None:
             return self._standing[leader]
         if job.staged is None and job.status is not None:
             return job.status.st_ino
@@ -193,8 +192,7 @@ class LinkPlan:
             if key is not None and not job.entry.deleted:
                 groups.setdefault(key, []).append(job)
         for key, jobs in groups.items():
-            leader = self._standing_leader(key)
-            if leader is None:
+            if (leader := self._standing_leader(key)) is None:
                 first = min(jobs, key=self._rank)
                 leader, self._leading[first.path] = first.path, first
             self._leaders.update((job.path, leader) for job in jobs if job.path != leader)

@@ -96,8 +96,7 @@ class Outcomes:
                 self.fail(job, IN_USE)
                 return
             self.broken_off.append(job.entry)
-            top = self._on(job.path)
-            if top is None:
+            if (top := self._on(job.path)) is None:
                 self._note(error)
             above = self.result.failed.get(parent(job.path))
             if error.errno in NOT_THERE and above is not None:

@@ -108,8 +108,7 @@ def _standing(entry: Entry, index: Index, directories: Directories) -> bytes | N
     before = row.entry() if row is not None else None
     if before is not None and not may_follow(entry, before):
         return None  # a commit only replaces versions that the new one has seen, so a user did this
-    status = directories.stat(entry.path)
-    if status is None:
+    if (status := directories.stat(entry.path)) is None:
         return b"" if entry.deleted and before is not None and not before.deleted else None
     sig = signature(status)
     if entry.deleted or (row is not None and row.alive and row.signature == sig):
