@@ -56,7 +56,7 @@ def _with_prerequisites(shared: SharedTree, lock_over: _LockOver) -> Iterator[tu
     """The group in order, but each path after the directories above it, and after the content that it replaces.
 
     The old name of a moved file follows its new name, so that receivers still have the content. It waits no longer
-    than for the next link outside a renamed directory. Under another lock it waits that long, so as not to divide one.
+    than for the next link. Under another lock it waits that long, or it would divide a renamed directory.
     """
     tree, group, seen = shared.tree, shared.unsent.pointers.group, set[TreePath]()
     old_names = dict[TreePath, Entry]()
@@ -73,7 +73,7 @@ def _with_prerequisites(shared: SharedTree, lock_over: _LockOver) -> Iterator[tu
             if path not in seen:
                 old_names[path] = entry
             continue
-        if entry is not None and entry.kind is Kind.LINK and group.keys().isdisjoint(ancestors(path)):
+        if entry is not None and entry.kind is Kind.LINK:
             yield from once(sorted(old_names, reverse=True))
         if entry is not None and not entry.deleted:
             yield from once(reversed([above for above in ancestors(path) if above in group]))
