@@ -124,8 +124,7 @@ class Requests(Component):
 
     def _lock(self, request: LockRequest, now: int) -> str | None:
         """Request a lock. Returns why that is impossible; None if the answer follows when the lock is granted."""
-        shared = self.ctx.trees.get(request.tree)
-        if shared is None:
+        if (shared := self.ctx.trees.get(request.tree)) is None:
             return f"no tree is named {request.tree!r}"
         if len(self._locks) >= MAX_LOCKS or len(request.paths) > MAX_LOCK_PATHS:
             return f"at most {MAX_LOCKS} locks at a time, of {MAX_LOCK_PATHS} paths each"
@@ -137,8 +136,7 @@ class Requests(Component):
 
     def _unlock(self, request: int, now: int) -> bool:
         """Release the lock that this request got, or withdraw it. Returns False if there is none."""
-        number = self._locks.pop(request, None)
-        if number is not None:
+        if (number := self._locks.pop(request, None)) is not None:
             self.ctx.cluster.unlock(number, True, now)
         return number is not None
 

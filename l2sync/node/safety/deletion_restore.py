@@ -136,8 +136,7 @@ class DeletionRestore(Component):
 
     def _ask_for(self, shared: SharedTree, paths: Iterable[TreePath], below: bool, now: int) -> None:
         """Ask a peer that has the tree to send these paths again; with ``below``, also everything below them."""
-        source = next((peer for peer, _ in self._ready(shared)), None)
-        if source is not None:
+        if (source := next((peer for peer, _ in self._ready(shared)), None)) is not None:
             self.ctx.ask_for(shared, ((path, below) for path in paths), now, source)
 
     def _ready(self, shared: SharedTree) -> list[tuple[int, int]]:
