@@ -38,6 +38,8 @@ STALL = SECOND
 _POLL = 10 * MS
 """How often the node's progress is checked while a scan waits for it."""
 _FLUSH_RETRY = 50 * MS
+_LOG_POLL, _PER_LOG = SECOND, 20 * MS
+"""The least time between two polls of the logs, in all and for each log."""
 _CLOSING = 10 * MS
 """A file that is open for writing gets this extra time to be closed before it is scanned."""
 _TICK = 10 * MS
@@ -129,6 +131,8 @@ class Scheduler:
         self._recheck = False
         """Whether a scan has ended, or a callback was added, since held results and callbacks were last checked."""
         self._hashed = False
+        self._logs, self._poll_at = set[TreePath](), 0
+        """All that were logs since the last poll, and the time of the next."""
         self._last_whole: tuple[int, int] | None = None
         """When the last scan of the whole tree began, and how long it took."""
         self._blind_since: int | None = None
@@ -192,6 +196,9 @@ class Scheduler:
             self.held.began, self.held.epoch = scan.began, epoch
         scan.enter(Phase.RETURNED)
         scan.report, self.pending.logs = report, report.logs
+        if not self._logs:
+            self._poll_at = now + max(_LOG_POLL, _PER_LOG * len(report.logs))
+        self._logs.update(report.logs)
         if report.observations:
             self._effects.append(ReadEvents(scan))
         else:
@@ -267,8 +274,8 @@ class Scheduler:
             return None
         if self._wants_whole(now):
             return now + _POLL if self._view.has_backlog() else now
-        flush = self._flush_at if self._flushes else None
-        return earliest([self.pending.timers.next_deadline(), self.pending.whole_at(), flush])
+        flush, poll = self._flush_at if self._flushes else None, self._poll_at if self._logs else None
+        return earliest([self.pending.timers.next_deadline(), self.pending.whole_at(), flush, poll])
 
     # --- effects ----------------------------------------------------------------------------------
 
@@ -340,7 +347,10 @@ class Scheduler:
         if self._hashed and not paths:
             self._hashed = False
             paths = [path for path, record in self.pending.records.items() if record.reason is Reason.HASHING]
-        if paths := paths or self.pending.due(now):
+        paths = paths or self.pending.due(now)
+        if not paths and now >= self._poll_at:  # the kernel reports a write by the name that was opened, if at all
+            paths, self._logs = sorted(self._logs - self.pending.records.keys()), set()
+        if paths:
             self._begin(paths, [], now)
 
     def _begin(self, paths: Paths | None, requests: list[_Request], now: int, at_once: bool = False) -> None:

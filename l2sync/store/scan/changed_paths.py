@@ -56,8 +56,6 @@ class ChangedPaths:
         self._links = LinkedNames(index, beneath)
         self.skipped: set[TreePath] = set()
         """Other names that are ignored or no files any more. They are left to the scans of their own changes."""
-        self.named: set[TreePath] = set()
-        """The paths that the scan was asked for."""
         self._list_bytes = 0
         """Bytes of the chunk lists that were collected."""
 
@@ -154,9 +152,7 @@ class ChangedPaths:
 
     def linked_names(self, replaced: set[TreePath], visited: set[TreePath]) -> dict[TreePath, Row]:
         """Unvisited names of the inodes that changed, deleted or ``replaced`` paths have or had, with their rows."""
-        written = self._options.open_files.written_through(self.named) if self._options.open_files else set()
-        self._conclusions.found.unmatched_links |= written
-        names = self._links.linked_names(self._conclusions.gone | replaced, written)
+        names = self._links.linked_names(self._conclusions.gone | replaced)
         return {path: row for path, row in names.items() if path not in visited and path not in self.skipped}
 
     def conclude_links(self) -> None:

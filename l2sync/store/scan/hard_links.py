@@ -124,9 +124,9 @@ class LinkedNames:
         """Add a path."""
         self._met[path] = sighting
 
-    def linked_names(self, gone: Collection[TreePath] = (), written: Iterable[int] = ()) -> dict[TreePath, Row]:
-        """The rows of other names: by these paths' inodes and labels, labels of ``gone``, and ``written`` inodes."""
-        found = {path: row for inode in written for path, row in self._index.sharing(inode).items()}
+    def linked_names(self, gone: Collection[TreePath] = ()) -> dict[TreePath, Row]:
+        """Other paths that shared an inode or a label with these, or a label with ``gone``, with their index rows."""
+        found: dict[TreePath, Row] = {}
         # Each inode and each label is looked up once, however many of its names were met.
         inodes = {self._inode(path, sighting.signature): path for path, sighting in self._met.items()}
         for path in inodes.values():

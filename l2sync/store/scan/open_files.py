@@ -10,7 +10,6 @@ import time
 from collections.abc import Callable, Set
 from contextlib import suppress
 
-from l2sync.base.bounded_dict import BoundedDict
 from l2sync.modtree import Kind, TreePath, name
 from l2sync.store.fs.chunker import READ
 from l2sync.store.fs.open_directories import Directories
@@ -20,7 +19,7 @@ from l2sync.store.fs.writers import WriterTest, is_open_for_writing
 from l2sync.store.index.index import Index, Row
 from l2sync.store.root.root_identity import birth_time
 
-from .scan_result import Deferral, Delay, Logs
+from .scan_result import Deferral, Delay, Logs, ScanResult, met_logs
 
 LOG = Deferral(Delay.OPEN)
 """The outcome of a log: it is open, but its wait is over."""
@@ -31,7 +30,7 @@ _REOPEN_NS = 10_000_000_000
 
 
 class OpenFiles:
-    """Tells which open files of one tree are new, and which are logs. It remembers only their names.
+    """Tells which open files of one tree are new, and which are logs. It remembers neither.
 
     A file with new content waits until it is closed, or for ``limit_ns``: one that was just created, also in place of
     another, or truncated. Any other open file is a *log*: it is read as it is, and so are its successors after a
@@ -46,12 +45,6 @@ class OpenFiles:
         """The tree's test for writers, with its warning."""
         self._index = index
         self._reported = reported
-        self._inodes = BoundedDict[TreePath, tuple[int, ...]](_MAX_LOGS)
-        """The last two open files that have had each name."""
-
-    def written_through(self, paths: Set[TreePath]) -> set[int]:
-        """The inodes of open files that had these names. The kernel reports writes there even after an unlink."""
-        return {inode for path in self._inodes.keys() & paths for inode in self._inodes[path]}
 
     def is_recent(self, status: os.stat_result) -> bool:
         """Whether a file was written so lately that it waits if it is open."""
@@ -67,15 +60,19 @@ class OpenFiles:
         waited = last if last is not None and last.delay is Delay.OPEN and self.limit_ns else None
         if not (waited or self.is_recent(status)) or (birth := _birth_if_open(path, directory)) is None:
             return None
-        for one in (*self._index.sharing(status.st_ino), path):
-            known = self._inodes.get(one, ())
-            self._inodes[one] = known if status.st_ino in known else (*known[-1:], status.st_ino)
         if time.monotonic_ns() < logs.get(path, 0):
             return LOG
         since = waited.since if waited and waited.inode == status.st_ino else self._new_since(path, status, birth, row)
         if since is None or time.monotonic_ns() - since >= self.limit_ns:
             return LOG
         return Deferral(Delay.OPEN, since, status.st_ino, since + self.limit_ns)
+
+    def logs_in(self, found: ScanResult, logs: Logs) -> set[TreePath]:
+        """The logs that a scan has met, and the other names of those that have changed. Raises sqlite3.Error."""
+        rows = self._index.rows(logs.keys() & found.signatures.keys()).values() if logs else ()
+        inodes = {signed_inode(row.signature) for row in rows} - {0}
+        new = (path for path, (sig, _) in found.signatures.items() if signed_inode(sig) in inodes) if inodes else ()
+        return met_logs(found).union(new, *map(self._index.sharing, inodes))
 
     def _new_since(self, path: TreePath, status: os.stat_result, birth: int, row: Row | None) -> int | None:
         """When the file's content began, on the monotonic clock (ns); None if it continues content that is known."""

@@ -32,7 +32,7 @@ from .open_files import OpenFiles, logs_after
 from .recent_commits import RecentCommits
 from .scan_options import ScanOptions
 from .scan_request import ScanReport, ScanRequest
-from .scan_result import ScanResult, deferrals, met_logs
+from .scan_result import ScanResult, deferrals
 from .scanner import Scanner
 
 
@@ -287,7 +287,7 @@ class ScanSession:
     def _recorded(
         self, beneath: Beneath, request: ScanRequest, paths: Set[TreePath] | None, found: ScanResult, more: bool = False
     ) -> ScanReport:
-        logs = logs_after(request.logs, met_logs(found), paths, beneath)
+        logs = logs_after(request.logs, self.open_files.logs_in(found, request.logs), paths, beneath)
         if tick := beneath.long_tick:
             since = self._reading_since
             found.signatures = {

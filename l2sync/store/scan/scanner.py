@@ -121,7 +121,6 @@ class Scanner:
     def _scan_paths(self, paths: Iterable[TreePath], directories: Directories) -> None:
         self._conclusions.found.too_little |= self._beneath.has_unscanned_copy
         wanted = {path for path in paths if not self._listing.leaves_out(path)}
-        self._changes.named |= wanted
         listed = {path for path in wanted if path not in self._attributes_only}
         tops = {path for path in wanted if path == ROOT or parent(path) not in listed}
         self._known = self._signatures(tops | directories_above(tops))
