@@ -179,6 +179,7 @@ class Scheduler:
 
         Later changes are not awaited: otherwise this would never end while a log file grows.
         """
+        self.pending.report(self._logs - self.pending.records.keys(), now)
         self._flushes[done], self._flush_at, self._recheck = now, now, True
 
     def cancel_flush(self, done: Done) -> None:
@@ -347,10 +348,11 @@ class Scheduler:
         if self._hashed and not paths:
             self._hashed = False
             paths = [path for path, record in self.pending.records.items() if record.reason is Reason.HASHING]
-        paths = paths or self.pending.due(now)
-        if not paths and now >= self._poll_at:  # the kernel reports a write by the name that was opened, if at all
-            paths, self._logs = sorted(self._logs - self.pending.records.keys()), set()
-        if paths:
+        if self._logs and now >= self._poll_at and not paths:
+            # The kernel reports a write by the name that was opened, if at all. No records: logs are in sync meanwhile.
+            logs, self._logs = frozenset(self._logs - self.pending.records.keys()), set()
+            self._start(_Scan(now, logs, {}, [], False, now), set())
+        elif paths := paths or self.pending.due(now):
             self._begin(paths, [], now)
 
     def _begin(self, paths: Paths | None, requests: list[_Request], now: int, at_once: bool = False) -> None:
@@ -358,11 +360,13 @@ class Scheduler:
         self._requests = [one for one in self._requests if one not in taken]
         wanted = None if paths is None else frozenset(paths)
         records, unlisted = self.pending.begin(wanted, now)
-        self._scan = _Scan(now, wanted, records, requests, at_once, now)
         if wanted is None:
             self._blind_since = now if self._view.blind() else None
-        deferred, logs = self.pending.deferrals(), self.pending.logs
-        request = ScanRequest(wanted, at_once=at_once, attributes_only=unlisted, deferred=deferred, logs=logs)
+        self._start(_Scan(now, wanted, records, requests, at_once, now), unlisted)
+
+    def _start(self, scan: _Scan, unlisted: set[TreePath]) -> None:
+        self._scan, deferred, logs = scan, self.pending.deferrals(), self.pending.logs
+        request = ScanRequest(scan.paths, at_once=scan.at_once, attributes_only=unlisted, deferred=deferred, logs=logs)
         self._effects.append(request)
 
     def _take(self, scan: _Scan, now: int) -> None:

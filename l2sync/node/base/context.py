@@ -140,8 +140,7 @@ class Context:
         """The name of the node that holds or wants this lock."""
         if is_stand_in(lock):
             return "an offline node"
-        known = self.cluster.cluster_state.sessions.get(lock.session)
-        if known is None:
+        if (known := self.cluster.cluster_state.sessions.get(lock.session)) is None:
             return self.name if lock.session == self.cluster.session else self.name_of(lock.node)
         return known.name
 

@@ -83,8 +83,7 @@ class PathQueries(Component):
 
     def ask(self, request: WhyRequest, now: int) -> None:
         """Ask all online nodes and this node's disk. The `Answer` follows when all have reported, or time is up."""
-        shared = self.ctx.trees.get(request.tree)
-        if shared is None:
+        if (shared := self.ctx.trees.get(request.tree)) is None:
             self.ctx.emit(Answer(request.request, False, f"no tree is named {request.tree!r}"))
             return
         self._numbers = self._numbers % 0xFFFFFFFF + 1
@@ -119,8 +118,7 @@ class PathQueries(Component):
     def query(self, peer: int, session: int, query: Query, now: int) -> None:
         """A peer asks about a path. Raises InvalidPath."""
         path = tree_path(query.path)
-        shared = self.ctx.by_tag.get(query.tree)
-        if shared is None:
+        if (shared := self.ctx.by_tag.get(query.tree)) is None:
             reason = refusal(self.ctx, peer, query.tree)
             remarks = () if reason is None else (Remark(Note.PAUSED, reason),)
             self.ctx.cluster.send(Kind.REPORT, Report(query.number, bool(remarks), None, remarks).pack(), now, peer)
@@ -151,8 +149,7 @@ class PathQueries(Component):
             in_trouble,
         )
         if look.session == self.ctx.cluster.session:
-            question = self._open.get(look.number)
-            if question is not None:
+            if (question := self._open.get(look.number)) is not None:
                 question.mine = report
                 self._conclude(look.number, now)
             return

@@ -196,8 +196,7 @@ def _stretches(shared: SharedTree, paths: list[TreePath], room: int) -> Iterator
     """For each frame: the outlines that it holds, and how many entries after them are too long for any frame."""
     some, size, untold = list[Outline](), 0, 0
     for path in paths:
-        entry = shared.tree.get(path)
-        if entry is None:
+        if (entry := shared.tree.get(path)) is None:
             continue
         told = outline(entry)
         length = len(told.pack())

@@ -92,7 +92,7 @@ def logs_after(before: Logs, met: Set[TreePath], paths: Set[TreePath] | None, be
     now = time.monotonic_ns()
     logs = {path: until for path, until in before.items() if now < until and path not in met}
     logs |= dict.fromkeys(met, _WHILE_OPEN)
-    if scanned := set(logs) if paths is None else logs.keys() & paths:
+    if scanned := set(logs) if paths is None else logs.keys() & paths | met:
         with Directories(beneath) as directories:
             for path in sorted(scanned):
                 until = logs.pop(path)

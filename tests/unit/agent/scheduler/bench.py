@@ -25,6 +25,8 @@ class Bench:
         """The paths that scans defer."""
         self.bad = set()
         """The paths at which scans fail."""
+        self.logs = {}
+        """What scans return as logs."""
         self.running = None
         self.scans, self.events = [], []
         self.on_report = lambda seen: None
@@ -85,7 +87,7 @@ class Bench:
             held = self.scheduler.held.changes
             changed = (path for path in paths if self.disk[path] != self.node.get(path) or path in held)
             found = [self.disk[path] for path in changed if path not in deferred]
-            report = ScanReport(found, more, deferred, {}, frozenset(), ScanResult(found))
+            report = ScanReport(found, more, deferred, {}, frozenset(), ScanResult(found), dict(self.logs))
         self.scheduler.scanned(report, self.now, 0)
         self.act()
 

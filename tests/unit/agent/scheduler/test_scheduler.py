@@ -314,3 +314,44 @@ def test_a_directory_whose_result_a_commit_has_outdated_is_not_listed_again():
     bench.scheduler.committed({b"d"})
     bench.run(SECOND)
     assert [b"d" in scan.attributes_only for scan in bench.scans if b"d" in scan.paths] == [True]
+
+
+def bench_with_a_log():
+    bench = Bench()
+    bench.logs[b"log"] = 1 << 63
+    bench.write(b"log")
+    bench.run(200 * MS)
+    return bench
+
+
+def write_unreported(bench, path):
+    bench.write(path, heard=False)
+    bench.unread.clear()
+
+
+def test_a_log_is_polled_until_once_after_its_close():
+    bench = bench_with_a_log()
+    bench.run(3 * SECOND)
+    assert len(bench.scans) == 4
+    bench.logs.clear()
+    bench.write(b"other")
+    bench.run(200 * MS)
+    write_unreported(bench, b"log")
+    bench.run(2 * SECOND)
+    assert bench.node == bench.disk and bench.scheduler.next_deadline(bench.now) is None
+
+
+def test_a_poll_is_no_pending_change():
+    bench = bench_with_a_log()
+    idle = bench.summary()
+    bench.now += SECOND
+    bench.act()
+    assert bench.running.paths == {b"log"} and bench.summary() == idle
+
+
+def test_a_flush_finds_the_unreported_write_to_a_log():
+    bench, found = bench_with_a_log(), []
+    write_unreported(bench, b"log")
+    bench.scheduler.flush(lambda _: found.append(bench.node == bench.disk), bench.now)
+    bench.run(10 * MS)
+    assert found == [True]
