@@ -660,7 +660,9 @@ class Together(Judge):
             for act in self._content.get(directory, ()):
                 if not any(self.record.rivals(act)):
                     fault = f"{host.name} has the renamed {directory.path} without {act}"
-                    doubt = self.record.void.get(act) or self.by_release(act.time, host.number, act.host)
+                    having = (one for one, disk in enumerate(self.record.disks) if disk.arrived & directory.bit)
+                    relays = (one for one in having if self.record.is_behind(one, act))
+                    doubt = self.record.void.get(act) or self.by_release(act.time, act.host, *relays)
                     if self.world.troubled(host, act.time, "full"):
                         doubt = "the disk is full"
                     if self._changed_while_apart(host, directory):
