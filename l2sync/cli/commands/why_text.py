@@ -40,7 +40,7 @@ def paragraphs(why: Explanation) -> Iterator[Indented]:
 
 def _headlines(newest: VersionInfo | None) -> list[str]:
     if newest is None:
-        return ["No node that answered knows this path."]
+        return ["No node that answered has a version of this path."]
     if newest.kind == "tombstone":
         return [f"It was {_written(newest)}."]
     return [f"It is {_described(newest)}.", f"It was {_written(newest)}."]
