@@ -204,8 +204,7 @@ class SharedTree:
         """What a user has to decide while the tree goes on, in words; None if nothing."""
         if (held := self.holds.question) is not None:
             return held
-        reason = self.stale_rejoin.reason if self.stale_rejoin is not None else None
-        if reason is None:
+        if (reason := self.stale_rejoin.reason if self.stale_rejoin is not None else None) is None:
             return None
         restore = f"`l2sync restore {self.name}` moves them to .l2sync/aside"
         return f"{reason}; `l2sync approve {self.name}` sends them to all nodes, {restore}"

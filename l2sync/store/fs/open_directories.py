@@ -47,8 +47,7 @@ class Directories:
         """Descriptor of the directory at ``path``, open as long as the result is held. Raises OSError, Swapped."""
         if path == ROOT:
             return self._beneath.fd
-        fd = self._open.get(path)
-        if fd is not None:
+        if (fd := self._open.get(path)) is not None:
             self._open.move_to_end(path)
             return fd
         if not self._fixed:

@@ -181,8 +181,7 @@ def observation(
     path: TreePath, status: os.stat_result, target: bytes = b"", chunks: bytes = b"", xattrs: Attributes = ()
 ) -> Observation:
     """Make an observation from a status and what was read. Raises ValueError for kinds that are never kept in sync."""
-    kind = kind_of(status)
-    if kind is None:
+    if (kind := kind_of(status)) is None:
         raise ValueError("a file type that is not synced")
     return Observation(
         path=path,

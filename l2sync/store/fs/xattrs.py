@@ -136,8 +136,7 @@ class Xattrs:
         if not names:
             return ()
         found: list[tuple[bytes, bytes]] = []
-        reason = excess_of_xattrs(self._reading(file, map(os.fsencode, names), found))
-        if reason is not None:
+        if (reason := excess_of_xattrs(self._reading(file, map(os.fsencode, names), found))) is not None:
             raise OSError(errno.E2BIG, reason)
         return tuple(sorted(found))
 

@@ -81,8 +81,7 @@ class RestoreDirectories:
         """The directories as they will be when a version is in place, the root first. Changes nothing."""
         levels = list[Level]()
         for path in paths_above(kept):
-            level = None if levels and levels[-1].missing is not None else self._find(path)
-            if level is None:
+            if (level := None if levels and levels[-1].missing is not None else self._find(path)) is None:
                 entry = self._as_it_was(path)
                 level = Level(path, Access.of(entry), entry)
             levels.append(level)

@@ -163,8 +163,7 @@ class Versions:
             before = {sig: path for sig, path in seen if sig in lost}
             authors = {entry.path: entry.host for entry in index.journal.entries()}
             for system, batch, child, sig in aside:
-                path = before.get(without_ctime(sig))
-                if path is not None:
+                if (path := before.get(without_ctime(sig))) is not None:
                     with opened(system.open(STAGING + b"/" + batch, DIRECTORY)) as area:
                         keeping.move(child, area, path, authors.get(path, ""))
             keeping.sync()

@@ -280,8 +280,7 @@ class RootGuard:
         Generation and counter return as they were, so an older index or an older tree is still recognised.
         """
         markers = read_former(beneath.home.private)
-        own = next((one for one in reversed(markers) if one.mark == wanted), None)
-        if own is None:
+        if (own := next((one for one in reversed(markers) if one.mark == wanted), None)) is None:
             return False
         try:
             self._write_written(own.written + b"\n", whole=True)

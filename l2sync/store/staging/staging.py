@@ -176,8 +176,7 @@ class StagedBatch:
 
         A chunk that isn't missing is ignored. Raises OSError.
         """
-        places = self._places.get(number)
-        if places is None:
+        if (places := self._places.get(number)) is None:
             return
         while places:  # one by one, so that a chunk that met a full disk can be written again
             file, offset = places[-1]
@@ -380,8 +379,7 @@ class StagedBatch:
 
     def descriptor(self, file: StagedFile) -> int:
         """Descriptor of an unfinished file, for reading and writing. Raises OSError."""
-        fd = self._open.get(file.name)
-        if fd is not None:
+        if (fd := self._open.get(file.name)) is not None:
             self._open.move_to_end(file.name)
             return fd
         if len(self._open) >= _OPEN_FILES:

@@ -119,8 +119,7 @@ class FileSystemWatcher(Watcher):
     def _touch(self, handle: bytes, child: bytes) -> TreePath | None:
         """The path of a directory's child, which counts as changed; None if it isn't in the tree."""
         directory = self._find(handle) if handle else 0
-        path = None if isinstance(directory, int) else self._child(directory, child)
-        if path is not None:
+        if (path := None if isinstance(directory, int) else self._child(directory, child)) is not None:
             self._touched.add(path)
         return path
 
