@@ -708,10 +708,10 @@ class Together(Judge):
         return self.record.void.get(act) or self.by_release(act.time, act.host)
 
     def _queueing_delay(self) -> int:
-        """For how long (ns) a frame waits in an interface's full FIFO, if any file is large enough to fill that."""
+        """For how long (ns) frames wait in the FIFOs that large files fill. Each further sender adds a round trip."""
         scenario, queue = self.world.scenario, Rules().send_queue
-        fills = scenario.rate_mbit and any(op.n >= queue for op in scenario.operations)
-        return queue * 8000 // scenario.rate_mbit if fills else 0
+        senders = {op.host for op in scenario.operations if op.n >= queue and scenario.rate_mbit}
+        return (2 * len(senders) - 1) * queue * 8000 // scenario.rate_mbit if senders else 0
 
     def _is_small_write(self, act: Act) -> bool:
         """Whether an act writes a small file, and is the only one since the start at its path and above it."""
