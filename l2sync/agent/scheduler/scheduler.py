@@ -198,7 +198,7 @@ class Scheduler:
         scan.enter(Phase.RETURNED)
         scan.report, self.pending.logs = report, report.logs
         if not self._logs:
-            self._poll_at = now + max(_LOG_POLL, _PER_LOG * len(report.logs))
+            self._poll_at = now + _LOG_POLL
         self._logs.update(report.logs)
         if report.observations:
             self._effects.append(ReadEvents(scan))
@@ -350,7 +350,8 @@ class Scheduler:
             paths = [path for path, record in self.pending.records.items() if record.reason is Reason.HASHING]
         if self._logs and now >= self._poll_at and not paths:
             # The kernel reports a write by the name that was opened, if at all. No records: logs are in sync meanwhile.
-            logs, self._logs = frozenset(self._logs - self.pending.records.keys()), set()
+            logs, self._logs = frozenset(self._logs - self.pending.records.keys()), set(self.pending.logs)
+            self._poll_at = now + max(_LOG_POLL, _PER_LOG * len(logs))
             self._start(_Scan(now, logs, {}, [], False, now), set())
         elif paths := paths or self.pending.due(now):
             self._begin(paths, [], now)

@@ -355,3 +355,22 @@ def test_a_flush_finds_the_unreported_write_to_a_log():
     bench.scheduler.flush(lambda _: found.append(bench.node == bench.disk), bench.now)
     bench.run(10 * MS)
     assert found == [True]
+
+
+def test_polls_go_on_after_one_has_failed():
+    bench = bench_with_a_log()
+    bench.bad.add(b"log")
+    bench.run(SECOND)
+    bench.bad.clear()
+    write_unreported(bench, b"log")
+    bench.run(SECOND)
+    assert bench.node == bench.disk
+
+
+def test_a_flush_during_a_poll_scans_the_logs_again():
+    bench, scans = bench_with_a_log(), []
+    bench.now += SECOND
+    bench.act()
+    bench.scheduler.flush(lambda _: scans.append(len(bench.scans)), bench.now)
+    bench.run(10 * MS)
+    assert scans == [3]
