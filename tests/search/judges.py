@@ -483,7 +483,8 @@ class Holds(Judge):
 
     def _misread_swap(self, host: Host) -> str | None:
         """The exemption for 0.2.0 if it holds many renamed files. A restore then takes them back to their old paths."""
-        recent = (act for act in self.record.acts if act.time > self.world.now - 10 * SECOND)
+        since = self.world.held_since.get(host, self.world.now) - 10 * SECOND
+        recent = (act for act in self.record.acts if act.time > since)
         renames = [act for act in recent if act.host == host.number and act.moved]
         if not host.released or len(renames) < MASS:
             return None
