@@ -323,6 +323,7 @@ class BatchComposer:
         if not (fresh and files and any(one.kind is Kind.FILE and one.path not in files for one in entries)):
             return entries
         shared.unsent.named.update(dict.fromkeys(sorted(files), True))
+        shared.unsent.hurry([path for path in sorted(files) if self._is_little(shared, [path])])
         return [one for one in entries if one.path not in files]
 
     def _split_by_lock(
