@@ -118,11 +118,6 @@ class LockManager(Component):
         """The users' locks and requests of all nodes in one tree, in their order."""
         return sorted((c for c in self.table if c.purpose == Purpose.USER and c.tree == tree), key=lambda c: c.stamp)
 
-    def sent_by_peers(self, tree: int) -> set[bytes]:
-        """The paths in the locks and requests of other nodes' batches in one tree."""
-        others = (one for one in self.table if one.tree == tree and one.session != self.cluster_state.session)
-        return {path for one in others if one.purpose == Purpose.BATCH for path in one.paths}
-
     def held_up(self, number: int) -> LockEntry | None:
         """The user's lock that a batch of this node waits for, if there is one."""
         entry = self.table.get(self.cluster_state.session, number)

@@ -87,7 +87,7 @@ class BatchComposer:
                 over = next((lock_over(entry) for entry in chosen if entry.kind is not Kind.DIR), None)
             else:
                 chosen, fresh = self._choose_express(shared) if lane is Lane.EXPRESS else self._choose_ordinary(shared)
-                chosen, over = self._split_by_lock(shared, self._without_contested(shared, chosen, fresh), fresh)
+                chosen, over = self._split_by_lock(shared, chosen, fresh)
                 if over is not None and over.key in self._awaited_locks(shared):
                     self._put_behind(shared, over, chosen, fresh)
                     continue
@@ -314,17 +314,6 @@ class BatchComposer:
         if left >= 2 * most or more_comes or not self._uncommitted(shared):
             return most
         return min(max(-(-left // 2), LEAST_OF_MANY), most)
-
-    def _without_contested(self, shared: SharedTree, entries: list[Entry], fresh: bool) -> list[Entry]:
-        """Leave the files that a peer is sending to the next batch: a small change must not wait with them."""
-        sent = self.ctx.cluster.lock_manager.sent_by_peers(shared.name_tag) if len(entries) <= MAX_URGENT else ()
-        files = {one.path for one in entries if one.path in sent and one.kind is Kind.FILE and not one.link_group}
-        files = {path for path in files if not shared.tree.has_children(path)}
-        if not (fresh and files and any(one.kind is Kind.FILE and one.path not in files for one in entries)):
-            return entries
-        shared.unsent.named.update(dict.fromkeys(sorted(files), True))
-        shared.unsent.hurry([path for path in sorted(files) if self._is_little(shared, [path])])
-        return [one for one in entries if one.path not in files]
 
     def _split_by_lock(
         self, shared: SharedTree, entries: list[Entry], fresh: bool
