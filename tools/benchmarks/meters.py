@@ -105,7 +105,7 @@ def sampling(processes: Sequence[Metered], pause: float) -> Iterator[None]:
             for process in list(processes):
                 process.sample()
 
-    thread = threading.Thread(target=look)
+    thread = threading.Thread(target=look, daemon=True)  # Ctrl-C may come before the `try`
     thread.start()
     try:
         yield

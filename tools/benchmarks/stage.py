@@ -265,7 +265,7 @@ def _arriving(
                     del places[number]
             time.sleep(0.01)
 
-    watching = threading.Thread(target=look)
+    watching = threading.Thread(target=look, daemon=True)  # Ctrl-C may come before the `try`
     watching.start()
     try:
         yield

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import shutil
+import signal
 import subprocess
 import sys
 import tempfile
@@ -14,6 +15,8 @@ from pathlib import Path
 from unittest import mock
 
 import pytest
+
+from tests.rig.agents import PATIENCE_S
 
 ROOT = Path(__file__).resolve().parents[3]
 sys.path.insert(0, str(ROOT / "tools"))
@@ -140,6 +143,23 @@ def test_a_process_bill_has_its_children_in_it() -> None:
         assert metered.wait(time.monotonic() + 30) == 0
     assert metered.cpu() > 0
     assert metered.peak() > 50 << 20
+
+
+def test_ctrl_c_while_the_sampling_thread_starts_ends_the_process() -> None:
+    program = """
+import threading
+from benchmarks.meters import sampling
+
+def start(thread, start=threading.Thread.start):
+    start(thread)
+    raise KeyboardInterrupt
+
+threading.Thread.start = start
+with sampling([], 0.01):
+    pass
+"""
+    done = subprocess.run([sys.executable, "-c", program], cwd=ROOT / "tools", capture_output=True, timeout=PATIENCE_S)
+    assert done.returncode == -signal.SIGINT
 
 
 def test_a_million_entries_are_a_million_folders_included(tmp_path: Path) -> None:
