@@ -17,6 +17,8 @@ _BOOTED = TESTS / "integration/booted"
 _NO_QUICK_TESTS = (TESTS / "browser", _BOOTED)
 """Not collected for other tiers: their imports take seconds."""
 _LEFT_OUT = "left out: "
+_TIMEOUT_S = 1200
+"""Outside the deep tier, a test that runs longer fails with its stack, and the other tests go on."""
 
 
 def pytest_addoption(parser):
@@ -69,6 +71,8 @@ def pytest_collection_modifyitems(config, items):
     for item in items:
         if os.geteuid() != 0 and item.get_closest_marker("root"):
             item.add_marker(pytest.mark.skip(reason=f"{_LEFT_OUT}root"))
+        if tier_of(item) != "deep":
+            item.add_marker(pytest.mark.timeout(_TIMEOUT_S))
         if tier == "system":
             # Tests of one module share agents, and the booted ones share their machines.
             shared = _BOOTED if item.path.is_relative_to(_BOOTED) else item.path
