@@ -212,14 +212,14 @@ class OpeningCheck:
     def followers(self, entries: Iterable[Entry], now: int) -> set[TreePath]:
         """The pointers and deletions that must not overtake withheld content. After a deadlock's timeout, they may.
 
-        Those that the openings wait for are not among them, except a link with a new target: that is withheld, too.
+        Those that the openings wait for are not among them, unless they bring new content: that is withheld, too.
         """
         found = set[TreePath]()
         for entry in entries if self.withheld and not self._is_overdue(now) else ():
             if entry.path in self.openings or not must_follow(entry):
                 continue
             mine = self.shared.tree.get(entry.path) if entry.path in self._differences else None
-            if mine is not None and mine.kind is entry.kind is Kind.LINK and mine.target != entry.target:
+            if mine and not (entry.deleted or Kind.DIR in (mine.kind, entry.kind) or mine.same_content(entry)):
                 self.withheld[entry.path] = entry
             if mine is None or entry.path in self.withheld:
                 found.add(entry.path)
@@ -270,8 +270,9 @@ class OpeningCheck:
 
     def _must_go(self, entry: Entry) -> bool:
         """Whether a withheld entry replaces a link or file that can't be restricted."""
-        new, has_content = self.withheld.get(entry.path), entry.kind in FILES or entry.kind is Kind.LINK
-        return has_content and not can_be_restricted(entry) and new is not None and _includes(new, entry.dot)
+        if (new := self.withheld.get(entry.path)) is None or entry.version.covers(new.version):
+            return False
+        return entry.kind in (*FILES, Kind.LINK) and not can_be_restricted(entry) and _includes(new, entry.dot)
 
     def _admits_owner(self, file: Entry) -> bool:
         """Whether an opening above a file lets in its owner."""
