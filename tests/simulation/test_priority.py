@@ -8,6 +8,8 @@ from random import Random
 import pytest
 
 from l2sync.modtree import tree_path
+from l2sync.node.batches.batch_composer import BatchComposer
+from l2sync.node.batches.refused_paths import RefusedPaths
 from tests.rig.world import MS, SECOND, World
 
 from .test_world import contents, settled, started
@@ -76,3 +78,23 @@ def test_a_batch_that_waits_long_for_its_turn_keeps_its_lock() -> None:
     assert world.run(30 * SECOND, lambda: b"media/f1" in world.hosts[1].disk.files)
     settled(world)
     assert not [note for host in world.hosts for note in host.notes if note.level == "warning"]
+
+
+@pytest.mark.parametrize(("second_lock", "is_sent"), [((7, 1), False), ((7, 2), True)], ids=["same lock", "later lock"])
+def test_a_contested_file_is_put_back_for_one_transfer_only(second_lock, is_sent, monkeypatch) -> None:
+    """Else it would starve between a peer that keeps sending it and a user who keeps writing other files."""
+    world = two_hosts()
+    host = world.hosts[0]
+    for path in (b"contested", b"other"):
+        world.write(host, path, b"x")
+    assert world.run(SECOND, world.same)
+    (shared,) = host.node.trees.values()
+    composer = BatchComposer(host.node.ctx, {}, RefusedPaths(), host.node.outgoing_batches.pacing)
+
+    def next_batch(lock):
+        monkeypatch.setattr(host.node.cluster.lock_manager, "sent_by_peers", lambda tree: {b"contested": lock})
+        shared.unsent.named |= {b"contested": True, b"other": True}
+        return [entry.path for entry in composer.compose(shared, world.now).entries]
+
+    assert next_batch((7, 1)) == [b"other"]
+    assert (b"contested" in next_batch(second_lock)) == is_sent

@@ -118,6 +118,12 @@ class LockManager(Component):
         """The users' locks and requests of all nodes in one tree, in their order."""
         return sorted((c for c in self.table if c.purpose == Purpose.USER and c.tree == tree), key=lambda c: c.stamp)
 
+    def sent_by_peers(self, tree: int) -> dict[bytes, tuple[int, int]]:
+        """The paths that other nodes' batches lock or request in one tree, each with the key of the first such lock."""
+        others = (one for one in self.table if one.tree == tree and one.session != self.cluster_state.session)
+        latest_first = sorted((one for one in others if one.purpose == Purpose.BATCH), key=lambda c: c.stamp)[::-1]
+        return {path: one.key for one in latest_first for path in one.paths}
+
     def held_up(self, number: int) -> LockEntry | None:
         """The user's lock that a batch of this node waits for, if there is one."""
         entry = self.table.get(self.cluster_state.session, number)

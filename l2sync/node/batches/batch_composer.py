@@ -87,6 +87,7 @@ class BatchComposer:
                 over = next((lock_over(entry) for entry in chosen if entry.kind is not Kind.DIR), None)
             else:
                 chosen, fresh = self._choose_express(shared) if lane is Lane.EXPRESS else self._choose_ordinary(shared)
+                chosen = self._without_contested(shared, chosen, lane) if fresh else chosen
                 chosen, over = self._split_by_lock(shared, chosen, fresh)
                 if over is not None and over.key in self._awaited_locks(shared):
                     self._put_behind(shared, over, chosen, fresh)
@@ -314,6 +315,21 @@ class BatchComposer:
         if left >= 2 * most or more_comes or not self._uncommitted(shared):
             return most
         return min(max(-(-left // 2), LEAST_OF_MANY), most)
+
+    def _without_contested(self, shared: SharedTree, entries: list[Entry], lane: Lane) -> list[Entry]:
+        """Put back the files that a peer is sending, each for one transfer: small changes must not wait with them."""
+        sent = self.ctx.cluster.lock_manager.sent_by_peers(shared.name_tag) if len(entries) <= MAX_URGENT else {}
+        if not ((unsent := shared.unsent).put_back or sent):
+            return entries
+        due = {one.path for one in entries if unsent.put_back.pop(one.path, None) not in (None, sent.get(one.path))}
+        files = [one for one in entries if one.kind is Kind.FILE]
+        free = (one.path for one in files if not (one.link_group or shared.tree.has_children(one.path)))
+        if len(later := {path: sent[path] for path in free if path in sent and path not in due}) == len(files):
+            return entries
+        unsent.put_back |= later
+        unsent.named |= dict.fromkeys(later, True)
+        unsent.urgent.update(later if lane is Lane.EXPRESS else ())
+        return [one for one in entries if one.path not in later]
 
     def _split_by_lock(
         self, shared: SharedTree, entries: list[Entry], fresh: bool

@@ -99,6 +99,8 @@ class UnsentChanges:
     """True marks a new change that was made here; False an entry that a peer lacks."""
     urgent: set[TreePath] = field(default_factory=set)
     """Small changes that may overtake all others. Only those count that are in ``named``."""
+    put_back: dict[TreePath, tuple[int, int]] = field(default_factory=dict)
+    """Files that were left out of a batch, each with the key of the peer's lock that it would have waited for."""
     pointers: PointerQueue = field(default_factory=PointerQueue)
     cache: WriteCache = field(default_factory=WriteCache)
     ripe_at: int = 0
@@ -139,13 +141,13 @@ class UnsentChanges:
 
     def sweep_on(self, tree: ModTree, replica: int) -> None:
         """Name some more of the changes that the walk finds."""
-        for path in self.walk.more(tree, replica, SWEPT_AT_ONCE):
-            self.named[path] = True
+        self.named |= dict.fromkeys(self.walk.more(tree, replica, SWEPT_AT_ONCE), True)
 
     def all_told(self, counter: int) -> None:
         """All writes up to this counter were sent, or no node is there to receive them."""
         self.named.clear()
         self.urgent.clear()
+        self.put_back.clear()
         self.pointers.clear()
         self.cache.entries.clear()
         self.walk.end(counter)
