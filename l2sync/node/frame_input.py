@@ -93,8 +93,7 @@ class DataFrameReceiver:
 
         It is the first one since its session has proved itself, was relayed, or came in parts.
         """
-        peer = self.cluster.admit(header, now)
-        if peer is None:
+        if (peer := self.cluster.admit(header, now)) is None:
             self.cluster.unknown_session(header, now, source)
             return
         peer.seen(now)

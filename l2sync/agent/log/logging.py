@@ -39,8 +39,7 @@ def set_up_logs(style: Style = "auto", level: str = "info") -> None:
     if style != "text":  # the journal has its own times
         processors.append(structlog.processors.TimeStamper(fmt="iso", utc=not console))
     if console:
-        processors.append(_printable)
-        processors.append(structlog.dev.ConsoleRenderer(colors=sys.stderr.isatty()))
+        processors += [_printable, structlog.dev.ConsoleRenderer(colors=sys.stderr.isatty())]
     elif style == "text":
         processors += [_printable, _line]
     else:

@@ -48,8 +48,7 @@ class QuorumCarrier(Component):
 
     def _send(self, message: Send, now: int) -> bool:
         group, sender, content = message.envelope
-        peer = next((peer for peer in self.ctx.online() if peer.name == message.address), None)
-        if peer is None:
+        if (peer := next((one for one in self.ctx.online() if one.name == message.address), None)) is None:
             return False
         if self.ctx.cluster.congested(peer.id):
             self.ctx.counters["quorum_dropped"] += 1

@@ -39,8 +39,7 @@ def conflicts_in(tree: ModTree) -> list[Conflict]:
     """All conflicts of a tree, by path."""
     found: dict[TreePath, list[Entry]] = {}
     for path in sorted(tree.conflicts):
-        copy = tree.get(path)
-        if copy is not None:
+        if (copy := tree.get(path)) is not None:
             found.setdefault(_original(tree, path), []).append(copy)
     return [Conflict(path, _standing(tree, path), tuple(copies)) for path, copies in sorted(found.items())]
 

@@ -76,8 +76,7 @@ class NestedIgnoreFiles:
 
         Returns whether other patterns are in force than before.
         """
-        file = self._files.get(place)
-        if file is None:
+        if (file := self._files.get(place)) is None:
             if self._obeyed == "none" or not _there(directory):
                 return False
             file = IgnoreFile(self._obeyed)

@@ -41,8 +41,7 @@ def clear_transits(index: Index, beneath: Beneath, versions: Versions) -> set[Tr
 
 def _dispose(replaced: Mapping[bytes, Entry], keeping: Keeping | None, child: bytes, transit: int) -> bool:
     """Keep or remove a file that the commit was meant to replace. Returns False for any other. Raises OSError."""
-    entry = replaced.get(without_ctime(signature(stat_beneath(transit, child))))
-    if entry is None:
+    if (entry := replaced.get(without_ctime(signature(stat_beneath(transit, child))))) is None:
         return False
     if keeping is None or not keeping.move(child, transit, entry.path, entry.host):
         os.unlink(child, dir_fd=transit)

@@ -120,8 +120,7 @@ class StagedBatch:
 
     def expect(self, entry: Entry, numbers: dict[bytes, int]) -> None:
         """Register a file. ``numbers``: the number in the batch of each chunk, by hash. Raises OSError, KeyError."""
-        only = entry.only_hash
-        if only is not None:
+        if (only := entry.only_hash) is not None:
             number = numbers[only]
             file = StagedFile(entry, staged_name(entry.path), 1, self.at(entry.path))
             self.lengths[number] = entry.size
