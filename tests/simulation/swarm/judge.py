@@ -122,7 +122,26 @@ def _nothing_lost(world: World) -> None:
             continue
         if thing[0] is Kind.DIR and _found_before_a_deletion(world, path):
             continue
+        if thing[0] is not Kind.DIR and _replaced_as_the_clusters(world, path, thing):
+            continue
         raise Violation(f"lost: {thing[0].name} {path!r} of {who}, which nobody replaced")
+
+
+def _replaced_as_the_clusters(world: World, path: TreePath, thing: Thing) -> bool:
+    """Whether users have replaced all versions with this content, but for equal ones that joining hosts found.
+
+    Such a version is the cluster's after the first merge (decision 72), and so ends with the cluster's.
+    """
+    log = world.ledger.version_log
+    versions = log.surviving(path) if path in log.written else {}
+    equal = [one for one in versions if _holds(one, thing)]
+    replaced = {one.dot for one in equal if any(_saw(other, one) and not _holds(other, thing) for other in versions)}
+    found = [one for one in equal if one.dot not in replaced]
+    return bool(found) and all(
+        one.dot in world.ledger.unjoined
+        and any(merged.dot in replaced and _saw(merged, one) for merged in log.indexed[path])
+        for one in found
+    )
 
 
 def _found_before_a_deletion(world: World, path: TreePath) -> bool:
