@@ -4,6 +4,7 @@ import gc
 import os
 import traceback
 from collections.abc import Generator
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
@@ -11,6 +12,7 @@ import structlog
 from hypothesis import settings
 
 from l2sync.base.transitions import insist, observed
+from tests.rig.file_systems import tmpfs_over
 
 pytest_plugins = ["tests.tiers", "tests.network"]
 TESTS = Path(__file__).parent
@@ -47,6 +49,14 @@ def _own_log() -> Generator[None]:
     """A command that a test runs in this process sets up a log, which writes to what pytest closes after the test."""
     yield
     structlog.reset_defaults()
+
+
+@pytest.fixture(autouse=True)
+def _own_file_system(request: pytest.FixtureRequest) -> Generator[None]:
+    """fanotify queues the events of a whole file system, so other tests on a shared one could overflow its queue."""
+    listens = request.node.get_closest_marker("fanotify")
+    with tmpfs_over(request.getfixturevalue("tmp_path")) if listens else nullcontext():
+        yield
 
 
 @pytest.hookimpl(wrapper=True)

@@ -9,7 +9,10 @@ import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
+from l2sync.store.fs.libc import checked, libc
+
 MB = 1 << 20
+_MNT_DETACH = 2
 KINDS = {"ext4": 160, "xfs": 320, "btrfs": 240, "tmpfs": 160}
 """The kinds of file systems, each with its usual size (MB)."""
 _MAKE = {"ext4": ["mkfs.ext4", "-q", "-m", "0"], "xfs": ["mkfs.xfs", "-q"], "btrfs": ["mkfs.btrfs", "-q"]}
@@ -41,6 +44,16 @@ def mounted(kind: str, where: Path, image: Path, megabytes: int) -> Iterator[Pat
         shutil.rmtree(image, ignore_errors=True)
         with contextlib.suppress(FileNotFoundError):
             os.unlink(image)
+
+
+@contextlib.contextmanager
+def tmpfs_over(where: Path) -> Iterator[None]:
+    """Mount a tmpfs over a directory, with its mode. By mount(2), since the quick tier lacks mount(8)."""
+    checked(libc.mount(b"tmpfs", bytes(where), b"tmpfs", 0, b"mode=%o" % (where.stat().st_mode & 0o7777)))
+    try:
+        yield
+    finally:
+        checked(libc.umount2(bytes(where), _MNT_DETACH))
 
 
 def fill(tree: Path, left: int) -> Path:

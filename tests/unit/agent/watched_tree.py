@@ -23,7 +23,7 @@ from .fakes import until
 E = TypeVar("E")
 MS = 1_000_000
 HOUR = 3_600_000 * MS
-WAYS = ["inotify", pytest.param("fanotify", marks=pytest.mark.root)]
+WAYS = ["inotify", pytest.param("fanotify", marks=[pytest.mark.root, pytest.mark.fanotify])]
 
 
 class WatchedTree:

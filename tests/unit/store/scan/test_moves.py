@@ -17,7 +17,7 @@ pytestmark = pytest.mark.root
 Pair = tuple[Replica, Replica]
 
 
-@pytest.fixture(params=["inotify", "fanotify"])
+@pytest.fixture(params=["inotify", pytest.param("fanotify", marks=pytest.mark.fanotify)])
 def heard(pair: Pair, request: pytest.FixtureRequest) -> Iterator[Callable[[], frozenset[bytes]]]:
     """What the kernel tells of A since the last call."""
     watcher = open_watcher(pair[0].root, lambda path: False, request.param)

@@ -22,7 +22,9 @@ from tests.rig.replica import Replica
 Way = Callable[..., Watcher]
 
 
-@pytest.fixture(params=[InotifyWatcher, pytest.param(FileSystemWatcher, marks=pytest.mark.root)])
+@pytest.fixture(
+    params=[InotifyWatcher, pytest.param(FileSystemWatcher, marks=[pytest.mark.root, pytest.mark.fanotify])]
+)
 def way(request: pytest.FixtureRequest) -> Way:
     """Each way of watching."""
     found: Way = request.param
@@ -135,7 +137,7 @@ def readable(watcher: Watcher) -> bool:
 
 
 def nothing_to_hear(watcher: Watcher) -> bool:
-    """Also where something happens elsewhere on the file system, of which fanotify hears as well."""
+    """Also where something happens beside the tree, of which fanotify hears as well."""
     return not readable(watcher) or not watcher.read().paths
 
 
