@@ -14,7 +14,7 @@ from .busy import no_batch_given_up
 from .host import Host
 from .ledger import Instance, Thing, Violation, thing_of
 from .plan import EPOCH, MS, SECOND, wall_offset
-from .store import look_of
+from .store import CHUNK, look_of
 from .world import World
 
 
@@ -132,6 +132,8 @@ def _replaced_as_the_clusters(world: World, path: TreePath, thing: Thing) -> boo
 
     Such a version is the cluster's after the first merge (decision 72), and so ends with the cluster's.
     """
+    if (path, thing) not in world.ledger.ended_for_members:
+        return False
     log = world.ledger.version_log
     versions = log.surviving(path) if path in log.written else {}
     equal = [one for one in versions if _holds(one, thing)]
@@ -172,7 +174,7 @@ def _clock_lead(world: World, host_name: str) -> int:
 def _holds(entry: Entry, thing: Thing) -> bool:
     if entry.kind is not Kind.FILE:
         return thing == (entry.kind, entry.target)
-    return thing == (entry.kind, entry.chunks[:32] or blake3(b"").digest())
+    return entry.size <= CHUNK and thing == (entry.kind, entry.chunks[:32] or blake3(b"").digest())
 
 
 def _nothing_lost_apart(world: World) -> None:

@@ -58,6 +58,8 @@ class Ledger:
         self.made: dict[Instance, str] = {}
         self.ended: set[Instance] = set()
         self._ended_by: dict[Instance, set[int]] = {}
+        self.ended_for_members: set[Instance] = set()
+        """What a user has ended, and only users of hosts that had yet to join have made again."""
         self.removed: set[TreePath] = set()
         """Where a user has taken away whatever stood there: small conflict copies beside it may go."""
         self.swept: set[tuple[TreePath, Entry]] = set()
@@ -110,10 +112,13 @@ class Ledger:
                 self.removed.add(path)
             if old is not None:
                 self.ended.add((path, old))
+                self.ended_for_members.add((path, old))
                 self._ended_by.setdefault((path, old), set()).add(host.number)
                 self.secured.get(host.number, {}).pop(path, None)
             if new is not None:
                 self.made.setdefault((path, new), f"web{host.number} at {self.world.now // 1_000_000} ms")
+                if host.life and host.store.index.join is None:
+                    self.ended_for_members.discard((path, new))
                 if new[0] is not Kind.DIR:  # an empty one is any empty one: what comes back is nothing new
                     self._put_back(host, (path, new))
                 if new[0] is Kind.FILE:
