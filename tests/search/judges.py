@@ -702,7 +702,14 @@ class Together(Judge):
                 is_prompt = max(times) - act.time < deadline and (is_slow or max(times) - min(times) < self._SPREAD)
                 self.check(bool(is_prompt), f"{act} has reached the others after {took}", self._doubt(act))
 
+    def _lost_its_source(self, act: Act) -> bool:
+        """Whether a receiver's user has replaced a file of this content just before the act's commit was due there."""
+        during = (one for one in self.record.acts if one.host != act.host and 0 <= one.time - act.time < self._SPREAD)
+        return any(same_content(one.before, act.after) and not same_content(one.before, one.after) for one in during)
+
     def _doubt(self, act: Act) -> str | None:
+        if self._lost_its_source(act):
+            return "a receiver has lost its own copy of the content"
         near = (one for one in self.record.acts if abs(one.time - act.time) < 60 * SECOND)
         if sum(one.after is None for one in near) >= MASS:
             return "a mass deletion may be held"
