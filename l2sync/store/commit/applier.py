@@ -243,8 +243,8 @@ class Applier:
                 self._records.append((entry, row.signature))
             else:
                 self._jobs[entry.path] = job
-                if entry.kind is Kind.DIR:
-                    self._wanted_directories[entry.path] = entry
+        done = {entry.path for entry, _ in self._records}  # files rely on any other directory, even one without a job
+        self._wanted_directories |= {one.path: one for one in entries if one.kind is Kind.DIR and one.path not in done}
 
     def _passes(self, job: Job, check: Callable[[Job], object]) -> bool:
         """Whether a job that is not open yet passes a check. Else it is ended here."""
