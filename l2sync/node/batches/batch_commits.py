@@ -8,7 +8,7 @@ from functools import partial
 from l2sync.base.display_path import display_path
 from l2sync.base.wakeups import Wake
 from l2sync.frames import Done, Kind, Stage
-from l2sync.modtree import Entry, Order, Target, TreePath, as_written
+from l2sync.modtree import Entry, Order, Target, TreePath, as_written, directories_above
 from l2sync.modtree.merge import kept_directories
 from l2sync.node.api import Adopted, BatchKey, Commit, Committed, Discard, Persist, Rescan
 from l2sync.node.base.context import Context
@@ -141,8 +141,10 @@ class BatchCommits:
                 copies.update(*batch.rounds.conflict_copies.values())
                 copies.intersection_update(shared.tree.conflicts)
         if event.changed:
-            kept = kept_directories(batch.rounds.doing if batch is not None and batch.rounds is not None else ())
-            self.ctx.emit(Rescan(event.tree, event.changed, unlisted=kept.intersection(event.changed)))
+            doing = batch.rounds.doing if batch is not None and batch.rounds is not None else ()
+            above = directories_above(event.changed if doing else ()).difference(one.entry.path for one in doing)
+            unlisted = kept_directories(doing).union(above).intersection(event.changed)
+            self.ctx.emit(Rescan(event.tree, event.changed, unlisted=unlisted))
         if batch is not None and batch.rounds is not None:
             self._stage_done(batch, batch.rounds, event, now)
         self._next_commit(shared, now)

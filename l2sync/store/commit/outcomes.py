@@ -15,6 +15,7 @@ from l2sync.store.fs.openat import NOT_THERE, Swapped
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.index.index import Row
 from l2sync.store.root.root_guard import Paused
+from l2sync.store.staging.checked_directories import NotAsIndexed
 from l2sync.store.staging.swap import Raced
 
 from .job import Job
@@ -82,8 +83,11 @@ class Outcomes:
         """Take a step with a job. An error ends the job, unless it concerns the whole tree: Paused, sqlite3.Error."""
         try:
             step(job)
-        except (Raced, Swapped):
-            self.change(job)
+        except (Raced, Swapped) as error:
+            self.change(job, is_below=isinstance(error, Swapped))
+            if isinstance(error, NotAsIndexed) and error.path != parent(job.path) and error.path not in self._changed:
+                self.result.changed.append(error.path)  # the scan of a path covers only its parent
+                self._changed.add(error.path)
         except InUse as error:
             self.wait(job, error.below)
         except (ValueError, OverflowError) as error:  # the file system can't store such an entry
@@ -123,11 +127,11 @@ class Outcomes:
         row = self._known.get(parent(path))
         return path != ROOT and row is not None and row.kind is Kind.DIR and parent(path) not in self.result.failed
 
-    def change(self, job: Job) -> None:
-        """End a job because a user has changed its path. The path will be scanned."""
+    def change(self, job: Job, is_below: bool = False) -> None:
+        """End a job because a user has changed its path, or a directory that it ``is_below``. It will be scanned."""
         self.result.changed.append(job.path)
         self._changed.add(job.path)
-        if job.before is None and job.status is None and job.entry.kind not in (Kind.DIR, Kind.TOMBSTONE):
+        if (is_below or not (job.before or job.status)) and job.entry.kind not in (Kind.DIR, Kind.TOMBSTONE):
             faulty = (path in self.result.failed or path in self._unreadable for path in ancestors(job.path))
             self.lacks_file |= not any(faulty)  # else it may be left out for ever
         self.jobs.pop(job.path, None)

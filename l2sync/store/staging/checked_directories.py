@@ -32,6 +32,7 @@ class NotAsIndexed(Swapped):
 
     def __init__(self, path: TreePath) -> None:
         super().__init__(os.fsdecode(path))
+        self.path = path
         self.strerror = f"{directory_name(path)} has just changed, or is not synced: try again, or see l2sync why"
 
 
