@@ -117,6 +117,8 @@ class PendingPaths:
         self.timers = timers
         self.logs: Logs = {}
         """As the last scan has returned them. A log has no record between its writes, because it is in sync then."""
+        self.discarded: set[TreePath] = set()
+        """The paths whose results were not used since the last scan began. See `ScanRequest`."""
         self._name_events = 0
         self.max_paths: int | None = None
         """The most paths in one scan, after a scan of more has failed. So the path that causes it is isolated."""
@@ -167,6 +169,7 @@ class PendingPaths:
         for path in paths:
             record = self._touch(path, since)
             record.since, record.attributes_only = min(record.since, since), record.attributes_only and attributes_only
+        self.discarded.update(paths)
         self.timers.touched(paths, since)
 
     def _touch(self, path: TreePath, now: int) -> Record:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 
 from l2sync.base.deadlines import earliest
@@ -368,7 +368,8 @@ class Scheduler:
     def _start(self, scan: _Scan, unlisted: set[TreePath]) -> None:
         self._scan, deferred, logs = scan, self.pending.deferrals(), self.pending.logs
         request = ScanRequest(scan.paths, at_once=scan.at_once, attributes_only=unlisted, deferred=deferred, logs=logs)
-        self._effects.append(request)
+        self._effects.append(replace(request, discarded=frozenset(self.pending.discarded)))
+        self.pending.discarded.clear()
 
     def _take(self, scan: _Scan, now: int) -> None:
         """Pass on a result, now that the watcher's events up to its end are known."""

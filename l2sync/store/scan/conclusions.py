@@ -29,7 +29,7 @@ class Conclusions:
     def __init__(self, beneath: Beneath, index: Index, options: ScanOptions) -> None:
         self._beneath = beneath
         self._index = index
-        self._ahead = options.ahead
+        self._ahead, self._discarded = options.ahead, options.discarded
         self._overdue = options.overdue
         self._identities = options.identities
         self.found = ScanResult()
@@ -84,8 +84,8 @@ class Conclusions:
         """
         if (reported := self._ahead.get(path)) is None:
             return False
-        row = self._index.row(path)
-        return row is not None and row.alive and not row.entry().same_state(reported[1])
+        row, is_unsure = self._index.row(path), path in self._discarded
+        return row is not None and row.alive and (is_unsure or not row.entry().same_state(reported[1]))
 
     def missing(self, path: TreePath) -> None:
         """Report a path as deleted, unless it is on a file system that can't be seen now."""

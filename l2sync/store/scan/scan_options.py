@@ -27,9 +27,10 @@ class ScanOptions:
     """What earlier scans of a receive-only tree have reported. The index never gets it."""
     ahead: Told = field(default_factory=dict)
     """What earlier scans have reported, and the index doesn't have yet."""
+    discarded: Container[TreePath] = frozenset()
     deferred: Mapping[TreePath, Deferral] = field(default_factory=dict)
     logs: Logs = field(default_factory=dict)
-    """For both, see `ScanRequest`."""
+    """For these three, see `ScanRequest`."""
     restless: Container[TreePath] = ()
     """Files that have changed during every scan for long. They are read as they are (decision 76)."""
     overdue: Container[TreePath] = ()

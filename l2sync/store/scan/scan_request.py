@@ -30,6 +30,8 @@ class ScanRequest:
     """Those of the last `ScanReport`."""
     being_sent: Sequence[Sequence[Entry]] = ()
     """The entries of the batches that a peer has yet to commit."""
+    discarded: Set[TreePath] = frozenset()
+    """Paths whose last result the node did not get. It may have one that the index lacks, so any state is reported."""
 
 
 class ScanReport(NamedTuple):

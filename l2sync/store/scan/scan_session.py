@@ -56,6 +56,8 @@ class ScanSession:
         """The ignored directories."""
         self.seen: dict[TreePath, tuple[bytes, Observation]] = {}
         """Signature and observation of each path that was reported, until the index has the entry."""
+        self._discarded: set[TreePath] = set()
+        """Those of them that the node did not get, until they are reported again."""
         self.placed = RecentCommits()
         """What recent commits have put in place."""
         self.open_files = OpenFiles(index, lambda path: self.seen.get(path, (b"",))[0])
@@ -91,6 +93,8 @@ class ScanSession:
         Call `begin` before a scan of the whole tree in parts.
         """
         self.hashing.background.retain(request.deferred)
+        self._discarded = {path for path in (*self._discarded, *request.discarded) if path in self.seen}
+        self.placed.forget(self._discarded)
         if request.in_parts and request.paths is None and not request.continues and self._fresh:
             self._ignore.refresh(beneath)
             self.unreadable = {}
@@ -227,6 +231,7 @@ class ScanSession:
             self.devices,
             told=self.seen if self.receive else {},
             ahead={} if self.receive else self.seen,
+            discarded=self._discarded,
             deferred=request.deferred,
             logs=request.logs,
             restless=rewrite_limit.deferred_for(request.deferred, rewrite_limit.PATIENCE),
@@ -257,16 +262,16 @@ class ScanSession:
         """
         if self.receive or not self.seen:
             return
-        told = [path for path, (_, seen) in self.seen.items() if not seen.deleted and path not in found.signatures]
-        if paths is not None:
-            told = [path for path in told if path in paths or not paths.isdisjoint(ancestors(path))]
+        owed = (path for path, (_, seen) in self.seen.items() if not seen.deleted or path in self._discarded)
+        unmet = (path for path in owed if path not in found.signatures)
+        told = [path for path in unmet if paths is None or path in paths or not paths.isdisjoint(ancestors(path))]
         rows = self._index.rows(told) if told else {}
         early = [path for path in told if (row := rows.get(path)) is None or not row.alive]
         with Directories(beneath) as directories:
             for path in early:
-                if not directories.is_gone(path):  # what can't be read is scanned again, too
-                    found.unsettled.add(path)
-                elif not beneath.out_of_sight(path) and not self._ignore.any_above(path):
+                if not (is_gone := directories.is_gone(path)) and not self.seen[path][1].deleted:
+                    found.unsettled.add(path)  # what can't be read is scanned again, too
+                elif is_gone and not beneath.out_of_sight(path) and not self._ignore.any_above(path):
                     gone = Observation(path=path, kind=Kind.TOMBSTONE)
                     found.observations.append(gone)
                     found.signatures[path] = (b"", gone)
@@ -313,6 +318,7 @@ class ScanSession:
         place_copies(beneath, found.signatures)
         make_durable(fresh, beneath)
         self.seen.update(found.signatures)
+        self._discarded.difference_update(found.signatures)
         self._index.set_signatures(found.refreshed)
         deferred = deferrals(found, request.deferred, time.monotonic_ns())
         waits = deferred or (paths is not None and request.deferred.keys() - paths)

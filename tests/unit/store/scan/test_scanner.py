@@ -19,6 +19,8 @@ from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.fs.xattrs import Xattrs
 from l2sync.store.index.index import Index, Row
 from l2sync.store.scan import file_hasher, incremental_scan
+from l2sync.store.scan.scan_request import ScanRequest
+from l2sync.store.tree_store import run_scan
 from tests.rig.replica import Replica
 
 
@@ -367,6 +369,31 @@ def test_a_deletion_is_reported_while_the_index_has_only_the_older_of_two_report
     one.take(released_again)
     assert one.entries[path("lock")].deleted
     assert one.scan() == [] and not one.store.unsettled
+
+
+@pytest.mark.parametrize("before", [None, "old"])
+@pytest.mark.parametrize("whole", [False, True])
+def test_a_discarded_result_is_repeated_though_it_equals_the_index(a, before, whole):
+    """A link is changed and changed back. The node has only the first change, and the index has neither."""
+    link = a.root / "link"
+
+    def point_to(target):
+        link.unlink(missing_ok=True)
+        if target:
+            link.symlink_to(target)
+
+    point_to(before)
+    a.scan()
+    point_to("new")
+    changed = a.store.scan([path("link")])
+    point_to(before)
+    a.store.scan([path("link")])
+    request = ScanRequest(None if whole else {path("link")}, in_parts=False, discarded={path("link")})
+    again = run_scan(a.store, request).observations
+    a.take(changed)
+    a.take(again)
+    entry = a.entries[path("link")]
+    assert entry.target == b"old" if before else entry.deleted
 
 
 def test_the_index_is_asked_once_for_all_paths_that_are_named(a: Replica, monkeypatch: pytest.MonkeyPatch) -> None:
