@@ -236,8 +236,7 @@ class Batches:
 
     def recover(self, beneath: Beneath) -> None:
         """Finish or adopt what a crash interrupted, and find the staged files that can be used again."""
-        left = self.interrupted.recover(beneath)
-        self._reusable_staging.recover(beneath, left)
+        self._reusable_staging.recover(beneath, self.interrupted.recover(beneath))
 
     def clean(self, beneath: Beneath, fresh: list[System]) -> None:
         """Remove what a killed agent has staged on file systems that are new in the tree. Empties the list."""

@@ -69,8 +69,7 @@ def _identity_files(config: Config, tree: TreeSection) -> list[str]:
     """The identity files and the agent's own files that are in the tree, and are neither ignored nor allowed."""
     if tree.allow_identity:
         return []
-    there = [path for pattern in OF_A_HOST for path in sorted(glob.glob(pattern))]
-    return synced(tree, there + _own(config))
+    return synced(tree, [path for pattern in OF_A_HOST for path in sorted(glob.glob(pattern))] + _own(config))
 
 
 def _is_inherited(config: Config, tree: TreeSection) -> bool:

@@ -60,8 +60,7 @@ class GateRequests:
     async def _ask(self, cluster: str, message: CarriedMessage) -> list[CarriedMessage]:
         if cluster != self._cluster:
             raise Refusal("unknown_cluster", f"this host is in the cluster {self._cluster}, not {cluster}")
-        sender = Member(message.address, message.incarnation)
-        envelope = Envelope(message.group, sender, _unpacked(message))
+        envelope = Envelope(message.group, Member(message.address, message.incarnation), _unpacked(message))
         answered = await self.carrier.ask(envelope, len(message.content))
         if answered is None:
             return []

@@ -352,8 +352,7 @@ def _members(status: QuorumStatus, member: QuorumMember) -> Iterable[MemberInfo]
     for one in status.members:
         behind = max(0, status.decided - known[one.address]) if one.address in known else None
         here = one.address in status.here
-        online = not here and member.is_online(one.address)
-        yield MemberInfo(one.address, here, behind, online)
+        yield MemberInfo(one.address, here, behind, not here and member.is_online(one.address))
 
 
 def _lease(lock: Result) -> LeaseInfo:

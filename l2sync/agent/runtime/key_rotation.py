@@ -117,13 +117,11 @@ class KeyRotation:
         use = next((check for check in in_file if check == self._use), "")
         if use != self._steps.use:
             return replace(self._steps, use=use)
-        keys = self._steps.apply(self._in_file)
-        checks = list(map(check_of, keys.values()))
+        checks = list(map(check_of, self._steps.apply(self._in_file).values()))
         if self._drop not in checks or self._drop == checks[0]:
             return self._steps
         # A file whose keys were all dropped still has them.
-        dropped = dict.fromkeys((*self._steps.dropped, self._drop))
-        return replace(self._steps, dropped=tuple(dropped))
+        return replace(self._steps, dropped=tuple(dict.fromkeys((*self._steps.dropped, self._drop))))
 
     def _reasons_to_wait(self, steps: KeySteps) -> list[str]:
         if self._node.cluster.id == NOID:

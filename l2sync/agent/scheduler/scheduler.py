@@ -255,8 +255,7 @@ class Scheduler:
         """The time between two periodic scans of the whole tree."""
         if not self._view.blind():
             return self.rescan_ns
-        every = max(BLIND_INTERVAL, 10 * self._last_whole[1] if self._last_whole else 0)
-        return min(every, self.rescan_ns)
+        return min(max(BLIND_INTERVAL, 10 * self._last_whole[1] if self._last_whole else 0), self.rescan_ns)
 
     def reported_until(self, now: int) -> int | None:
         """The time before which all writes have reached the node; None if unknown. All events must have been read."""

@@ -186,8 +186,7 @@ class SurveyResponder(Component):
         for outlines, untold in _stretches(shared, paths, room):
             parts.append(replace(head, part=len(parts), last=False, outlines=outlines, untold=untold))
             if len(parts) == _FRAMES:
-                told = sum(len(part.outlines) + part.untold for part in parts)
-                ends = ends and told == len(paths)
+                ends = ends and sum(len(part.outlines) + part.untold for part in parts) == len(paths)
                 break
         return [*parts[:-1], replace(parts[-1], last=True, ends=ends)] if parts else [replace(head, ends=ends)]
 

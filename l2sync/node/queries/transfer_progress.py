@@ -58,8 +58,7 @@ class TransferProgress(Component):
         course = self._courses.get(shared.name)
         if self.outgoing_batches.left(shared) or self.incoming_batches.left(shared):
             if course is None:
-                before = self._before.get(shared.name, (0, 0))
-                course = self._courses[shared.name] = _Course(*before, now)
+                course = self._courses[shared.name] = _Course(*self._before.get(shared.name, (0, 0)), now)
             course.busy_at = now
         elif course is None or now - course.busy_at > _REST:
             self._courses.pop(shared.name, None)

@@ -280,8 +280,7 @@ class HoldManager(Component):
             case Verdict.KEPT:
                 alarm_at = now + message.seconds * SECOND if message.seconds else None
                 numbers = message.gone, message.of, message.told, message.since
-                kept = Elsewhere(name, message.text, *numbers, alarm_at)
-                self._kept_elsewhere(shared, session, kept)
+                self._kept_elsewhere(shared, session, Elsewhere(name, message.text, *numbers, alarm_at))
             case Verdict.GIVE:
                 self._kept_deletions.asked(sender.id, session, message, now)
             case Verdict.DONE:
@@ -290,8 +289,7 @@ class HoldManager(Component):
                 self._open(shared, message, name, now)
                 resting = shared.holds.deletions is not None and shared.holds.deletions.loss is None
                 if (not resting or message.seconds) and self._decide(shared, message.verdict, now):
-                    how = _DONE[message.verdict]
-                    self.ctx.notify("decided", "warning", tree=shared.name, how=how, by=name)
+                    self.ctx.notify("decided", "warning", tree=shared.name, how=_DONE[message.verdict], by=name)
 
     # --- deciding ---------------------------------------------------------------------------------
 
@@ -318,8 +316,7 @@ class HoldManager(Component):
             why = f"; it is paused here: {shared.holds.disk_pause}" if shared.holds.disk_pause is not None else ""
             lately = ", and there was no mass deletion within the last ten minutes"
             also = lately if request.verdict is Verdict.RESTORE else ""
-            text = f"nothing is held in {shared.name}{also}{why}"
-            self.ctx.emit(Answer(request.request, False, text))
+            self.ctx.emit(Answer(request.request, False, f"nothing is held in {shared.name}{also}{why}"))
             return
         if holders.keys() - {self.ctx.cluster.session} or request.seconds:
             body = Decision(shared.tag, request.verdict, seconds=request.seconds).pack()
@@ -335,8 +332,7 @@ class HoldManager(Component):
     def _decided(self, shared: SharedTree, request: DecideRequest, names: list[str]) -> str:
         told = [f"{_DONE[request.verdict]} on {', '.join(names)}"] if names else []
         if request.seconds:
-            others = [peer.name for peer, _ in self.ctx.sharing(shared)]
-            where = ", ".join([self.ctx.name, *others])
+            where = ", ".join([self.ctx.name, *[peer.name for peer, _ in self.ctx.sharing(shared)]])
             told.append(f"mass deletions are allowed for {request.seconds:,} s on {where}")
         return f"{shared.name}: {'; '.join(told)}"
 

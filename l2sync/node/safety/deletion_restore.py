@@ -123,8 +123,7 @@ class DeletionRestore(Component):
         known = self._fetched.get(shared.name)
         wanted = set(paths) | (known[1].paths if known is not None else set())
         self._fetched[shared.name] = len(wanted), _Expected(wanted, lambda one: bool(one and one.version.dots))
-        tops = [path for path in wanted if wanted.isdisjoint(ancestors(path))]
-        self._ask_for(shared, tops, True, now)
+        self._ask_for(shared, [path for path in wanted if wanted.isdisjoint(ancestors(path))], True, now)
 
     def try_again(self, shared: SharedTree, now: int) -> None:
         """Ask again for versions that could not be put in place, since the next comparison may be minutes away.

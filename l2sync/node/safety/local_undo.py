@@ -43,8 +43,7 @@ def make_way(ctx: Context, shared: SharedTree, entries: Sequence[Entry], now: in
         for path, standing in known.items()
         if standing.kind is not Kind.TOMBSTONE and not closed.isdisjoint(ancestors(path))
     )
-    staying = {entry.path for entry in entries if entry.kind is Kind.DIR}
-    let_go(ctx, shared, going, staying, now)
+    let_go(ctx, shared, going, {entry.path for entry in entries if entry.kind is Kind.DIR}, now)
     return list(needed.values())
 
 
@@ -167,8 +166,7 @@ class LocalUndo(Component):
         """Undo the local changes at and below a path. The answer comes at once, before the content is back."""
         if not isinstance(request, UndoRequest):
             return
-        shared = self.ctx.trees[request.tree]
-        ok, text = self._undo(shared, request.path, now)
+        ok, text = self._undo(self.ctx.trees[request.tree], request.path, now)
         self.ctx.emit(Answer(request.request, ok, text))
 
     def _undo(self, shared: SharedTree, path: TreePath, now: int) -> tuple[bool, str]:

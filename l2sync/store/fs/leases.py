@@ -35,8 +35,7 @@ def try_lease_as_owner(fd: int) -> int:
 
     The owner may always lease, also in a user namespace. Without CAP_SETUID the id stays, and the result is EACCES.
     """
-    owner = os.fstat(fd).st_uid
-    libc.setfsuid(ctypes.c_uint(owner))
+    libc.setfsuid(ctypes.c_uint(os.fstat(fd).st_uid))
     try:
         return try_lease(fd)
     finally:

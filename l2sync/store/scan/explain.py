@@ -46,8 +46,7 @@ def look_at(root: Path, ignore: IgnoreMatcher, special: bool, path: TreePath, mo
     status, error = _stat(root, path, mounts or View())
     kind = None if status is None else kind_of(status, special)
     what = "" if status is None or kind is not None else _WHAT.get(stat.S_IFMT(status.st_mode), "an unknown file type")
-    ignored = None if path == ROOT else ignore.why(path, kind is Kind.DIR)
-    return Seen(ignored, status, kind, what, error)
+    return Seen(None if path == ROOT else ignore.why(path, kind is Kind.DIR), status, kind, what, error)
 
 
 def _stat(root: Path, path: TreePath, mounts: View) -> tuple[os.stat_result | None, str | None]:

@@ -94,8 +94,7 @@ class FileReader:
         if before is not None:
             seen = xattrs.carried(seen, before)
         if before is not None and before.mtime_ns != seen.mtime_ns:
-            mtime = system.times.seen(seen.mtime_ns, before.mtime_ns)
-            seen = msgspec.structs.replace(seen, mtime_ns=mtime)
+            seen = msgspec.structs.replace(seen, mtime_ns=system.times.seen(seen.mtime_ns, before.mtime_ns))
         if moved and status.st_nlink > 1:
             self._moving[owned(status)] = seen, signature(status)
         return seen, signature(status)

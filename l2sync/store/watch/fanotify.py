@@ -97,8 +97,7 @@ class Fanotify:
     def open(self, handle: bytes) -> int:
         """Open the directory of a handle, with O_PATH only. Raises OSError: ESTALE if it is gone."""
         raw = ctypes.create_string_buffer(handle, len(handle))
-        flags = os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC
-        return checked(libc.open_by_handle_at(self._root, raw, flags))
+        return checked(libc.open_by_handle_at(self._root, raw, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC))
 
     def ignore(self, directory: int) -> None:
         """Stop reporting a directory's children, except directories, until `heed_all`."""
