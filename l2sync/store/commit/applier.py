@@ -90,7 +90,7 @@ class Applier:
         self._directories = Directories(beneath, fixed=True)
         self.known: dict[TreePath, Row] = {}
         """The rows that the index has of the targets' paths and of the directories above them."""
-        self.outcomes = Outcomes(beneath, self.known, note, scans.unreadable)
+        self.outcomes = Outcomes(beneath, self.known, note, scans)
         self._jobs, self._ended, self._result = self.outcomes.jobs, self.outcomes.ended, self.outcomes.result
         self._wanted_directories: dict[TreePath, Entry] = {}
         self._written = TouchedDirectories(

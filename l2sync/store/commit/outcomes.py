@@ -15,12 +15,11 @@ from l2sync.store.fs.openat import NOT_THERE, Swapped
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.index.index import Row
 from l2sync.store.root.root_guard import Paused
+from l2sync.store.scan.scan_session import ScanSession
 from l2sync.store.staging.checked_directories import NotAsIndexed
 from l2sync.store.staging.swap import Raced
 
 from .job import Job
-
-_Reasons = Mapping[TreePath, str]
 
 
 @dataclass(slots=True)
@@ -47,13 +46,13 @@ class Outcomes:
     """The open jobs of one commit, by path, and the results of the others.
 
     ``known``: the index' rows of the paths and of the directories above them. ``note`` is called for errors of
-    the tree's own file system. ``unreadable``: the paths at which scans fail.
+    the tree's own file system. ``scans``: knows the paths at which scans fail, and what the index lacks yet.
     """
 
     def __init__(
-        self, beneath: Beneath, known: Mapping[TreePath, Row], note: Callable[[OSError], object], unreadable: _Reasons
+        self, beneath: Beneath, known: Mapping[TreePath, Row], note: Callable[[OSError], object], scans: ScanSession
     ) -> None:
-        self._beneath, self._known, self._note, self._unreadable = beneath, known, note, unreadable
+        self._beneath, self._known, self._note, self._scans = beneath, known, note, scans
         self.lacks_file = False
         """Whether a file was left out that no user has replaced. It comes again, and pointers must not overtake it."""
         self.jobs: dict[TreePath, Job] = {}
@@ -84,10 +83,12 @@ class Outcomes:
         try:
             step(job)
         except (Raced, Swapped) as error:
-            self.change(job, is_below=isinstance(error, Swapped))
-            if isinstance(error, NotAsIndexed) and error.path != parent(job.path) and error.path not in self._changed:
-                self.result.changed.append(error.path)  # the scan of a path covers only its parent
-                self._changed.add(error.path)
+            other = error.path if isinstance(error, NotAsIndexed) else None
+            # A reported change may never get into the index: it may be held, or the tree only receives.
+            self.change(job, is_below=isinstance(error, Swapped) and other not in self._scans.seen)
+            if other is not None and other != parent(job.path) and other not in self._changed:
+                self.result.changed.append(other)  # the scan of a path covers only its parent
+                self._changed.add(other)
         except InUse as error:
             self.wait(job, error.below)
         except (ValueError, OverflowError) as error:  # the file system can't store such an entry
@@ -132,7 +133,7 @@ class Outcomes:
         self.result.changed.append(job.path)
         self._changed.add(job.path)
         if (is_below or not (job.before or job.status)) and job.entry.kind not in (Kind.DIR, Kind.TOMBSTONE):
-            faulty = (path in self.result.failed or path in self._unreadable for path in ancestors(job.path))
+            faulty = (path in self.result.failed or path in self._scans.unreadable for path in ancestors(job.path))
             self.lacks_file |= not any(faulty)  # else it may be left out for ever
         self.jobs.pop(job.path, None)
 

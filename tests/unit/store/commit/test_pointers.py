@@ -179,6 +179,19 @@ def test_a_link_does_not_overtake_a_new_file_whose_directory_a_user_has_made_too
     assert {b"d/new", b"current"} <= set(result.changed) and os.readlink(b.root / "current") == "releases/1"
 
 
+@pytest.mark.parametrize("is_held", [False, True])
+def test_a_link_waits_for_a_file_below_a_changed_directory_unless_that_change_is_held(released, is_held):
+    a, b = released
+    (a.root / "releases/1/sub/f4").write_text("other")
+    point(a.root, "releases")
+    (b.root / "releases").chmod(0o700)
+    if is_held:
+        b.store.scan([TreePath(b"releases")])
+    result = b.receive(a, scan(a, b"current"))
+    assert {b"releases", b"releases/1/sub/f4"} <= set(result.changed)
+    assert os.readlink(b.root / "current") == ("releases" if is_held else "releases/1")
+
+
 def test_an_open_file_in_a_renamed_directory_is_copied_and_keeps_its_old_name(released: Pair) -> None:
     a, b = released
     (a.root / "releases/1").rename(a.root / "releases/2")
