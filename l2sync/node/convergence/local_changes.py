@@ -176,8 +176,7 @@ class LocalChanges(Component):
             if made := shared.observe(some, author, now, self.ctx.day(now)):
                 # A file may be changed while the first scan goes on. Its whole portion is told then.
                 changed = any((old := known.get(one.path)) is not None and looks_new(old, one) for one in made)
-                silent = shared.first and not changed
-                self.ctx.emit(Persist(shared.name, tuple(made), shared.counter, silent))
+                self.ctx.emit(Persist(shared.name, tuple(made), shared.counter, silent=shared.first and not changed))
                 self._scan_restricted(shared, made)
         if shared.found:
             return
