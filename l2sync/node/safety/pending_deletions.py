@@ -20,9 +20,11 @@ from l2sync.modtree.order import links_to
 from l2sync.node.api import AwaitScans, Commit, Committed, KeptBack, Persist, RememberKept, ScanParts
 from l2sync.node.base.context import Context
 from l2sync.node.base.per_tree import PerTree
-from l2sync.node.tree.deletion_guard import QUIET, Loss, Losses, as_peers_have_it
+from l2sync.node.tree.deletion_guard import QUIET, Losses, as_peers_have_it
 from l2sync.node.tree.holds import Withheld
 from l2sync.node.tree.shared_tree import SharedTree
+
+from .deletion_times import TOGETHER_S, deleted, spans_of
 
 _PATIENCE = 2_000_000_000
 """ns after which a deletion that goes on is judged, unless it could become too large within a minute."""
@@ -182,10 +184,12 @@ class PendingDeletions:
     def _judge(self, shared: SharedTree, held: Withheld, now: int) -> None:
         """Hold the deletions if they are too many. Else they pass, once it is confirmed that all of them are known."""
         gone, guard = shared.local_only.gone(), shared.deletion_guard
-        before, kept = held.loss, shared.holds.kept
-        if before is None and kept is not None:  # it began before the restart
-            before = Loss(kept.told, kept.of, guard.percent, (), 0, told=kept.told)
-        loss = guard.judge(shared.tree, gone, now) if before is None else guard.again(shared.tree, before, gone)
+        if (kept := shared.holds.kept) is None:
+            loss = guard.judge(shared.tree, gone, now)
+        else:
+            sent = spans_of(shared, shared.replica, kept.since, kept.since + TOGETHER_S) if kept.told else {}
+            standing = len(deleted(shared, sent)) if kept.since else kept.told
+            loss = guard.again(shared.tree, kept.told, kept.of, gone, standing)
         if loss is None and _is_confirmed(shared, held):
             self.let_go(shared, now, self._why_released(shared, gone))
             return
@@ -202,7 +206,7 @@ class PendingDeletions:
             day = self.ctx.day(now)
             held.since = 0 if day is None else day - 1 - (now - min(held.begun, guard.begun(now))) // SECOND
             held.since = kept.since if kept is not None else held.since
-            self._remember(shared, KeptBack(loss.told, loss.of, held.since))
+            self._remember(shared, kept or KeptBack(loss.told, loss.of, held.since))
             guard.moves.settle()
             self.ctx.notify("deletion_waits", tree=shared.name, reason=str(loss))
         if changed:

@@ -142,12 +142,11 @@ class DeletionGuard:
                 return self._loss(tree, gone, of, self._lately.lost, older)
         return None
 
-    def again(self, tree: ModTree, loss: Loss, gone: Collection[TreePath]) -> Loss | None:
-        """Judge a held loss again, by the paths that are still missing. None: it is no longer too large."""
+    def again(self, tree: ModTree, told: int, of: int, gone: Collection[TreePath], standing: int) -> Loss | None:
+        """Judge a held loss again. None: it is no longer too large. ``standing``: those of ``told`` still gone."""
         unpacked = self.repacks.unpacked(tree, gone)
-        if not unpacked or not self._too_much(loss.told + len(unpacked), loss.of):
-            return None
-        return self._loss(tree, gone, loss.of, loss.told)
+        is_held = bool(unpacked) and self._too_much(told + len(unpacked), of)  # ``standing`` rests on the wall clock
+        return self._loss(tree, gone, of, min(told, standing)) if is_held else None
 
     def _loss(self, tree: ModTree, gone: Collection[TreePath], of: int, told: int, older: int = 0) -> Loss:
         """Describe a loss. It counts all that is missing, packed or not, because a decision applies to all of it."""
