@@ -113,8 +113,7 @@ class KeyRotation:
         """The steps after the next one, or the same ones if nothing is due."""
         if not self._ordered:
             return self._steps
-        in_file = map(check_of, self._in_file.values())
-        use = next((check for check in in_file if check == self._use), "")
+        use = next((check for check in map(check_of, self._in_file.values()) if check == self._use), "")
         if use != self._steps.use:
             return replace(self._steps, use=use)
         checks = list(map(check_of, self._steps.apply(self._in_file).values()))

@@ -217,8 +217,7 @@ def fell_back(seen: Observation, old: Entry) -> bool:
             return False
         has_mode = old.mode in (seen.mode, tombstone_mode(seen))
         return not seen.deleted and has_mode and (seen.mtime_ns, seen.uid) == (old.mtime_ns, old.uid)
-    both_files = seen.kind is old.kind is Kind.FILE
-    return both_files and seen.mtime_ns < old.mtime_ns and not old.same_content(seen)
+    return seen.kind is old.kind is Kind.FILE and seen.mtime_ns < old.mtime_ns and not old.same_content(seen)
 
 
 def as_peers_have_it(old: Entry | None) -> Entry | None:
