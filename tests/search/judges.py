@@ -35,6 +35,7 @@ RELEASE = "an agent of 0.2.0"
 IN_DOUBT = "the tree is in doubt"
 HELD_RIGHTS = "a directory's new rights are held with a deletion"
 LOST_LIST = "content that was pushed behind a lost lock or updtree is sent again"
+PUSHED_EARLY = "content that was pushed with a rename is sent again to a host that was catching up"
 OUTAGES = "down", "cut", "pause", "stall", "full"
 REFUSED_OWNER = "a user's directory is above one whose new owner or mode is refused (decision 47)"
 
@@ -740,6 +741,7 @@ class Wire(Judge):
     name = "wire"
     _REPEATS = 20
     """How often comparisons may bring a file again that a host can't take yet."""
+    _MEETING, _MAX_PUSHED = 3 * SECOND, 1 << 20
 
     def __init__(self, world: World) -> None:
         super().__init__(world)
@@ -771,7 +773,15 @@ class Wire(Judge):
         excess = self._sent - factor * size - 50_000
         doubt = HELD_RIGHTS if excess <= self._REPEATS * refused else None
         doubt = doubt or (LOST_LIST if excess <= min(self._unlisted, size) else None)
+        early = (act.after.size for act in writes if act.after is not None and self._may_be_deferred(act))
+        doubt = doubt or (PUSHED_EARLY if excess <= min(sum(early), self._MAX_PUSHED) else None)
         self.check(excess <= 0, f"{self._sent} bytes were sent for {size}", doubt)
+
+    def _may_be_deferred(self, act: Act) -> bool:
+        """Whether a write goes with a rename, so soon after the hosts have met that they may not be caught up yet."""
+        above = (one for path in (act.path, *ancestors(act.path)) for one in self.record.by_path[path])
+        is_renamed = any(one.moved and one.host == act.host for one in above)
+        return is_renamed and 0 <= act.time - self.world.began < self._MEETING
 
 
 class Cost(Judge):
