@@ -258,7 +258,9 @@ class Applier:
 
     def _verdict(self, job: Job) -> Precondition:
         """Check a job's precondition. If its path was changed, the job is ended here. Raises OSError."""
-        verdict = self._judge.verdict(job)
+        verdict, reported = self._judge.verdict(job), self._reported.get(job.path)
+        if verdict is Precondition.FREE and reported and job.before and not job.before.same_state(reported[1]):
+            verdict = Precondition.CHANGED  # the report gets a version, and the target would look like a later write
         if verdict is Precondition.CHANGED and self._judge.unseen(job):
             self.outcomes.fail(job, "something that is not synced is there")
         elif verdict is Precondition.CHANGED:

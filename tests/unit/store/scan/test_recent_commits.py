@@ -209,3 +209,18 @@ def test_a_commit_leaves_out_a_path_that_was_reported_and_removed_since(pair: Pa
     assert b"f" in b.mirror(a).changed and not (b.root / "f").exists()
     b.take(reported)
     assert [entry.deleted for entry in b.scan(b"f") if entry.path == b"f"] == [True]
+
+
+def test_a_commit_leaves_out_a_path_that_was_reported_and_changed_back_since(pair):
+    a, b = pair
+    (a.root / "f").write_text("old")
+    (a.root / "f").chmod(0o644)
+    b.mirror(a)
+    (b.root / "f").chmod(0o600)
+    reported = b.store.scan([TreePath(b"f")])
+    (b.root / "f").chmod(0o644)
+    (a.root / "f").write_text("new")
+    assert b"f" in b.mirror(a).changed and (b.root / "f").read_text() == "old"
+    b.take(reported)
+    b.scan(b"f")
+    assert not b.receive(a, [a.entries[b"f"]]).changed and (b.root / "f").read_text() == "new"
