@@ -55,7 +55,6 @@ def _run(visitor: SurveyClient, link: SocketLink, until: Callable[[], bool]) -> 
         out, visitor.out = visitor.out, []
         for frame, address in out:
             link.send(frame, address)  # if the socket has no room, the client sends the frame again later
-        rest = (visitor.next_deadline() - time.monotonic_ns()) / 1e9
-        select.select([link.fileno()], [], [], max(0.0, rest))
+        select.select([link.fileno()], [], [], max(0.0, (visitor.next_deadline() - time.monotonic_ns()) / 1e9))
         for frame, source in link.receive(_AT_ONCE):
             visitor.receive(frame, time.monotonic_ns(), source)

@@ -97,8 +97,7 @@ class QueueRequests:
             case RedriveQueueQuery(queue):
                 return await self._change_all(RedriveQueue(queue))
             case QueuesQuery(queue, stale):
-                found = await self._client.queues(queue, _TIMEOUT_S, stale)
-                return QueuesInfo(tuple(map(_info, found.queues)))
+                return QueuesInfo(tuple(map(_info, (await self._client.queues(queue, _TIMEOUT_S, stale)).queues)))
             case _:
                 await self._client.change(_change(query), _TIMEOUT_S)
         return None
