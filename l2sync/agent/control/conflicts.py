@@ -108,7 +108,6 @@ async def settle(
         winner = choose(conflict, keep, me, place)
         done = await tree_executor.worker.run(lambda: history.keep_one(path, winner, standing, copies))
     except (CannotResolve, Paused, OSError) as error:
-        reason = error.strerror if isinstance(error, OSError) else None
-        return resolved(failed=reason or str(error)), []
+        return resolved(failed=(error.strerror if isinstance(error, OSError) else None) or str(error)), []
     lost = len(copies) - done.left - (winner is not standing) + (winner is not standing and standing is not None)
     return resolved(author=winner.host, mtime_ns=winner.mtime_ns, lost=lost, kept=done.kept), done.changed
