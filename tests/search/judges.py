@@ -717,10 +717,10 @@ class Together(Judge):
         return self.record.void.get(act) or self.by_release(act.time, act.host)
 
     def _queueing_delay(self) -> int:
-        """For how long (ns) frames wait in the FIFOs that large files fill. Each further sender adds a round trip."""
+        """For how long (ns) frames wait in the FIFOs that large files fill. A batch and its unlock pass each one."""
         scenario, queue = self.world.scenario, Rules().send_queue
         senders = {op.host for op in scenario.operations if op.n >= queue and scenario.rate_mbit}
-        return (2 * len(senders) - 1) * queue * 8000 // scenario.rate_mbit if senders else 0
+        return 2 * len(senders) * queue * 8000 // scenario.rate_mbit if senders else 0
 
     def _is_small_write(self, act: Act) -> bool:
         """Whether an act writes a small file, and is the only one since the start at its path and above it."""
