@@ -366,7 +366,12 @@ class Rights(Judge):
         view = self.record.disks[host.number].view
         # `resolve` puts a copy that was aside into its directory, which users may have opened on purpose meanwhile.
         resolved = {old.secret for path, old, new in changes if host.commands and is_stashed(path) and old and not new}
-        for path in _files_at(view, (path for path, _, _ in changes)):
+        changed = {path for path, _, _ in changes}
+        # A FIFO has no content. To put an equal one in its place is no more than `touch`.
+        touched = {path for path, old, new in changes if old and new and old.kind == "fifo" and old[:5] == new[:5]}
+        for path in _files_at(view, changed):
+            if path in touched and changed.isdisjoint(ancestors(path)):
+                self._readers[view[path].secret] |= _readers(view, path)
             gained = _readers(view, path) - self._readers[view[path].secret]
             safe = not gained or view[path].secret in resolved or self._both_take_effect(host, path)
             doubt = None if safe else self._doubt(host, path)
