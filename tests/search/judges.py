@@ -192,6 +192,9 @@ class Outcome(Judge):
             doubts = [self._doubt(others) for others in replacers]
             if state.kind == "dir":  # 0.2.0 lets a new time beat new attributes (decision 16)
                 doubts.append(self.by_release_at(self.world.began, path))
+            else:  # it commits a file over its own report of that path, and then takes it for its user's write
+                rivals = (one for act in acts for one in self.record.by_path[path] if one.is_concurrent(act))
+                doubts += (self.by_release(one.time, one.host) for one in rivals if one.after is None)
             if any(map(self.record.may_return, acts)):
                 doubts.append("unsent in a snapshot")
             if self._was_changed_while_kept(path, state):
