@@ -195,12 +195,19 @@ class Outcome(Judge):
             else:  # it commits a file over its own report of that path, and then takes it for its user's write
                 rivals = (one for act in acts for one in self.record.by_path[path] if one.is_concurrent(act))
                 doubts += (self.by_release(one.time, one.host) for one in rivals if one.after is None)
+            if all(replacers) and any(self._may_be_mistaken(act, twin) for act, twin in permutations(acts, 2)):
+                doubts.append("a disk doesn't show which of two equal writes its user has replaced")
             if any(map(self.record.may_return, acts)):
                 doubts.append("unsent in a snapshot")
             if self._was_changed_while_kept(path, state):
                 doubts.append("chown -R or chmod -R has changed a kept version (decision 49)")
             replaced = f", which {replacers[-1][0]} has replaced" if acts and replacers[-1] else ", which nobody made"
             self.check(not all(replacers), f"{path or '.'} is {state}{replaced}", next(filter(None, doubts), None))
+
+    def _may_be_mistaken(self, act: Act, twin: Act) -> bool:
+        """Whether all who replaced an act may have seen only an equal, concurrent one."""
+        others = self.record.replacers(act)
+        return act.is_concurrent(twin) and all(one.host != act.host and not one.follows(twin) for one in others)
 
     def _is_left_to_owner(self, path: str, state: State) -> bool:
         """Whether only its owner may use a directory that was closed further and replaced by a file, or that two hosts
