@@ -206,7 +206,7 @@ class Requests(Component):
         pending = self.outgoing_batches.pending(shared)
         agreed |= {peer for peer, state in online.items() if state.digest == mine}
         agreed |= {peer for peer in online if not pending and self.outgoing_batches.has_all(shared, peer)}
-        return not any(not peer.pinged for peer in self.ctx.online()) and not pending and agreed >= set(online)
+        return all(peer.pinged for peer in self.ctx.online()) and not pending and agreed >= set(online)
 
     def lacking(self, tree: str | None) -> list[str]:
         """Sentences on what is not in sync: which node lacks what, and why."""

@@ -264,9 +264,9 @@ class ScanSession:
             return
         owed = (path for path, (_, seen) in self.seen.items() if not seen.deleted or path in self._discarded)
         unmet = (path for path in owed if path not in found.signatures)
-        told = [path for path in unmet if paths is None or path in paths or not paths.isdisjoint(ancestors(path))]
-        rows = self._index.rows(told) if told else {}
-        early = [path for path in told if (row := rows.get(path)) is None or not row.alive]
+        covered = [path for path in unmet if paths is None or path in paths or not paths.isdisjoint(ancestors(path))]
+        rows = self._index.rows(covered) if covered else {}
+        early = [path for path in covered if (row := rows.get(path)) is None or not row.alive]
         with Directories(beneath) as directories:
             for path in early:
                 if not (is_gone := directories.is_gone(path)) and not self.seen[path][1].deleted:
