@@ -25,14 +25,14 @@ def payload(number: int, size: int = 100, tag: bytes = TAG, kind: int = 0x0C) ->
     return (b"L2\x01" + bytes([kind]) + tag + number.to_bytes(4)).ljust(size, b".")
 
 
+def _shown(namespace: str, interface: str) -> str:
+    return subprocess.check_output(["ip", "-n", namespace, "-details", "link", "show", interface], text=True)
+
+
 def wait_for_carrier(host: Host) -> None:
     """The kernel brings both ends of a cable up in the background. Frames are lost until then."""
-
-    def shown(namespace: str, interface: str) -> str:
-        return subprocess.check_output(["ip", "-n", namespace, "-details", "link", "show", interface], text=True)
-
-    assert wait(lambda: "state UP" in shown(host.namespace, host.interface))
-    assert wait(lambda: "state forwarding" in shown(host.lab.bridge, host.port))
+    assert wait(lambda: "state UP" in _shown(host.namespace, host.interface))
+    assert wait(lambda: "state forwarding" in _shown(host.lab.bridge, host.port))
 
 
 class Bench(ABC):
@@ -108,6 +108,7 @@ class PacketBench(Bench):
         self.lab = lab
         self.links: list[PacketLink] = [self.open(index) for index in range(len(lab.hosts))]
         self.strangers: list[PacketLink] = []
+        self.unplugged: list[Host] = []
 
     def open(self, index: int, tag: bytes = TAG) -> PacketLink:
         with self.lab.hosts[index].entered():
@@ -133,6 +134,12 @@ class PacketBench(Bench):
         self.lab.hosts[index].interface_up()
         wait_for_carrier(self.lab.hosts[index])
 
+    def pull_cable(self, index: int) -> None:
+        """Pull a cable, and wait until the kernel has stopped the interface's queue. Before, veth refuses frames."""
+        self.unplugged.append(host := self.lab.hosts[index])
+        host.pull_cable()
+        assert wait(lambda: "state UP" not in _shown(host.namespace, host.interface))
+
     def set_mtu(self, mtu: int) -> None:
         self.lab.set_mtu(mtu)
 
@@ -146,6 +153,9 @@ class PacketBench(Bench):
         self.lab.set_mtu(1500)
         for host in self.lab.hosts:
             host.interface_up()
+        for host in self.unplugged:  # after a failure, which shall not fail the tests that share the lab
+            host.plug_cable()
+            wait_for_carrier(host)
 
 
 def reopen(bench: Bench, index: int) -> None:

@@ -97,7 +97,7 @@ class TestOnRealSockets:
 
     def test_a_pulled_cable_loses_frames_without_an_error(self, packet_bench: PacketBench) -> None:
         host = packet_bench.lab.hosts[1]
-        host.pull_cable()
+        packet_bench.pull_cable(1)
         assert packet_bench.links[1].send(payload(1))
         packet_bench.links[0].send(payload(2))
         host.plug_cable()
