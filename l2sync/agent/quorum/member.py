@@ -129,6 +129,7 @@ class QuorumMember:
         """Why the member has not started."""
         self.contacts: tuple[str, ...] = ()
         """Peers that have answered as members of a quorum, while this host is none."""
+        self._last_contact = ""
         self._answered = trio.Event()
         self._inbox: list[Envelope] = []
         self._held = 0
@@ -171,7 +172,8 @@ class QuorumMember:
             return
         self._held += size + _EACH
         if isinstance(envelope.message, Submitted) and envelope.sender.address not in self.contacts:
-            self.contacts += (envelope.sender.address,)
+            self._last_contact = envelope.sender.address
+            self.contacts += (self._last_contact,)
             self._answered.set()
         self._inbox.append(envelope)
         self._wake.set()
@@ -264,14 +266,12 @@ class QuorumMember:
         return float("inf") if deadline is None else max(0.0, (deadline - self._clock()) / SECOND)
 
     def _tell_news(self, quorum: Quorum) -> None:
-        news = self.state.take_news()
-        if news:
+        if news := self.state.take_news():
             if any(isinstance(one, Setting) for one in news):
                 self.settings_changed_at = self.state.revision
             self._news.set()
             self._news = trio.Event()
-        afar = self.receivers.look()
-        if afar and quorum.leads:
+        if (afar := self.receivers.look()) and quorum.leads:
             group, me = quorum.identity
             notice = Envelope(group, me, Submitted(0, 0, _ASK_AGAIN, Fault.NONE, me.address))
             self._carrier.send_quorum([Send(host, notice) for host in afar])
@@ -412,10 +412,10 @@ class QuorumMember:
             await self.copy(state := ReplicatedState())
         return result_of(state.read(pack(question)))
 
-    async def find_members(self, quorum: Quorum) -> None:
-        """Ask all peers who is a member of a quorum, until one has answered or a second has passed."""
+    async def find_members(self, quorum: Quorum, timeout_s: float = _START_S) -> None:
+        """Ask all peers who is a member: for a second, or ``timeout_s`` if a known one is online, and may be slow."""
         self.contacts, self._answered = (), trio.Event()
-        for _ in range(_TRIES):
+        for _ in range(int(_TRIES * max(1, timeout_s if self.is_online(self._last_contact) else 0))):
             if not (peers := self._peers()):
                 return
             question = Envelope(0, quorum.identity[1], Submit(0, 0, b"", "question"))
@@ -434,7 +434,7 @@ class QuorumMember:
         quorum = await self.on(timeout_s)
         if not quorum.identity[0]:
             if not self.contacts:
-                await self.find_members(quorum)
+                await self.find_members(quorum, timeout_s)
             if not self.contacts:
                 remedy = "if the cluster has none yet, run l2sync quorum start on one host only"
                 remedy += "; if all members are lost for good, l2sync quorum restore FILE"

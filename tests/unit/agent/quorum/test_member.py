@@ -20,12 +20,13 @@ from l2sync.replicated import (
     ReleaseLock,
     Resource,
     SetSetting,
+    Setting,
 )
 from l2sync.schema.quorum import LeaseQuery, QuorumInfo, QuorumStatusQuery
 from l2sync.schema.requests import success
 from tests.rig.agent_parts import quorum_requests_of
 
-from .network import SECOND, setting, three
+from .network import SECOND, InlineWorker, setting, three
 
 
 async def test_what_one_host_sets_the_others_read_and_so_does_a_host_that_is_no_member(
@@ -166,3 +167,31 @@ async def test_hosts_that_are_no_members_can_all_ask(autojump_clock: object, tmp
         member.send_quorum = slowly
         await member.client.start("web")
         assert [await setting(host, "x") for host in hosts] == [b""] * 3
+
+
+async def test_a_member_with_a_slow_disk_is_not_taken_for_a_missing_quorum(
+    autojump_clock: object, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with three(tmp_path, 1) as hosts:
+        assert await setting(hosts[1], "x") == b""
+        write = InlineWorker.run
+
+        async def write_slowly(worker, job):
+            await trio.sleep(5)
+            return await write(worker, job)
+
+        monkeypatch.setattr(InlineWorker, "run", write_slowly)
+        with pytest.raises(QuorumError):
+            await hosts[1].client.change(SetSetting("x", b"1"), 1)
+        monkeypatch.setattr(InlineWorker, "run", write)
+        # A short request times out in time, a second quorum is refused, and a longer request gets its reply
+        async with trio.open_nursery() as nursery:
+
+            async def start_another() -> None:
+                with pytest.raises(QuorumError, match="web1 is a member of a quorum already"):
+                    await hosts[1].client.start("web")
+
+            nursery.start_soon(start_another)
+            with trio.fail_after(2.5), pytest.raises(QuorumError):
+                await hosts[1].client.ask(GetSetting("x"), 2)
+            assert isinstance(await hosts[1].client.ask(GetSetting("x"), 10), Setting)
