@@ -259,8 +259,7 @@ class Applier:
     def _verdict(self, job: Job) -> Precondition:
         """Check a job's precondition. If its path was changed, the job is ended here. Raises OSError."""
         verdict, seen = self._judge.verdict(job), self._reported.get(job.path)
-        is_touched = job.status and job.row and signature(job.status) != job.row.signature  # so a scan reads it again
-        if verdict is Precondition.FREE and is_touched and seen and job.before and not job.before.same_state(seen[1]):
+        if verdict is Precondition.FREE and seen and job.before and not job.before.same_state(seen[1]):
             verdict = Precondition.CHANGED  # the report gets a version, and the target would look like a later write
         if verdict is Precondition.CHANGED and self._judge.unseen(job):
             self.outcomes.fail(job, "something that is not synced is there")

@@ -94,7 +94,6 @@ class ScanSession:
         """
         self.hashing.background.retain(request.deferred)
         self._discarded = {path for path in (*self._discarded, *request.discarded) if path in self.seen}
-        self.placed.forget(self._discarded)
         if request.in_parts and request.paths is None and not request.continues and self._fresh:
             self._ignore.refresh(beneath)
             self.unreadable = {}
@@ -318,6 +317,7 @@ class ScanSession:
         place_copies(beneath, found.signatures)
         make_durable(fresh, beneath)
         self.seen.update(found.signatures)
+        self.placed.forget(found.signatures)  # else no scan would correct the report of a path that is moved back
         self._discarded.difference_update(found.signatures)
         self._index.set_signatures(found.refreshed)
         deferred = deferrals(found, request.deferred, time.monotonic_ns())

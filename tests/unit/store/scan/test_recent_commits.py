@@ -224,3 +224,21 @@ def test_a_commit_leaves_out_a_path_that_was_reported_and_changed_back_since(pai
     b.take(reported)
     b.scan(b"f")
     assert not b.receive(a, [a.entries[b"f"]]).changed and (b.root / "f").read_text() == "new"
+
+
+@pytest.mark.parametrize("is_recorded", [True, False])
+def test_a_commit_leaves_out_a_file_whose_directory_was_reported_as_gone_and_is_back(pair, tmp_path, is_recorded):
+    """The file keeps the signature that its commit gave it. The next scan must replace the report all the same."""
+    a, b = pair
+    (a.root / "d").mkdir()
+    (a.root / "d/f").write_text("old")
+    b.mirror(a)
+    (b.root / "d").rename(tmp_path / "away")
+    reported, _ = b.store.look_at([TreePath(b"d")], at_once=True)
+    (tmp_path / "away").rename(b.root / "d")
+    (a.root / "d/f").write_text("new")
+    assert b"d/f" in b.mirror(a).changed and (b.root / "d/f").read_text() == "old"
+    if is_recorded:
+        b.take(reported)
+    b.take(b.store.look_at([TreePath(b"d/f")], at_once=True)[0])
+    assert not b.receive(a, [a.entries[b"d/f"]]).changed and (b.root / "d/f").read_text() == "new"
