@@ -168,7 +168,7 @@ class QuorumRequests:
     async def _answer(self, query: QuorumQuery) -> object:
         match query:
             case QuorumStartQuery(anyway):
-                await self._client.start(self.cluster, () if anyway else self._away())
+                await self._client.start(self.cluster, None if anyway else self._away())
             case QuorumRecoverQuery(wait_s):
                 return await recover(self._client, self.cluster, None, wait_s)
             case QuorumRestoreQuery(content, wait_s):

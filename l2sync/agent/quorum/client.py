@@ -38,11 +38,11 @@ class QuorumClient:
     def __init__(self, member: QuorumMember) -> None:
         self.member = member
 
-    async def start(self, cluster: str, away: Sequence[str] = ()) -> None:
+    async def start(self, cluster: str, away: Sequence[str] | None = ()) -> None:
         """Start a quorum with this host as its only member.
 
-        Raises QuorumError if there is one already, if a node is ``away`` that may be in one, or if the log can't be
-        written.
+        Raises QuorumError if there is one already, or if the log can't be written. Also if a node is ``away`` that may
+        be in one, or if a master was heard lately, unless ``away`` is None.
         """
         quorum = await self.member.on()
         if not quorum.identity[0]:
@@ -56,8 +56,8 @@ class QuorumClient:
                 f"{name} is a member of a quorum already: run l2sync quorum add {self.member.name} there; "
                 "if its majority is lost for good, run l2sync quorum recover there first"
             )
-        if away:
-            reason = f"{', '.join(away)} may be a member of a quorum already, and can't be asked while it is away"
+        if away is not None and (silent := ", ".join(away) or self.member.master()):
+            reason = f"{silent} may be a member of a quorum already, but is away or does not answer"
             raise QuorumError(f"{reason}; if there is none, repeat the command with --anyway")
         self.member.bootstrap(cluster)
         await self.ask(ListLocks(), _START_S)  # the answer comes after the quorum is on the disk

@@ -129,7 +129,6 @@ class QuorumMember:
         """Why the member has not started."""
         self.contacts: tuple[str, ...] = ()
         """Peers that have answered as members of a quorum, while this host is none."""
-        self._last_contact = ""
         self._answered = trio.Event()
         self._inbox: list[Envelope] = []
         self._held = 0
@@ -172,8 +171,7 @@ class QuorumMember:
             return
         self._held += size + _EACH
         if isinstance(envelope.message, Submitted) and envelope.sender.address not in self.contacts:
-            self._last_contact = envelope.sender.address
-            self.contacts += (self._last_contact,)
+            self.contacts += (envelope.sender.address,)
             self._answered.set()
         self._inbox.append(envelope)
         self._wake.set()
@@ -413,9 +411,9 @@ class QuorumMember:
         return result_of(state.read(pack(question)))
 
     async def find_members(self, quorum: Quorum, timeout_s: float = _START_S) -> None:
-        """Ask all peers who is a member: for a second, or ``timeout_s`` if a known one is online, and may be slow."""
+        """Ask all peers who is a member: for a second, or ``timeout_s`` if the master is online, and may be slow."""
         self.contacts, self._answered = (), trio.Event()
-        for _ in range(int(_TRIES * max(1, timeout_s if self.is_online(self._last_contact) else 0))):
+        for _ in range(int(_TRIES * max(1, timeout_s if self.master() in self._peers() else 0))):
             if not (peers := self._peers()):
                 return
             question = Envelope(0, quorum.identity[1], Submit(0, 0, b"", "question"))
@@ -431,7 +429,7 @@ class QuorumMember:
 
         ``late``: the request stays alive for a minute. This is called if its answer comes when nobody waits any more.
         """
-        quorum = await self.on(timeout_s)
+        quorum, began = await self.on(timeout_s), trio.current_time()
         if not quorum.identity[0]:
             if not self.contacts:
                 await self.find_members(quorum, timeout_s)
@@ -440,6 +438,7 @@ class QuorumMember:
                 remedy += "; if all members are lost for good, l2sync quorum restore FILE"
                 raise QuorumError(f"no member of a quorum answers; {remedy}", no_majority=True)
             quorum.ask_at(self.contacts)
+            timeout_s = max(min(timeout_s, 1), timeout_s - (trio.current_time() - began))
         self._requests += 1
         number, done, answers = self._requests, trio.Event(), list[Answer]()
 

@@ -20,13 +20,13 @@ from l2sync.replicated import (
     ReleaseLock,
     Resource,
     SetSetting,
-    Setting,
+    pack,
 )
 from l2sync.schema.quorum import LeaseQuery, QuorumInfo, QuorumStatusQuery
 from l2sync.schema.requests import success
 from tests.rig.agent_parts import quorum_requests_of
 
-from .network import SECOND, InlineWorker, setting, three
+from .network import SECOND, Host, InlineWorker, setting, three
 
 
 async def test_what_one_host_sets_the_others_read_and_so_does_a_host_that_is_no_member(
@@ -169,29 +169,49 @@ async def test_hosts_that_are_no_members_can_all_ask(autojump_clock: object, tmp
         assert [await setting(host, "x") for host in hosts] == [b""] * 3
 
 
-async def test_a_member_with_a_slow_disk_is_not_taken_for_a_missing_quorum(
-    autojump_clock: object, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    async with three(tmp_path, 1) as hosts:
-        assert await setting(hosts[1], "x") == b""
-        write = InlineWorker.run
+async def stall_log(member: Host, seconds: float, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Given a master that the others have heard, and whose write to its log has just begun, and takes so long."""
+    await trio.sleep(11)
+    write = InlineWorker.run
 
-        async def write_slowly(worker, job):
-            await trio.sleep(5)
-            return await write(worker, job)
-
-        monkeypatch.setattr(InlineWorker, "run", write_slowly)
-        with pytest.raises(QuorumError):
-            await hosts[1].client.change(SetSetting("x", b"1"), 1)
+    async def write_slowly(worker, job):
         monkeypatch.setattr(InlineWorker, "run", write)
-        # A short request times out in time, a second quorum is refused, and a longer request gets its reply
-        async with trio.open_nursery() as nursery:
+        await trio.sleep(seconds)
+        return await write(worker, job)
 
-            async def start_another() -> None:
-                with pytest.raises(QuorumError, match="web1 is a member of a quorum already"):
-                    await hosts[1].client.start("web")
+    monkeypatch.setattr(InlineWorker, "run", write_slowly)
+    member.member.post(pack(SetSetting("x", b"1")))
+    await trio.sleep(0.01)
 
-            nursery.start_soon(start_another)
-            with trio.fail_after(2.5), pytest.raises(QuorumError):
-                await hosts[1].client.ask(GetSetting("x"), 2)
-            assert isinstance(await hosts[1].client.ask(GetSetting("x"), 10), Setting)
+
+async def test_a_request_waits_for_a_master_with_a_slow_disk(autojump_clock, tmp_path, monkeypatch):
+    async with three(tmp_path, 1) as hosts:
+        await stall_log(hosts[0], 6, monkeypatch)
+        with trio.fail_after(2.5), pytest.raises(QuorumError):
+            await hosts[1].client.ask(GetSetting("x"), 2)
+        assert await setting(hosts[1], "x") == b"1"
+
+
+async def test_the_search_for_members_counts_towards_the_timeout(autojump_clock, tmp_path, monkeypatch):
+    async with three(tmp_path, 1) as hosts:
+        await stall_log(hosts[0], 4, monkeypatch)
+        send = hosts[0].send_quorum
+
+        def send_and_fall_silent(messages):
+            send(messages)
+            if any(one.address == "web2" for one in messages):
+                hosts[0].net.cut = {"web1"}
+
+        hosts[0].send_quorum = send_and_fall_silent
+        with trio.fail_after(6), pytest.raises(QuorumError, match="majority"):
+            await hosts[1].client.ask(GetSetting("x"), 5)
+
+
+@pytest.mark.parametrize(("seconds", "reason"), [(4, "web1 is a member"), (20, "web1 may be a member.*--anyway")])
+async def test_a_master_with_a_slow_disk_prevents_a_second_quorum(
+    autojump_clock, tmp_path, monkeypatch, seconds, reason
+):
+    async with three(tmp_path, 1) as hosts:
+        await stall_log(hosts[0], seconds, monkeypatch)
+        with pytest.raises(QuorumError, match=reason):
+            await hosts[1].client.start("web")
