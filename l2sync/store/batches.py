@@ -180,13 +180,11 @@ class Batches:
         self._note_unapplied(key, entries, (changed := set(result.changed)).union(result.failed))
         batch.targeted.update([entry.chunks for entry in entries if entry.path not in changed])
         result.failed.update(refused)
-        self._scans.placed.note(records, applier.known)
+        self._scans.committed(records, applier.known)
         self.arrivals.unconfirmed -= {entry.path for entry, sig in records if sig}
         with suppress(Paused):  # the next operation raises it
             self._guard.changed()
         self._index.set_signatures(refreshed.items())
-        for entry, _ in records if self._scans.seen else ():
-            self._scans.seen.pop(entry.path, None)
         self.spares.note_commit(beneath, records, (file.inode for file in batch.files.values()))
         if last and waiting:
             self._reusable_staging.forget(beneath, waiting)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import errno
 import time
-from collections.abc import Iterable, Iterator, Set
+from collections.abc import Iterable, Iterator, Mapping, Set
 from dataclasses import replace
 
 from l2sync.modtree import Entry, Kind, Observation, TreePath, ancestors, name
@@ -18,7 +18,7 @@ from l2sync.store.history.copy_placement import place_all_copies, place_copies
 from l2sync.store.history.quarantine import clear_transit
 from l2sync.store.history.versions import Versions
 from l2sync.store.ignore.matcher import IgnoredDirectories, IgnoreMatcher
-from l2sync.store.index.index import Index
+from l2sync.store.index.index import Index, Row
 from l2sync.store.root.mounts import Mounts
 from l2sync.store.root.root_guard import RootGuard
 
@@ -213,6 +213,14 @@ class ScanSession:
         yield records
         for path in written.keys() - kept:
             self.seen.pop(path, None)
+
+    def committed(self, records: list[tuple[Entry, bytes]], known: Mapping[TreePath, Row]) -> None:
+        """Drop the reports that a commit has outdated. One that only gave a path a new version outdates none."""
+        for entry in [entry for entry, _ in records if entry.path in self.seen] if self.seen else ():
+            if self.receive or not ((row := known.get(entry.path)) and row.alive and row.entry().same_state(entry)):
+                self.seen.pop(entry.path, None)
+        self.placed.note(records, known)
+        self.placed.forget(self.seen.keys())
 
     def cannot_read(self, path: TreePath, error: OSError) -> None:
         """Note that a file's content can't be read. Each scan of the path tries again to read all of it."""

@@ -242,3 +242,18 @@ def test_a_commit_leaves_out_a_file_whose_directory_was_reported_as_gone_and_is_
         b.take(reported)
     b.take(b.store.look_at([TreePath(b"d/f")], at_once=True)[0])
     assert not b.receive(a, [a.entries[b"d/f"]]).changed and (b.root / "d/f").read_text() == "new"
+
+
+def test_a_pending_report_is_corrected_after_a_commit_that_changed_nothing(pair, tmp_path):
+    a, b = pair
+    (a.root / "d").mkdir()
+    (a.root / "d/f").write_text("old")
+    b.mirror(a)
+    (b.root / "d").rename(tmp_path / "away")
+    reported, _ = b.store.look_at([TreePath(b"d")], at_once=True)
+    (tmp_path / "away").rename(b.root / "d")
+    assert b.receive(a, [a.entries[b"d"], a.entries[b"d/f"]]).applied
+    corrected, _ = b.store.look_at([TreePath(b"d")], at_once=True)
+    b.take(reported)
+    b.take(corrected)
+    assert not b.entries[b"d"].deleted and not b.entries[b"d/f"].deleted
