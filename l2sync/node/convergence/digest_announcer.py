@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 
 from l2sync.base.wakeups import Wake
-from l2sync.cluster import Event, Joined
+from l2sync.cluster import Event, Joined, PeerOnline
 from l2sync.frames import NO_NOTE, TreeNote, TreeState, features_state, note_state
 from l2sync.frames.ping_extensions import epoch_state, joining_state
 from l2sync.node.api import DiskEvent
@@ -32,9 +32,11 @@ class DigestAnnouncer(Component):
         self._changed = True
 
     def cluster_reported(self, event: Event, now: int) -> None:
-        """Announce all trees to the cluster that this node has joined."""
+        """Announce all trees after joining, and to a new peer, which an outdated digest would tell it lacks nothing."""
         if isinstance(event, Joined):
             self.changed()
+        elif isinstance(event, PeerOnline) and self._at is not None:
+            self._announce(now)
 
     def disk_reported(self, shared: SharedTree, event: DiskEvent, now: int) -> None:
         """Each event of a disk may change its tree."""
