@@ -23,7 +23,7 @@ MAX_BACKUP_SIZE = 32 << 20
 class QuorumStartQuery(msgspec.Struct, frozen=True, tag="quorum_start", tag_field="request"):
     """Starts a quorum with this host as its only member.
 
-    Refused if a node of the cluster is away, because it may be a member already; ``anyway``: not for this reason.
+    Refused if a node of the cluster is away or silent, as it may be a member already; ``anyway``: not for this reason.
     """
 
     anyway: bool = False

@@ -42,7 +42,7 @@ quorum.add_command(restore)
 
 
 @quorum.command()
-@click.option("--anyway", is_flag=True, help="Start it although a node is away, which may be a member of another one.")
+@click.option("--anyway", is_flag=True, help="Start it although a node that may be in another one is away or silent.")
 @socket_option
 def start(anyway: bool, socket: Path | None) -> None:
     """Start a quorum with this host as its only member. Do this once in a cluster."""

@@ -41,7 +41,7 @@ _NO_NAME = "-" * (_LONGEST + 1)
 
 
 class ToStart(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """``anyway``: also if a node is away, which may be a member of a quorum already."""
+    """``anyway``: also if a node is away or silent, which may be a member of a quorum already."""
 
     anyway: bool = False
 
