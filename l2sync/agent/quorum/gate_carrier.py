@@ -142,8 +142,7 @@ class GateCarrier:
 
     def take_answer(self, number: int, group: int, incarnation: int, told: Message, size: int) -> None:
         """Pass an answer to our member. Its sender is who was asked, whatever the gate says. Raises NotBelieved."""
-        asked = self._unanswered.pop(number, None)
-        if asked is None:
+        if (asked := self._unanswered.pop(number, None)) is None:
             return  # it is too late
         if not answers(asked.envelope.message, told):
             raise NotBelieved("this is no answer to that request")

@@ -110,8 +110,7 @@ class QueueClient:
             asked = replace(asked, free=0)
         while True:
             left, called = until - trio.current_time(), self._member.receivers.call
-            is_afar = self._is_afar
-            if is_afar:
+            if is_afar := self._is_afar:
                 got = await self._receive_from_afar(asked, wanted, timeout_s)
             else:
                 got = await self._receive_in_turn(asked, wanted, min(left, _ASSURE_S), timeout_s)

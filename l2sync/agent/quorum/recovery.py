@@ -93,8 +93,7 @@ async def _refuse_if_needless(client: QuorumClient, quorum: Quorum, backup: Back
     """Raise QuorumError if this is the wrong host, or the quorum works."""
     member = client.member
     await _refuse_if_outsider(member, quorum)
-    status = member.status()
-    if status is None:
+    if (status := member.status()) is None:
         if backup is None:
             raise QuorumError(
                 "this host has no copy of a quorum's state: run this on a surviving member; if there is none, use "

@@ -104,8 +104,7 @@ class Tunnel:
         return trio.current_time() < self._heard_at.get(name, -math.inf) + _WORKS_S
 
     def _is_member(self, name: str) -> bool:
-        status = self._member.status()
-        if status is None:
+        if (status := self._member.status()) is None:
             return name in self._member.contacts
         return name in status.awaited or any(one.address == name for one in status.members)
 

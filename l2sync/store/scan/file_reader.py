@@ -63,8 +63,7 @@ class FileReader:
             return msgspec.structs.replace(moving[0], path=path, link_group=b""), moving[1]
         if (known := self._read.get((status.st_dev, sig))) is None:
             rows = self._spaces.beside(path, self._index.sharing(status.st_ino)).values()
-            mates = [row.entry() for row in rows if row.signature == sig]
-            if mates:
+            if mates := [row.entry() for row in rows if row.signature == sig]:
                 known = observed(mates[0])
             else:
                 # All names of an inode must get equal entries: cut into chunks alike, and with the same carried

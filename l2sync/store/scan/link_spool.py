@@ -50,8 +50,7 @@ def links_last(portions: Portions, beneath: Beneath, size: int) -> Portions:
 
 
 def _take_links(found: ScanResult, spool: list[bytes]) -> None:
-    links = [seen for seen in found.observations if seen.kind is Kind.LINK]
-    if links:
+    if links := [seen for seen in found.observations if seen.kind is Kind.LINK]:
         found.observations = [seen for seen in found.observations if seen.kind is not Kind.LINK]
     for seen in links:
         sig, _ = found.signatures.pop(seen.path)
