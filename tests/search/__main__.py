@@ -17,7 +17,8 @@ from random import Random
 
 import msgspec
 
-from .generator import make, mutate
+from .generator import OPERATIONS, make, mutate
+from .judges import Judge
 from .loader import MEASURED
 from .plants import PLANTS
 from .runner import Runner, Unavailable
@@ -57,12 +58,27 @@ def _arguments(given: Sequence[str] | None) -> argparse.Namespace:
             parser.error(f"--{option} {value} would run nothing. Give a number above 0.")
     for file in filter(None, (arguments.replay, arguments.shrink, *arguments.mutate)):
         try:
-            Scenario.load(file)
-        except (OSError, msgspec.DecodeError) as error:
+            _check(Scenario.load(file))
+        except (OSError, ValueError, msgspec.DecodeError) as error:
             parser.error(f"{file} is no scenario: {error}. Give a file that a search has saved.")
+    try:
+        arguments.out.mkdir(parents=True, exist_ok=True)
+        if arguments.coverage is not None:
+            arguments.coverage.open("a").close()
+    except OSError as error:
+        parser.error(f"{error.filename} can't be written: {error.strerror}. Give another place for the results.")
     if arguments.seeds is None:
         arguments.seeds = 200 if arguments.minutes is None else sys.maxsize
     return arguments
+
+
+def _check(scenario: Scenario) -> None:
+    """Raises ValueError if a scenario can't be run."""
+    for op in (*scenario.initial, *scenario.operations):
+        if op.do not in OPERATIONS:
+            raise ValueError(f"there is no operation {op.do!r}")
+        if op.host not in range(scenario.hosts):
+            raise ValueError(f"{op} is on host {op.host}, of {scenario.hosts} that count from 0")
 
 
 def shrunk(runner: Runner, scenario: Scenario, judge: str) -> Scenario:
@@ -83,7 +99,7 @@ class Search:
         self._branches: list[str] = []
         self._taken = 0
         self._transitions: set[str] = set()
-        self._judged, self._exempt = Counter[str](), Counter[str]()
+        self._judged, self._exempt, self._excused = Counter[str](), Counter[str](), Counter[str]()
         self._ran, self._cpu_s, self._mutated_cpu_s = 0, 0.0, 0.0
         self.failures = Counter[str]()
 
@@ -121,6 +137,7 @@ class Search:
             self._ran, self._cpu_s = self._ran + 1, self._cpu_s + outcome.cpu_s
             self._judged.update(outcome.judged)
             self._exempt.update(outcome.exempt)
+            self._excused.update(outcome.excused)
             taken = int.from_bytes(outcome.branches, "little")
             is_new = taken & ~self._taken or not self._transitions.issuperset(outcome.transitions)
             self._taken |= taken
@@ -139,7 +156,6 @@ class Search:
         if not self._arguments.no_shrink:
             scenario = shrunk(runner, scenario, outcome.judge)
             outcome = runner.run(scenario)
-        self._arguments.out.mkdir(parents=True, exist_ok=True)
         file = self._arguments.out / f"search-{scenario.seed}.json"
         scenario.save(file)
         plant = f" --plant {self._arguments.plant}" if self._arguments.plant else ""
@@ -156,12 +172,13 @@ class Search:
         rate = 60 * self._ran / max(self._cpu_s, 0.001)
         failed = "".join(f", {judge} {count}" for judge, count in self.failures.most_common())
         print(f"{self._ran} scenarios, {rate:.0f} per CPU minute: {self.failures.total()} failed{failed}")
-        for judge, judged in sorted(self._judged.items()):
+        for judge in sorted({"convergence", *(one.name for one in Judge.__subclasses__())}):
             reasons = {key: count for key, count in self._exempt.most_common() if key.startswith(f"{judge}: ")}
-            cases = judged + sum(reasons.values())
-            print(f"  {judge:12} judged {100 * judged / cases:5.1f} % of {cases} cases")
+            cases = self._judged[judge] + sum(reasons.values())
+            share = f"judged {100 * self._judged[judge] / cases:5.1f} % of {cases} cases" if cases else "had no case"
+            print(f"  {judge:12} {share}")
             for key, count in reasons.items():
-                print(f"  {'':12}   {count} exempt: {key.partition(': ')[2]}")
+                print(f"  {'':12}   {count} exempt, {self._excused[key]} would fail: {key.partition(': ')[2]}")
         flags = self._taken.to_bytes(len(self._branches), "little")
         missed = [branch for branch, taken in zip(self._branches, flags, strict=True) if not taken]
         for package in MEASURED:

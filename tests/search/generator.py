@@ -49,6 +49,8 @@ FAULTS = {
     "clone": 2,
 }
 """The operations, each with its weight."""
+OPERATIONS = {*CHANGES, *COMMANDS, *FAULTS, "unpack", "odd", "mkfifo", "decide", "snapshot"} - {"remake"}
+"""All that a scenario may have."""
 _MODES = (0o700, 0o700, 0o755, 0o755, 0o750)
 _GROUP_MODES = (0o750, 0o750, 0o750, 0o755, 0o700)
 _OWNERS = (0, 1001, 1002)
@@ -65,6 +67,10 @@ _ODDITIES = 0.05
 """The share of scenarios with unusual names, sizes or times."""
 _FIFOS = 0.06
 """The share of scenarios in which users make FIFOs in place of most files."""
+_HASHING = 0.06
+"""The share of scenarios in which most files are large enough to be hashed in the background."""
+_TRANSFERS = 0.005
+"""The share of scenarios in which a small write meets a transfer that lasts far longer than the write may take."""
 
 
 def make(seed: int) -> Scenario:
@@ -85,7 +91,10 @@ def make(seed: int) -> Scenario:
     operations = [replace(op, n=oddities.randrange(3) * seed) if op.do == "replay" else op for op in operations]
     if (fifos := Random(f"fifos {seed}")).random() < _FIFOS:
         initial, operations = _with_fifos(initial, fifos), _with_fifos(operations, fifos)
-    return Scenario(
+    hashing = Random(f"hashing {seed}")
+    if hashing_ms := hashing.choice((5, 100, 3000)) * (hashing.random() < _HASHING):
+        operations = _with_large_files(operations, hashing)
+    scenario = Scenario(
         seed,
         hosts,
         tuple(initial),
@@ -98,7 +107,23 @@ def make(seed: int) -> Scenario:
         slow_jobs=rng.choice((0, 0, 0.05, 0.3)),
         approve=rng.random() < 0.5,
         mtu=rng.choice((1500, 9000)),
+        hashing_ms=hashing_ms,
     )
+    transfers = Random(f"transfers {seed}")
+    return _with_transfer(scenario, transfers) if transfers.random() < _TRANSFERS else scenario
+
+
+def _with_large_files(operations: list[Operation], rng: Random) -> list[Operation]:
+    writes = ("write", "save", "append", "deploy")
+    return [replace(op, n=max(op.n, 120_000)) if op.do in writes and rng.random() < 0.7 else op for op in operations]
+
+
+def _with_transfer(scenario: Scenario, rng: Random) -> Scenario:
+    """Two writes on a slow and faultless segment, on which the large one takes over 3 s."""
+    large = Operation("write", rng.randrange(scenario.hosts), "large", n=4_000_000)
+    host = rng.choice((large.host, large.host, rng.randrange(scenario.hosts)))
+    small = Operation("write", host, rng.choice(FILES), after_ms=rng.choice(_GAPS_MS[:-1]))
+    return Scenario(scenario.seed, scenario.hosts, scenario.initial, (large, small), rate_mbit=10, mtu=9000)
 
 
 def _with_races(operations: list[Operation], hosts: int, rng: Random) -> Iterator[Operation]:
@@ -119,8 +144,9 @@ def _with_fifos(operations: list[Operation], rng: Random) -> list[Operation]:
 
 def mutate(scenario: Scenario, seed: int) -> Scenario:
     """Insert, remove, move or delay a few operations."""
-    rng, operations = Random(seed), list(scenario.operations)
+    rng = Random(seed)
     chooser = _Chooser(rng, scenario.hosts, scenario)
+    operations = list(scenario.operations) or chooser.next()
     for _ in range(rng.randint(1, 3)):
         at, choice = rng.randrange(len(operations)), rng.random()
         if choice < 0.45 and len(operations) < _MAX_OPERATIONS:

@@ -116,6 +116,7 @@ class AgentProcess:
         return self.host.job_delay(queued)
 
     def do_job(self, job: Callable[[], T], commanded: bool) -> outcome.Outcome[T]:
+        self.host.world.working = self
         with stat_calls() as inodes:
             result = outcome.capture(job)
         self.host.world.cost.job_done(self.host, inodes)

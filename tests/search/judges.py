@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from itertools import permutations
 from typing import TYPE_CHECKING, ClassVar, NoReturn
@@ -16,7 +16,7 @@ from tests.rig.simulated_segment import Rules
 
 from .disk import State, View, ancestors, is_copy, is_stashed
 from .kernel import SECOND, START
-from .record import Act, Change, same_content, same_file
+from .record import DESTROYED, Act, Change, same_content, same_file
 
 if TYPE_CHECKING:
     from .host import Host
@@ -26,8 +26,12 @@ USERS = (1001, 1002, 1003)
 """Each is alone in the group of his number."""
 MARK = b" plain text "
 """It is in each file."""
+SMALL = 10_000
+"""A file of fewer bytes is small."""
 MASS = 20
 """Fewer deletions are never a mass deletion."""
+HOLDING = 5 * SECOND
+"""How long deletions may wait before they are held."""
 UNWATCHED = "a rename that the kernel doesn't report can't be told from a write"
 NOT_JOINED = "a host that has not joined defers to the cluster"
 UNDONE = "undone by restore"
@@ -38,6 +42,8 @@ LOST_LIST = "content that was pushed behind a lost lock or updtree is sent again
 PUSHED_EARLY = "content that was pushed with a rename is sent again to a host that was catching up"
 OUTAGES = "down", "cut", "pause", "stall", "full"
 REFUSED_OWNER = "a user's directory is above one whose new owner or mode is refused (decision 47)"
+Case = tuple[bool, str, str | None]
+"""Whether a promise holds, the fault if it doesn't, and the exemption that covers it."""
 
 
 class Judge:
@@ -61,23 +67,31 @@ class Judge:
         """All is over, and the trees are equal."""
 
     def _mass_deleted(self, host: int, time: int) -> bool:
+        """Whether a host's users have deleted many paths near a time, and it has held that since, or may still."""
         near = (act for act in self.record.acts if act.host == host and abs(act.time - time) < 60 * SECOND)
-        return sum(act.after is None and not act.moved for act in near) >= MASS
+        times = [act.time for act in near if act.after is None and not act.moved]
+        return len(times) >= MASS and (self.world.now - times[-1] < HOLDING or self.world.has_held(host, time))
 
     def holds_rights(self, host: int, file: Act) -> bool:
         """Whether a host may hold a mass deletion, and with it what its user has made of a directory above a file."""
         above = (act for path in ancestors(file.path) for act in self.record.by_path[path] if act.host == host)
         recent = (act for act in above if act.time >= self.world.began and abs(act.time - file.time) < 60 * SECOND)
-        return any(act.after is not None for act in recent) and self._mass_deleted(host, file.time)
+        return any(map(self.record.changes_rights, recent)) and self._mass_deleted(host, file.time)
 
     def check(self, holds: bool, fault: str, exemption: str | None = None) -> None:
-        """Count one case. An exemption is used, and counted, only if the case would fail without it."""
-        if holds or exemption is None:
-            self.world.judged[self.name] += 1
-        else:
+        """Count one case. One that an exemption covers is not judged, even if it holds: it could not have failed."""
+        if exemption is not None:
             self.world.exempt[f"{self.name}: {exemption}"] += 1
-        if not holds and exemption is None:
+            self.world.excused[f"{self.name}: {exemption}"] += not holds
+            return
+        self.world.judged[self.name] += 1
+        if not holds:
             self.fail(fault)
+
+    def check_all(self, parts: Iterable[Case]) -> None:
+        """Count the parts as one case, which is exempt if any is. The other parts must hold all the same."""
+        if ranked := sorted(parts, key=lambda part: (part[0], (part[2] is None) == part[0])):
+            self.check(*ranked[0])
 
     def fail(self, fault: str) -> NoReturn:
         self.world.fail(self.name, fault)
@@ -110,7 +124,8 @@ class Intact(Judge):
 
 
 class Loss(Judge):
-    """What a user wrote exists at the end, at its path or as a copy, unless a user removed that very content.
+    """What a user wrote exists at the end, at its path or as a copy, unless a user removed that very content, or
+    an administrator has erased or set back all disks that had it.
 
     A removal on another host counts even if it came first: the same content may be written to a path twice, and no
     scan need fall between. What a new host does before it joins removes nothing from the cluster.
@@ -127,7 +142,8 @@ class Loss(Judge):
         for act in self.record.acts:
             if act.after is None or act.after.kind == "dir" or same_content(act.before, act.after):
                 continue
-            if not any(self._removes(other, act) for other in removals):
+            is_destroyed = self.record.perished.get(act) in DESTROYED
+            if not is_destroyed and not any(self._removes(other, act) for other in removals):
                 survives = any(disk.holds(act) for disk in self.record.disks)
                 if not survives and self.record.void.get(act) == UNDONE:
                     survives = any(act.after.content in host.disk.kept_contents() for host in self.world.hosts)
@@ -152,7 +168,8 @@ class Outcome(Judge):
 
     A file may have fewer rights than it was given (docs/attributes.md, "Opened directories"). A directory stays, with
     any of its attributes, for the sake of a concurrent change in it (docs/conflicts.md). Even a removal in it changes
-    its time, which beats a deletion. What a new host brings along is concurrent with all.
+    its time, which beats a deletion. What a new host brings along is concurrent with all. An act that was destroyed
+    with its disk has replaced nothing.
     """
 
     name = "outcome"
@@ -185,13 +202,14 @@ class Outcome(Judge):
             if is_copy(path):
                 continue
             acts = [act for act in self.record.by_path[path] if act.after and self._gives(path, act.after, state)]
-            replacers = [[one for one in self.record.replacers(act) if one not in self.record.restored] for act in acts]
+            replacers = [list(filter(self._stands, self.record.replacers(act))) for act in acts]
             if state.kind == "dir" and self._kept_for_content(path):
                 gave_way = [act for act in self.record.by_path[path] if _as_directory(act.after) == state]
                 replacers = [[]] * (len(acts + gave_way) + self._is_left_to_owner(path, state))
             doubts = [self._doubt(others) for others in replacers]
             if state.kind == "dir":  # 0.2.0 lets a new time beat new attributes (decision 16)
-                doubts.append(self.by_release_at(self.world.began, path))
+                later = (act for act in self.record.by_path[path] if act.time >= self.world.began and act.before)
+                doubts += (self.by_release_at(self.world.began, path) for _ in later)
             else:  # it commits a file over its own report of that path, and then takes it for its user's write
                 rivals = (one for act in acts for one in self.record.by_path[path] if one.is_concurrent(act))
                 doubts += (self.by_release(one.time, one.host) for one in rivals if one.after is None)
@@ -203,6 +221,9 @@ class Outcome(Judge):
                 doubts.append("chown -R or chmod -R has changed a kept version (decision 49)")
             replaced = f", which {replacers[-1][0]} has replaced" if acts and replacers[-1] else ", which nobody made"
             self.check(not all(replacers), f"{path or '.'} is {state}{replaced}", next(filter(None, doubts), None))
+
+    def _stands(self, act: Act) -> bool:
+        return act not in self.record.restored and not self.record.is_destroyed(act)
 
     def _may_be_mistaken(self, act: Act, twin: Act) -> bool:
         """Whether all who replaced an act may have seen only an equal, concurrent one."""
@@ -288,16 +309,16 @@ class Joining(Judge):
                 others = [other for other in self.record.by_path[act.path] if other.after == old]
                 settled = [one for one in others if one.number < act.number and one not in self.record.found]
                 standing = [one for one in settled if set(self.record.replacers(one)) <= self.record.found]
-                safe = old is None or not any(self.world.was_everywhere(one, act.time) for one in standing)
+                standing = [one for one in standing if old is not None and self.world.was_everywhere(one, act.time)]
                 doubt = next(filter(None, map(self.record.void.get, standing)), self.by_release(act.time, host.number))
-                self.check(safe, f"{act}, of a new host, has replaced {old} on {host.name}", doubt)
+                self.check(not standing, f"{act}, of a new host, has replaced {old} on {host.name}", doubt)
 
 
 class Order(Judge):
     """A link or a renamed file appears only after all files that were complete on its host when it was made.
 
-    Nothing is promised for a file that is open, or has changed since, nor among pointers of different hosts
-    (docs/limits.md, "Order of changes").
+    Nothing is promised for a file that is open, or has changed since, nor among pointers of different hosts. A rename
+    while the agent is down or the tree is paused is an ordinary write (docs/limits.md, "Order of changes").
     """
 
     name = "order"
@@ -307,7 +328,8 @@ class Order(Judge):
         self._older: dict[Act, list[Act]] = {}
 
     def user_acted(self, host: Host, acts: list[Act]) -> None:
-        if pointers := [act for act in acts if act.is_pointer and not is_copy(act.path)]:
+        pointers = [act for act in acts if act.is_pointer and not is_copy(act.path)]
+        if pointers := [act for act in pointers if act.after.kind == "link" or host not in self.world.unwatching()]:
             unclosed = host.open_paths()
             older = [
                 act
@@ -318,18 +340,26 @@ class Order(Judge):
             self._older.update(dict.fromkeys(pointers, older))
 
     def agent_changed(self, host: Host, changes: list[Change], arrived: list[Act]) -> None:
-        for pointer in arrived:
-            origin = self.world.hosts[pointer.host]
-            shown, unclosed = self.record.disks[pointer.host].shown, origin.open_paths()
-            for file in self._older.get(pointer, ()):
-                if shown.get(file.path) is file and file.path not in unclosed:
-                    fault = f"{host.name} has {pointer} before {file}"
-                    self.check(not self.record.is_behind(host.number, file), fault, self._doubt(host, pointer, file))
+        self.check_all(case for pointer in arrived for case in self._cases(host, pointer))
+
+    def _cases(self, host: Host, pointer: Act) -> Iterator[Case]:
+        shown, unclosed = self.record.disks[pointer.host].shown, self.world.hosts[pointer.host].open_paths()
+        for file in self._older.get(pointer, ()):
+            if shown.get(file.path) is file and file.path not in unclosed:
+                holds = not self.record.is_behind(host.number, file)
+                was_here = holds and self.world.had_before(host, file, pointer.time)
+                doubt = None if was_here else self._doubt(host, pointer, file)
+                yield holds, f"{host.name} has {pointer} before {file}", doubt
+
+    def _may_lag(self, file: Act) -> bool:
+        """Whether an ordinary write may overtake a file. Small ones go in the order of their scans, unless missed."""
+        return file.moved or file.after.size >= SMALL or not self.world.is_calm(file.time, self.world.now)
 
     def _doubt(self, host: Host, pointer: Act, file: Act) -> str | None:
-        if any(act.after == pointer.after and act is not pointer for act in self.record.by_path[pointer.path]):
+        twins = (act for act in self.record.by_path[pointer.path] if act.after == pointer.after)
+        if any(not pointer.follows(twin) and file not in self._older.get(twin, ()) for twin in twins):
             return "two acts have made the same pointer"
-        if pointer in self.world.unwatched:
+        if pointer in self.world.unwatched and pointer.after.kind != "link" and self._may_lag(file):
             return UNWATCHED
         if self.record.is_older(file) and self._mass_deleted(file.host, file.time):
             return "a file that was replaced by an older one is held with a deletion"
@@ -349,7 +379,8 @@ class Order(Judge):
         refused = (one for one in ancestors(file.path) if self.world.refused_at.get((host, one), 0) > file.time)
         if file.path in self.record.disks[host.number].view and any(map(self.record.is_below_a_user, refused)):
             return REFUSED_OWNER
-        by_release = self.by_release(file.time, host.number, pointer.host)
+        is_at_risk = (file.moved or file.after.size >= SMALL) and not self.world.is_calm(file.time, self.world.now)
+        by_release = self.by_release(file.time, host.number, pointer.host) if is_at_risk else None
         return self.record.void.get(file) or self.record.void.get(pointer) or by_release
 
 
@@ -384,14 +415,16 @@ class Rights(Judge):
                 self._readers[view[path].secret] |= _readers(view, path)
             gained = _readers(view, path) - self._readers[view[path].secret]
             safe = not gained or view[path].secret in resolved or self._both_take_effect(host, path)
-            doubt = None if safe else self._doubt(host, path)
+            doubt = self._doubt(host, path)
             self.check(safe, f"users {sorted(gained)} can read {path} = {view[path]} on {host.name}", doubt)
             self._readers[view[path].secret] |= gained
 
     def _doubt(self, host: Host, path: str) -> str | None:
         """0.2.0 may disclose a file on its own host, and pass on what it has made of the path or a directory above."""
         places = (path, *ancestors(path))
-        origins = (act for place in places for act in self.record.by_path[place] if act.time >= self.world.began)
+        origins = [act for place in places for act in self.record.by_path[place] if act.time >= self.world.began]
+        if not origins and not is_copy(path):
+            return None
         doubts = (self.by_release(act.time, act.host) for act in origins)
         merged = RELEASE if self.world.merged_by_release.intersection(places) else None
         return self.by_release(self.world.now, host.number) or merged or next(filter(None, doubts), None)
@@ -528,8 +561,8 @@ class Holds(Judge):
             others = [other.view for other in self.record.disks if other is not disk]
             kept = {path for path in real if path not in disk.view and all(path in view for view in others)}
             kept -= {act.path for act in deletions if any(map(act.is_concurrent, self.record.rivals(act)))}
-            if any(self.world.troubled(one, self.world.now - 5 * SECOND) for one in self.world.hosts):
-                doubt = "a host was in trouble in the last 5 s"
+            if self.world.troubled(host, self.world.now - HOLDING, "pause", "stall", "full"):
+                doubt = "the host could not scan in the last 5 s"
             self.check(held.gone >= len(kept), f"{told}, but the others have {len(kept)} that it lacks", doubt)
 
 
@@ -599,8 +632,8 @@ class Locks(Judge):
             return
         vanished = [one.start for one in troubles if one.start > old.since] + [old.lost_at] * bool(old.lost_at)
         ago = self.world.now - min(vanished, default=self.world.now)
-        doubt = self.by_release(old.since, old.host.number, host.number)
-        if self.world.troubled(host, old.since, "down"):
+        doubt = self.by_release(old.since, host.number)
+        if host is not old.host and self.world.troubled(host, old.since, "down"):
             doubt = doubt or "the second holder has restarted"
         fault = f"{host.name} gets a lock {ago / SECOND:.1f} s after the vanishing of {old.host.name}, which holds it"
         self.check(ago >= self.GRACE, fault if vanished else f"{host.name} and {old.host.name} hold one lock", doubt)
@@ -613,6 +646,9 @@ class Progress(Judge):
     LIMIT, _INDEX_TIMEOUT, _VIEW_TIMEOUT = 20 * SECOND, 25 * SECOND, 40 * SECOND
 
     def trouble_ends(self, host: Host) -> None:
+        self.check_all(self._cases(host))
+
+    def _cases(self, host: Host) -> Iterator[Case]:
         since = self.world.now - self.LIMIT
         others = [one for one in self.world.hosts if one is not host and not self.world.troubled(one, since)]
         for origin, other in permutations(others, 2):
@@ -620,8 +656,9 @@ class Progress(Judge):
                 if act.time < since and act.host == origin.number and not is_copy(act.path):
                     fault = f"{other.name} still lacks {act}, while only {host.name} is in trouble"
                     excuse = self._awaits_index(host, act, other) or self._awaits_view(host, act, other)
-                    doubt = self._doubt(act, other) or excuse
-                    self.check(not self.record.is_behind(other.number, act), fault, doubt)
+                    was_there = self.world.had_before(other, act, self.world.began)
+                    doubt = None if was_there else self._doubt(act, other) or excuse
+                    yield not self.record.is_behind(other.number, act), fault, doubt
 
     def _awaits_view(self, host: Host, act: Act, other: Host) -> str | None:
         """The exemption while only one of two hosts has a third one online, which is cut off one way."""
@@ -645,7 +682,9 @@ class Progress(Judge):
         pair = self.world.hosts[act.host], other
         if any(one.in_doubt or one.joining for one in pair):
             return "one of the two trees is in doubt, or has not joined"
-        if any(one in self.world.held_since for one in pair) or pair[0] in self.world.in_grace:
+        deletions = sum(one.host == act.host and one.after is None for one in self.record.acts)
+        is_waiting = pair[0] in self.world.in_grace and deletions >= MASS
+        if is_waiting or any(one in self.world.held_since for one in pair):
             return "one of the two hosts holds a deletion"
         is_directory = act.after is not None and act.after.kind == "dir"
         return REFUSED_OWNER if is_directory and self.record.is_below_a_user(act.path) else self.record.void.get(act)
@@ -653,6 +692,7 @@ class Progress(Judge):
 
 class Together(Judge):
     """A directory that is renamed to a new name appears in one step, with all closed files that are unchanged since.
+    As for `Order`, its agent must be watching.
 
     While no host is in trouble, a small write reaches all hosts at once, and overtakes any transfer. Slow disks and
     lost frames may delay it by seconds.
@@ -666,29 +706,31 @@ class Together(Judge):
         self._content: dict[Act, list[Act]] = {}
 
     def user_acted(self, host: Host, acts: list[Act]) -> None:
-        for act in acts:
+        for act in acts if host not in self.world.unwatching() else ():
             is_new = len(self.record.by_path[act.path]) == 1
             if act.moved and is_new and act.after is not None and act.after.kind == "dir":
                 inside = (one for one in acts if act.path in ancestors(one.path) and not is_copy(one.path))
                 self._content[act] = [one for one in inside if one.path not in host.open_paths()]
 
     def agent_changed(self, host: Host, changes: list[Change], arrived: list[Act]) -> None:
-        for directory in arrived:
-            for act in self._content.get(directory, ()):
-                if not any(self.record.rivals(act)):
-                    fault = f"{host.name} has the renamed {directory.path} without {act}"
-                    having = (one for one, disk in enumerate(self.record.disks) if disk.arrived & directory.bit)
-                    relays = (one for one in having if self.record.is_behind(one, act))
-                    doubt = self.record.void.get(act) or self.by_release(act.time, act.host, *relays)
-                    if self.world.troubled(host, act.time, "full"):
-                        doubt = "the disk is full"
-                    if self._changed_while_apart(host, directory):
-                        doubt = "the directory has changed since, while the hosts were apart"
-                    if directory in self.world.unwatched:
-                        doubt = UNWATCHED
-                    if self._is_made_elsewhere(directory):
-                        doubt = "another host has made a directory of the same name"
-                    self.check(not self.record.is_behind(host.number, act), fault, doubt)
+        self.check_all(case for directory in arrived for case in self._cases(host, directory))
+
+    def _cases(self, host: Host, directory: Act) -> Iterator[Case]:
+        for act in self._content.get(directory, ()):
+            if not any(self.record.rivals(act)):
+                having = (one for one, disk in enumerate(self.record.disks) if disk.arrived & directory.bit)
+                relays = (one for one in having if self.record.is_behind(one, act))
+                doubt = self.record.void.get(act) or self.by_release(act.time, *relays)
+                if self.world.troubled(host, act.time, "full"):
+                    doubt = "the disk is full"
+                if self._changed_while_apart(host, directory):
+                    doubt = "the directory has changed since, while the hosts were apart"
+                if directory in self.world.unwatched:
+                    doubt = UNWATCHED
+                if self._is_made_elsewhere(directory):
+                    doubt = "another host has made a directory of the same name"
+                fault = f"{host.name} has the renamed {directory.path} without {act}"
+                yield not self.record.is_behind(host.number, act), fault, doubt
 
     def _is_made_elsewhere(self, act: Act) -> bool:
         """Whether another host has made an equal directory, or any in place of a renamed one above."""
@@ -709,9 +751,9 @@ class Together(Judge):
     def converged(self) -> None:
         world, scenario = self.world, self.world.scenario
         is_slow = scenario.loss or scenario.jitter_us or scenario.slow_jobs
-        deadline = (self._SLOW if is_slow else self._PROMPT) + self._queueing_delay()
-        for act in self.record.acts:
-            if act.time > START and self._is_small_write(act) and world.is_calm(act.time, act.time + deadline):
+        for act in filter(self._is_small_write, self.record.acts):
+            deadline = (self._SLOW if is_slow else self._PROMPT) + self._queueing_delay(act)
+            if act.time > START and world.is_calm(act.time, act.time + deadline):
                 others = (host for host in world.hosts if host.number != act.host)
                 times = [world.first_arrivals.get((host, act), act.time) for host in others]
                 took = ", ".join(f"{(time - act.time) / SECOND:.3f} s" for time in times)
@@ -726,16 +768,16 @@ class Together(Judge):
     def _doubt(self, act: Act) -> str | None:
         if self._lost_its_source(act):
             return "a receiver has lost its own copy of the content"
-        near = (one for one in self.record.acts if abs(one.time - act.time) < 60 * SECOND)
-        if sum(one.after is None for one in near) >= MASS:
-            return "a mass deletion may be held"
-        return self.record.void.get(act) or self.by_release(act.time, act.host)
+        if any(self.holds_rights(host.number, act) for host in self.world.hosts):
+            return HELD_RIGHTS
+        return self.record.void.get(act)
 
-    def _queueing_delay(self) -> int:
-        """For how long (ns) frames wait in the FIFOs that large files fill. A batch and its unlock pass each one."""
-        scenario, queue = self.world.scenario, Rules().send_queue
-        senders = {op.host for op in scenario.operations if op.n >= queue and scenario.rate_mbit}
-        return 2 * len(senders) * queue * 8000 // scenario.rate_mbit if senders else 0
+    def _queueing_delay(self, act: Act) -> int:
+        """For how long (ns) an act waits in the FIFOs that large files fill. Its batch and its unlock pass each one."""
+        rate, queue = self.world.scenario.rate_mbit, Rules().send_queue
+        near = (one for one in self.record.acts if abs(one.time - act.time) < self._SLOW)
+        senders = {one.host for one in near if one.after is not None and one.after.size >= queue}
+        return 2 * len(senders) * queue * 8000 // rate if rate else 0
 
     def _is_small_write(self, act: Act) -> bool:
         """Whether an act writes a small file, and is the only one since the start at its path and above it."""
@@ -744,7 +786,7 @@ class Together(Judge):
         if any(is_copy(one.path) and one.time == act.time and one.before == act.after for one in self.record.acts):
             return False  # `resolve` has renamed a copy, which is a pointer
         others = (one for path in (act.path, *ancestors(act.path)) for one in self.record.by_path[path])
-        return act.after.size < 10_000 and all(one is act or one.time <= START for one in others)
+        return act.after.size < SMALL and all(one is act or one.time <= START for one in others)
 
 
 class Wire(Judge):
@@ -790,7 +832,8 @@ class Wire(Judge):
         doubt = doubt or (LOST_LIST if excess <= min(self._unlisted, size) else None)
         early = (act.after.size for act in writes if act.after is not None and self._may_be_deferred(act))
         doubt = doubt or (PUSHED_EARLY if excess <= min(sum(early), self._MAX_PUSHED) else None)
-        self.check(excess <= 0, f"{self._sent} bytes were sent for {size}", doubt)
+        # These allowances have a limit. Beyond it the case fails, so it is judged unless it needs one.
+        self.check(excess <= 0, f"{self._sent} bytes were sent for {size}", doubt if excess > 0 else None)
 
     def _may_be_deferred(self, act: Act) -> bool:
         """Whether a write goes with a rename, so soon after the hosts have met that they may not be caught up yet."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from functools import partial
@@ -16,7 +17,8 @@ from l2sync.schema.requests import Reply
 from . import disk
 from .host import CURRENT, Host
 from .judges import MASS, UNDONE
-from .record import Knowledge
+from .kernel import SECOND
+from .record import ERASED, ROLLED_BACK, Knowledge
 from .scenario import Operation
 from .users import User
 from .world import Snapshot, World
@@ -24,6 +26,8 @@ from .world import Snapshot, World
 _KEEP: tuple[requests.Keep, ...] = ("newest", "ours", "theirs", "both")
 _STEP_MS = 0.1
 _FRAMES_S = 0.2
+_UNHELD = 60 * SECOND
+"""For so long, a restore may undo a mass deletion that its agent has not judged yet."""
 
 
 async def carry_out(world: World, op: Operation) -> None:
@@ -123,19 +127,22 @@ class Commands:
         for host in world.hosts:
             if host.in_doubt and op.n:
                 world.record.may_count_as_new(host.number, world.now, world.unsettled(host), "approved as it is")
+        began = world.now
         if not op.n:
-            self._note_undone()
+            self._note_undone(began)
         reply = None
         with trio.move_on_after(30, shield=True):
             reply = await self._ask(requests.DecideQuery(tree) if op.n else requests.RestoreQuery(tree))
         if not op.n:
-            self._note_undone()
+            self._note_undone(began)
         return reply
 
-    def _note_undone(self) -> None:
+    def _note_undone(self, began: int) -> None:
         """Tell the oracle which acts a restore of the tree may undo, from its start to its end."""
         world = self._world
-        deletions = [act for act in world.record.acts if act.after is None]
+        recent = Counter(act.host for act in world.record.acts if act.after is None and act.time > began - _UNHELD)
+        held = [act for act in world.record.acts if recent[act.host] >= MASS or world.has_held(act.host, began)]
+        deletions = [act for act in held if act.after is None]
         for act in world.record.acts:
             is_unsent_directory = act.after and act.after.kind == "dir" and not world.was_everywhere(act, world.now)
             if world.hosts[act.host].in_doubt and (act.after is None or is_unsent_directory):
@@ -144,7 +151,7 @@ class Commands:
                 world.record.void[act] = UNDONE
         if len(deletions) >= MASS:
             paths = {act.path for act in deletions}
-            others = (act for act in world.record.acts if act.after is not None)
+            others = (act for act in held if act.after is not None)
             unsent = (act for act in others if act.after.kind == "dir" or not world.was_everywhere(act, world.now))
             undone = deletions + [act for act in unsent if act.path in paths or act.after.kind == "dir"]
             world.record.void.update({act: UNDONE for act in undone if act not in world.record.void})
@@ -298,7 +305,7 @@ class Faults:
                 self._empty()
                 disk.put_image(self._disk.root, snapshot.tree, exact=not op.n)
                 disk.put_image(self._disk.state, snapshot.state, exact=not op.n)
-                self._replaced(snapshot.knowledge.copy(), "lost in a rollback")
+                self._replaced(snapshot.knowledge.copy(), ROLLED_BACK)
                 world.record.may_count_as_new(host.number, world.now, snapshot.unsettled, "unsent in a snapshot")
                 world.record.unconfirmed.update(dict.fromkeys(snapshot.replaced_unsent, world.now))
 
@@ -330,7 +337,7 @@ class Faults:
                 self._copy_tree(disk.without_private(disk.take_image(world.hosts[0].disk.root)))
             else:
                 disk.erase(self._disk.root, 0o755)
-                self._replaced(Knowledge(), "lost with a disk")
+                self._replaced(Knowledge(), ERASED)
                 world.record.may_count_as_new(host.number, world.now, [""], "the root of a new host")
             first = len(world.record.acts) - (not op.n)
             if op.path:
@@ -364,5 +371,5 @@ class Faults:
         host, world = self._host, self._world
         unsettled = world.unsettled(world.hosts[0])
         disk.put_image(self._disk.root, image, exact=False)
-        self._replaced(world.record.disks[0].copy(), "lost with a disk")
+        self._replaced(world.record.disks[0].copy(), ERASED)
         world.record.may_count_as_new(host.number, world.now, unsettled, "copied while it was being synced")

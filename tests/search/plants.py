@@ -36,6 +36,15 @@ PLANTS = {
             ),
         ),
     ),
+    "no-overtaking": Plant(
+        "a small change waits for a large one",
+        ("together",),
+        (
+            Edit(
+                "l2sync/node/batches/batch_pacing.py", "return len(batch.entries) <= MAX_URGENT and", "return False and"
+            ),
+        ),
+    ),
     "restore-discloses": Plant(
         "restore ignores the directories that protected a file, as in 0.2.0",
         ("rights",),

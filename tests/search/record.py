@@ -10,6 +10,7 @@ from .disk import State, View, ancestors, is_copy, is_stashed, original_name
 
 Change = tuple[str, State | None, State | None]
 """A path, and what stood there before and after."""
+DESTROYED = ERASED, ROLLED_BACK = "lost with a disk", "lost in a rollback"
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -223,6 +224,15 @@ class Record:
             return False
         earlier = (one.after for one in self.by_path[act.path] if one.after is not None and one.number < act.number)
         return any(one.mtime_ns > act.after.mtime_ns for one in earlier)
+
+    def changes_rights(self, act: Act) -> bool:
+        """Whether an act gives a path another kind, mode, owner or group than some other act does."""
+        states = (one.after for one in self.by_path[act.path] if one.after is not None)
+        return act.after is not None and any(one[:5] != act.after[:5] for one in states)
+
+    def is_destroyed(self, act: Act) -> bool:
+        """Whether the only disks that an act had reached were erased or set back."""
+        return self.void.get(act) in DESTROYED
 
     def is_below_a_user(self, path: str) -> bool:
         """Whether a directory above a path has ever been another user's than root's."""

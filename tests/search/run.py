@@ -29,6 +29,7 @@ from .kernel import SECOND
 from .operations import Commands, act_at_once, carry_out
 from .runner import RELEASED
 from .scenario import Operation, Outcome, Scenario
+from .simulated_hashing import SimulatedHashing
 from .world import Trouble, World
 
 CONVERGENCE = 90 * SECOND
@@ -65,6 +66,8 @@ def _run(scenario: Scenario, finish: Callable[[Outcome], NoReturn], main: Callab
     kernel.own_mounts()
     kernel.mount_tmpfs(_HOME, 1 << 20)
     world = World(scenario, _HOME, finish)
+    if scenario.hashing_ms:
+        SimulatedHashing(scenario.seed, scenario.hashing_ms, lambda: world.working).install()
     gc.disable()  # when it runs depends on what the process did before it forked
     scheduling = import_module("trio._core._run")  # as pytest-trio does for Hypothesis
     scheduling._ALLOW_DETERMINISTIC_SCHEDULING = True  # noqa: SLF001
@@ -94,9 +97,11 @@ def _log(world: World, logger: object, level: str, fields: dict[str, Any]) -> No
         agent.host.has_joined = True
     if agent and fields["event"] in ("peer_online", "peer_offline"):
         world.is_online[agent.host, fields["peer"]] = fields["event"] == "peer_online"
-    if agent and fields["event"] == "index_not_writable":
-        world.index_refused.add(agent.host.number)
+    if agent and fields["event"] == "index_not_writable" and agent.host.released and agent.host.full:
+        world.index_refused.setdefault(agent.host.number, world.now)
     if agent and fields["event"] == "private_directory_restored":  # `chown -R` has cost it all that was staged
+        if not any(op.do in ("chown_all", "chmod_all") and not op.path for op in world.scenario.operations):
+            world.fail("errors", f"{agent.host.name} distrusts a private directory that no user has changed")
         world.troubles.append(Trouble(agent.host, "untrusted", world.now - 5 * SECOND, world.now))
     if agent and fields["event"] == "entries_failed" and fields["reason"].endswith(_BY_HAND):
         world.refused_at[agent.host, fields["path"]] = world.now
@@ -209,7 +214,8 @@ def _set_by_hand(host: Host, path: str) -> None:
     own = views[host.number].get(path)
     wanted = next((view[path] for view in views if view.get(path, own) != own and _is_mixed(view, path)), None)
     if wanted is not None and world.record.is_below_a_user(path):
-        world.exempt[f"convergence: {REFUSED_OWNER}"] += 1
+        for counts in (world.exempt, world.excused):
+            counts[f"convergence: {REFUSED_OWNER}"] += 1
         act_at_once(host, Operation("chown", path=path, n=wanted.uid))
         act_at_once(host, Operation("chmod", path=path, n=wanted.mode))
 

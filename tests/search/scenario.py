@@ -7,7 +7,7 @@ from pathlib import Path
 import msgspec
 
 
-class Operation(msgspec.Struct, frozen=True, omit_defaults=True):
+class Operation(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
     """What a user or an administrator does on a host, or a fault. `operations` says what the fields mean for each."""
 
     do: str
@@ -29,7 +29,7 @@ class Operation(msgspec.Struct, frozen=True, omit_defaults=True):
         return " ".join(filter(None, [self.do, self.path, self.other, *numbers]))
 
 
-class Scenario(msgspec.Struct, frozen=True, omit_defaults=True):
+class Scenario(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
     """A cluster, and what happens to it once it is in sync."""
 
     seed: int
@@ -48,6 +48,8 @@ class Scenario(msgspec.Struct, frozen=True, omit_defaults=True):
     mtu: int = 1500
     slow_jobs: float = 0.0
     """The share of disk jobs that take up to 100 ms, instead of less than one."""
+    hashing_ms: int = 0
+    """If set, files from `simulated_hashing.LARGE` on are hashed in the background, for up to so long."""
     approve: bool = False
     """Whether the administrator approves what is rightly held at the end. If not, he restores it."""
 
@@ -71,9 +73,11 @@ class Outcome(msgspec.Struct):
     trace: str = ""
     """A hash of all frames and of the history, each with its time."""
     judged: dict[str, int] = {}
-    """By judge: the number of cases that it decided."""
+    """By judge: the number of cases that no exemption covered."""
     exempt: dict[str, int] = {}
-    """By "judge: reason": the number of cases that it left undecided."""
+    """By "judge: reason": the number of cases that the exemption covered."""
+    excused: dict[str, int] = {}
+    """The same, for only those that would have failed."""
     transitions: list[str] = []
     branches: bytes = b""
     """One byte for each branch of `loader.Loader.branches`: 1 if it was taken."""

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from .__main__ import main
-from .generator import make
+from .generator import OPERATIONS, make, mutate
 from .loader import ROOT
 from .plants import PLANTS
 from .runner import Runner, Unavailable
@@ -36,7 +36,7 @@ def assert_passes(runner: Runner, scenario: Scenario) -> None:
     assert not outcome.fault, "\n".join([*outcome.history[-100:], f"seed {scenario.seed}: {outcome.judge}"])
 
 
-@pytest.mark.seeds(quick=9, deep=200, step=SEEDS_PER_TEST)
+@pytest.mark.seeds(quick=16, deep=200, step=SEEDS_PER_TEST)
 def test_scenarios_keep_all_promises(runner: Runner, seed: int) -> None:
     """To shrink one that fails: tools/search --from SEED --seeds 1"""
     for number in range(seed, seed + SEEDS_PER_TEST):
@@ -116,6 +116,37 @@ def test_a_file_that_is_no_scenario_is_refused(option, capsys):
     with pytest.raises(SystemExit, match="2"):
         main([option, __file__])
     assert "is no scenario" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("rest", "reason"),
+    [
+        ('"operation": []', "unknown field `operation`"),
+        ('"operations": [{"do": "wrte"}]', "no operation 'wrte'"),
+        ('"operations": [{"do": "write", "host": 2}]', "on host 2, of 2"),
+    ],
+)
+def test_a_misspelt_scenario_is_refused(rest, reason, tmp_path, capsys):
+    (file := tmp_path / "case.json").write_text(f'{{"seed": 1, {rest}}}')
+    with pytest.raises(SystemExit, match="2"):
+        main(["--replay", str(file)])
+    assert reason in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("option", ["--coverage", "--out"])
+def test_a_place_for_results_that_cannot_be_written_is_refused_before_the_search(option, capsys):
+    with pytest.raises(SystemExit, match="2"):
+        main([option, f"{__file__}/below"])
+    assert "can't be written: Not a directory" in capsys.readouterr().err
+
+
+def test_all_stored_and_generated_operations_are_known():
+    scenarios = [*map(Scenario.load, CASES), *map(make, range(500))]
+    assert {op.do for one in scenarios for op in (*one.initial, *one.operations)} == OPERATIONS
+
+
+def test_a_scenario_without_operations_can_be_mutated():
+    assert mutate(Scenario(1), 2).operations
 
 
 @pytest.mark.parametrize("name", PLANTS)

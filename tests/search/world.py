@@ -25,15 +25,11 @@ from tests.rig.simulated_segment import Rules, SimulatedSegment
 from . import judges
 from .disk import Image, View, ancestors
 from .host import AgentProcess, Host
-from .kernel import SECOND, START, Timeline
+from .kernel import MS, SECOND, START, Timeline
 from .record import Act, Knowledge, Record, changes, same_content
 from .scenario import Outcome, Scenario
 from .simulated_io import Switch
 
-_WATCHING = SECOND // 2
-"""How long an agent may take to watch a directory."""
-_HOLDING = 5 * SECOND
-"""How long deletions may wait before they are held."""
 _RECOVERY = 30 * SECOND
 """For how long the end of a trouble may cause work or delays."""
 _OF_CHANGES = frozenset(kind for kind, row in FRAME_KINDS.items() if row.of_change) - {Kind.ACK}
@@ -74,7 +70,7 @@ class World:
         self.scenario, self._finish = scenario, finish
         self.timeline = Timeline(scenario.seed, self._crashed)
         self.history: list[str] = []
-        self.judged, self.exempt = Counter[str](), Counter[str]()
+        self.judged, self.exempt, self.excused = Counter[str](), Counter[str](), Counter[str]()
         self.transitions: set[str] = set()
         self.troubles: list[Trouble] = []
         self.began = sys.maxsize
@@ -92,13 +88,18 @@ class World:
         """Agents that have ended. They are kept, so that no finalizer runs their code."""
         self.unwatched: set[Act] = set()
         """The renames that no watch may have seen."""
+        self._watching = (500 if scenario.slow_jobs else 150) * MS
+        """How long an agent may take to watch a directory, or to scan a rename."""
         self.held_since: dict[Host, int] = {}
         self.in_grace: set[Host] = set()
         """The hosts that hold a mass deletion, from the start of its grace period."""
+        self._hold_ended_at: dict[Host, int] = {}
         self.refused_at: dict[tuple[Host, str], int] = {}
         """By host and directory: when its new owner or mode was last refused there."""
-        self.index_refused: set[int] = set()
-        """The numbers of the hosts that could not write a scan's entries to their index."""
+        self.index_refused: dict[int, int] = {}
+        """By number of a host with 0.2.0: when its full index first refused a scan's entries."""
+        self.working: AgentProcess
+        """The agent whose disk job runs, or has run last."""
         self.serials = count(1)
         self.key_file = home / "cluster.key"
         write_key(self.key_file)
@@ -134,7 +135,7 @@ class World:
     def finish(self, judge: str = "", fault: str = "") -> NoReturn:
         fault, *history = (text.encode(errors="backslashreplace").decode() for text in (fault, *self.history))
         self._trace.update("".join(history).encode())
-        counts = dict(self.judged), dict(self.exempt)
+        counts = dict(self.judged), dict(self.exempt), dict(self.excused)
         self._finish(Outcome(judge, fault, history, self._trace.hexdigest(), *counts, sorted(self.transitions)))
 
     async def guarded(self, task: Callable[[], Awaitable[object]]) -> None:
@@ -193,7 +194,7 @@ class World:
 
     def _is_watched(self, host: Host, acts: list[Act]) -> bool:
         """Whether an agent has had the time to watch the directories above these acts."""
-        shown, since = self.record.disks[host.number].shown, self.now - _WATCHING
+        shown, since = self.record.disks[host.number].shown, self.now - self._watching
         above = (shown.get(path) for act in acts for path in ancestors(act.path))
         is_new = any(one and not (one.moved and one in acts) and self.arrival(host, one) > since for one in above)
         return not is_new and not self.troubled(host, since, "down", "pause", "stall", "full")
@@ -218,7 +219,8 @@ class World:
 
     def hold_ended(self, host: Host, has_lapsed: bool) -> None:
         self.in_grace.discard(host)
-        since, self.commanded_at = self.held_since.pop(host, self.now) - _HOLDING, self.now
+        self._hold_ended_at[host] = self.now
+        since, self.commanded_at = self.held_since.pop(host, self.now) - judges.HOLDING, self.now
         if has_lapsed:
             arrivals = {act for (one, act), time in self._arrivals.items() if one is host and time >= since}
             self.record.hold_lapsed(host.number, arrivals)
@@ -237,7 +239,9 @@ class World:
     def trouble(self, host: Host, kind: str) -> Iterator[None]:
         self.troubles.append(trouble := Trouble(host, kind, self.now))
         if kind == "down":  # the events of renames that are not scanned yet end with the process
-            recent = (act for act in self.record.acts if act.time > self.now - _WATCHING and act.host == host.number)
+            recent = (
+                act for act in self.record.acts if act.time > self.now - self._watching and act.host == host.number
+            )
             self.unwatched.update(act for act in recent if act.moved)
         try:
             yield
@@ -257,6 +261,15 @@ class World:
         is_asked = self.held_since or self.now < self.commanded_at + _RECOVERY
         return bool(self.now < self.began or is_asked or not self.is_calm(self.now, self.now))
 
+    def unwatching(self) -> set[Host]:
+        """The hosts whose agent is down, or whose tree is paused."""
+        return {one.host for one in self.troubles if one.end is None and one.kind in ("down", "pause")}
+
+    def has_held(self, number: int, since: int) -> bool:
+        """Whether a host has held a deletion since a time, or waited for it to be undone."""
+        host = self.hosts[number]
+        return host in self.in_grace or host in self.held_since or self._hold_ended_at.get(host, -1) >= since
+
     def troubled(self, host: Host, since: int, *kinds: str) -> bool:
         """Whether a host has had trouble since a time: of one of these kinds, or of any."""
         own = (one for one in self.troubles if one.host is host and one.lasted_until(since))
@@ -265,6 +278,10 @@ class World:
     def arrival(self, host: Host, act: Act) -> int:
         """When the result of an act appeared on a host that has it."""
         return self._arrivals.get((host, act), act.time)
+
+    def had_before(self, host: Host, act: Act, time: int) -> bool:
+        """Whether the result of an act was on a host before a time."""
+        return bool(self.record.disks[host.number].arrived & act.bit) and self.arrival(host, act) < time
 
     def was_everywhere(self, act: Act, time: int) -> bool:
         others = (host for host in self.hosts if host.number != act.host)
@@ -281,7 +298,8 @@ class World:
         for host, other in zip(self.hosts[1:], others, strict=True):
             for path, one, two in changes(first, other):
                 if one and two and one[:-1] == two[:-1] and self._has_stale_time(path, 0, host.number):
-                    self.exempt["convergence: 0.2.0 has an outdated time of a directory"] = 1
+                    reason = "convergence: 0.2.0 has an outdated time of a directory"
+                    self.exempt[reason] = self.excused[reason] = 1
                     continue
                 return f"{path or '.'} is {one or 'missing'} on h0, and {two or 'missing'} on {host.name}"
         return None
@@ -292,7 +310,7 @@ class World:
         0.2.0 may also miss the time that its own commit gives a directory whose entry its full index has refused.
         """
         for host in set(hosts).intersection(self.scenario.released):
-            if host in self.index_refused:
+            if self.changed_by_release.get(directory, -1) >= self.index_refused.get(host, sys.maxsize) - judges.HOLDING:
                 return True
             gone = {act.path for act in self.record.acts if act.host == host and act.after is None}
             back = gone.intersection(self.record.disks[host].view)
