@@ -377,7 +377,8 @@ class Order(Judge):
         if any(one is not host and self.record.is_behind(one.number, file) for one in relays):
             return "another host, which could not update the file, relays the pointer"  # it was judged there
         refused = (one for one in ancestors(file.path) if self.world.refused_at.get((host, one), 0) > file.time)
-        if file.path in self.record.disks[host.number].view and any(map(self.record.is_below_a_user, refused)):
+        is_awaited = leads_to_it and file.path not in self.record.disks[host.number].view
+        if not is_awaited and any(map(self.record.is_below_a_user, refused)):
             return REFUSED_OWNER
         is_at_risk = (file.moved or file.after.size >= SMALL) and not self.world.is_calm(file.time, self.world.now)
         by_release = self.by_release(file.time, host.number, pointer.host) if is_at_risk else None
