@@ -152,8 +152,7 @@ class IncomingBatches(Component):
         batch = self.batches.get(key)
         if batch is None or batch.committing or self.staging.overloaded or not self.receive_budget.takes(batch, now):
             return
-        chunks = batch.feed(spans, now)
-        if chunks:
+        if chunks := batch.feed(spans, now):
             batch.progress_at = now
             size = sum(len(data) for _, data in chunks)
             self.received[batch.shared.name] += size

@@ -62,8 +62,7 @@ def _some(paths: Sequence[bytes]) -> str:
 def _near(name: str, known: Iterable[str]) -> str:
     """A hint at the names that may have been meant: similar ones, else some of all."""
     names = sorted(known)
-    near = get_close_matches(name, names, n=3)
-    if near:
+    if near := get_close_matches(name, names, n=3):
         return f"did you mean {' or '.join(near)}?"
     return f"known names: {listed(names, _MOST_NAMED) or 'none'}"
 
