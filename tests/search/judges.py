@@ -346,7 +346,9 @@ class Order(Judge):
         shown, unclosed = self.record.disks[pointer.host].shown, self.world.hosts[pointer.host].open_paths()
         for file in self._older.get(pointer, ()):
             if shown.get(file.path) is file and file.path not in unclosed:
-                holds = not self.record.is_behind(host.number, file)
+                is_gone = file.path not in self.record.disks[host.number].view  # its deletion leaves no trace there
+                is_deleted = is_gone and any(one.after is None for one in self.record.replacers(file))
+                holds = is_deleted or not self.record.is_behind(host.number, file)
                 was_here = holds and self.world.had_before(host, file, pointer.time)
                 doubt = None if was_here else self._doubt(host, pointer, file)
                 yield holds, f"{host.name} has {pointer} before {file}", doubt
