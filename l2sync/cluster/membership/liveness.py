@@ -58,6 +58,8 @@ class Liveness:
         self._told_hears = 0
         self._ping_at: int | None = None
         self._pinged_last = -(1 << 60)
+        self._greeting_at = 0
+        """When the first ping for the newest peer is due. One that comes before it has met this node is of no use."""
         self._check_at: int | None = None
 
     def begin(self, now: int) -> None:
@@ -82,6 +84,7 @@ class Liveness:
         self.cluster_state.report(PeerOnline(peer.id))
         self._callbacks.on_meet(peer, now)
         self._ping_at = now if self._ping_at is None else min(self._ping_at, self._ping_soon(now))
+        self._greeting_at = self._ping_at
 
     def _ping_soon(self, now: int) -> int:
         """When to send the next ping after a peer came or went (ns). The delay lets one ping serve several changes."""
@@ -120,7 +123,7 @@ class Liveness:
         """Set the digests for our pings. If they have changed, ping soon, but only once in ``announce_interval``."""
         if trees != self.trees:
             self.trees = trees
-            soon = max(now, self._pinged_last + self.cluster_state.settings.announce_interval)
+            soon = max(now, self._greeting_at, self._pinged_last + self.cluster_state.settings.announce_interval)
             if self._ping_at is not None:
                 self._ping_at = min(self._ping_at, soon)
 
