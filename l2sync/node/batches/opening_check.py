@@ -167,6 +167,10 @@ class OpeningCheck:
         self.probe.places += map(place_of, sorted(below - self._added))
         self._added |= below
 
+    def note_withheld(self, entries: Iterable[Entry]) -> None:
+        """These entries of the peer wait for another check's opening, while this one may wait for them."""
+        self.withheld |= {one.path: one for one in entries if one.path in self._differences}
+
     def note_conflicts(self, entries: Iterable[Entry], plan: MergePlan) -> None:
         """These entries are merged by this plan. The peer has to see the results of its conflicts, too."""
         for entry in entries if self._differences else ():

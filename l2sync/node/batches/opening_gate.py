@@ -119,8 +119,8 @@ class OpeningGate(Component):
             admitted = without_early_pointers(self.ctx, batch, admitted)
         paths = {entry.path for entry in admitted}
         withheld = [one for one in entries if one.path not in paths and any(one.path in c.withheld for c in checks)]
-        for check in checks:  # one opening may wait for what another one, above or below it, withholds
-            check.withheld |= {one.path: one for one in withheld if check.deferred.keys() & ancestors(one.path)}
+        for check in checks:
+            check.note_withheld(withheld if check.session == batch.key[0] else ())
             admitted += (one for one in check.restrictions(now) if one.path not in paths)
             for path, entry in list(check.deferred.items()):
                 if path in paths or not is_news(shared.tree.get(path), entry):

@@ -52,3 +52,10 @@ def test_a_withheld_pointer_that_has_passed_after_the_timeout_stays(check, point
     assert not check.followers([pointer], 11 * SECOND)
     check.shared.tree.put(pointer)
     assert not list(check.restrictions(12 * SECOND))
+
+
+def test_what_another_check_withholds_counts_only_where_this_one_waits(check):
+    check.withheld.clear()
+    check.note_withheld([entry(b"d/other", Kind.FILE, 3), POINTERS["renamed file"]])
+    assert list(check.withheld) == [b"d/f"]
+    assert [(one.path, one.mode) for one in check.restrictions(SECOND)] == [(b"d/f", 0o600)]
