@@ -410,8 +410,7 @@ class _Reader(TableReader):
         found = list[FeedSection]()
         for number, one in enumerate(tables, 1):
             where = f"{_FEED}[{number}]"
-            feed = self.section(FeedSection, where, one)
-            if feed is not None:
+            if (feed := self.section(FeedSection, where, one)) is not None:
                 self.check(feed, where, lambda feed: _feed_faults(feed, trees))
                 if (feed.queue, feed.tree) in [(other.queue, other.tree) for other in found]:
                     self.fault(

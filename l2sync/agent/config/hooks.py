@@ -90,8 +90,7 @@ class _Reader(TableReader):
             if isinstance(table, dict) and isinstance(line := table.get("run"), str):
                 self.fault(f"{where}.run", "it is a text, but no shell would read it", _as_list(line))
                 continue
-            hook = self.section(HookSection, where, table)
-            if hook is not None:
+            if (hook := self.section(HookSection, where, table)) is not None:
                 hook = msgspec.structs.replace(hook, name=hook_name(table))
                 self.check(hook, where, lambda hook: _faults(hook, trees))
                 found.append((where, hook))

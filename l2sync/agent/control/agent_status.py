@@ -162,8 +162,7 @@ class AgentStatus:
         return f"{tree.name}: {owed}"
 
     def _watched(self, tree: TreeInfo, owed: str | None) -> TreeInfo:
-        watch = self._watches.get(tree.name)
-        if watch is None:
+        if (watch := self._watches.get(tree.name)) is None:
             return tree
         store = self._driver.tree_executors[tree.name].store
         free, size = store.room

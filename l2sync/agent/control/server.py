@@ -329,8 +329,7 @@ class _Conversation:
         if (forbidden := rights_refusal(query, self._rights)) is not None:
             return forbidden
         if isinstance(query, StatusQuery):
-            control_service = self._server.control_service
-            if control_service is None:
+            if (control_service := self._server.control_service) is None:
                 return failure("starting" if self._server.soon else "waiting", self._server.why)
             return success(control_service.status())
         if isinstance(query, HooksQuery) and not self._is_root:
