@@ -358,8 +358,11 @@ class Order(Judge):
         return file.moved or file.after.size >= SMALL or not self.world.is_calm(file.time, self.world.now)
 
     def _doubt(self, host: Host, pointer: Act, file: Act) -> str | None:
-        twins = (act for act in self.record.by_path[pointer.path] if act.after == pointer.after)
-        if any(not pointer.follows(twin) and file not in self._older.get(twin, ()) for twin in twins):
+        acts = self.record.by_path[pointer.path]
+        twins = (act for act in acts if act.after == pointer.after)
+        # An earlier one comes back only if what replaced it on this host doesn't count.
+        may_return = any(act.host == host.number and act in self.record.void for act in acts)
+        if any((may_return or not pointer.follows(twin)) and file not in self._older.get(twin, ()) for twin in twins):
             return "two acts have made the same pointer"
         if pointer in self.world.unwatched and pointer.after.kind != "link" and self._may_lag(file):
             return UNWATCHED
