@@ -360,8 +360,9 @@ class Order(Judge):
     def _doubt(self, host: Host, pointer: Act, file: Act) -> str | None:
         acts = self.record.by_path[pointer.path]
         twins = (act for act in acts if act.after == pointer.after)
-        # An earlier one comes back only if what replaced it on this host doesn't count.
+        # An earlier one comes again only if it is restricted, or if what replaced it on this host doesn't count.
         may_return = any(act.host == host.number and act in self.record.void for act in acts)
+        may_return |= self.record.disks[host.number].view[pointer.path] != pointer.after
         if any((may_return or not pointer.follows(twin)) and file not in self._older.get(twin, ()) for twin in twins):
             return "two acts have made the same pointer"
         if pointer in self.world.unwatched and pointer.after.kind != "link" and self._may_lag(file):
