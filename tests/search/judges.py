@@ -640,7 +640,8 @@ class Locks(Judge):
         vanished = [one.start for one in troubles if one.start > old.since] + [old.lost_at] * bool(old.lost_at)
         ago = self.world.now - min(vanished, default=self.world.now)
         doubt = self.by_release(old.since, host.number)
-        if host is not old.host and self.world.troubled(host, old.since, "down"):
+        has_record = host is old.host and not self.world.troubled(host, old.since, "replaced")
+        if not has_record and self.world.troubled(host, old.since, "down"):
             doubt = doubt or "the second holder has restarted"
         fault = f"{host.name} gets a lock {ago / SECOND:.1f} s after the vanishing of {old.host.name}, which holds it"
         self.check(ago >= self.GRACE, fault if vanished else f"{host.name} and {old.host.name} hold one lock", doubt)
