@@ -92,11 +92,11 @@ class PointerQueue:
         self.withdrawn += ((entry, until) for entry in entries)
 
     def awaits_successors(self, tree: ModTree, now: int) -> bool:
-        """Whether no group may be formed, because a withdrawn entry has no next version yet."""
+        """Whether no group may be formed, as a withdrawn entry has no next version yet. If none comes, it is resent."""
         if self.withdrawn:
-            self.withdrawn = [
-                (old, until) for old, until in self.withdrawn if now < until and tree.get(old.path) == old
-            ]
+            unchanged = [(old, until) for old, until in self.withdrawn if tree.get(old.path) == old]
+            self.maybe_missed.update(old.path for old, until in unchanged if now >= until)
+            self.withdrawn = [(old, until) for old, until in unchanged if now < until]
         return bool(self.withdrawn)
 
     def sent(self, entries: Iterable[Entry]) -> None:
