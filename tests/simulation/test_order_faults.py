@@ -96,3 +96,21 @@ def test_a_paused_host_declines_a_patch(monkeypatch: pytest.MonkeyPatch) -> None
     world.write(origin, b"image", data + b"more")
     world.run(SECOND)
     assert not violations
+
+
+@pytest.mark.parametrize("beside", [100, 4_000_000], ids=["a small file", "a transfer that outlasts the wait"])
+def test_a_link_follows_an_unchanged_file_whose_read_has_failed_once(beside, monkeypatch):
+    world = started(2)
+    origin, other = world.hosts
+    (peer,), caught_up = other.node.ctx.online(), other.node.ctx.trees["www"].caught_up
+    assert world.run(5 * SECOND, lambda: caught_up.with_peer(peer))
+    origin.node.outgoing_batches.pacing.limit(500_000)
+    origin.node.ctx.settings = replace(origin.node.ctx.settings, push_bytes=10_000)
+    read, failures = origin.disk._read, [b"a"]  # noqa: SLF001
+    monkeypatch.setattr(origin.disk, "_read", lambda one: failures.clear() if one.path in failures else read(one))
+    origin.disk.write(b"b", Random(1).randbytes(beside), world.now)
+    origin.disk.write(b"a", Random(2).randbytes(20_000), world.now)
+    world.touch(origin, tree_path(b"a"), tree_path(b"b"))
+    world.symlink(origin, b"link", b"a")
+    assert world.run(30 * SECOND, lambda: b"link" in other.disk.files)
+    assert not failures and b"a" in other.disk.files
