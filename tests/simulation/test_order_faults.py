@@ -106,8 +106,16 @@ def test_a_link_follows_an_unchanged_file_whose_read_has_failed_once(beside, mon
     assert world.run(5 * SECOND, lambda: caught_up.with_peer(peer))
     origin.node.outgoing_batches.pacing.limit(500_000)
     origin.node.ctx.settings = replace(origin.node.ctx.settings, push_bytes=10_000)
-    read, failures = origin.disk._read, [b"a"]  # noqa: SLF001
-    monkeypatch.setattr(origin.disk, "_read", lambda one: failures.clear() if one.path in failures else read(one))
+    handle, failures = origin.disk.handle, [b"a"]
+
+    def fail_once(request):
+        event = handle(request)
+        if isinstance(request, ReadChunks) and (failed := {one.index for one in request.reads if one.path in failures}):
+            failures.clear()
+            return replace(event, chunks=tuple((at, None if at in failed else data) for at, data in event.chunks))
+        return event
+
+    monkeypatch.setattr(origin.disk, "handle", fail_once)
     origin.disk.write(b"b", Random(1).randbytes(beside), world.now)
     origin.disk.write(b"a", Random(2).randbytes(20_000), world.now)
     world.touch(origin, tree_path(b"a"), tree_path(b"b"))
