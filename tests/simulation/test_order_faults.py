@@ -30,6 +30,17 @@ def remove_when_read(world: World, prefix: bytes) -> None:
     world.observer = observe
 
 
+def caught_up_and_slow():
+    """Two hosts, of which the first sends 500 kB/s. Before the second has caught up, links would follow all files."""
+    world = started(2)
+    origin, other = world.hosts
+    (peer,), caught_up = other.node.ctx.online(), other.node.ctx.trees["www"].caught_up
+    assert world.run(5 * SECOND, lambda: caught_up.with_peer(peer))
+    origin.node.outgoing_batches.pacing.limit(500_000)
+    origin.node.ctx.settings = replace(origin.node.ctx.settings, push_bytes=10_000)
+    return world
+
+
 def test_a_withdrawn_batch_of_pointers_is_made_anew() -> None:
     world = started(2)
     origin, other = world.hosts
@@ -46,13 +57,8 @@ def test_a_withdrawn_batch_of_pointers_is_made_anew() -> None:
 
 
 def test_newer_files_that_vanish_do_not_hold_up_a_link() -> None:
-    world = started(2)
+    world = caught_up_and_slow()
     origin, other = world.hosts
-    # Before that, the link would follow a catch-up, and so all files.
-    (peer,), caught_up = other.node.ctx.online(), other.node.ctx.trees["www"].caught_up
-    assert world.run(5 * SECOND, lambda: caught_up.with_peer(peer))
-    origin.node.outgoing_batches.pacing.limit(500_000)
-    origin.node.ctx.settings = replace(origin.node.ctx.settings, push_bytes=10_000)
     remove_when_read(world, b"spool")
     for i in range(8):
         world.write(origin, b"film%d" % i, Random(i).randbytes(250_000))
@@ -100,12 +106,8 @@ def test_a_paused_host_declines_a_patch(monkeypatch: pytest.MonkeyPatch) -> None
 
 @pytest.mark.parametrize("beside", [100, 4_000_000], ids=["a small file", "a transfer that outlasts the wait"])
 def test_a_link_follows_an_unchanged_file_whose_read_has_failed_once(beside, monkeypatch):
-    world = started(2)
+    world = caught_up_and_slow()
     origin, other = world.hosts
-    (peer,), caught_up = other.node.ctx.online(), other.node.ctx.trees["www"].caught_up
-    assert world.run(5 * SECOND, lambda: caught_up.with_peer(peer))
-    origin.node.outgoing_batches.pacing.limit(500_000)
-    origin.node.ctx.settings = replace(origin.node.ctx.settings, push_bytes=10_000)
     handle, failures = origin.disk.handle, [b"a"]
 
     def fail_once(request):

@@ -226,16 +226,22 @@ def test_a_commit_leaves_out_a_path_that_was_reported_and_changed_back_since(pai
     assert not b.receive(a, [a.entries[b"f"]]).changed and (b.root / "f").read_text() == "new"
 
 
-@pytest.mark.parametrize("is_recorded", [True, False])
-def test_a_commit_leaves_out_a_file_whose_directory_was_reported_as_gone_and_is_back(pair, tmp_path, is_recorded):
-    """The file keeps the signature that its commit gave it. The next scan must replace the report all the same."""
-    a, b = pair
+def reported_while_away(a, b, tmp_path):
+    """Sync `d/f`, and move `d` away and back at ``b``. Returns the unrecorded report of a scan in between."""
     (a.root / "d").mkdir()
     (a.root / "d/f").write_text("old")
     b.mirror(a)
     (b.root / "d").rename(tmp_path / "away")
     reported, _ = b.store.look_at([TreePath(b"d")], at_once=True)
     (tmp_path / "away").rename(b.root / "d")
+    return reported
+
+
+@pytest.mark.parametrize("is_recorded", [True, False])
+def test_a_commit_leaves_out_a_file_whose_directory_was_reported_as_gone_and_is_back(pair, tmp_path, is_recorded):
+    """The file keeps the signature that its commit gave it. The next scan must replace the report all the same."""
+    a, b = pair
+    reported = reported_while_away(a, b, tmp_path)
     (a.root / "d/f").write_text("new")
     assert b"d/f" in b.mirror(a).changed and (b.root / "d/f").read_text() == "old"
     if is_recorded:
@@ -246,12 +252,7 @@ def test_a_commit_leaves_out_a_file_whose_directory_was_reported_as_gone_and_is_
 
 def test_a_pending_report_is_corrected_after_a_commit_that_changed_nothing(pair, tmp_path):
     a, b = pair
-    (a.root / "d").mkdir()
-    (a.root / "d/f").write_text("old")
-    b.mirror(a)
-    (b.root / "d").rename(tmp_path / "away")
-    reported, _ = b.store.look_at([TreePath(b"d")], at_once=True)
-    (tmp_path / "away").rename(b.root / "d")
+    reported = reported_while_away(a, b, tmp_path)
     assert b.receive(a, [a.entries[b"d"], a.entries[b"d/f"]]).applied
     corrected, _ = b.store.look_at([TreePath(b"d")], at_once=True)
     b.take(reported)
