@@ -386,9 +386,7 @@ class Order(Judge):
         is_awaited = leads_to_it and file.path not in self.record.disks[host.number].view
         if not is_awaited and any(map(self.record.is_below_a_user, refused)):
             return REFUSED_OWNER
-        is_at_risk = (file.moved or file.after.size >= SMALL) and not self.world.is_calm(file.time, self.world.now)
-        by_release = self.by_release(file.time, host.number, pointer.host) if is_at_risk else None
-        return self.record.void.get(file) or self.record.void.get(pointer) or by_release
+        return self.record.void.get(file) or self.record.void.get(pointer)
 
 
 class Rights(Judge):
@@ -639,10 +637,9 @@ class Locks(Judge):
             return
         vanished = [one.start for one in troubles if one.start > old.since] + [old.lost_at] * bool(old.lost_at)
         ago = self.world.now - min(vanished, default=self.world.now)
-        doubt = self.by_release(old.since, host.number)
         has_record = host is old.host and not self.world.troubled(host, old.since, "replaced")
-        if not has_record and self.world.troubled(host, old.since, "down"):
-            doubt = doubt or "the second holder has restarted"
+        has_forgotten = not has_record and self.world.troubled(host, old.since, "down")
+        doubt = "the second holder has restarted" if has_forgotten else None
         fault = f"{host.name} gets a lock {ago / SECOND:.1f} s after the vanishing of {old.host.name}, which holds it"
         self.check(ago >= self.GRACE, fault if vanished else f"{host.name} and {old.host.name} hold one lock", doubt)
 
@@ -688,8 +685,8 @@ class Progress(Judge):
 
     def _doubt(self, act: Act, other: Host) -> str | None:
         pair = self.world.hosts[act.host], other
-        if any(one.in_doubt or one.joining for one in pair):
-            return "one of the two trees is in doubt, or has not joined"
+        if any(one.joining and not one.has_joined for one in pair):
+            return "one of the two hosts has not joined"
         deletions = sum(one.host == act.host and one.after is None for one in self.record.acts)
         is_waiting = pair[0] in self.world.in_grace and deletions >= MASS
         if is_waiting or any(one in self.world.held_since for one in pair):

@@ -90,6 +90,8 @@ class World:
         """The renames that no watch may have seen."""
         self._watching = (500 if scenario.slow_jobs else 150) * MS
         """How long an agent may take to watch a directory, or to scan a rename."""
+        self._appeared: dict[tuple[Host, str, int], int] = {}
+        """By host, path and inode number: since when that inode has that path."""
         self.held_since: dict[Host, int] = {}
         self.in_grace: set[Host] = set()
         """The hosts that hold a mass deletion, from the start of its grace period."""
@@ -174,8 +176,9 @@ class World:
         moved |= {path for path, inode in before.items() if inode in came and path not in after}
         relinked = {path for path, inode in after.items() if inode in left | came and before.get(path) == inode}
         acts = self.record.user_changed(host.number, self.now, view, set() if by_command else moved, relinked)
-        if moved and not self._is_watched(host, acts):
+        if moved and not self._is_watched(host, acts, before):
             self.unwatched.update(act for act in acts if act.moved)
+        self._note_inodes(host, before)
         self._note_release(host, (act.path for act in acts))
         for act in acts:
             host.note(f"    act {act.number}: {act.path or '.'} = {act.after or 'nothing'}")
@@ -192,11 +195,15 @@ class World:
         for path in paths if host.released else ():
             self.changed_by_release.update(dict.fromkeys((path, *ancestors(path)[-1:]), self.now))
 
-    def _is_watched(self, host: Host, acts: list[Act]) -> bool:
-        """Whether an agent has had the time to watch the directories above these acts."""
-        shown, since = self.record.disks[host.number].shown, self.now - self._watching
-        above = (shown.get(path) for act in acts for path in ancestors(act.path))
-        is_new = any(one and not (one.moved and one in acts) and self.arrival(host, one) > since for one in above)
+    def _note_inodes(self, host: Host, before: dict[str, int]) -> None:
+        new = ((host, path, inode) for path, inode in host.disk.inodes.items() if before.get(path) != inode)
+        self._appeared.update(dict.fromkeys(new, self.now))
+
+    def _is_watched(self, host: Host, acts: list[Act], before: dict[str, int]) -> bool:
+        """Whether an agent has had the time to watch the directories above these acts. ``before``: the old inodes."""
+        since, renamed = self.now - self._watching, {act.path for act in acts if act.moved}
+        above = {path for act in acts for path in ancestors(act.path)} - renamed
+        is_new = any(path not in before or self._appeared.get((host, path, before[path]), 0) > since for path in above)
         return not is_new and not self.troubled(host, since, "down", "pause", "stall", "full")
 
     def agent_worked(self, host: Host, commanded: bool) -> None:
@@ -204,7 +211,9 @@ class World:
         if commanded and host.commands:
             self.user_acted(host, by_command=True)
             return
+        before = host.disk.inodes
         found, arrived = self.record.agent_changed(host.number, host.disk.view())
+        self._note_inodes(host, before)
         for path, _, after in found:
             host.note(f"    the agent: {path or '.'} = {after or 'nothing'}")
         self._note_release(host, (path for path, _, _ in found))
