@@ -386,6 +386,9 @@ class Order(Judge):
         is_awaited = leads_to_it and file.path not in self.record.disks[host.number].view
         if not is_awaited and any(map(self.record.is_below_a_user, refused)):
             return REFUSED_OWNER
+        own = (act for act in self.record.acts if act.host == host.number and act.time >= self.world.began)
+        if self.by_release(file.time, host.number) and any(same_content(act.before, file.after) for act in own):
+            return "0.2.0 doesn't wait for a file whose local source its user has changed"
         return self.record.void.get(file) or self.record.void.get(pointer)
 
 
