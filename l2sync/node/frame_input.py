@@ -68,8 +68,7 @@ class DataFrameReceiver:
     def _not_replayed(self, peer: Peer, span: SymbolSpan) -> Iterator[SymbolSpan]:
         if peer.far:
             peer.replay.widen()
-        fresh = peer.replay.admit_range(span.serial, span.frames)
-        if fresh is None:
+        if (fresh := peer.replay.admit_range(span.serial, span.frames)) is None:
             yield span
             return
         self.counters["replayed"] += span.frames - sum(fresh)

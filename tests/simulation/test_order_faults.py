@@ -8,7 +8,7 @@ from random import Random
 import pytest
 
 from l2sync.modtree import tree_path
-from l2sync.node.api import ReadChunks, TreePaused
+from l2sync.node.api import Observed, ReadChunks, TreePaused
 from l2sync.node.base.context import Context
 from l2sync.node.tree import unsent_changes
 from tests.rig.simulated_segment import Rules
@@ -104,10 +104,12 @@ def test_a_paused_host_declines_a_patch(monkeypatch: pytest.MonkeyPatch) -> None
     assert not violations
 
 
-@pytest.mark.parametrize("beside", [100, 4_000_000], ids=["a small file", "a transfer that outlasts the wait"])
-def test_a_link_follows_an_unchanged_file_whose_read_has_failed_once(beside, monkeypatch):
+@pytest.mark.parametrize("renamed", [False, True], ids=["written", "renamed"])
+@pytest.mark.parametrize("beside", [100, 900_000], ids=["a small file", "its batch outlasts the wait"])
+def test_a_link_follows_an_unchanged_file_whose_read_has_failed_once(beside, renamed, monkeypatch):
     world = caught_up_and_slow()
     origin, other = world.hosts
+    origin.node.outgoing_batches.pacing.limit(100_000)
     handle, failures = origin.disk.handle, [b"a"]
 
     def fail_once(request):
@@ -120,7 +122,10 @@ def test_a_link_follows_an_unchanged_file_whose_read_has_failed_once(beside, mon
     monkeypatch.setattr(origin.disk, "handle", fail_once)
     origin.disk.write(b"b", Random(1).randbytes(beside), world.now)
     origin.disk.write(b"a", Random(2).randbytes(20_000), world.now)
-    world.touch(origin, tree_path(b"a"), tree_path(b"b"))
+    paths = tree_path(b"a"), tree_path(b"b")
+    seen = tuple(one for one in origin.disk.scan(None).observations if one.path in paths)
+    world.report(origin, Observed("www", seen, looked=paths, renamed=frozenset(paths if renamed else ())))
+    assert world.run(SECOND, lambda: not failures)
     world.symlink(origin, b"link", b"a")
     assert world.run(30 * SECOND, lambda: b"link" in other.disk.files)
-    assert not failures and b"a" in other.disk.files
+    assert b"a" in other.disk.files

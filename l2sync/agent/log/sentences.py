@@ -174,8 +174,7 @@ _ALWAYS = ("tree", "reason")
 
 def fields_of(event: str) -> set[str] | None:
     """The names of the fields in an event's sentence; None if the event has no sentence."""
-    saying = _SAYINGS.get(event)
-    if saying is None:
+    if (saying := _SAYINGS.get(event)) is None:
         return None
     return {name for _, name, _, _ in string.Formatter().parse(saying) if name}
 

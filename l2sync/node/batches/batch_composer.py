@@ -179,8 +179,10 @@ class BatchComposer:
 
     def _may_group(self, shared: SharedTree) -> bool:
         """Whether all changes that pointers may follow are known by name."""
-        if shared.unsent.pointers.awaits_successors(shared.tree, self.ctx.now):
+        if (pointers := shared.unsent.pointers).awaits_successors(shared.tree, self.ctx.now):
             return False
+        if any(not pointers.maybe_missed.isdisjoint(batch.withdrawn) for batch in self._uncommitted(shared)):
+            return False  # until that batch ends, the path would count as under way, and not be resent
         return not (shared.unsent.walk or shared.found or shared.scan_parts is not ScanParts.NONE)
 
     def _group(self, shared: SharedTree, flying: list[OutgoingBatch]) -> None:
