@@ -129,3 +129,27 @@ def test_a_link_follows_an_unchanged_file_whose_read_has_failed_once(beside, ren
     world.symlink(origin, b"link", b"a")
     assert world.run(30 * SECOND, lambda: b"link" in other.disk.files)
     assert b"a" in other.disk.files
+
+
+def test_a_link_goes_out_while_overlapping_batches_withdraw_one_path(monkeypatch):
+    world = caught_up_and_slow()
+    origin, other = world.hosts
+    origin.node.outgoing_batches.pacing.limit(100_000)
+    handle = origin.disk.handle
+
+    def fail(request):
+        event = handle(request)
+        if isinstance(request, ReadChunks) and (failed := {one.index for one in request.reads if one.path == b"a"}):
+            return replace(event, chunks=tuple((at, None if at in failed else data) for at, data in event.chunks))
+        return event
+
+    monkeypatch.setattr(origin.disk, "handle", fail)
+    for number in range(5):
+        origin.disk.write(name := b"b%d" % number, Random(name).randbytes(700_000), world.now)
+        origin.disk.write(b"a", Random(number).randbytes(20_000), world.now)
+        world.touch(origin, tree_path(b"a"), tree_path(name))
+        world.run(100 * MS)
+        if number == 0:
+            world.symlink(origin, b"link", name)
+        world.run(6 * SECOND)
+    assert b"link" in other.disk.files

@@ -179,10 +179,9 @@ class BatchComposer:
 
     def _may_group(self, shared: SharedTree) -> bool:
         """Whether all changes that pointers may follow are known by name."""
-        if (pointers := shared.unsent.pointers).awaits_successors(shared.tree, self.ctx.now):
+        in_batches = {path for batch in self._uncommitted(shared) for path in batch.withdrawn}
+        if shared.unsent.pointers.awaits_successors(shared.tree, self.ctx.now, in_batches):
             return False
-        if any(not pointers.maybe_missed.isdisjoint(batch.withdrawn) for batch in self._uncommitted(shared)):
-            return False  # until that batch ends, the path would count as under way, and not be resent
         return not (shared.unsent.walk or shared.found or shared.scan_parts is not ScanParts.NONE)
 
     def _group(self, shared: SharedTree, flying: list[OutgoingBatch]) -> None:

@@ -76,8 +76,7 @@ def _describe(ctx: Context, peer: Peer, shared: SharedTree, note: TreeNote) -> E
 def _mismatch(ctx: Context, peer: Peer, shared: SharedTree, theirs: TreeOption) -> str:
     """How the options of a tree differ on a peer, and the remedy."""
     ours = shared.setup.options
-    differing = [option for option in _SETTINGS if option & (ours ^ theirs)]
-    if not differing:
+    if not (differing := [option for option in _SETTINGS if option & (ours ^ theirs)]):
         return f"{peer.name} has an option that the agent on {ctx.name} doesn't know; upgrade l2sync on {ctx.name}"
     here, there = (" and ".join(_SETTINGS[one][one in side] for one in differing) for side in (ours, theirs))
     if Feature.TREE_OPTIONS not in features_in(peer.trees):

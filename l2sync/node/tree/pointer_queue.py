@@ -91,12 +91,14 @@ class PointerQueue:
         """These entries could not be sent, so later groups follow their next versions, if those come in time."""
         self.withdrawn += ((entry, until) for entry in entries)
 
-    def awaits_successors(self, tree: ModTree, now: int) -> bool:
-        """Whether no group may be formed, as a withdrawn entry has no next version yet. If none comes, it is resent."""
-        if self.withdrawn:
-            unchanged = [(old, until) for old, until in self.withdrawn if tree.get(old.path) == old]
-            self.maybe_missed.update(old.path for old, until in unchanged if now >= until)
-            self.withdrawn = [(old, until) for old, until in unchanged if now < until]
+    def awaits_successors(self, tree: ModTree, now: int, in_batches: set[TreePath]) -> bool:
+        """Whether no group may be formed, as a withdrawn entry has no next version yet.
+
+        If none comes, it is resent, but not while it is ``in_batches``: until its batch ends, it counts as under way.
+        """
+        unchanged = [(old, until) for old, until in self.withdrawn if tree.get(old.path) == old]
+        self.withdrawn = [(old, until) for old, until in unchanged if now < until or old.path in in_batches]
+        self.maybe_missed.update(old.path for old, until in unchanged if now >= until and old.path not in in_batches)
         return bool(self.withdrawn)
 
     def sent(self, entries: Iterable[Entry]) -> None:
