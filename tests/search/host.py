@@ -214,8 +214,8 @@ class Host:
         """The number of commands under way that change the tree."""
         self.joining = False
         """Whether it is new, and has not been in sync yet."""
-        self.has_joined = False
-        """Whether its agent has logged that, since the host was new."""
+        self.joined_at: int | None = None
+        """When its agent has logged that, since the host was new."""
         self.in_doubt = False
         """Whether it has lost its state, or its tree was set back. Then it may ask for a decision."""
         self.disks_replaced = 0

@@ -387,7 +387,8 @@ class Order(Judge):
         if not is_awaited and any(map(self.record.is_below_a_user, refused)):
             return REFUSED_OWNER
         own = (act for act in self.record.acts if act.host == host.number and act.time >= self.world.began)
-        if self.by_release(file.time, host.number) and any(same_content(act.before, file.after) for act in own):
+        replaced = (act.before for act in own if not same_content(act.before, act.after))
+        if self.by_release(file.time, host.number) and any(same_content(old, file.after) for old in replaced):
             return "0.2.0 doesn't wait for a file whose local source its user has changed"
         return self.record.void.get(file) or self.record.void.get(pointer)
 
@@ -652,6 +653,7 @@ class Progress(Judge):
 
     name = "progress"
     LIMIT, _INDEX_TIMEOUT, _VIEW_TIMEOUT = 20 * SECOND, 25 * SECOND, 40 * SECOND
+    _CATCHING_UP = 5 * SECOND
 
     def trouble_ends(self, host: Host) -> None:
         self.check_all(self._cases(host))
@@ -688,11 +690,13 @@ class Progress(Judge):
 
     def _doubt(self, act: Act, other: Host) -> str | None:
         pair = self.world.hosts[act.host], other
-        if any(one.joining and not one.has_joined for one in pair):
+        since = self.world.now - self._CATCHING_UP
+        if any(one.joining and (one.joined_at is None or one.joined_at > since) for one in pair):
             return "one of the two hosts has not joined"
         deletions = sum(one.host == act.host and one.after is None for one in self.record.acts)
         is_waiting = pair[0] in self.world.in_grace and deletions >= MASS
-        if is_waiting or any(one in self.world.held_since for one in pair):
+        was_held = any(one.in_doubt and self.world.has_held(one.number, since) for one in pair)
+        if is_waiting or was_held or any(one in self.world.held_since for one in pair):
             return "one of the two hosts holds a deletion"
         is_directory = act.after is not None and act.after.kind == "dir"
         return REFUSED_OWNER if is_directory and self.record.is_below_a_user(act.path) else self.record.void.get(act)

@@ -122,7 +122,7 @@ class Commands:
     async def decide(self, op: Operation) -> Reply | None:
         """`l2sync approve TREE` if ``n`` is set, else `l2sync restore TREE`. Nobody tells a new host to give up."""
         world, tree = self._world, self._host.named("")
-        if op.n and self._host.joining and not (self._host.in_doubt or self._host.has_joined):
+        if op.n and self._host.joining and not self._host.in_doubt and self._host.joined_at is None:
             return None
         for host in world.hosts:
             if host.in_doubt and op.n:
@@ -364,7 +364,7 @@ class Faults:
         self._empty()
         disk.erase(self._disk.state, 0o700)
         self._world.snapshots.pop(host.number, None)
-        host.package, host.joining, host.in_doubt, host.has_joined = CURRENT, True, False, False
+        host.package, host.joining, host.in_doubt, host.joined_at = CURRENT, True, False, None
         host.configure(invited)
 
     def _copy_tree(self, image: disk.Image) -> None:

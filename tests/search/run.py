@@ -94,7 +94,7 @@ def _log(world: World, logger: object, level: str, fields: dict[str, Any]) -> No
         error = error if isinstance(error, BaseException) else sys.exception()
         world.fail("errors", f"{agent.host.name}: {fields['event']}: " + "".join(traceback.format_exception(error)))
     if agent and fields["event"] == "tree_joined":
-        agent.host.has_joined = True
+        agent.host.joined_at = world.now
     if agent and fields["event"] in ("peer_online", "peer_offline"):
         world.is_online[agent.host, fields["peer"]] = fields["event"] == "peer_online"
     if agent and fields["event"] == "index_not_writable" and agent.host.released and agent.host.full:
