@@ -151,5 +151,5 @@ def test_a_link_goes_out_while_overlapping_batches_withdraw_one_path(monkeypatch
         world.run(100 * MS)
         if number == 0:
             world.symlink(origin, b"link", name)
-        world.run(6 * SECOND)
+        world.run(5500 * MS)  # longer than the wait for a next version, shorter than a batch
     assert b"link" in other.disk.files
