@@ -134,8 +134,7 @@ class HoldManager(Component):
                 replaced.append(Target(old, unversioned(one, old)))
             else:
                 kept.append(one)
-        entries = [one.expected for one in replaced if one.expected is not None]
-        if entries:
+        if entries := [one.expected for one in replaced if one.expected is not None]:
             for entry in entries:
                 shared.tree.put(entry)
             shared.changed_at = now

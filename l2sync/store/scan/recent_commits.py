@@ -13,9 +13,10 @@ from typing import NamedTuple
 
 from l2sync.modtree import Entry, Kind, TreePath, name, parent
 from l2sync.native import lstat_signatures
+from l2sync.store.fs.copy_area import open_folder
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.stat import signature
-from l2sync.store.fs.tree_root import Beneath
+from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.index.index import Row
 
 from .stat_sweep import signatures_in
@@ -96,7 +97,7 @@ class RecentCommits:
             return found
         with Directories(beneath) as directories:
             for path in self._names.keys() & paths - attributes_only:
-                tops.update(self._check_inside(path, directories, found), [parent(path)])
+                tops.update(self._check_inside(path, beneath.system(path), directories, found), [parent(path)])
             by_directory: dict[TreePath, list[TreePath]] = {}
             for path in self._signatures.keys() & paths - found.paths - self._folders:
                 by_directory.setdefault(parent(path), []).append(path)
@@ -107,22 +108,22 @@ class RecentCommits:
             found.inside.update(top for top in tops - paths if not self._same(top, directories))
         return found
 
-    def _check_inside(self, directory: TreePath, directories: Directories, found: Unchanged) -> list[TreePath]:
+    def _check_inside(self, path: TreePath, system: System, tree: Directories, found: Unchanged) -> list[TreePath]:
         """Add a directory and the files directly in it to ``found``, if these and all names are as commits left them.
 
         Returns its subdirectories with another signature. A later commit that writes in one changes its ctime.
         """
         try:
-            fd = directories.get(directory)
-            children = signatures_in(directory, fd)
-            own = signature(os.fstat(fd))
+            if open_folder(system, fd := tree.get(path)) is not None:
+                return []  # the commit may have adopted a renamed directory, whose conflict copies no listing shows
+            children, own = signatures_in(path, fd), signature(os.fstat(fd))
         except OSError:
             return []
-        changed = [path for path, sig in children.items() if not sig or sig != self._signatures.get(path)]
-        if self._names[directory] != children.keys() or not self._folders.issuperset(changed):
+        changed = [child for child, sig in children.items() if not sig or sig != self._signatures.get(child)]
+        if self._names[path] != children.keys() or not self._folders.issuperset(changed):
             return []
         found.paths.update(children.keys() - self._folders)
-        (found.paths if own == self._signatures.get(directory) else found.inside).add(directory)
+        (found.paths if own == self._signatures.get(path) else found.inside).add(path)
         return changed
 
     def _same_in(self, directory: TreePath, paths: list[TreePath], directories: Directories) -> list[TreePath]:

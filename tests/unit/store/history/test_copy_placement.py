@@ -116,6 +116,16 @@ def test_copies_follow_a_renamed_directory_and_are_still_listed(replica: Make) -
         assert one.store.known().conflicts == {copy.path.replace(b"sites/", b"old/")}
 
 
+def test_copies_follow_a_rename_that_a_peers_commit_has_adopted_before_the_scan(replica: Make) -> None:
+    host, copy = in_conflict(replica)
+    other = replica("b", privileged=True, copies_aside=True)
+    shutil.copytree(host.root / "sites", other.root / "old")
+    (host.root / "sites").rename(host.root / "old")
+    assert len(host.receive(other, [entry for entry in other.scan() if entry.path]).applied) == 2
+    host.take(host.store.look_at([TreePath(b"sites"), TreePath(b"old")])[0])
+    assert host.store.known().conflicts == {copy.path.replace(b"sites/", b"old/")}
+
+
 def test_another_directory_at_the_path_does_not_get_the_copy(replica: Make) -> None:
     """Given a closed directory, which a user replaces by one that he can read."""
     host, copy = in_conflict(replica)
