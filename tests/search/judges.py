@@ -596,8 +596,7 @@ class Restores(Judge):
         for act in held:
             if all(rival in held for rival in self.record.rivals(act)):
                 is_back = act.path in self.record.disks[host.number].view
-                doubt = self.by_release(act.time, host.number)
-                self.check(is_back, f"a restore has succeeded, but not undone {act}", doubt)
+                self.check(is_back, f"a restore has succeeded, but not undone {act}")
                 if is_back:
                     self.record.restored.add(act)
 
