@@ -43,6 +43,7 @@ class Runner:
             env=os.environ | environment,
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
+            process_group=0,  # timeout(1) and Ctrl-C signal a whole group. The server ends with its input.
         )
         greeting = msgspec.json.decode(self._read(), type=list[str] | str)
         if isinstance(greeting, str):

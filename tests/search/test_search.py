@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -138,6 +140,13 @@ def test_a_place_for_results_that_cannot_be_written_is_refused_before_the_search
     with pytest.raises(SystemExit, match="2"):
         main([option, f"{__file__}/below"])
     assert "can't be written: Not a directory" in capsys.readouterr().err
+
+
+def test_sigterm_to_the_process_group_ends_the_search_with_its_summary(runner):
+    script = "import os, threading; from tests.search.__main__ import main"
+    script += "; threading.Timer(4, os.killpg, (0, 15)).start(); main(['--minutes', '1', '--unguided'])"
+    ended = subprocess.run([sys.executable, "-c", script], cwd=ROOT, process_group=0, capture_output=True, check=False)
+    assert ended.returncode == 0 and b"0 failed" in ended.stdout, ended.stderr
 
 
 def test_all_stored_and_generated_operations_are_known():
