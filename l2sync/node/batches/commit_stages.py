@@ -73,8 +73,7 @@ class CommitStages:
         doing = list[Target]()
         for target in self.waiting.pop(0):
             path = target.entry.path
-            missing = self.lacking and self.conflict_copies.get(path, frozenset()) & self.lacking
-            if missing:
+            if self.lacking and (missing := self.conflict_copies.get(path, frozenset()) & self.lacking):
                 self.lacking.add(path)
                 reasons = (self.failed[copy] for copy in missing if copy in self.failed)
                 why = next(reasons, "something else is at its path")

@@ -105,8 +105,7 @@ class DeletionRestore(Component):
         """A user wants back what is held, or else the last mass deletion. Returns False if there is neither."""
         if not holders:
             day = self.ctx.day(now)
-            spans = {} if day is None else last_mass_deletion(shared, day - KEPT_S)
-            if not spans:
+            if day is None or not (spans := last_mass_deletion(shared, day - KEPT_S)):
                 return False
         self._requests[request] = _RestoreRequest(request, shared, dict(holders), spans)
         return True
