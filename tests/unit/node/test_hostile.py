@@ -84,8 +84,9 @@ def test_sealed_frames_of_a_member_gone_mad_end_in_counters(kind: Kind, seed: in
             a.node.handle_timer(world.now + number)
         a.node.take_effects()
     counters = a.node.status(world.now).counters
-    # An early frame may ban its own sender. Then the others come from no member.
-    counted = any(name.startswith("bad_") for name in counters) or (kind is Kind.BAN and "unplaced" in counters)
+    # An early frame may ban its own sender, or show that its stream has fallen back. The others come from no member.
+    is_expelled = (kind is Kind.BAN or "behind" in counters) and "unplaced" in counters
+    counted = is_expelled or any(name.startswith("bad_") for name in counters)
     # Any bytes are data, or a farewell; and a member, who has asked for no survey, reads no answer to one.
     assert counted or kind in (Kind.DATA, Kind.BYE, Kind.SURVEYED)
     assert a.disk.tree() == tree
