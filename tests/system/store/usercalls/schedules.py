@@ -413,6 +413,9 @@ class _Schedule:
         place, before = known
         shall = self.change.shall.get(place)
         allowed = [before, shall] if shall is not None and shall.folder else [before]
+        replaced, meant = self.was.get(path), self.change.shall.get(path)
+        if before.owner == USER and replaced and replaced.folder and replaced.rights == before.rights and meant:
+            allowed.append(meant)  # he has put an equal directory of his own at the path (decision 47)
         if seen.rights in [one.rights for one in allowed]:
             return []
         if seen.owner == USER and any(one.owner == USER for one in allowed):
