@@ -104,28 +104,35 @@ def test_a_paused_host_declines_a_patch(monkeypatch: pytest.MonkeyPatch) -> None
     assert not violations
 
 
+def fail_reads(host, path, monkeypatch, once=False):
+    """Let a host's reads of a file fail. Returns a list that collects the failed requests."""
+    handle, failures = host.disk.handle, []
+
+    def failing(request):
+        event = handle(request)
+        reads = request.reads if isinstance(request, ReadChunks) and not (once and failures) else ()
+        if failed := {one.index for one in reads if one.path == path}:
+            failures.append(request)
+            return replace(event, chunks=tuple((at, None if at in failed else data) for at, data in event.chunks))
+        return event
+
+    monkeypatch.setattr(host.disk, "handle", failing)
+    return failures
+
+
 @pytest.mark.parametrize("renamed", [False, True], ids=["written", "renamed"])
 @pytest.mark.parametrize("beside", [100, 900_000], ids=["a small file", "its batch outlasts the wait"])
 def test_a_link_follows_an_unchanged_file_whose_read_has_failed_once(beside, renamed, monkeypatch):
     world = caught_up_and_slow()
     origin, other = world.hosts
     origin.node.outgoing_batches.pacing.limit(100_000)
-    handle, failures = origin.disk.handle, [b"a"]
-
-    def fail_once(request):
-        event = handle(request)
-        if isinstance(request, ReadChunks) and (failed := {one.index for one in request.reads if one.path in failures}):
-            failures.clear()
-            return replace(event, chunks=tuple((at, None if at in failed else data) for at, data in event.chunks))
-        return event
-
-    monkeypatch.setattr(origin.disk, "handle", fail_once)
+    failures = fail_reads(origin, b"a", monkeypatch, once=True)
     origin.disk.write(b"b", Random(1).randbytes(beside), world.now)
     origin.disk.write(b"a", Random(2).randbytes(20_000), world.now)
     paths = tree_path(b"a"), tree_path(b"b")
     seen = tuple(one for one in origin.disk.scan(None).observations if one.path in paths)
     world.report(origin, Observed("www", seen, looked=paths, renamed=frozenset(paths if renamed else ())))
-    assert world.run(SECOND, lambda: not failures)
+    assert world.run(SECOND, lambda: bool(failures))
     world.symlink(origin, b"link", b"a")
     assert world.run(30 * SECOND, lambda: b"link" in other.disk.files)
     assert b"a" in other.disk.files
@@ -135,15 +142,7 @@ def test_a_link_goes_out_while_overlapping_batches_withdraw_one_path(monkeypatch
     world = caught_up_and_slow()
     origin, other = world.hosts
     origin.node.outgoing_batches.pacing.limit(100_000)
-    handle = origin.disk.handle
-
-    def fail(request):
-        event = handle(request)
-        if isinstance(request, ReadChunks) and (failed := {one.index for one in request.reads if one.path == b"a"}):
-            return replace(event, chunks=tuple((at, None if at in failed else data) for at, data in event.chunks))
-        return event
-
-    monkeypatch.setattr(origin.disk, "handle", fail)
+    fail_reads(origin, b"a", monkeypatch)
     for number in range(5):
         origin.disk.write(name := b"b%d" % number, Random(name).randbytes(700_000), world.now)
         origin.disk.write(b"a", Random(number).randbytes(20_000), world.now)
