@@ -26,6 +26,7 @@ _OF_TREES = (
     "brake_grace_s",
     "brake_ignore",
     "tombstone_days",
+    "max_conflicts",
     "rescan_s",
     "keep_versions_days",
     "keep_versions_size",

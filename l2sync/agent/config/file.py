@@ -199,6 +199,12 @@ class TreeSection(msgspec.Struct, frozen=True):
     When the value is changed, the existing copies are moved. With `"aside"`, any file that is named like a conflict
     copy counts as one, even if it was edited.
     """
+    max_conflicts: Annotated[int, msgspec.Meta(ge=1, le=1000)] | None = None
+    """The number of conflict copies that one path may have. Its older copies are removed on all hosts, where they
+    become kept versions (see `keep_versions_days`). Without this key there is no limit; `l2sync init` writes 10.
+
+    Each owner's copies count separately. If hosts have different values, the lowest applies.
+    """
     cross_mounts: bool = False
     """Whether file systems that are mounted inside the tree belong to it. If so, each gets its own `.l2sync`, and the
     tree is watched with inotify. If not, they are ignored.
@@ -262,8 +268,10 @@ class TreeSection(msgspec.Struct, frozen=True):
     links is not kept.
     """
     keep_versions_size: str = "1G"
-    """The space for all kept versions of the tree, such as `"10G"`. The oldest are removed first. A larger file is
-    not kept.
+    """The space for all kept versions of the tree, such as `"10G"`. A larger file is not kept.
+
+    When it is used up, the path whose earlier versions take the most space loses some of them. The last version of a
+    path goes last. If versions go before `keep_versions_days` are over, `l2sync status` says how far back they reach.
     """
 
 
@@ -328,6 +336,7 @@ _REMEDIES = {
     "tree.privileged": "write privileged = true or privileged = false; or remove it to use the default",
     "tree.allow_identity": "write allow_identity = true or allow_identity = false",
     "tree.conflicts": 'write conflicts = "beside" or "aside", the same on all hosts',
+    "tree.max_conflicts": "give a number from 1 to 1000, such as max_conflicts = 10; or remove it to keep all copies",
     "tree.cross_mounts": "write cross_mounts = true or cross_mounts = false",
     "tree.max_delete_percent": "give a number from 0 to 100, such as max_delete_percent = 50; 100 means no limit",
     "tree.brake_grace_s": "give a number of seconds from 0 to 86400, such as brake_grace_s = 60",
