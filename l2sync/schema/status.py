@@ -140,6 +140,13 @@ class SimilarTreeInfo(msgspec.Struct, frozen=True):
     node: str = ""
 
 
+class CrowdedInfo(msgspec.Struct, frozen=True):
+    """A path that has reached `max_conflicts`, or has ten conflict copies or more."""
+
+    path: str = ""
+    copies: int = 0
+
+
 class TreeInfo(msgspec.Struct, frozen=True):
     """A tree. ``pending``: the number of entries still to be sent to other nodes, or to be put in place here.
 
@@ -190,6 +197,8 @@ class TreeInfo(msgspec.Struct, frozen=True):
     """Whether other nodes are online, but none has the tree, and no node that is away is known to have it."""
     similar: SimilarTreeInfo | None = None
     """If no other online node has the tree: a tree of one of them whose name is a typo away."""
+    crowded: tuple[CrowdedInfo, ...] = ()
+    """The paths with the most conflict copies, if these are many; five at the most."""
 
 
 class LockInfo(msgspec.Struct, frozen=True):

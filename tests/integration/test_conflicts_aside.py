@@ -1,14 +1,12 @@
-"""With real agents: conflict copies that are stored aside, lock files, and `git gc`."""
+"""With real agents: conflict copies that are stored aside, and `git gc`."""
 
 from __future__ import annotations
 
 import json
 import os
-import random
 import shutil
 import subprocess
 import tarfile
-import time
 from contextlib import ExitStack, closing
 from pathlib import Path
 
@@ -85,33 +83,6 @@ def test_a_host_names_the_older_agent_that_cannot_keep_copies_aside(place: Path)
         new.config.write_text(new.config.read_text().replace(ASIDE, ""))
         assert new.ask("reload").returncode == 0
         assert wait((new.tree / "page").exists)
-
-
-@pytest.mark.deep
-@pytest.mark.parametrize("more", ["", ASIDE], ids=["beside", "aside"])
-def test_a_lock_file_of_three_hosts_leaves_no_copy(place: Path, more: str) -> None:
-    with Cluster(3, place, more=more) as made:
-        made.start()
-        made.settle()
-        locks, rng = [agent.tree / "app.lock" for agent in made.agents], random.Random(1)
-        end, most = time.monotonic() + 20, 0
-        while time.monotonic() < end:
-            for number, lock in enumerate(locks):
-                if rng.random() < 0.5:
-                    lock.unlink(missing_ok=True)
-                else:
-                    lock.write_text(f"{number} {time.time_ns()}\n")
-            time.sleep(rng.uniform(0.02, 0.12))
-            most = max(most, len(copies(made.agents[0])))
-
-        def is_gone() -> bool:
-            for lock in locks:  # another host's last version may arrive after the deletion
-                lock.unlink(missing_ok=True)
-            return not any(map(copies, made.agents))
-
-        assert most > 0 and wait(is_gone, 60)
-        made.settle()
-        assert is_gone()
 
 
 @pytest.mark.deep

@@ -76,6 +76,7 @@ brake_ignore = []
 tombstone_days = 90
 settle_ms = 50
 close_wait_s = 30
+max_conflicts = 10
 keep_versions_days = 0
 keep_versions_size = "1G"
 watch = "auto"

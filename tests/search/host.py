@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import sqlite3
 from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import asynccontextmanager, suppress
@@ -252,7 +253,8 @@ class Host:
             tree["devices"] = True
         key, trees = str(self.world.key_file), [(TREE, str(self.disk.root))]
         options: dict[str, Any] = {"settings": {"node": node}, "tree_settings": {TREE: tree}}
-        self.config.write_text(configuration_text("search", key, Link.interface, self.name, trees, **options))
+        text = configuration_text("search", key, Link.interface, self.name, trees, **options)
+        self.config.write_text(re.sub(r"max_conflicts = \d+\n", "", text) if self.released else text)
         self.invited = invited
         clear_invited(self.config)
         if invited:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from l2sync.modtree import TreePath
@@ -45,44 +47,60 @@ def apart(world: World, *groups: list[Host]) -> None:
     world.segment.partition(*([host.port for host in group] for group in groups))
 
 
+def limit(host: Host, copies: int | None) -> None:
+    shared = host.node.trees["www"]
+    shared.setup = replace(shared.setup, max_conflicts=copies)
+
+
+def crowded(world: World) -> list[list[tuple[str, int]]]:
+    trees = [host.node.status(world.now).trees[0] for host in world.hosts]
+    return [[(one.path, one.copies) for one in tree.crowded] for tree in trees]
+
+
 @pytest.mark.system
-@pytest.mark.slow
-def test_pid_files_that_come_and_go_on_three_hosts_leave_no_heap() -> None:
+def test_without_a_limit_no_copy_goes_and_a_crowded_path_is_named() -> None:
     world = world_of(3)
-    for start in range(4):
+    for start in range(5):
+        assert crowded(world) == [[]] * 3
         in_conflict(world, PID, *(b"%d\n" % (1000 * start + number) for number in range(3)))
         world.delete(world.hosts[start % 3], PID)
         settled(world)
-    assert [len(some) for some in copies(world)] == [8] * 3
-    in_conflict(world, PID, b"7001\n")
-    assert world.run(15 * MINUTE, lambda: copies(world) == [[]] * 3), "though the last service still runs"
+    world.run(12 * MINUTE)
+    assert crowded(world) == [[("run/app.pid", 10)]] * 3
+
+
+@pytest.mark.parametrize("limited", [3, 1])
+def test_a_path_that_hosts_keep_writing_keeps_its_newest_copies(limited: int) -> None:
+    world, seen, most = world_of(3), set(), 0
+    in_conflict(world, b"other", b"one", b"two")
+    for host in world.hosts[:limited]:
+        limit(host, 4)
+    for _ in range(60):
+        for host in world.hosts:
+            world.write(host, PID, b"%d %s" % (world.now, host.name.encode()))
+        world.run(SECOND // 10)
+        seen.update(copies(world)[0])
+        most = max(most, len(copies(world)[0]))
+    world.run(5 * SECOND)
     settled(world)
-    assert [contents(host)[PID] for host in world.hosts] == [b"7001\n"] * 3
+    assert len(seen) > 100 and most < 35, "they went while the tree was never in sync"
+    assert crowded(world) == [[("run/app.pid", 4)]] * limited + [[]] * (3 - limited)
+    *left, other = copies(world)[0]
+    assert other == b"one" and [one.split()[0] for one in left] == [one.split()[0] for one in sorted(seen)[-5:-1]]
 
 
-@pytest.mark.system
-def test_a_copy_outlasts_its_file_for_ten_minutes_and_for_good_where_there_is_more_in_it() -> None:
-    """Given somebody who removes the one version to make room for the other, and takes his time."""
+def test_no_user_pushes_out_the_copies_of_another() -> None:
     world = world_of(2)
-    in_conflict(world, b"note", b"short", b"other")
-    in_conflict(world, b"report", b"long " * 100, b"other")
-    for path in (b"note", b"report"):
-        world.delete(world.hosts[0], path)
-    world.run(9 * MINUTE)
-    assert copies(world) == [[b"long " * 100, b"short"]] * 2
-    world.run(11 * MINUTE)
-    assert copies(world) == [[b"long " * 100]] * 2
+    for host, user in zip(world.hosts, (1000, 1001), strict=True):
+        limit(host, 1)
+        world.write(host, b"note", b"of user %d" % user)
+        host.disk.chown(b"note", user)
+        world.run(1_000_000)
     settled(world)
-
-
-@pytest.mark.system
-def test_a_copy_outlasts_a_file_that_was_only_given_another_name() -> None:
-    world = world_of(2)
-    in_conflict(world, b"note", b"short", b"other")
-    world.rename(world.hosts[0], b"note", b"list")
-    world.run(15 * MINUTE)
-    assert copies(world) == [[b"short"]] * 2
-    settled(world)
+    for number in range(3):
+        in_conflict(world, b"note", b"again %d" % number, b"wins")
+    world.run(5 * SECOND)
+    assert copies(world) == [[b"again 2", b"of user 1000"]] * 2
 
 
 @pytest.mark.system
@@ -155,41 +173,6 @@ def test_what_a_user_has_edited_or_named_like_a_copy_stays() -> None:
 
 
 @pytest.mark.system
-def test_who_deletes_his_own_file_has_no_copy_of_anothers_removed() -> None:
-    """Given a directory with the sticky bit, where one user's file has lost its name to another's."""
-    world = world_of(2)
-    for number, (host, user) in enumerate(zip(world.hosts, (1000, 1001), strict=True)):
-        place = host.disk.write(b"tmp/note", b"of user %d" % user, world.now + number)
-        host.disk.chown(b"tmp/note", user)
-        world.touch(host, place)
-    settled(world)
-    for _ in range(2):
-        world.delete(world.hosts[1], b"tmp/note")
-        world.run(12 * MINUTE)
-        assert copies(world) == [[b"of user 1000"]] * 2
-        world.write(world.hosts[1], b"tmp/note", b"again")
-        host = world.hosts[1]
-        world.touch(host, host.disk.chown(b"tmp/note", 1001))
-        settled(world)
-
-
-@pytest.mark.system
-def test_hosts_that_are_apart_clear_away_the_same() -> None:
-    """Given a host that was away when a copy went on the others: it is the same deletion, whoever comes to it."""
-    world = world_of(3)
-    in_conflict(world, PID, b"1\n", b"2\n")
-    world.delete(world.hosts[0], PID)
-    settled(world)
-    away = world.hosts[2]
-    world.kill(away)
-    world.run(12 * MINUTE)
-    assert copies(world)[:2] == [[], []] and len(copies(world)[2]) == 1
-    world.start(away)
-    settled(world)
-    assert copies(world) == [[]] * 3
-
-
-@pytest.mark.system
 @pytest.mark.slow
 def test_a_copy_of_what_stands_again_outlasts_a_newer_version_that_had_beaten_it_elsewhere() -> None:
     """Given a version that lost, and stands again as its winner was deleted by who had not heard of it."""
@@ -220,27 +203,3 @@ def test_a_copy_of_what_stands_again_outlasts_a_newer_version_that_had_beaten_it
     settled(world)
     assert [contents(host)[b"report"] for host in world.hosts] == [b"three" * 100] * 6
     assert all(b"one" * 100 in some for some in copies(world)), "nobody has replaced it"
-
-
-@pytest.mark.system
-def test_a_deleted_directory_goes_with_the_last_copy_in_it() -> None:
-    # given a directory that a host deletes, while the others make a conflict copy in it
-    world = world_of(3)
-    one, other, third = world.hosts
-    in_conflict(world, PID, b"0\n")
-    apart(world, [one, other], [third])
-    world.run(10 * SECOND)
-    world.write(one, PID, b"1\n")
-    world.write(other, PID, b"2\n")
-    world.delete(third, b"run")
-    world.run(10 * SECOND)
-    world.segment.heal()
-    settled(world)
-    # when the file is deleted, and each host removes the copy by itself
-    world.delete(one, PID)
-    settled(world)
-    apart(world, [one], [other], [third])
-    assert all(copies(world))
-    assert world.run(15 * MINUTE, lambda: copies(world) == [[]] * 3)
-    # then
-    assert not any(b"run" in host.disk.files for host in world.hosts)

@@ -17,7 +17,7 @@ _COMMENTS = {
 }
 _EXAMPLES: Tables = {"node": {"name": "web1", "control_group": "l2sync"}}
 """Keys that are written as comments unless they are set."""
-_NEW_TREE: Mapping[str, Value] = {"conflicts": "aside", "keep_versions_days": 7}
+_NEW_TREE: Mapping[str, Value] = {"conflicts": "aside", "max_conflicts": 10, "keep_versions_days": 7}
 """Safer than the defaults, which can't change without changing what existing files mean."""
 
 

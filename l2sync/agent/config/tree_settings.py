@@ -22,6 +22,7 @@ class Limits(TypedDict):
     brake_grace: int
     spares: Callable[[TreePath, bool], bool] | None
     tombstone_days: int
+    max_conflicts: int | None
 
 
 def limits(tree: TreeSection) -> Limits:
@@ -31,6 +32,7 @@ def limits(tree: TreeSection) -> Limits:
         brake_grace=tree.brake_grace_s * SECOND,
         spares=matcher(tree.brake_ignore) if tree.brake_ignore else None,
         tombstone_days=tree.tombstone_days,
+        max_conflicts=tree.max_conflicts,
     )
 
 

@@ -38,7 +38,8 @@ def judge(
     if not told.in_sync and not problems:
         problems = tuple(ProblemInfo("behind", reason) for reason in reasons)
     unshared = (ProblemInfo("unshared", unshared_text(tree, who), tree.name) for tree in trees if tree.unshared)
-    return replace(told, verdict=_verdict(told, now), problems=(*problems, *unshared, *warnings))
+    crowded = (ProblemInfo("conflicts", _crowded_text(tree), tree.name) for tree in trees if tree.crowded)
+    return replace(told, verdict=_verdict(told, now), problems=(*problems, *unshared, *crowded, *warnings))
 
 
 def away(attendance: AttendanceInfo, now: float) -> str:
@@ -81,6 +82,12 @@ def unshared_text(tree: TreeInfo, attendance: AttendanceInfo) -> str:
     """That no other host has a tree, and the name that may have been meant."""
     hint = "" if tree.similar is None else f", but {tree.similar.node} has {tree.similar.name}"
     return f"no other {'online ' if attendance.away else ''}host has {tree.name}{hint}"
+
+
+def _crowded_text(tree: TreeInfo) -> str:
+    paths = ", ".join(f"{one.path} has {count(one.copies, 'conflict copy', 'conflict copies')}" for one in tree.crowded)
+    remedy = "write such a file on one host only, or ignore it; `l2sync resolve` removes the copies"
+    return f"{tree.name}: {paths}: {remedy}"
 
 
 def _counted(tree: TreeInfo, attendance: AttendanceInfo) -> TreeInfo:

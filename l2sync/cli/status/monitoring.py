@@ -31,6 +31,8 @@ _WARNING_CODES = (
     "restart",
     "gate",
     "leases",
+    "conflicts",
+    "mounted",
 )
 
 

@@ -119,8 +119,8 @@ def _notes(status: Status) -> list[tuple[str, Text]]:
     if neglected := list(filter(None, map(_neglected, status.queues))):
         more = f"; and {len(neglected) - _MOST_QUEUES} more" if len(neglected) > _MOST_QUEUES else ""
         notes.append(("queues", Text("; ".join(neglected[:_MOST_QUEUES]) + more, "yellow")))
-    leases = [one for one in status.problems if one.code == "leases"]
-    notes += [(one.tree, Text(one.text.removeprefix(f"{one.tree}: "), "yellow")) for one in leases]
+    of_trees = [one for one in status.problems if one.code in ("leases", "conflicts", "mounted")]
+    notes += [(one.tree, Text(one.text.removeprefix(f"{one.tree}: "), "yellow")) for one in of_trees]
     notes += [("segments", Text(one.text, "yellow")) for one in status.problems if one.code == "segments"]
     notes += [("configuration", Text(one.text, "yellow")) for one in status.problems if one.code in _OF_RELOADS]
     notes += [("hooks", Text(one.text, "yellow")) for one in status.problems if one.code in ("hook", "hooks")]

@@ -98,6 +98,8 @@ class TreeSetup:
     """Set from the first scan of a joining tree until all of its paths are compared."""
     last_final: tuple[int, int] | None = None
     """The dot of the last `RecordLastFinal`."""
+    max_conflicts: int | None = None
+    """How many conflict copies of one owner a path keeps; None: all."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,7 +135,5 @@ class NodeSettings:
     """Limit of the data that this node sends, in bytes per second; None: no limit."""
     copies_each: int = 60 * SECOND
     """How often conflict copies are checked, and for how long a copy must equal its file before it is removed."""
-    copies_orphaned: int = 600 * SECOND
-    """How long a small conflict copy is kept after its file was deleted."""
     retry_first: int = 5 * SECOND
     retry_most: int = 300 * SECOND

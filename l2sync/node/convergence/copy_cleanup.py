@@ -1,20 +1,19 @@
-"""Removes conflict copies that are no longer needed (decision 86).
+"""Removes conflict copies that equal their file, and those beyond `max_conflicts` (decision 86).
 
-- A copy is removed when its content has equalled that of the file for a while. This doesn't hold if the file is the
-  very version that had lost: a host that is away may have the newer version that won, and rely on the copy.
-- A small copy is removed some time after its file was deleted. So pid files and lock files, which come and go on
-  several hosts, leave no heap of copies. A larger copy may be all that is left of somebody's work, and stays.
-- The copies of a file that came and went in quick succession are removed seconds after it (see `short_lived`).
-- Each is removed only if it belongs to the owner of the file. So no user can have another's file removed.
+- A copy is removed when its content and owner have equalled those of the file for a while, and the tree is in sync.
+  This doesn't hold if the file is the very version that had lost: a host that is away may have the newer version that
+  won, and rely on the copy.
+- A path's oldest copies are removed at once if it has too many: while hosts keep writing it, its tree is never in sync.
 
-Every node does this by itself while its tree is in sync. All nodes come to the same deletion, as they had come to the
-same copy. What a user has written, changed, restored or merely named like a copy stays (see `is_copy`).
+Every node does this by itself. All nodes come to the same deletion, as they had come to the same copy. What a user has
+written, changed, restored or merely named like a copy stays (see `is_copy`).
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
+from itertools import islice
 
 from l2sync.base.deadlines import earliest
 from l2sync.modtree import Entry, TreePath, cleared, copy_of, is_copy
@@ -22,7 +21,7 @@ from l2sync.node.api import Commit
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context
 from l2sync.node.batches.merge_plan import make_plan
-from l2sync.node.tree.conflict_copies import is_orphan, standing_beside
+from l2sync.node.tree.conflict_copies import standing_beside
 from l2sync.node.tree.shared_tree import SharedTree
 
 _AT_ONCE = 1000
@@ -35,6 +34,8 @@ class _Looks:
 
     next_at: int = 0
     repeats: dict[TreePath, int] = field(default_factory=dict)
+    limited_at: int = -1
+    """When `max_conflicts` was last applied (ns)."""
 
 
 class CopyCleanup(Component):
@@ -50,39 +51,60 @@ class CopyCleanup(Component):
     def handle_timer(self, now: int) -> None:
         """Check the conflict copies of the trees whose time has come."""
         for shared in self.ctx.trees.values():
-            self._clear_leftovers(shared, now)
-            self._check(shared, now)
+            looks = self._looks[shared.name]
+            if not shared.tree.conflicts:
+                looks.repeats.clear()
+            elif not self._may(shared):
+                continue
+            elif (due := self._limit_due(shared)) is not None and due <= now:
+                looks.limited_at = now
+                self._clear(shared, list(islice(self._surplus(shared, now), _AT_ONCE)))
+            elif now >= looks.next_at and self._calm(shared):
+                self._clear_repeats(shared, looks, now)
 
-    def _clear_leftovers(self, shared: SharedTree, now: int) -> None:
-        """Remove the copies of short-lived files that have stayed deleted."""
-        due = self._leftovers_due(shared)
-        if due is not None and due <= now and self._may(shared):
-            leftovers = shared.short_lived.take_leftovers(now - self._linger)
-            self._clear(shared, list(self._known(shared, sorted(shared.tree.conflicts.intersection(leftovers)))))
-
-    def _leftovers_due(self, shared: SharedTree) -> int | None:
-        since = shared.short_lived.quiet_since
-        return None if since is None else since + self._linger
+    def next_deadline(self) -> int | None:
+        """When to check again (ns); None if there is nothing to check."""
+        due = None
+        for shared in self.ctx.trees.values():
+            if shared.tree.conflicts and shared.paused is None and not shared.receives_only:
+                due = earliest((due, self._looks[shared.name].next_at, self._limit_due(shared)))
+        return None if due is None else max(due, self.ctx.timed_at + self._interval)
 
     @property
-    def _linger(self) -> int:
-        """ns for which a short-lived file must stay deleted: 5 s."""
-        return self.ctx.settings.copies_each // 12
+    def _interval(self) -> int:
+        """The least time between two checks (ns): a second."""
+        return self.ctx.settings.copies_each // 60
 
-    def _check(self, shared: SharedTree, now: int) -> None:
-        looks, copies = self._looks[shared.name], shared.tree.conflicts
-        if not copies:
-            looks.repeats.clear()
-            shared.orphans.clear()
-            return
-        if now < looks.next_at or not self._may(shared):
-            return
+    def _may(self, shared: SharedTree) -> bool:
+        if shared.paused is not None or shared.receives_only or shared.stale_rejoin is not None:
+            return False
+        return shared.holds.deletions is None
+
+    def _limit_due(self, shared: SharedTree) -> int | None:
+        limit, limited_at = shared.setup.max_conflicts, self._looks[shared.name].limited_at
+        if limit is None or len(shared.tree.conflicts) <= limit or not shared.scanned or shared.joining:
+            return None
+        is_current = shared.crowded_paths.is_current(shared.tree, shared.changed_at) and shared.changed_at < limited_at
+        return limited_at + (self.ctx.settings.copies_each if is_current else self._interval)
+
+    def _surplus(self, shared: SharedTree, now: int) -> Iterable[Entry]:
+        """The copies beyond `max_conflicts`. Each owner's count separately, so that no user pushes out another's."""
+        limit = shared.setup.max_conflicts
+        assert limit is not None
+        for paths in shared.crowded(now).values():
+            by_owner: dict[int, list[Entry]] = {}
+            for copy in self._known(shared, paths):
+                by_owner.setdefault(copy.uid, []).append(copy)
+            for copies in by_owner.values():
+                yield from sorted(copies, key=lambda one: (one.mtime_ns, one.path))[:-limit]
+
+    def _clear_repeats(self, shared: SharedTree, looks: _Looks, now: int) -> None:
+        copies = shared.tree.conflicts
         looks.next_at = now + self.ctx.settings.copies_each
         some = copies if len(copies) <= _AT_ONCE else {*self.ctx.rng.sample(sorted(copies), _AT_ONCE), *looks.repeats}
         going = [copy for copy in self._known(shared, some) if self._is_over(shared, looks, copy, now)]
-        for seen in (looks.repeats, shared.orphans):
-            for path in [path for path in seen if path not in copies]:
-                del seen[path]
+        for path in [path for path in looks.repeats if path not in copies]:
+            del looks.repeats[path]
         self._clear(shared, going)
 
     def _clear(self, shared: SharedTree, going: list[Entry]) -> None:
@@ -92,33 +114,16 @@ class CopyCleanup(Component):
             self.ctx.emit(Commit(shared.name, (self.ctx.cluster.session, 0), targets))
             self.ctx.notify("copies_cleared", tree=shared.name, count=len(going))
 
-    def next_deadline(self) -> int | None:
-        """When to check again (ns); None if there is nothing to check."""
-        due = None
-        for shared in self.ctx.trees.values():
-            if shared.tree.conflicts and shared.paused is None and not shared.receives_only:
-                due = earliest((due, self._looks[shared.name].next_at, self._leftovers_due(shared)))
-        return None if due is None else max(due, self.ctx.timed_at + self.ctx.settings.copies_each // 60)
-
-    def _may(self, shared: SharedTree) -> bool:
-        if shared.paused is not None or shared.receives_only or shared.stale_rejoin is not None:
-            return False
-        return shared.holds.deletions is None and self._calm(shared)
-
     def _known(self, shared: SharedTree, paths: Iterable[TreePath]) -> Iterable[Entry]:
-        return (copy for path in paths if (copy := shared.tree.get(path)) and is_copy(copy))
+        return (copy for path in paths if (copy := shared.tree.get(path)) and not copy.deleted and is_copy(copy))
 
     def _is_over(self, shared: SharedTree, looks: _Looks, copy: Entry, now: int) -> bool:
-        """Whether this copy has been unneeded for long enough."""
+        """Whether this copy has equalled its file for long enough."""
         standing = standing_beside(shared.tree, copy.path)
-        if standing is None and is_orphan(shared.tree, copy):
-            shared.orphans.setdefault(copy.path, now)
         if standing is None or not _repeats(copy, standing):
             looks.repeats.pop(copy.path, None)
-        elif now - looks.repeats.setdefault(copy.path, now) >= self.ctx.settings.copies_each:
-            return True
-        orphaned = shared.orphans.get(copy.path)
-        return orphaned is not None and now - orphaned >= self.ctx.settings.copies_orphaned
+            return False
+        return now - looks.repeats.setdefault(copy.path, now) >= self.ctx.settings.copies_each
 
 
 def _repeats(copy: Entry, standing: Entry) -> bool:

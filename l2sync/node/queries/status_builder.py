@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from heapq import nlargest
 from itertools import islice
 
 from l2sync import __version__
@@ -17,10 +18,11 @@ from l2sync.node.batches.outgoing_batches import OutgoingBatches
 from l2sync.node.queries.lock_status import is_held, shown_locks
 from l2sync.node.safety.excluded_peers import excluded
 from l2sync.node.safety.version_mismatch import VersionMismatches
-from l2sync.node.tree.path_failures import entries_told
+from l2sync.node.tree.path_failures import MAX_NAMED, entries_told
 from l2sync.node.tree.shared_tree import SharedTree
 from l2sync.schema.status import (
     BanInfo,
+    CrowdedInfo,
     FailureInfo,
     HeldInfo,
     KeyInfo,
@@ -165,6 +167,7 @@ class StatusBuilder:
             FailureInfo(display_path(path), failure.reason, doing, failure.retry_s(now))
             for path, doing, failure in islice(shared.path_failures.all(), _FAILING_TOLD)
         )
+        crowded = nlargest(MAX_NAMED, shared.crowded(now).items(), key=lambda group: len(group[1]))
         online = list(self.ctx.online())
         missing = [peer for peer in online if peer.pinged and all(one.tree != shared.name_tag for one in peer.trees)]
         return TreeInfo(
@@ -189,6 +192,7 @@ class StatusBuilder:
             excluded=left_out,
             missing_on=tuple(sorted(peer.name for peer in missing)),
             similar=self._similar(shared, missing) if missing and len(missing) == len(online) else None,
+            crowded=tuple(CrowdedInfo(display_path(path), len(copies)) for path, copies in crowded),
         )
 
     def _similar(self, shared: SharedTree, peers: Iterable[Peer]) -> SimilarTreeInfo | None:

@@ -12,8 +12,6 @@ from l2sync.modtree import (
     TreePath,
     child_path,
     is_conflict_copy,
-    is_copy,
-    is_discarded,
     name,
     original_path,
     parent,
@@ -21,10 +19,10 @@ from l2sync.modtree import (
 
 _LONG = MAX_NAME - 8
 """From this length on, in bytes, the file's name within a conflict copy's name may have been cut off."""
-SMALL = 256
-"""Limit in bytes of small files, such as those that mark a running process or a lock."""
-_MANY = 1000
-"""With more conflict copies than this in a tree, those of deleted files are not looked for."""
+MANY_COPIES = 10
+"""A path with so many conflict copies is crowded, even if `max_conflicts` allows more."""
+_REST_NS = 30_000
+"""For each copy that was grouped, the result serves so long. That is about ten times what it takes."""
 
 
 class Conflict(NamedTuple):
@@ -44,28 +42,29 @@ def conflicts_in(tree: ModTree) -> list[Conflict]:
     return [Conflict(path, _standing(tree, path), tuple(copies)) for path, copies in sorted(found.items())]
 
 
-def orphans(tree: ModTree, gone: Mapping[TreePath, Entry]) -> list[TreePath]:
-    """The conflict copies whose files these deletions took, and that may be removed: see `CopyCleanup`."""
-    if not tree.conflicts or len(tree.conflicts) > _MANY:
-        return []
-    return [path for path in tree.conflicts if _may_go(tree.get(path), gone.get(original_path(path)))]
+class CrowdedPaths:
+    """A cache of the paths of one tree that have many conflict copies. ``changed_at``: the tree's last change (ns)."""
 
+    def __init__(self) -> None:
+        self._found: dict[TreePath, list[TreePath]] = {}
+        self._made_of = (-1, 0)
+        self._least = self._rests_until = 0
 
-def is_orphan(tree: ModTree, copy: Entry) -> bool:
-    """Whether a conflict copy's file was deleted, and the copy may be removed."""
-    return _may_go(copy, tree.get(_original(tree, copy.path)))
+    def is_current(self, tree: ModTree, changed_at: int) -> bool:
+        return self._made_of == (changed_at, len(tree.conflicts))
 
-
-def _may_go(copy: Entry | None, file: Entry | None) -> bool:
-    """Whether a conflict copy may be removed after its file.
-
-    It must be as small as the files that programs leave while they run (pid files, lock files, links). And it must
-    have the owner of the deleted file, so that no user has another's file removed by deleting his own. A file that was
-    moved, or had to give way to a directory, is still in use.
-    """
-    if copy is None or not is_copy(copy) or file is None or not is_discarded(file):
-        return False
-    return copy.size <= SMALL and copy.uid == file.uid
+    def of(self, tree: ModTree, changed_at: int, least: int, now: int) -> Mapping[TreePath, list[TreePath]]:
+        """The paths with at least so many copies, each with these. In a tree with thousands, it may be seconds old."""
+        if len(tree.conflicts) < least:
+            return {}
+        if least != self._least or (now >= self._rests_until and not self.is_current(tree, changed_at)):
+            groups: dict[TreePath, list[TreePath]] = {}
+            for copy in tree.conflicts:
+                groups.setdefault(original_path(copy), []).append(copy)
+            self._found = dict(sorted(group for group in groups.items() if len(group[1]) >= least))
+            self._made_of, self._least = (changed_at, len(tree.conflicts)), least
+            self._rests_until = now + _REST_NS * len(tree.conflicts)
+        return self._found
 
 
 def standing_beside(tree: ModTree, copy: TreePath) -> Entry | None:

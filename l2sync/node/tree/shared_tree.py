@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 
@@ -36,7 +36,7 @@ from l2sync.node.api import NodeSettings, ScanParts, TreeSetup
 
 from .caught_up import CaughtUp
 from .change_history import Listener
-from .conflict_copies import orphans
+from .conflict_copies import MANY_COPIES, CrowdedPaths
 from .deletion_guard import DeletionGuard
 from .delta_bases import DeltaBases
 from .first_merge import FirstMerge
@@ -44,7 +44,6 @@ from .holds import Holds
 from .local_only import LocalOnly
 from .path_failures import PathFailures
 from .replication_log import ReplicationLog
-from .short_lived import ShortLivedFiles
 from .stale_rejoin import StaleRejoin
 from .unsent_changes import UnsentChanges, UnsentWalk
 from .write_counter import Draw, WriteCounter
@@ -101,9 +100,7 @@ class SharedTree:
     """Set while somebody asks for the lag of the peers."""
     epoch: int = 0
     """How often the tree has lost something in this session, and with it its positions (`PositionTracker`)."""
-    orphans: dict[TreePath, int] = field(default_factory=dict)
-    """Small conflict copies whose file was deleted after they were made, and when that was noticed (ns)."""
-    short_lived: ShortLivedFiles = field(init=False)
+    crowded_paths: CrowdedPaths = field(default_factory=CrowdedPaths)
     on_change: Listener | None = None
     unknown: bool = False
     """Whether the index was empty at the start."""
@@ -130,7 +127,6 @@ class SharedTree:
         self.holds = Holds(self.setup.name, self.setup.kept)
         self.deletion_guard = DeletionGuard(self.setup.max_delete_percent, self.setup.spares, self.setup.brake_least)
         self.path_failures = PathFailures(self.settings)
-        self.short_lived = ShortLivedFiles(self.settings.copies_each // 6)
         self.tag = tree_tag(self.setup.name, self.setup.options)
         self.name_tag, self.note_tag = tree_tag(self.setup.name), note_tag(self.setup.name)
         self.write_counter = WriteCounter(self.setup.replica, self.setup.counter, self.draw, self.setup.last_final)
@@ -220,14 +216,16 @@ class SharedTree:
         brake_grace: int,
         spares: Callable[[TreePath, bool], bool] | None,
         tombstone_days: int,
+        max_conflicts: int | None = None,
     ) -> None:
-        """Apply changed settings of the deletion guard and of the time for which deletions are remembered."""
+        """Apply changed settings of the deletion guard, of tombstones and of conflict copies."""
         self.setup = replace(
             self.setup,
             max_delete_percent=max_delete_percent,
             brake_grace=brake_grace,
             spares=spares,
             tombstone_days=tombstone_days,
+            max_conflicts=max_conflicts,
         )
         self.deletion_guard.percent, self.deletion_guard.spares = max_delete_percent, spares
         if self.holds.deletions is not None:
@@ -278,7 +276,6 @@ class SharedTree:
         if made:
             if self.replication_log is not None:
                 self.replication_log.append(made)
-            self._orphan(made, now)
             self.changed_at = now
             if len(made) <= _FEW and self.stale_rejoin is None and self.scanned:
                 small = (new.path for new, old in zip(made, before, strict=True) if self._is_small(new, old))
@@ -444,16 +441,13 @@ class SharedTree:
                 if standing.kind is Kind.TOMBSTONE and as_written(entry).deleted:
                     twice.append(entry.path)
             self.changed_at = now
-        self._orphan([entry for entry, _ in entries], now)
         self.deletion_guard.born(born, now)
         return [] if self.receives_only else twice
 
-    def _orphan(self, entries: list[Entry], now: int) -> None:
-        """Record the conflict copies whose files were deleted."""
-        self.short_lived.note(entries, bool(self.tree.conflicts), now)
-        gone = {entry.path: entry for entry in entries if entry.deleted} if self.tree.conflicts else None
-        for path in orphans(self.tree, gone) if gone else ():
-            self.orphans.setdefault(path, now)
+    def crowded(self, now: int) -> Mapping[TreePath, list[TreePath]]:
+        """The paths that have reached `max_conflicts`, or have many conflict copies, each with its copies."""
+        least = min(self.setup.max_conflicts or MANY_COPIES, MANY_COPIES)
+        return self.crowded_paths.of(self.tree, self.changed_at, least, now)
 
     def remove(self, paths: Iterable[TreePath]) -> dict[TreePath, bytes]:
         """Take paths out of the tree and of the unsent changes. Returns the digests that their entries had."""

@@ -111,7 +111,6 @@ class Host:
             settings=api.NodeSettings(
                 batch_entries=self.world.scenario.batch,
                 copies_each=2 * SECOND,
-                copies_orphaned=4 * SECOND,
                 # in every other run, receivers have to ask for most content
                 push_bytes=64 << 10 if self.world.scenario.seed % 2 else 1 << 20,
             ),

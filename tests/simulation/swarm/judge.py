@@ -116,10 +116,6 @@ def _nothing_lost(world: World) -> None:
             continue
         if thing[0] is not Kind.DIR and any(_is_copy_of(one, path) for one in by_thing.get(thing, ())):
             continue
-        # A copy of a copy is named as one of the first file, and goes after that was deleted.
-        swept = [copy for copy, held in ledger.swept if _is_copy_of(copy, path) and _holds(held, thing)]
-        if any(_is_copy_of(copy, gone) for copy in swept for gone in ledger.removed):
-            continue
         if thing[0] is Kind.DIR and _found_before_a_deletion(world, path):
             continue
         if thing[0] is not Kind.DIR and _replaced_as_the_clusters(world, path, thing):

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import msgspec
 from blake3 import blake3
 
-from l2sync.modtree import Entry, Kind, Observation, TreePath, VersionVector, ancestors, as_written, cleared
+from l2sync.modtree import Entry, Kind, Observation, TreePath, VersionVector, ancestors, as_written
 from l2sync.modtree.merge import is_conflict_copy
 from l2sync.modtree.replicas import lineage
 from l2sync.node import api
@@ -27,8 +27,6 @@ if TYPE_CHECKING:
 Thing = tuple[Kind, bytes]
 """What makes a version worth keeping: the kind, and a file's bytes (their hash) or a link's target."""
 Instance = tuple[TreePath, Thing]
-SMALL = 256
-"""Bytes up to which a conflict copy goes after its file was deleted."""
 LONG_VECTOR = 16
 """From so many dots on, a write may take the place of its author's unsent one in the vector."""
 
@@ -60,10 +58,6 @@ class Ledger:
         self._ended_by: dict[Instance, set[int]] = {}
         self.ended_for_members: set[Instance] = set()
         """What a user has ended, and only users of hosts that had yet to join have made again."""
-        self.removed: set[TreePath] = set()
-        """Where a user has taken away whatever stood there: small conflict copies beside it may go."""
-        self.swept: set[tuple[TreePath, Entry]] = set()
-        """Small conflict copies that nodes have removed by themselves, whatever came to their paths afterwards."""
         self.unjoined: set[tuple[int, int]] = set()
         """The dots of the versions that hosts found before their first merge was over."""
         self.shared_at: dict[tuple[int, int], int] = {}
@@ -108,8 +102,6 @@ class Ledger:
             if old == new:
                 continue
             self.buried.get(host.number, set()).discard(path)
-            if new is None:
-                self.removed.add(path)
             if old is not None:
                 self.ended.add((path, old))
                 self.ended_for_members.add((path, old))
@@ -212,9 +204,6 @@ class Ledger:
         if entry.dot in self.unjoined and entry.host != host.name:
             self.shared_at.setdefault(entry.dot, self.world.now)
         inode = host.store.volume.live.get(entry.path)
-        if entry.deleted and is_conflict_copy(entry.path):
-            small = (one for one in self.versions.get(entry.path, ()) if not one.deleted and one.size <= SMALL)
-            self.swept.update((entry.path, one) for one in small if cleared(one).dot == entry.dot)
         if entry.dot[1]:  # else it is nobody's write: what a restore undid, or what waited and gave way to a change
             self.version_log.record(host.number, as_written(entry))
             self._note_reissue(host, as_written(entry))

@@ -13,7 +13,7 @@ def test_it_has_cluster_node_trees_and_the_safe_values_only() -> None:
         "cluster": {"name": "c", "key_file": "/k", "interface": "eth0"},
         "node": {},
         "gate": {"broker": []},
-        "tree": [{"name": "t", "path": "/t", "conflicts": "aside", "keep_versions_days": 7}],
+        "tree": [{"name": "t", "path": "/t", "conflicts": "aside", "max_conflicts": 10, "keep_versions_days": 7}],
     }
 
 

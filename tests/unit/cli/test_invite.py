@@ -147,7 +147,7 @@ def test_a_new_host_gets_what_must_be_equal_and_nothing_of_the_other_host(
     assert status == 0 and "allow_identity (www), privileged (www)" in err
     assert join(text, "--tree", f"www={tmp_path}/here")[0] == 0
     config = load_config(tmp_path / "etc/c.toml")
-    own = {"keep_versions_days": 7, "keep_versions_size": config.trees[0].keep_versions_size}
+    own = {"max_conflicts": 10, "keep_versions_days": 7, "keep_versions_size": config.trees[0].keep_versions_size}
     assert config.trees == (TreeSection("www", f"{tmp_path}/here", **own, **SHARED),)
     assert (config.cluster.name, config.cluster.ethertype, config.cluster.max_rate) == ("web", 0x88B6, "")
     assert (config.cluster.interface, config.hooks) == ("lo", ())
