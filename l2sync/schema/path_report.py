@@ -30,7 +30,7 @@ class VersionInfo(msgspec.Struct, frozen=True):
 
 
 class RemarkInfo(msgspec.Struct, frozen=True):
-    """What happens at the path, or what stops it. ``about``: a name of `l2sync.frames.Note`, in lower case."""
+    """What happens at the path, or what stops it. ``about``: a lower-case `l2sync.frames.Note`, or "mounted"."""
 
     about: str = ""
     text: str = ""

@@ -29,6 +29,7 @@ from .root.privileges import Privileges
 from .root.root_guard import Paused, RootGuard
 from .scan.scan_session import ScanSession
 from .staging.deferred_free import DeferredFree
+from .staging.free_space import Reservations
 from .staging.prepare import Preparation, StagingResult
 from .staging.reusable_staging import ReusableStaging
 from .staging.spare_files import SpareFiles
@@ -64,6 +65,7 @@ class Batches:
         self._scans = scans
         self._staged: dict[BatchKey, StagedBatch] = {}
         self._reusable_staging = ReusableStaging(index)
+        self.reservations = Reservations(guard.root, index, self._staged, self._reusable_staging, versions)
         self.unclosed = UnclosedDirectories(index)
         self._outdated = BoundedDict[int, OutdatedFiles](_MAX_SESSIONS)
         """By the origin's session. In its next one, the origin may have lost a version in a rollback."""
@@ -97,7 +99,9 @@ class Batches:
         entries = [entry for entry in entries if entry.path not in refused]
         batch.journaled = self._index.journal.write(batch.label, entries)
         directories = Directories(beneath)
-        preparation = Preparation(self._index, batch, directories, self._reusable_staging, self.spares)
+        preparation = Preparation(
+            self._index, batch, directories, self._reusable_staging, self.spares, self.reservations
+        )
         steps = preparation.steps(entries, chunks, lambda: self._others(batch))
 
         def step(now: Beneath) -> StagingResult | None:
@@ -243,10 +247,6 @@ class Batches:
         while fresh:
             clean(fresh.pop(), keep=labels)
 
-    def free_space(self, beneath: Beneath) -> None:
-        """Remove the staged files of ended batches, because the disk is full."""
-        self._reusable_staging.clear(beneath)
-
     def _others(self, batch: StagedBatch) -> list[StagedBatch]:
         return [other for other in self._staged.values() if other is not batch and other.beneath is batch.beneath]
 
@@ -255,7 +255,6 @@ class Batches:
         if batch.ran_out is not None:
             self._guard.note(batch.ran_out)
             batch.ran_out = None
-            self.free_space(batch.beneath)
             self._guard.check()
 
     def _of(self, key: BatchKey, beneath: Beneath) -> StagedBatch | None:

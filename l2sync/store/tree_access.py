@@ -12,11 +12,12 @@ from .batches import Batches
 from .fs.copy_area import rescuing_into
 from .fs.tree_root import Beneath
 from .fs.writers import WriterTest
+from .history.mounted_files import MountedFiles
 from .ignore.matcher import IgnoredDirectories
 from .index.index import Index
 from .root.mounts import Mounts
 from .root.privileges import Privileges
-from .root.root_guard import Paused, RootGuard, no_room
+from .root.root_guard import Paused, RootGuard
 
 _OUR_FAULT = (sqlite3.ProgrammingError, sqlite3.IntegrityError, sqlite3.NotSupportedError)
 
@@ -43,6 +44,7 @@ class TreeAccess:
         self._batches = batches
         self._copies_aside = copies_aside
         self._writers = writers
+        self.mounted = MountedFiles(index)
         self._recovered = False
         self._index_failed = False
         self._held: Beneath | None = None
@@ -65,9 +67,13 @@ class TreeAccess:
                         self.recover(beneath)
                     yield beneath
             except OSError as error:
-                if no_room(error) and beneath is not None:
-                    self._batches.free_space(beneath)
                 raise Paused(self._guard.reason(error) or f"the tree cannot be used: {error}") from error
+
+    @contextmanager
+    def replacing(self) -> Iterator[Beneath]:
+        """As `trusted`, for an operation that may replace or remove files."""
+        with self.trusted() as beneath, self.mounted.replacing(beneath):
+            yield beneath
 
     @contextmanager
     def held(self) -> Iterator[None]:

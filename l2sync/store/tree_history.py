@@ -9,9 +9,10 @@ from pathlib import Path
 from l2sync.modtree import Entry, TreePath
 
 from .fs.tree_root import Beneath
+from .history.kept import Kept
 from .history.resolve_conflict import Resolver, Settled
 from .history.restore import Absent, RestoreResult, restore, restore_missing, wanted
-from .history.versions import Kept, Versions, kept_versions
+from .history.versions import Versions, kept_copies_of, kept_versions
 from .index.index import Index
 from .root.privileges import Privileges
 from .tree_access import TreeAccess
@@ -40,16 +41,21 @@ class TreeHistory:
         self._node_name = node_name
 
     def versions(self, under: TreePath | None = None) -> list[Kept]:
-        """The kept versions (of a path and of all below it), oldest first. Any thread. Raises OSError."""
+        """The kept versions (of a path, its conflict copies and all below it), oldest first.
+
+        Any thread. Raises OSError.
+        """
         with closing(Beneath(self._root)) as beneath:
-            return sorted(kept_versions(beneath, under), key=lambda kept: (kept.kept_ns, kept.path))
+            paths = [under, *kept_copies_of(beneath, under)] if under else [under]
+            found = [kept for path in paths for kept in kept_versions(beneath, path)]
+            return sorted(found, key=lambda kept: (kept.kept_ns, kept.path))
 
     def restore_versions(self, path: TreePath, version: bytes | None, absent: Absent) -> RestoreResult:
         """Bring back a kept version (None: the newest; for a directory, all below it that is missing).
 
         Raises CannotRestore, Paused.
         """
-        with self._access.trusted() as beneath, self._versions.keeping_anyway(beneath, ()) as keeping:
+        with self._access.replacing() as beneath, self._versions.keeping_anyway(beneath, ()) as keeping:
             return restore(beneath, self._index, keeping, wanted(beneath, path, version), self._trust, absent)
 
     def restore(self, path: TreePath, version: bytes | None) -> tuple[list[TreePath], dict[TreePath, str]]:
@@ -65,7 +71,7 @@ class TreeHistory:
         gone = set(paths)
         if not gone:
             return RestoreResult(), []
-        with self._access.trusted() as beneath, self._versions.keeping_anyway(beneath, ()) as keeping:
+        with self._access.replacing() as beneath, self._versions.keeping_anyway(beneath, ()) as keeping:
             return restore_missing(beneath, self._index, keeping, gone, self._trust, absent)
 
     def give_back(self, paths: Iterable[TreePath]) -> tuple[list[TreePath], list[TreePath]]:
@@ -95,7 +101,7 @@ class TreeHistory:
 
     @contextmanager
     def _resolver(self) -> Iterator[Resolver]:
-        with self._access.trusted() as beneath, self._versions.keeping(beneath, ()) as keeping:
+        with self._access.replacing() as beneath, self._versions.keeping(beneath, ()) as keeping:
             # Other nodes' deletions are kept for some minutes even if no versions are. A user who resolves a conflict
             # has seen what goes. So `brief` keeps a losing version only if the versions belong to several users.
             yield Resolver(beneath, self._index, keeping, self._node_name, brief=self._versions.brief)

@@ -10,7 +10,7 @@ from contextlib import AbstractContextManager, suppress
 from dataclasses import replace
 from pathlib import Path
 
-from l2sync.modtree import Chunk, Entry, ModTree, Observation, Target, TreePath, ancestors, covers, unpack_entry
+from l2sync.modtree import Chunk, Entry, Kind, ModTree, Observation, Target, TreePath, ancestors, covers, unpack_entry
 
 from .batches import Batches, BatchKey
 from .commit.outcomes import CommitResult
@@ -18,6 +18,7 @@ from .commit.read_chunks import read_chunks
 from .commit.unclosed_directories import UnclosedDirectories
 from .fs.tree_root import Beneath
 from .history.ancestor_records import RecordWriter
+from .history.mounted_files import Notice
 from .history.opened_directories import forget_openings
 from .history.quarantine import set_aside
 from .history.versions import Versions
@@ -27,6 +28,8 @@ from .index.owner_switch import open_index, take_over
 from .index.positions import drop_positions
 from .live_databases import LiveDatabases
 from .options import TreeOptions
+from .root.ballast import SIZE as BALLAST_SIZE
+from .root.ballast import restore_ballast
 from .root.marker import MARKER
 from .root.mounts import Mounts, View
 from .root.privileges import Privileges
@@ -142,7 +145,7 @@ class TreeStore:
 
     def _relieve(self, beneath: Beneath) -> None:
         """The file system is full: free what is kept only for a while."""
-        self._versions.give_up(beneath)
+        self._batches.reservations.free_caches(beneath, self.room[1], BALLAST_SIZE)
         self._batches.spares.clear()
         self.hashing.busy.clear()
 
@@ -162,6 +165,7 @@ class TreeStore:
             self._access.recover(beneath)
         self._batches.interrupted.take_adopted()  # the node has not read the index yet, so it learns them from there
         self._mounts.remounted()
+        restore_ballast(beneath.home, self.room[0])
 
     @property
     def replica(self) -> int:
@@ -208,11 +212,18 @@ class TreeStore:
                 self._batches.spares.expire(beneath)
                 if self._versions.expired(time.time_ns()):
                     self._versions.thin(beneath, time.time_ns())
+                self._versions.evictions.save()
+                restore_ballast(beneath.home, self.room[0])
                 if self.open_files.writers.recheck(beneath, MARKER):
                     with self._access.trusted():
                         pass  # entering the tree probes its file systems
                 with self.open_files.writers.operation(beneath):
                     self._databases.check(beneath)
+                    if not self._mounts.view.crossed:
+                        self._access.mounted.check(beneath)
+                if self._mounts.view.crossed:
+                    with self._access.trusted() as beneath:  # entering the tree opens its other file systems
+                        self._access.mounted.check(beneath)
         except Paused as paused:
             self.hashing.clear()  # its descriptors would keep the file system from being unmounted
             self.held = paused.held
@@ -359,6 +370,7 @@ class TreeStore:
     def warnings(self) -> tuple[str, ...]:
         """Warnings about the tree as a whole. Any thread."""
         notes = self.notes + self.options.warnings + self._access.notes
+        notes += self._versions.evictions.warnings(self.options.keep_versions_ns, time.time_ns())
         return notes + self.ignore_rules.warnings + self._databases.warnings
 
     @property
@@ -485,7 +497,9 @@ class TreeStore:
     def commit(self, key: BatchKey, targets: Iterable[Target], last: bool = True) -> CommitResult:
         """Put the targets in place on disk, and record them in the index. The ``last`` commit of a batch ends it."""
         self.freeing.finish()
-        with self._access.trusted() as beneath:
+        targets = list(targets)
+        replaces = any(target.expected is not None and target.expected.kind is Kind.FILE for target in targets)
+        with self._access.replacing() if replaces else self._access.trusted() as beneath:
             targets, refused = self.index.owners.targets(targets, self.index.entry)
             result = self._batches.commit(beneath, key, targets, last, self.options.devices)
             result.applied = self.index.owners.all_portable(result.applied)
@@ -547,6 +561,19 @@ def run_scan(store: TreeStore, request: ScanRequest) -> ScanReport:
 
 def unclosed_directories(store: TreeStore) -> UnclosedDirectories:
     return store._batches.unclosed  # noqa: SLF001
+
+
+def has_room_again(store: TreeStore) -> bool:
+    """Whether a file would fit now that was refused for lack of space. It says so once."""
+    reservations = store._batches.reservations  # noqa: SLF001
+    with suppress(Paused, OSError), store._access.index_errors():  # noqa: SLF001
+        return reservations.awaited is not None and reservations.has_room_again(store.guard.check())
+    return False
+
+
+def mount_notices(store: TreeStore) -> tuple[Notice, ...]:
+    """What users should know of files that are bind-mounted, faults first. Any thread."""
+    return store._access.mounted.notices  # noqa: SLF001
 
 
 def own_arrivals(store: TreeStore) -> OwnArrivals:

@@ -25,7 +25,7 @@ from l2sync.node.api.events import PositionsStored
 from l2sync.store import Seen, TreeOptions, TreeStore
 from l2sync.store.history.restore import RestoreResult
 from l2sync.store.index.positions import read_positions, write_positions
-from l2sync.store.tree_store import own_arrivals, unclosed_directories
+from l2sync.store.tree_store import mount_notices, own_arrivals, unclosed_directories
 
 from .crash_marker import Work
 from .disk_jobs import DiskJobs
@@ -356,6 +356,8 @@ class TreeExecutor:
                 size = status.st_size if seen.kind is Kind.FILE else 0
                 look = api.DiskLook(seen.kind, mode, *owner, size, status.st_mtime_ns, seen.what, seen.named_ids)
             unfinished = explain(self._scheduler, effect.path, self._clock())
-            self.jobs.report(api.Explained(self.name, effect.token, seen.ignored, look, seen.error, unfinished))
+            mounted = tuple(one.text for one in mount_notices(self.store) if one.path == effect.path)
+            found = seen.ignored, look, seen.error, unfinished, mounted
+            self.jobs.report(api.Explained(self.name, effect.token, *found))
 
         self._looker.post(lambda: self.store.explain(effect.path), finish)

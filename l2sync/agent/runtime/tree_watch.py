@@ -19,9 +19,10 @@ from l2sync.base.error_text import reason_of
 from l2sync.base.time_units import SECOND
 from l2sync.base.wakeups import Wake
 from l2sync.modtree import Entry, TreePath
+from l2sync.node.api.events import SpaceFreed
 from l2sync.store import Debouncer, Paused, Touched, Watcher
 from l2sync.store.fs.writers import LeaseWarning
-from l2sync.store.tree_store import own_arrivals, unreported_paths
+from l2sync.store.tree_store import has_room_again, mount_notices, own_arrivals, unreported_paths
 
 from .disk_jobs import DiskJobs
 from .tree_executor import TreeExecutor
@@ -77,6 +78,7 @@ class TreeWatch:
         self._opened = trio.Event()
         self._warned = False
         self._lease_warning: LeaseWarning | None = None
+        self._mount_faults: set[str] = set()
         self._ear = trio.CancelScope()
         self._behind = False
         """Whether the watcher has read reports from the kernel that it has yet to process in a thread."""
@@ -323,11 +325,14 @@ class TreeWatch:
         """Pause the tree if it can't be used. If it can be used again, watch it anew and scan all of it."""
         held = remounted = False
         try:
-            reason, remounted, news = await self.tree_executor.worker.run(self._ask_store)
+            reason, remounted, news, has_room = await self.tree_executor.worker.run(self._ask_store)
             for what in news:
                 self._log.warning("private_directory_restored", reason=what)
             held = self.tree_executor.store.held
             self._log_lease_warning()
+            self._log_mount_faults()
+            if has_room:
+                self.tree_executor.jobs.report(SpaceFreed(self.tree_executor.name))
         except OSError as error:
             reason = str(error)
         if reason is not None:
@@ -350,11 +355,17 @@ class TreeWatch:
             self._log.warning("no_leases", reason=warning.reason, remedy=warning.remedy)
         self._lease_warning = warning
 
-    def _ask_store(self) -> tuple[str | None, bool, list[str]]:
+    def _log_mount_faults(self) -> None:
+        faults = {str(one) for one in mount_notices(self.tree_executor.store) if one.is_fault}
+        for text in sorted(faults - self._mount_faults):
+            self._log.warning("mounted_file", reason=text)
+        self._mount_faults = faults
+
+    def _ask_store(self) -> tuple[str | None, bool, list[str], bool]:
         """Check the tree. It runs in the worker's thread.
 
         Returns the reason why the tree can't be used (or None), whether a mount in it has changed or a missing
-        account has appeared, and what was repaired in the private directory.
+        account has appeared, what was repaired in the private directory, and whether a refused file would fit.
         """
         store = self.tree_executor.store
         if (reason := store.health()) is None:
@@ -362,4 +373,5 @@ class TreeWatch:
                 self.tree_executor.forget({})
             except Paused as error:
                 reason = reason_of(error)
-        return reason, reason is None and (store.remounted() or store.accounts_added()), store.take_news()
+        rescan = reason is None and (store.remounted() or store.accounts_added())
+        return reason, rescan, store.take_news(), reason is None and has_room_again(store)

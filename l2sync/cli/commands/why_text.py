@@ -12,6 +12,7 @@ from l2sync.schema.wording import amount, count, date_time, span
 _KINDS = {"file": "a file", "dir": "a directory", "link": "a symbolic link", "fifo": "a FIFO", "socket": "a socket"}
 _REMARKS = {
     "pending": "It is {text}.",
+    "mounted": "It is {text}.",
     "receiving": "It is being received {text}.",
     "failing": "The newest version cannot be put in place: {text}{again}.",
     "unreadable": "It cannot be read: {text}{again}.",

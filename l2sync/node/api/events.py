@@ -116,6 +116,8 @@ class Explained:
     error: str | None = None
     unfinished: str | None = None
     """Set if a file at or below the path waits until its writer closes it: the words that follow "It is"."""
+    mounted: tuple[str, ...] = ()
+    """The same, if the path or its replaced file is bind-mounted."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -189,6 +191,13 @@ class TreeResumed:
     lost: bool = False
 
 
+@dataclass(frozen=True, slots=True)
+class SpaceFreed:
+    """A file that was refused for lack of space would fit now."""
+
+    tree: str
+
+
 DiskEvent: TypeAlias = (
     Observed
     | Prepared
@@ -204,4 +213,5 @@ DiskEvent: TypeAlias = (
     | PositionsStored
     | TreePaused
     | TreeResumed
+    | SpaceFreed
 )

@@ -12,6 +12,7 @@ from l2sync.cluster.lock.lock_table import is_waiting
 from l2sync.frames import Done, Entries, Kind, Stage, SymbolSpan
 from l2sync.native import Buffer
 from l2sync.node.api import Adopted, BatchKey, Committed, DiskEvent, Prepared, Stored, TreePaused
+from l2sync.node.api.events import SpaceFreed
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context
 from l2sync.node.tree.shared_tree import SharedTree
@@ -236,7 +237,7 @@ class IncomingBatches(Component):
     # --- from the disk ----------------------------------------------------------------------------
 
     def disk_reported(self, shared: SharedTree, event: DiskEvent, now: int) -> None:
-        """The disk has done a part of the work on a batch, or has paused."""
+        """The disk has done a part of the work on a batch, has paused, or has space again."""
         match event:
             case Stored():
                 self.staging.count(-event.size)
@@ -249,6 +250,8 @@ class IncomingBatches(Component):
             case TreePaused():
                 for batch in self.batches.values():
                     batch.was_paused |= batch.shared is shared
+            case SpaceFreed():
+                shared.path_failures.retry_now(now)
 
     def prepared(self, event: Prepared, now: int) -> None:
         """The disk has named the missing chunks: ask the origin for them once."""

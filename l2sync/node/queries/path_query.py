@@ -16,7 +16,7 @@ from l2sync.node.safety.excluded_peers import excluded, refusal
 from l2sync.node.tree.shared_tree import SharedTree
 from l2sync.schema.path_report import Explanation, NodeAccount, RemarkInfo, TroubleInfo
 
-from .path_state import PathState
+from .path_state import OF_MOUNT, PathState
 from .path_version import compare, newest_of, standing, version_info
 from .status_builder import StatusBuilder
 
@@ -229,7 +229,7 @@ def _account(
         state,
         version_info(report),
         tuple(
-            RemarkInfo(remark.about.name.lower(), remark.text, remark.again_s if remark.again_s >= 0 else None)
+            RemarkInfo(_subject(remark), remark.text, remark.again_s if remark.again_s >= 0 else None)
             for remark in report.remarks[:MOST_NOTES]
             if remark.about is not Note.OWNER
         ),
@@ -238,3 +238,7 @@ def _account(
         ),
         report.in_trouble,
     )
+
+
+def _subject(remark: Remark) -> str:
+    return "mounted" if remark.again_s == OF_MOUNT else remark.about.name.lower()

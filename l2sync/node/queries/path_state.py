@@ -15,6 +15,8 @@ from l2sync.node.batches.outgoing_batches import OutgoingBatches
 from l2sync.node.tree.path_failures import FailedPath
 from l2sync.node.tree.shared_tree import SharedTree
 
+OF_MOUNT = -2
+"""As ``again_s``, it marks a remark on a bind mount. Older agents would refuse a new subject."""
 _FEW = 4
 
 
@@ -46,6 +48,7 @@ class PathState:
         for told in shared.path_failures.of(path):
             again = told.failure.retry_s(now)
             yield Remark(_about(told), told.failure.reason, -1 if again is None else again)
+        yield from (Remark(Note.PENDING, text, OF_MOUNT) for text in seen.mounted)
         yield from self._on_disk(shared, path, seen)
         yield from self._incoming(shared, path)
         yield from self._outgoing(shared, path)

@@ -54,6 +54,25 @@ def network_type(directory: Path) -> str | None:
     return name if name.removeprefix("fuse.") in _NETWORK_TYPES else None
 
 
+def source_of(directory: int) -> tuple[bytes, bytes]:
+    """An open directory as mount tables name it: its device, and its path in the file system, with a final slash.
+
+    Raises OSError.
+    """
+    wanted, path = b"%d" % (_mount_id(directory) or 0), os.readlink(b"/proc/self/fd/%d" % directory)
+    with open(TABLE, "rb") as table:
+        for number, _, device, root, point, _ in (line.split(b" ", 5) for line in table):
+            if number == wanted:
+                below = path.removeprefix(unescaped(point).rstrip(b"/"))
+                return device, (unescaped(root).rstrip(b"/") + below).rstrip(b"/") + b"/"
+    return b"", b""  # in a chroot, the table lacks the root's mount
+
+
+def unescaped(field: bytes) -> bytes:
+    """A path of a mount table, in which blanks and backslashes are octal numbers."""
+    return _OCTAL.sub(lambda match: bytes([int(match[1], 8)]), field)
+
+
 def _mount_id(fd: int) -> int | None:
     found = _MOUNT_ID.search(Path(f"/proc/self/fdinfo/{fd}").read_bytes())
     return None if found is None else int(found[1])
@@ -65,6 +84,6 @@ def _mounts() -> Iterator[tuple[int, bytes, int, str]]:
         for line in table:
             place, _, kind = line.partition(b" - ")
             fields = place.split(b" ", 5)
-            point = _OCTAL.sub(lambda match: bytes([int(match[1], 8)]), fields[4])
+            point = unescaped(fields[4])
             user = _USER_ID.search(kind) if kind.startswith(b"fuse") else None
             yield int(fields[0]), point, int(user[1]) if user else 0, os.fsdecode(kind.partition(b" ")[0])

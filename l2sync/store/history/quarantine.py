@@ -71,7 +71,7 @@ def _set_aside(beneath: System, paths: Iterable[TreePath]) -> tuple[bytes, dict[
     for path in sorted(path for path in wanted if wanted.isdisjoint(ancestors(path))):
         target = place + b"/" + parent(path) if parent(path) else place
         try:
-            _make(beneath, target)
+            make_directories(beneath, target)
             with _directory(beneath, parent(path)) as above, _directory(beneath, target) as new:
                 child = last_name(path)
                 holder = holder_of_copy(beneath, above, child) if has_copy_name(path) else above
@@ -166,7 +166,7 @@ def _directory(system: System, path: bytes) -> AbstractContextManager[int]:
 
 def new_place(beneath: System) -> bytes:
     """Make a new directory below the quarantine, named after the time. Returns its name. Raises OSError."""
-    _make(beneath, ASIDE)
+    make_directories(beneath, ASIDE)
     stamp = datetime.now(UTC).strftime("%Y%m%d-%H%M%S")
     number = 0
     while True:
@@ -180,7 +180,7 @@ def new_place(beneath: System) -> bytes:
         return ASIDE + b"/" + name
 
 
-def _make(beneath: System, path: bytes) -> None:
+def make_directories(beneath: System, path: bytes) -> None:
     """Make a directory and all missing ones above it."""
     missing = []
     for step in (TreePath(path), *ancestors(TreePath(path))):

@@ -39,8 +39,9 @@ from l2sync.store.staging.swap import Raced, put
 
 from .ancestor_records import read_record
 from .exposure import OPEN, agent_only, grants_more, opened_level
+from .kept import Kept
 from .restore_directories import CannotRestore, Level, RestoreDirectories
-from .versions import Keeping, Kept, content_of, kept_versions
+from .versions import Keeping, content_of, kept_versions
 
 Absent: TypeAlias = Mapping[str, float]
 """The hosts whose changes of the tree don't arrive now, each with the time when it was last heard (s since 1970)."""

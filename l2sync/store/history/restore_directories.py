@@ -27,7 +27,8 @@ from l2sync.store.staging.swap import Raced, put
 
 from .ancestor_records import read_record
 from .exposure import agent_only, lets_more_through
-from .versions import Kept, deletions_of, is_by
+from .kept import Kept
+from .versions import deletions_of, is_by
 
 
 class CannotRestore(Exception):

@@ -16,13 +16,24 @@ import os
 import re
 import stat
 import time
-from collections import deque
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from functools import partial
 
-from l2sync.modtree import PRIVATE, InvalidPath, Kind, Observation, Target, TreePath, name, parent, tree_path
+from l2sync.modtree import (
+    PRIVATE,
+    InvalidPath,
+    Kind,
+    Observation,
+    Target,
+    TreePath,
+    child_path,
+    name,
+    original_path,
+    parent,
+    tree_path,
+)
 from l2sync.store.fs.chunker import READ, Unsettled, hash_file
 from l2sync.store.fs.copy import Copy
 from l2sync.store.fs.descriptor import opened
@@ -38,43 +49,29 @@ from l2sync.store.private_area import RECORD_AREA
 from l2sync.store.private_area import STAGING_AREA as STAGING
 
 from .ancestor_records import RecordBuilder, RecordWriter, record_name, record_sizes, remove_records
+from .evictions import Evictions
+from .kept import AREA, Kept
 from .opened_directories import former_access
+from .retention import Retention
 
-AREA = PRIVATE + b"/versions"
 _RECORD_AREA = TreePath(RECORD_AREA)
 _ID = re.compile(rb"(\d{8}-\d{6})\.(\d{9})-[A-Za-z0-9._-]{1,64}")
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _EACH = 1024
 """Bytes that each version counts besides its content, so that the number of empty ones is bounded, too."""
+_GUARANTEED_SHARE = 10
+"""Last versions don't give way to the tree's files while they take no more than this part of the file system."""
 _FEW = 8
 _COPY = b"kept"
 """Name of an unfinished copy in the staging area."""
 _KEPT = (Kind.FILE, Kind.LINK)
 
 
-@dataclass(frozen=True, slots=True)
-class Kept:
-    """A kept version. ``kept_ns``: when it was replaced, in ns since 1970. ``cost``: bytes that it counts."""
-
-    path: TreePath
-    id: bytes
-    kind: Kind
-    size: int
-    mtime_ns: int
-    kept_ns: int
-    cost: int
-
-    @property
-    def place(self) -> TreePath:
-        """Its path below the root."""
-        return TreePath(AREA + b"/" + self.path + b"/" + self.id)
-
-
 class Versions:
     """The kept versions of one tree.
 
     ``keep_ns``: for how long replaced files are kept; 0: not at all. ``deleted_ns``: for how long deleted files are
-    kept at least. ``most``: the bytes that all versions may take. The oldest ones go first.
+    kept at least. ``most``: the bytes that all versions may take. `Retention` chooses which go.
     """
 
     def __init__(self, index: Index, keep_ns: int, most: int, deleted_ns: int = 0) -> None:
@@ -85,8 +82,8 @@ class Versions:
         self.most = most
         self.wanted = False
         """Whether a mass deletion is held somewhere. Then deleted files are kept until that ends."""
-        self._known: deque[Kept] | None = None
-        self._sum = 0
+        self.evictions = Evictions(index)
+        self._known: Retention | None = None
 
     @property
     def brief(self) -> bool:
@@ -115,39 +112,54 @@ class Versions:
     def note(self, kept: Kept) -> None:
         """Add a version that was kept."""
         if self._known is not None:
-            self._known.append(kept)
-            self._sum += kept.cost
+            self._known.add(kept)
 
     def recount(self) -> None:
         """Read the versions from disk again before the next `thin`, since an administrator may have removed some."""
         self._known = None
 
+    def _retention(self, beneath: Beneath) -> Retention:
+        if self._known is None:
+            self._known = Retention(_count(beneath))
+        return self._known
+
     def thin(self, beneath: Beneath, now_ns: int) -> None:
-        """Remove expired versions, then the oldest until the others are within the bound. Never raises OSError."""
+        """Remove expired versions, then more until the others are within the bound. Never raises OSError."""
         if self.keep_ns <= 0 and self.deleted_ns <= 0:
             return
-        if self._known is None:
-            self._known = deque(sorted(_count(beneath), key=lambda one: one.kept_ns))
-            self._sum = sum(one.cost for one in self._known)
-        while self._known and (self._sum > self.most or self.expired(now_ns)):
-            self._remove_oldest(beneath)
+        known = self._retention(beneath)
+        while self.expired(now_ns) and (oldest := known.oldest) is not None:
+            known.remove(oldest)
+            _remove(beneath, oldest)
+        self._evict(beneath, self.most, now_ns)
 
     def expired(self, now_ns: int) -> bool:
         """Whether any version has expired."""
-        if not self._known or (self.brief and self.wanted):
+        if self._known is None or (oldest := self._known.oldest) is None or (self.brief and self.wanted):
             return False
-        return now_ns - self._known[0].kept_ns > max(self.keep_ns, self.deleted_ns)
+        return now_ns - oldest.kept_ns > max(self.keep_ns, self.deleted_ns)
 
-    def give_up(self, beneath: Beneath) -> None:
-        """The file system is full: remove all versions that are kept for some minutes only. Never raises OSError."""
-        while self.brief and self._known:
-            self._remove_oldest(beneath)
+    def surplus(self, beneath: Beneath, disk_size: int) -> int:
+        """The bytes that give way to the tree's own files on a file system of this size. Never raises OSError."""
+        if self.keep_ns <= 0 and self.deleted_ns <= 0:
+            return 0
+        known = self._retention(beneath)
+        return known.cost if self.brief else max(known.earlier_cost, known.cost - disk_size // _GUARANTEED_SHARE)
 
-    def _remove_oldest(self, beneath: Beneath) -> None:
-        assert self._known
-        oldest = self._known.popleft()
-        self._sum -= oldest.cost
-        _remove(beneath, oldest)
+    def give_up(self, beneath: Beneath, disk_size: int, wanted: int) -> None:
+        """Free so many bytes of the `surplus`. Never raises OSError."""
+        if freed := min(wanted, self.surplus(beneath, disk_size)):
+            self._evict(beneath, self._retention(beneath).cost - freed, time.time_ns())
+
+    def _evict(self, beneath: Beneath, limit: int, now_ns: int) -> None:
+        known = self._retention(beneath)
+        while known.cost > limit and (oldest := known.oldest) is not None:
+            earlier = known.expendable(now_ns)
+            for kept in earlier or [oldest]:
+                known.remove(kept)
+                _remove(beneath, kept)
+                if not self.brief:
+                    self.evictions.note(kept, is_last=not earlier)
 
     def salvage(self, beneath: Beneath, index: Index) -> None:
         """After a crash: keep the replaced files that are still in the staging area. Never raises OSError.
@@ -326,6 +338,14 @@ def kept_versions(
         except OSError as error:
             if errors is not None:
                 errors.append(error)
+
+
+def kept_copies_of(beneath: Beneath, path: TreePath) -> list[TreePath]:
+    """The conflict copies of a path that have kept versions. Never raises OSError."""
+    with contextlib.suppress(OSError), opened(beneath.open(parent(TreePath(AREA + b"/" + path)), DIRECTORY)) as fd:
+        beside = (child_path(parent(path), os.fsencode(child)) for child in os.listdir(fd))
+        return [one for one in beside if one != path and original_path(one) == path]
+    return []
 
 
 def content_of(beneath: Beneath, kept: Kept) -> bytes:

@@ -17,9 +17,11 @@ from l2sync.modtree.replicas import lineage
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.openat import Swapped
 from l2sync.store.fs.tree_root import Beneath
+from l2sync.store.fs.usable_space import usable_space
 from l2sync.store.index.index import Index
 from l2sync.store.private_area import NotOurs, check_empty
 
+from .ballast import release_ballast
 from .former_markers import FormerMarker, read_former, write_former
 from .marker import MARK, read_mark, settle, write_mark
 from .reclaim import reclaim
@@ -34,8 +36,8 @@ _WRITTEN = b"written"
 _PROBE = b"probe"
 GENERATION_S = 60.0
 """Least time between two generations, in seconds. Within one generation, an older state can't be recognised."""
-RESERVE = 4 << 20
-"""Free bytes below which a tree counts as full."""
+RESERVE = 128 << 10
+"""Free bytes below which a file system counts as full."""
 _FULL = "no space left on the tree's file system"
 _READ_ONLY = "the tree's file system is read-only"
 _WORDS = {
@@ -112,7 +114,7 @@ class RootGuard:
         """Set while a user has paused the tree: the end in seconds since 1970, or 0 if there is none."""
         self._index = index
         self._beneath: Beneath | None = None
-        self._full = False
+        self._full = self._is_low = False
         self.outdated = False
         """Whether the index is older than the tree."""
         self._stale = False
@@ -144,6 +146,8 @@ class RootGuard:
     def check(self) -> Beneath:
         """Check the tree, and return its root. Raises Paused."""
         beneath = self._with_private(self._opened())
+        if self._full or self._is_low:
+            release_ballast(beneath.home)
         self._check_marker(beneath)
         if self._full:
             for on_full in self._on_full:
@@ -213,6 +217,7 @@ class RootGuard:
             raise Paused(f"the root {self.root} cannot be opened: {error.strerror}{remedy}") from error
         status = os.fstatvfs(self._beneath.fd)
         self.room = status.f_bavail * status.f_frsize, status.f_blocks * status.f_frsize
+        self._is_low = usable_space(status) < RESERVE
         if status.f_flag & os.ST_RDONLY:
             raise Paused(_READ_ONLY)
         return self._beneath

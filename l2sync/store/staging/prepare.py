@@ -18,7 +18,7 @@ from l2sync.store.fs.stat import same_content
 from l2sync.store.index.index import Index
 from l2sync.store.root.root_guard import pausing
 
-from .free_space import too_large
+from .free_space import Reservations
 from .local_copy import LocalCopier
 from .reusable_staging import ReusableStaging
 from .spare_files import SpareFiles
@@ -41,8 +41,15 @@ class Preparation:
     """The staging of one batch."""
 
     def __init__(
-        self, index: Index, batch: StagedBatch, directories: Directories, leftovers: ReusableStaging, spares: SpareFiles
+        self,
+        index: Index,
+        batch: StagedBatch,
+        directories: Directories,
+        leftovers: ReusableStaging,
+        spares: SpareFiles,
+        reservations: Reservations,
     ) -> None:
+        self._reservations = reservations
         self._spares = spares
         self._index = index
         self._reusable_staging = leftovers
@@ -60,7 +67,7 @@ class Preparation:
         """
         numbers = self._batch.numbers = {chunk.hash: number for number, chunk in enumerate(chunks)}
         needing = self._needing_content(entries)
-        self._failed.update(self._too_large(needing))
+        self._failed.update(self._reserve(needing))
         for entry in needing:
             if entry.path in self._failed:
                 continue
@@ -75,6 +82,7 @@ class Preparation:
                 self._failed[entry.path] = str(error)
             except OSError as error:
                 self._failed[entry.path] = self._reason(error, entry)
+        self._batch.listed = True
         self._spares.check_access(entries)
         yield from self._recycle([entry for entry in needing if self._spares.has(entry.path)])
         for number in self._batch.parts:
@@ -115,10 +123,10 @@ class Preparation:
         except OSError:
             return True
 
-    def _too_large(self, entries: list[Entry]) -> dict[TreePath, str]:
-        """The files that don't fit on their file systems, or whose file system can't be used, with the reason."""
+    def _reserve(self, entries: list[Entry]) -> dict[TreePath, str]:
+        """Reserve space. Returns the files that don't fit, or whose file system can't be used, with the reason."""
         if entries and self._batch.beneath.plain:
-            return too_large(self._batch.fd, entries)
+            return self._reservations.reserve(self._batch, self._batch.fd, entries)
         found, areas = dict[TreePath, str](), dict[int, list[Entry]]()
         for entry in entries:
             try:
@@ -126,7 +134,7 @@ class Preparation:
             except OSError as error:
                 found[entry.path] = self._reason(error, entry)
         for area, some in areas.items():
-            found.update(too_large(area, some))
+            found.update(self._reservations.reserve(self._batch, area, some))
         return found
 
     def _needing_content(self, entries: list[Entry]) -> list[Entry]:

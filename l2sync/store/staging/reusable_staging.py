@@ -94,6 +94,22 @@ class ReusableStaging:
                 if not self._batches[label]:
                     self._drop(beneath, label)
 
+    def surplus(self, beneath: Beneath, disk_size: int) -> int:
+        """The bytes that the kept files take."""
+        total = 0
+        for label in self._batches:
+            with (
+                contextlib.suppress(OSError),
+                opened(beneath.open(STAGING_AREA + b"/" + label.encode(), DIRECTORY)) as directory,
+                os.scandir(directory) as files,
+            ):
+                total += sum(file.stat(follow_symlinks=False).st_blocks * 512 for file in files)
+        return total
+
+    def give_up(self, beneath: Beneath, disk_size: int, wanted: int) -> None:
+        """As `clear`, whatever is wanted: the files can be fetched again."""
+        self.clear(beneath)
+
     def clear(self, beneath: Beneath) -> None:
         """Remove all kept files, to free their space."""
         for label in list(self._batches):

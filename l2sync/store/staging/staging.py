@@ -24,6 +24,8 @@ from l2sync.store.private_area import _STAGING, STAGING_AREA
 from l2sync.store.root.marker import make_private
 from l2sync.store.root.root_guard import no_room, pausing
 
+FILE_OVERHEAD = 8192
+"""Bytes that a file may take besides its content: the rest of its last block, its name, and its inode."""
 _OPEN_FILES = 64
 _FEW = 16
 """Up to this number, files are synced one by one. Above it, syncing the whole file system is faster."""
@@ -95,6 +97,10 @@ class StagedBatch:
         """
         self.received = False
         """Whether any chunk was received from another node. Such chunks are worth keeping."""
+        self.reserved: dict[int, tuple[int, int]] = {}
+        """By device: the bytes and inodes that are reserved for its files. See `Reservations`."""
+        self.listed = False
+        """Whether `expect` was called for all of these files."""
         self._places: dict[int, list[tuple[StagedFile, int]]] = {}
         self.lengths: dict[int, int] = {}
         """Length of each chunk in bytes, by its number."""
@@ -117,6 +123,19 @@ class StagedBatch:
             self._left.append(known[1])
         self._nested[system.top] = system.device, fd
         return fd
+
+    def reserve(self, device: int, size: int, files: int) -> None:
+        before = self.reserved.get(device, (0, 0))
+        self.reserved[device] = before[0] + size, before[1] + files
+
+    def unwritten(self, device: int) -> tuple[int, int]:
+        """The reserved bytes and inodes that the file system doesn't count as used yet, at most. Any thread."""
+        size, files = self.reserved.get(device, (0, 0))
+        if not size or not self.listed:
+            return size, files
+        content = sum(self.lengths[number] * len(places) for number, places in self._places.copy().items())
+        unmade = sum(not file.made for file in self.files.copy().values())
+        return min(size, content + unmade * FILE_OVERHEAD), min(files, unmade)
 
     def expect(self, entry: Entry, numbers: dict[bytes, int]) -> None:
         """Register a file. ``numbers``: the number in the batch of each chunk, by hash. Raises OSError, KeyError."""

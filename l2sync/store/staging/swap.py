@@ -14,7 +14,8 @@ import contextlib
 import errno
 import os
 import stat
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextvars import ContextVar
 from typing import TypeAlias
 
 from l2sync.modtree import Entry, Kind, TreePath, conflict_path
@@ -41,7 +42,10 @@ Keep: TypeAlias = Callable[[bytes, int], bool]
 Returns False if it is to be removed instead. Raises OSError.
 """
 
+Divert: TypeAlias = Callable[[bytes, int, Keep | None], bool]
+"""Is offered each file before it is kept or removed. Returns whether it has seen to both. Raises OSError."""
 
+_divert = ContextVar[Divert | None]("divert", default=None)
 _MOST_TIMES = 16
 """Number of exchanges after which a file that a user keeps saving is left as it is."""
 
@@ -385,12 +389,24 @@ def judge(child: bytes, directory: int, expected: os.stat_result) -> None:
         raise Raced
 
 
+@contextlib.contextmanager
+def diverting(divert: Divert) -> Iterator[None]:
+    """Within the block, `dispose` asks this function first."""
+    token = _divert.set(divert)
+    try:
+        yield
+    finally:
+        _divert.reset(token)
+
+
 def dispose(
     child: bytes, directory: int, status: os.stat_result, keep: Keep | None, freeing: DeferredFree | None = None
 ) -> None:
     """Keep or remove a file that was checked, such as one that `set_aside` moved. Raises OSError."""
     if stat.S_ISDIR(status.st_mode):
         os.rmdir(child, dir_fd=directory)
+    elif (divert := _divert.get()) is not None and divert(child, directory, keep):
+        return
     elif keep is None or not keep(child, directory):
         if freeing is not None:
             freeing.remove(child, directory, status)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import random
+import shutil
 import subprocess
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -37,16 +38,15 @@ def small(replica: Callable[..., Replica], tmp_path: Path) -> Iterator[Pair]:
         b.open()
 
 
-def test_a_file_system_too_small_for_a_batch_pauses_until_there_is_room(small: Pair) -> None:
+def test_a_file_system_that_another_program_fills_to_its_last_block_pauses_until_there_is_room(small: Pair) -> None:
     a, b = small
-    (b.root / "ballast").write_bytes(bytes(2 << 20))
-    b.scan()
     (a.root / "f").write_text("new")
-    for number in range(20):
-        (a.root / f"part{number}").write_bytes(random.Random(number).randbytes(100_000))
     made = a.scan()
+    key, entries = b.prepare(made)
+    (b.root / "ballast").write_bytes(bytes(shutil.disk_usage(b.root).free))
+    b.scan()
     with pytest.raises(Paused, match="no space"):
-        b.receive(a, made)
+        b.deliver(a, key, entries)
     assert "no space" in (b.store.health() or "")
     assert (b.root / "f").read_text() == "old"
     subprocess.run(["mount", "-o", "remount,size=16m", b.root], check=True)
@@ -63,7 +63,7 @@ def test_a_file_too_large_for_the_file_system_holds_up_itself_alone(small: Pair)
     (a.root / "f").write_text("new")
     (a.root / "big").write_bytes(random.Random(1).randbytes(4 << 20))
     key, entries = b.stage(a, a.scan())
-    assert b.unstaged == {b"big": "no space for it: it needs 4.0 MiB, 3.0 MiB are free"}
+    assert list(b.unstaged) == [b"big"] and "no space for it: it needs 4.0 MiB, 3.0 MiB are" in b.unstaged[b"big"]
     assert not b.commit(key, [entry for entry in entries if entry.path not in b.unstaged]).failed
     assert (b.root / "f").read_text() == "new" and b.store.health() is None
 

@@ -49,6 +49,8 @@ NAMES_IN = {
     "copy_placement": {"rename_beneath", "rmdir"},
     "spare_files": {"rename", "unlink"},
     "transits": {"unlink"},
+    "ballast": {"unlink"},
+    "mounted_files": {"rename_beneath", "rmtree"},
     "former_markers": {"unlink"},
     "kept_chunks": {"unlink"},
     "content_sources": {"unlink"},

@@ -24,8 +24,8 @@ from l2sync.modtree import SHORTEST_CHUNK, Entry, TreePath, VersionVector
 from l2sync.store.fs import chunker
 from l2sync.store.fs.openat import RENAME_EXCHANGE, rename_beneath
 from l2sync.store.history import versions
+from l2sync.store.history.kept import Kept
 from l2sync.store.history.restore_directories import CannotRestore
-from l2sync.store.history.versions import Kept
 from l2sync.store.staging import swap
 from tests.rig.replica import Replica, differences
 
@@ -344,12 +344,32 @@ def test_what_cannot_be_kept_is_not_replaced(keeping: Pair, monkeypatch: pytest.
     assert (b.root / "d" / "f").read_text() == "first" and b.scan() == []
 
 
-def test_the_oldest_go_first_when_there_are_too_many(keeping: Pair) -> None:
+def test_a_busy_file_pushes_out_its_own_versions_and_the_status_says_so(keeping: Pair) -> None:
     a, b = keeping
-    for number in range(6):
-        change(a, "d/f", str(number) * 300_000)
+    os.unlink(a.root / "d/f")
+    for number in range(8):
+        change(a, "log", str(number) * 300_000)
         b.mirror(a)
-    assert [text[:1] for _, text in kept(b)] == ["2", "3", "4"]
+    texts = [text[:5] for _, text in kept(b)]
+    assert len(texts) == 4 and (texts[0], texts[1], texts[-1]) == ("first", "00000", "66666")
+    (warning,) = b.store.warnings
+    assert "each path's last one 1 day" in warning and "such as log are thinned" in warning
+
+
+def test_the_oldest_last_versions_go_first_and_the_status_says_how_far_back_they_reach(keeping: Pair, monkeypatch):
+    a, b = keeping
+    for number in range(5):
+        change(a, str(number), str(number) * 300_000)
+        b.mirror(a)
+        os.unlink(a.root / str(number))
+        b.mirror(a)
+    assert [path for path, _ in kept(b)] == [b"2", b"3", b"4"] and b.store.health() is None
+    b.reopen()
+    now = time.time_ns()
+    monkeypatch.setattr(time, "time_ns", lambda: now + DAY // 8)
+    assert b.store.warnings[0].startswith("kept versions reach back 3 h, not 1 day: raise keep_versions_size")
+    monkeypatch.setattr(time, "time_ns", lambda: now + DAY)
+    assert b.store.warnings == ()
 
 
 def test_what_has_expired_goes_with_its_directories(keeping: Pair, monkeypatch: pytest.MonkeyPatch) -> None:

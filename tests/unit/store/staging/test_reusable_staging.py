@@ -150,6 +150,7 @@ def test_a_full_disk_costs_what_was_kept(
         patch.setattr(os, "pwrite", full)
         patch.setattr(os, "posix_fallocate", full)
         feed(a, b, made, (9, 2), range(1))
+    assert b.store.health() is None
     assert [name.partition(".")[0] for name in staged(b)] == ["0000000000000009-2"]
     assert not b.receive(a, made).failed
 

@@ -1,0 +1,229 @@
+"""Files of a tree that are bind-mounted, as by `docker run -v FILE:FILE` (decision 142).
+
+A mount keeps its inode when the file is replaced. That inode moves to `.l2sync/aside`, so that no write through the
+mount is lost. It is removed when the mount has ended, unless it was written to. Its directory there is named after its
+size and time, so a restart forgets nothing.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import secrets
+import shutil
+import stat
+from collections.abc import Iterator
+from itertools import islice
+from typing import NamedTuple
+from weakref import WeakKeyDictionary
+
+from l2sync.base.display_path import display_path
+from l2sync.modtree import PRIVATE, InvalidPath, TreePath, name, parent, tree_path
+from l2sync.store.fs.bind_mounts import BindMount, bind_mounts, command_of
+from l2sync.store.fs.copy import Copy
+from l2sync.store.fs.descriptor import opened
+from l2sync.store.fs.in_use import has_writer
+from l2sync.store.fs.mount_table import source_of
+from l2sync.store.fs.open_directories import Directories
+from l2sync.store.fs.openat import DIRECTORY, RENAME_NOREPLACE, CrossDevice, rename_beneath, stat_beneath
+from l2sync.store.fs.tree_root import Beneath, System
+from l2sync.store.index.index import Index
+from l2sync.store.staging.swap import PARTIAL, Keep, diverting
+
+from .kept import AREA as VERSIONS
+from .quarantine import ASIDE, make_directories
+
+_HOLDER = re.compile(rb"mounted-[0-9a-f]{8}-(\d+)-(-?\d+)")
+"""The name of a replaced file's directory in the quarantine, with its size and its modification time (ns)."""
+_MAX_MOUNTS = 1024
+
+
+class Notice(NamedTuple):
+    """What a user should know of a path: the words that follow "It is". ``is_fault``: it is more than advice."""
+
+    path: TreePath
+    text: str
+    is_fault: bool
+
+    def __str__(self) -> str:
+        return f"{display_path(self.path)} is {self.text}"
+
+
+class _Mounted(NamedTuple):
+    """``inode``: device and number of what is mounted, if known. ``holder``: its directory in the quarantine."""
+
+    mount: BindMount
+    path: TreePath
+    inode: tuple[int, int] | None
+    is_directory: bool = False
+    is_replaced: bool = False
+    holder: bytes = b""
+
+
+class MountedFiles:
+    """The bind mounts of what is, or was, in one tree."""
+
+    def __init__(self, index: Index) -> None:
+        self.notices: tuple[Notice, ...] = ()
+        """As of the last check. Any thread."""
+        self._index = index
+        self._mounted: dict[int, _Mounted] = {}
+        """By the mount's id."""
+        self._table: tuple[BindMount, ...] | None = None
+        self._sources = WeakKeyDictionary[System, tuple[bytes, bytes]]()
+        self._has_holders = WeakKeyDictionary[System, bool]()
+
+    @contextlib.contextmanager
+    def replacing(self, beneath: Beneath) -> Iterator[None]:
+        """Within the block, a mounted file that loses its last name moves to the quarantine."""
+        self._refresh(beneath)
+        files = {one.inode: one.path for one in self._mounted.values() if one.inode and not one.is_directory}
+        if not files:
+            yield
+            return
+
+        def divert(child: bytes, directory: int, keep: Keep | None) -> bool:
+            status = stat_beneath(directory, child)
+            path = files.get((status.st_dev, status.st_ino))
+            return path is not None and status.st_nlink == 1 and self._hold(beneath, path, child, directory, keep)
+
+        with diverting(divert):
+            yield
+        self.check(beneath)
+
+    def check(self, beneath: Beneath) -> None:
+        """Set `notices`, and remove replaced files that are no longer mounted, and unchanged. Never raises OSError."""
+        self._refresh(beneath, directories_too=True)
+        notices = {_notice(one) for one in self._mounted.values() if one.is_replaced or not one.is_directory}
+        for system in beneath.systems:
+            if self._has_holders.get(system, True):
+                with contextlib.suppress(OSError):
+                    notices.update(self._check_holders(beneath, system))
+        self.notices = tuple(sorted(notices, key=lambda one: (not one.is_fault, one)))
+
+    def _refresh(self, beneath: Beneath, directories_too: bool = False, fully: bool = False) -> None:
+        """No table tells when a mount's source is renamed, so those are read again in which that may matter."""
+        with contextlib.suppress(OSError), Directories(beneath) as directories:
+            again = {
+                one.mount.pid
+                for one in self._mounted.values()
+                if not one.is_directory or (directories_too and _inode(directories.seen(one.path)) != one.inode)
+            }
+            if (table := bind_mounts.read(again, fully)) is self._table:
+                return
+            new = {mount.pid for mount, _, _ in self._own(beneath, table) if mount.id not in self._mounted}
+            table = self._table = bind_mounts.read(new) if new and not fully else table
+            found = (self._resolve(mount, top, rest, directories) for mount, top, rest in self._own(beneath, table))
+            self._mounted = {one.mount.id: one for one in islice(filter(None, found), _MAX_MOUNTS)}
+
+    def _own(self, beneath: Beneath, table: tuple[BindMount, ...]) -> Iterator[tuple[BindMount, bytes, bytes]]:
+        """The mounts from this tree, each with the top of its file system in the tree, and its source below that."""
+        for system in beneath.systems if table else ():
+            if system not in self._sources:
+                self._sources[system] = source_of(system.fd)
+            device, prefix = self._sources[system]
+            for mount in table:
+                # A file that was mounted onto itself takes its mount point along, and the path shows the new file.
+                if mount.device == device and mount.source.startswith(prefix) and PRIVATE + b"/" not in mount.point:
+                    yield mount, system.top + b"/" if system.nested else b"", mount.source[len(prefix) :]
+
+    def _resolve(self, mount: BindMount, top: bytes, rest: bytes, directories: Directories) -> _Mounted | None:
+        """What a mount shows; None if that is nothing that the tree has synced."""
+        known = self._mounted.get(mount.id)
+        with contextlib.suppress(InvalidPath):
+            holder, _, below = rest.removeprefix(ASIDE + b"/").partition(b"/")
+            if rest.startswith(ASIDE + b"/") and _HOLDER.fullmatch(holder):
+                return _Mounted(mount, tree_path(top + below), None, is_replaced=True, holder=holder)
+            is_private = rest.startswith(PRIVATE + b"/")
+            if (is_private or mount.deleted) and known is not None and known.mount.point == mount.point:
+                return known._replace(mount=mount, is_replaced=True)
+            if rest.startswith(VERSIONS + b"/"):
+                return _Mounted(mount, parent(tree_path(rest[len(VERSIONS) + 1 :])), None, is_replaced=True)
+            if is_private or self._index.row(path := tree_path(top + rest)) is None:
+                return None
+            if mount.deleted:
+                return _Mounted(mount, path, None, is_replaced=True)
+            status = directories.seen(path)
+            if status is not None and (stat.S_ISREG(status.st_mode) or stat.S_ISDIR(status.st_mode)):
+                return _Mounted(mount, path, _inode(status), stat.S_ISDIR(status.st_mode))
+        return None
+
+    def _hold(self, beneath: Beneath, path: TreePath, child: bytes, directory: int, keep: Keep | None) -> bool:
+        """Move a replaced file to the quarantine, and keep a copy as its version. Raises OSError."""
+        (system, rest), status = beneath.place(path), stat_beneath(directory, child)
+        holder = b"mounted-%b-%d-%d" % (secrets.token_hex(4).encode(), status.st_size, status.st_mtime_ns)
+        place = b"/".join(filter(None, (ASIDE, holder, parent(TreePath(rest)))))
+        self._has_holders[system] = True
+        make_directories(system, place)
+        with opened(system.open(place, DIRECTORY)) as fd:
+            if keep is not None:
+                (copy := Copy(PARTIAL, fd)).make(child, directory)
+                try:
+                    keep(PARTIAL, fd)
+                finally:
+                    copy.discard()
+            try:
+                rename_beneath(child, directory, name(path), fd, RENAME_NOREPLACE)
+            except CrossDevice:
+                return False
+        return True
+
+    def _check_holders(self, beneath: Beneath, system: System) -> Iterator[Notice]:
+        """Name the replaced files that were written to, and remove those that can't be any more. Raises OSError."""
+        self._has_holders[system] = False
+        with opened(system.open(ASIDE, DIRECTORY)) as aside:
+            for match in filter(None, map(_HOLDER.fullmatch, map(os.fsencode, os.listdir(aside)))):
+                self._has_holders[system], holder = True, match[0]
+                if not self._is_mounted(holder):
+                    self._refresh(beneath, fully=not _is_written(_held(system, holder), match))
+                held = _held(system, holder)
+                if held is not None and _is_written(held, match):
+                    top = system.top + b"/" if system.nested else b""
+                    place = display_path(top + b"/".join((ASIDE, holder, held.path)))
+                    text = f"replaced here, but the old file was written to through a mount; merge and remove {place}"
+                    yield Notice(TreePath(top + held.path), text, True)
+                elif not self._is_mounted(holder) and not (held is not None and held.in_use):
+                    shutil.rmtree(os.fsdecode(holder), dir_fd=aside)
+
+    def _is_mounted(self, holder: bytes) -> bool:
+        return any(one.holder == holder for one in self._mounted.values())
+
+
+class _Held(NamedTuple):
+    """``in_use``: it is open for writing, or somebody has put another file beside it."""
+
+    path: bytes
+    status: os.stat_result
+    in_use: bool
+
+
+def _held(system: System, holder: bytes) -> _Held | None:
+    """The file in a directory of the quarantine; None if it has none. Raises OSError."""
+    names = list[bytes]()
+    while True:
+        with opened(system.open(b"/".join((ASIDE, holder, *names)), DIRECTORY)) as fd:
+            if not (children := sorted(set(map(os.fsencode, os.listdir(fd))) - {PARTIAL})):
+                return None
+            names.append(children[0])
+            is_open = has_writer(children[0], fd)  # before the status, which then shows all that a writer has done
+            status = stat_beneath(fd, children[0])
+            if len(children) > 1 or not stat.S_ISDIR(status.st_mode):
+                return _Held(b"/".join(names), status, is_open or len(children) > 1)
+
+
+def _is_written(held: _Held | None, holder: re.Match[bytes]) -> bool:
+    return held is not None and (held.status.st_size, held.status.st_mtime_ns) != (int(holder[1]), int(holder[2]))
+
+
+def _inode(status: os.stat_result | None) -> tuple[int, int] | None:
+    return None if status is None else (status.st_dev, status.st_ino)
+
+
+def _notice(one: _Mounted) -> Notice:
+    user = f"process {one.mount.pid} ({display_path(command_of(one.mount.pid))})"
+    if not one.is_replaced:
+        text = f"mounted as a single file for {user}, which will miss other hosts' changes; mount its directory instead"
+        return Notice(one.path, text, False)
+    text = f"replaced here, but {user} has the old one mounted: it misses changes, and its writes are not synced"
+    return Notice(one.path, f"{text}; restart its container, and mount the directory above instead", True)

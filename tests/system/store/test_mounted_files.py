@@ -1,0 +1,94 @@
+"""Files that another mount namespace has bind-mounted, as a container has."""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from l2sync.base.time_units import DAY
+from l2sync.store.tree_store import mount_notices
+
+pytestmark = pytest.mark.root
+
+
+@contextmanager
+def container(source, point):
+    """Yields the path by which the mount is reached."""
+    point.mkdir() if source.is_dir() else point.touch()
+    script = 'mount --bind "$0" "$1" && echo && exec cat'
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+    with subprocess.Popen(["unshare", "--mount", "sh", "-c", script, source, point], **pipes) as process:
+        assert process.stdout.readline() == b"\n"
+        yield Path(f"/proc/{process.pid}/root{point}")
+
+
+def notices(replica):
+    assert replica.store.health() is None
+    return [(str(one), one.is_fault) for one in mount_notices(replica.store)]
+
+
+@pytest.fixture(params=[0, DAY], ids=["no versions", "versions"])
+def pair(replica, request):
+    a, b = replica("a"), replica("b", keep_versions_ns=request.param)
+    (a.root / "my conf").mkdir()
+    (a.root / "my conf/app.ini").write_text("first")
+    b.scan()
+    b.mirror(a)
+    assert notices(b) == []
+    return a, b
+
+
+def test_a_replaced_file_is_named_until_its_container_ends(pair, tmp_path):
+    a, b = pair
+    with container(b.root / "my conf/app.ini", tmp_path / "point") as inside:
+        ((advice, is_fault),) = notices(b)
+        assert advice.startswith("my conf/app.ini is mounted as a single file for process") and not is_fault
+        for text in ("second", "third"):
+            (a.root / "my conf/app.ini").write_text(text)
+            b.mirror(a)
+        b.reopen()
+        ((fault, is_fault),) = notices(b)
+        assert fault.startswith("my conf/app.ini is replaced here") and "restart its container" in fault and is_fault
+        assert inside.read_text() == "first"
+    assert notices(b) == [] and not any((b.root / ".l2sync/aside").iterdir())
+
+
+@pytest.mark.parametrize("change", ["edit", "deletion"])
+def test_a_write_to_the_replaced_file_is_kept_and_named_and_spoils_no_version(pair, tmp_path, change):
+    a, b = pair
+    with container(b.root / "my conf/app.ini", tmp_path / "point") as inside:
+        (a.root / "my conf/app.ini").write_text("second") if change == "edit" else shutil.rmtree(a.root / "my conf")
+        assert not b.mirror(a).failed
+        inside.write_text("of the container")
+    b.reopen()
+    ((fault, is_fault),) = notices(b)
+    place = b.root / fault.rpartition("merge and remove ")[2]
+    assert is_fault and place.read_text() == "of the container"
+    kept = [(b.root / one.place.decode()).read_text() for one in b.store.history.versions()]
+    assert kept == ["first"] * bool(b.options.keep_versions_ns)
+    place.unlink()
+    assert notices(b) == [] and not any((b.root / ".l2sync/aside").iterdir())
+
+
+def test_a_file_that_a_local_editor_replaces_is_named(pair, tmp_path):
+    _, b = pair
+    with container(b.root / "my conf/app.ini", tmp_path / "point"):
+        notices(b)
+        subprocess.run(["sed", "-i", "s/first/local/", b.root / "my conf/app.ini"], check=True)
+        assert [is_fault for _, is_fault in notices(b)] == [True]
+
+
+def test_a_mounted_directory_is_named_only_when_it_was_removed(pair, tmp_path):
+    a, b = pair
+    with container(b.root / "my conf", tmp_path / "point") as inside:
+        (a.root / "my conf/app.ini").write_text("second")
+        b.mirror(a)
+        assert notices(b) == [] and (inside / "app.ini").read_text() == "second"
+        (a.root / "my conf").rename(a.root / "old")
+        b.mirror(a)
+        ((fault, _),) = notices(b)
+        assert fault.startswith("my conf is replaced here")
