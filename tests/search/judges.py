@@ -145,21 +145,27 @@ class Loss(Judge):
             is_destroyed = self.record.perished.get(act) in DESTROYED
             if not is_destroyed and not any(self._removes(other, act) for other in removals):
                 survives = any(disk.holds(act) for disk in self.record.disks)
+                if not survives and self._is_crowded_out(act):
+                    survives = any(act.after.content in host.disk.kept_contents() for host in self.world.hosts)
                 if not survives and self.record.void.get(act) == UNDONE:
                     survives = any(act.after.content in host.disk.kept_contents() for host in self.world.hosts)
                     survives |= act.moved and act.after in self.record.disks[0].view.values()  # at its old path
                 self.check(survives, f"{act} is lost", self.record.perished.get(act) or self._swept(act))
+
+    def _is_crowded_out(self, act: Act) -> bool:
+        """Whether its path has had so many writes that `max_conflicts` may have made its copy a kept version."""
+        return len(self.record.by_path[act.path]) > (self.world.scenario.max_conflicts or 10) + 1
 
     def _removes(self, other: Act, act: Act) -> bool:
         later = not act.follows(other) or other.host != act.host
         return later and other is not act and same_content(other.before, act.after) and same_file(other.path, act.path)
 
     def _swept(self, act: Act) -> str | None:
-        """docs/conflicts.md, "Copies that are removed automatically". The search's files are too large."""
+        """0.2.0 removes small copies after their file. The search's files are too large for that."""
         assert act.after is not None
         deleted = any(other.after is None and not act.follows(other) for other in self.record.by_path[act.path])
         if act.after.kind == "link" and deleted and act.path not in self.record.disks[0].view:
-            return "the copy of a link whose path was deleted"
+            return self.by_release(act.time, *self.world.scenario.released)
         return None
 
 
@@ -870,6 +876,9 @@ class Cost(Judge):
         if self.world.now >= self.world.began:
             self._touched.update((act.path for act in acts), host.disk.stamped)
             self._written.update(act.after.content for act in acts if act.after is not None)
+
+    def mounted(self, path: str) -> None:
+        self._touched.add(path)
 
     def job_done(self, host: Host, inodes: set[int]) -> None:
         """``inodes``: the files of which one job has asked the status."""

@@ -50,6 +50,10 @@ class Scenario(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_f
     """The share of disk jobs that take up to 100 ms, instead of less than one."""
     hashing_ms: int = 0
     """If set, files from `simulated_hashing.LARGE` on are hashed in the background, for up to so long."""
+    versions_kib: int = 0
+    """If set, `keep_versions_size`."""
+    max_conflicts: int = 0
+    """If set, it replaces the value that `l2sync init` writes."""
     approve: bool = False
     """Whether the administrator approves what is rightly held at the end. If not, he restores it."""
 
