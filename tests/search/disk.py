@@ -6,6 +6,7 @@ import os
 import shutil
 import stat
 import zlib
+from collections import Counter
 from pathlib import Path
 from typing import NamedTuple
 
@@ -128,6 +129,12 @@ class Disk:
     def kept_contents(self) -> set[str]:
         """The `State.content` of each kept version."""
         return {_state(str(one), one.lstat()).content for one in (self.root / PRIVATE / "versions").rglob("*")}
+
+    def kept_paths(self) -> Counter[str]:
+        """The number of kept versions of each file. All its conflict copies count as one other file."""
+        area = self.root / PRIVATE / "versions"
+        paths = (str(one.parent.relative_to(area)) for one in area.rglob("*") if one.is_symlink() or one.is_file())
+        return Counter("".join(path.partition(".conflict-")[:2]) for path in paths)
 
     def set_free(self, volume: int, free: int | None) -> None:
         """Leave so many bytes free on a file system; None: plenty."""

@@ -6,6 +6,7 @@ Each scenario uses a random subset of the operations and of the paths (swarm tes
 from __future__ import annotations
 
 from collections.abc import Iterator
+from functools import partial
 from random import Random
 
 from msgspec.structs import replace
@@ -50,6 +51,7 @@ FAULTS = {
 }
 """The operations, each with its weight."""
 OPERATIONS = {*CHANGES, *COMMANDS, *FAULTS, "unpack", "odd", "mkfifo", "decide", "snapshot"} - {"remake"}
+OPERATIONS |= {"churn", "tighten", "mount"}
 """All that a scenario may have."""
 _MODES = (0o700, 0o700, 0o755, 0o755, 0o750)
 _GROUP_MODES = (0o750, 0o750, 0o750, 0o755, 0o700)
@@ -58,6 +60,7 @@ _USERS = (1001, 1002, 1003)
 _GAPS_MS = (0, 0, 1, 5, 20, 45, 52, 55, 60, 100, 130, 300, 300, 1000, 2500)
 """Most are near the time in which a change is scanned and sent."""
 _OUTAGES_MS = (1, 1, 50, 300, 300, 1000, 2500, 2500, 4000, 4000, 4000, 6000, 12_000, 22_000)
+_PACES = (70, 150, 400)
 _MAX_OPERATIONS = 30
 _PERMISSIONS = 0.15
 """The share of scenarios that are mostly about owners and modes: a disclosure takes several such changes."""
@@ -69,6 +72,8 @@ _FIFOS = 0.06
 """The share of scenarios in which users make FIFOs in place of most files."""
 _HASHING = 0.06
 """The share of scenarios in which most files are large enough to be hashed in the background."""
+_SERVERS = 0.12
+"""The share of scenarios with a busy file, endless conflicts, a tight disk or a mounted file."""
 _TRANSFERS = 0.005
 """The share of scenarios in which a small write meets a transfer that lasts far longer than the write may take."""
 
@@ -109,8 +114,42 @@ def make(seed: int) -> Scenario:
         mtu=rng.choice((1500, 9000)),
         hashing_ms=hashing_ms,
     )
+    if (servers := Random(f"servers {seed}")).random() < _SERVERS:
+        scenario = _on_a_server(scenario, servers)
     transfers = Random(f"transfers {seed}")
     return _with_transfer(scenario, transfers) if transfers.random() < _TRANSFERS else scenario
+
+
+def _on_a_server(scenario: Scenario, rng: Random) -> Scenario:
+    """Insert one episode of what happens on real servers."""
+    host, other = rng.sample(range(scenario.hosts), 2)
+    files = [op.path for op in scenario.initial if op.do == "write"] or ["a"]
+    gap = partial(rng.choice, _GAPS_MS)
+    initial: tuple[Operation, ...] = ()
+    match rng.choice(("busy", "duel", "tight", "mount", "mount")):
+        case "busy":
+            scenario = replace(scenario, versions_kib=rng.choice((30, 60, 100)))
+            churn = Operation("churn", host, "busy", n=rng.randint(6, 12), ms=150, after_ms=gap())
+            episode = [Operation("remove", host, rng.choice(files)), churn]
+        case "duel":
+            scenario = replace(scenario, max_conflicts=rng.randint(1, 3))
+            churn = Operation("churn", host, rng.choice(("duel", "d/duel")), n=rng.randint(4, 9), ms=rng.choice(_PACES))
+            episode = [churn, replace(churn, host=other, after_ms=rng.choice((0, 1, 5)))]
+        case "tight":
+            initial = (Operation("write", path="config"),)
+            episode = [
+                Operation("tighten", host, n=rng.choice((150_000, 500_000)), ms=rng.choice((1000, 4000, 22_000)))
+            ]
+            episode += [
+                Operation("write", other, f"large{n}", n=120_000, after_ms=rng.choice((0, 60))) for n in range(6)
+            ]
+            episode += [Operation(rng.choice(("write", "remove")), other, "config", after_ms=gap())]
+        case _:
+            mount = Operation("mount", host, rng.choice(files), n=rng.randrange(2), ms=rng.choice((300, 2500, 7000)))
+            episode = [mount, Operation(rng.choice(("write", "save", "remove")), other, mount.path, after_ms=gap())]
+    at = rng.randrange(len(scenario.operations) + 1)
+    operations = (*scenario.operations[:at], *episode, *scenario.operations[at:])
+    return replace(scenario, initial=scenario.initial + initial, operations=operations)
 
 
 def _with_large_files(operations: list[Operation], rng: Random) -> list[Operation]:

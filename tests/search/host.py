@@ -121,6 +121,7 @@ class AgentProcess:
         with stat_calls() as inodes:
             result = outcome.capture(job)
         self.host.world.cost.job_done(self.host, inodes)
+        self.host.world.space.job_done(self.host)
         self.host.world.agent_worked(self.host, commanded)
         return result
 
@@ -221,6 +222,10 @@ class Host:
         """Whether it has lost its state, or its tree was set back. Then it may ask for a decision."""
         self.disks_replaced = 0
         self.full = False
+        self.tight_since: int | None = None
+        """Since when its disk has had little space (ns)."""
+        self.mounted_inodes: set[int] = set()
+        """Those of its bind-mounted files that no user has removed."""
         self.stalled_until = 0
         self._rng = Random(f"{world.scenario.seed} {number}")
         self._job_steps = 0
@@ -251,6 +256,10 @@ class Host:
         tree = {"privileged": True, "watch": "inotify", "conflicts": "aside" if self.world.scenario.aside else "beside"}
         if any(op.do == "mkfifo" for op in (*self.world.scenario.initial, *self.world.scenario.operations)):
             tree["devices"] = True
+        if self.world.scenario.versions_kib:
+            tree["keep_versions_size"] = f"{self.world.scenario.versions_kib}K"
+        if self.world.scenario.max_conflicts:
+            tree["max_conflicts"] = self.world.scenario.max_conflicts
         key, trees = str(self.world.key_file), [(TREE, str(self.disk.root))]
         options: dict[str, Any] = {"settings": {"node": node}, "tree_settings": {TREE: tree}}
         text = configuration_text("search", key, Link.interface, self.name, trees, **options)

@@ -19,7 +19,7 @@ MS = 1_000_000
 START = 1000 * SECOND
 """The simulated time at which a scenario begins."""
 _CLONE_NEWNS, _CLONE_NEWUSER, _CLONE_NEWNET = 0x20000, 0x10000000, 0x40000000
-_MS_REMOUNT, _MS_REC, _MS_PRIVATE = 32, 1 << 14, 1 << 18
+_MS_REMOUNT, _MS_BIND, _MS_REC, _MS_PRIVATE = 32, 1 << 12, 1 << 14, 1 << 18
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
@@ -49,6 +49,14 @@ def mount_tmpfs(place: Path, size: int, remount: bool = False) -> None:
     """Mount a tmpfs of so many bytes, or change the size of one."""
     options = f"size={size},mode=755".encode()
     _check(_libc.mount(b"tmpfs", bytes(place), b"tmpfs", _MS_REMOUNT if remount else 0, options), "mount")
+
+
+@contextmanager
+def bind_mounted(file: Path, point: Path) -> Iterator[None]:
+    point.touch()
+    _check(_libc.mount(bytes(file), bytes(point), None, _MS_BIND, None), "mount")
+    yield
+    _check(_libc.umount(bytes(point)), "umount")
 
 
 def impersonate(path: str, inode: int, ctime_ns: int, birth_ns: int) -> None:

@@ -14,7 +14,7 @@ import trio
 from l2sync.schema import requests
 from l2sync.schema.requests import Reply
 
-from . import disk
+from . import disk, kernel
 from .host import CURRENT, Host
 from .judges import MASS, UNDONE
 from .kernel import SECOND
@@ -258,18 +258,50 @@ class Faults:
             await trio.sleep(op.ms / 1000)
 
     async def fill(self, op: Operation) -> None:
-        """Leave ``n`` bytes free for the tree. ``other``: and none in the state directory."""
+        """Leave ``n`` bytes free for the tree; 0: even its ballast is used up. ``other``: and none for the state."""
         if self._host.full or self._host.power.locked():
             return
         with self._world.trouble(self._host, "full"):
             self._host.full = True
+            if not op.n:
+                (self._disk.root / disk.PRIVATE / "ballast").unlink(missing_ok=True)
             self._disk.set_free(0, op.n)
             self._disk.set_free(1, 0 if op.other else None)
             await trio.sleep(op.ms / 1000)
             self._empty()
 
+    async def tighten(self, op: Operation) -> None:
+        """Leave ``n`` bytes free for the tree, which the agent must not use up."""
+        if self._host.full or self._host.power.locked():
+            return
+        with self._world.trouble(self._host, "full"):
+            self._host.full, self._host.tight_since = True, self._world.now
+            self._disk.set_free(0, op.n)
+            await trio.sleep(op.ms / 1000)
+            if self._host.tight_since is not None:
+                self._world.space.tightness_ends(self._host)
+            self._empty()
+
+    async def mount(self, op: Operation) -> None:
+        """Bind-mount a file, as for a container. ``n``: write through the mount in the end."""
+        host, world, began = self._host, self._world, self._world.now
+        if (state := world.record.disks[host.number].view.get(op.path)) is None or state.kind != "file":
+            return
+        inode, replaced = self._disk.inodes[op.path], host.disks_replaced
+        point = host.config.with_name(f"mount{next(world.serials)}")
+        with kernel.bind_mounted(self._disk.root / op.path, point):
+            host.mounted_inodes.add(inode)
+            world.cost.mounted(op.path)
+            await trio.sleep(op.ms / 1000)
+            is_aside = any(one == inode and "aside/mounted-" in path for path, one in self._disk.inodes.items())
+            if is_aside and not world.troubled(host, began) and (status := await world.status(host)) is not None:
+                world.mounts.replaced_for_long(host, status)
+            if op.n and inode in host.mounted_inodes and replaced == host.disks_replaced:
+                act_at_once(host, Operation("write_through", path=str(point)))
+            host.mounted_inodes.discard(inode)
+
     def _empty(self) -> None:
-        self._host.full = False
+        self._host.full, self._host.tight_since = False, None
         self._disk.set_free(0, None)
         self._disk.set_free(1, None)
 
@@ -285,6 +317,7 @@ class Faults:
         """Tell the oracle that the tree is another one now."""
         with self._world.trouble(self._host, "replaced"):
             self._host.disks_replaced += 1
+            self._host.mounted_inodes.clear()
             knowledge.view = self._disk.view()
             self._world.record.disk_replaced(self._host.number, knowledge, reason)
             self._state_lost()

@@ -71,6 +71,26 @@ PLANTS = {
         ("loss",),
         (Edit("l2sync/modtree/replicas.py", "return lineage(replica) << _SEQUENCE_BITS | sequence", "return replica"),),
     ),
+    "oldest-evicted": Plant(
+        "kept versions are evicted by their age alone, as in 0.2.0",
+        ("retention",),
+        (Edit("l2sync/store/history/versions.py", "earlier = known.expendable(now_ns)", "earlier = []"),),
+    ),
+    "endless-conflicts": Plant(
+        "conflict copies have no limit, as in 0.2.0",
+        ("copies",),
+        (Edit("l2sync/agent/config/tree_settings.py", "max_conflicts=tree.max_conflicts", "max_conflicts=None"),),
+    ),
+    "unreserved-space": Plant(
+        "each file is admitted as if it were the only one, as in 0.2.0",
+        ("space",),
+        (Edit("l2sync/store/staging/free_space.py", "= reserved + need.size, inodes - 1", "= 0, inodes"),),
+    ),
+    "mounted-file-dropped": Plant(
+        "a replaced file is kept or removed although it is mounted, as in 0.2.0",
+        ("mounts",),
+        (Edit("l2sync/store/history/mounted_files.py", "        if not files:\n", "        if True:\n"),),
+    ),
     "invited-overwrites": Plant(
         "an invited host that starts alone takes itself for the first, as in 0.2.0",
         ("joining",),

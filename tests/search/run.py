@@ -105,6 +105,8 @@ def _log(world: World, logger: object, level: str, fields: dict[str, Any]) -> No
         world.troubles.append(Trouble(agent.host, "untrusted", world.now - 5 * SECOND, world.now))
     if agent and fields["event"] == "entries_failed" and fields["reason"].endswith(_BY_HAND):
         world.refused_at[agent.host, fields["path"]] = world.now
+    if agent and "no space left" in str(fields.get("reason")).lower():
+        world.space.ran_out(agent.host)
     if agent and fields["event"] == "deletion_waits":
         world.in_grace.add(agent.host)
     if agent and fields["event"] == "tree_held":

@@ -18,7 +18,8 @@ from .scenario import Operation
 Steps = Iterator[None]
 """An operation. Agents can work wherever it yields."""
 SIZE = 300
-"""The usual size of a file. The agent may remove conflict copies of up to 256 bytes by itself."""
+"""The usual size of a file."""
+_CHURNED = 16_000
 _WRITE = os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW | os.O_NONBLOCK
 _ODD = (
     (os.fsdecode(b"caf\xe9"), None),
@@ -107,6 +108,17 @@ class User:
             self._host.last_open.update(dict.fromkeys(self._host.open_paths(), self._host.world.now))
             self._host.open_files.discard(fd)
             os.close(fd)
+
+    def churn(self, op: Operation) -> Steps:
+        """Rewrite a file ``n`` times."""
+        for _ in range(op.n):
+            self._write(self._place(op.path, make=True), self._data(_CHURNED))
+            yield
+
+    def write_through(self, op: Operation) -> Steps:
+        """Append to the file that is mounted at the absolute ``path``."""
+        self._write(Path(op.path), self._data(), os.O_APPEND)
+        yield
 
     def remove(self, op: Operation) -> Steps:
         """`rm -r`."""

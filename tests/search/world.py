@@ -22,7 +22,7 @@ from l2sync.frames import FRAME_KINDS, Kind
 from l2sync.schema.status import Status
 from tests.rig.simulated_segment import Rules, SimulatedSegment
 
-from . import judges
+from . import judges, resource_judges
 from .disk import Image, View, ancestors
 from .host import AgentProcess, Host
 from .kernel import MS, SECOND, START, Timeline
@@ -123,6 +123,8 @@ class World:
         self.cost = judges.Cost(self)
         others = judges.Intact, judges.Order, judges.Joining, judges.Holds, judges.Loss, judges.Outcome, judges.Together
         self.judges = [*(judge(self) for judge in others), self._rights, self.true_words, self._wire, self.cost]
+        self.space, self.mounts = resource_judges.Space(self), resource_judges.Mounts(self)
+        self.judges += [resource_judges.Retention(self), resource_judges.Copies(self), self.mounts]
 
     @property
     def now(self) -> int:

@@ -1,0 +1,135 @@
+"""The judges of what an agent takes from its host: space for versions, copies and transfers, and mounted inodes."""
+
+from __future__ import annotations
+
+import os
+from collections import Counter
+from typing import TYPE_CHECKING
+
+from l2sync.schema.status import Status
+
+from .disk import is_copy, original_name
+from .judges import RELEASE, SMALL, Judge
+from .kernel import SECOND
+from .record import Act, Change
+
+if TYPE_CHECKING:
+    from .host import Host
+    from .world import World
+
+
+class Retention(Judge):
+    """No path loses its last kept version while another has two, and the status says it if one does."""
+
+    name = "retention"
+
+    def __init__(self, world: World) -> None:
+        super().__init__(world)
+        self._seen: dict[Host, tuple[int, Counter[str]]] = {}
+        self._lost_at: dict[Host, int] = {}
+
+    def agent_changed(self, host: Host, changes: list[Change], arrived: list[Act]) -> None:
+        if not self.world.scenario.versions_kib or host.released:
+            return
+        disk, before = self._seen.get(host, (0, Counter()))
+        now = host.disk.kept_paths()
+        self._seen[host] = host.disks_replaced, now
+        if disk == host.disks_replaced and before:
+            lost, busiest = sorted(before.keys() - now.keys()), now.most_common(1)
+            fault = f"{host.name} has dropped the last version of {lost}, and keeps {busiest}"
+            self.check(not lost or not busiest or busiest[0][1] == 1, fault)
+            if lost:
+                self._lost_at[host] = self.world.now
+
+    def status_told(self, host: Host, status: Status) -> None:
+        if host in self._lost_at and not self.world.troubled(host, self.world.began, "down"):
+            is_told = any(text.startswith("kept versions reach back") for text in status.trees[0].warnings)
+            self.check(is_told, f"{host.name} doesn't say that it has dropped versions")
+
+
+class Copies(Judge):
+    """In the end, no path has more copies of one owner than `max_conflicts`, and the status names one with so many."""
+
+    name = "copies"
+
+    def __init__(self, world: World) -> None:
+        super().__init__(world)
+        self._told: dict[Host, Status] = {}
+
+    def status_told(self, host: Host, status: Status) -> None:
+        self._told[host] = status
+
+    def converged(self) -> None:
+        limit, host = self.world.scenario.max_conflicts, self.world.hosts[0]
+        if not limit:
+            return
+        copies = {path: state for path, state in self.record.disks[0].view.items() if ".conflict-" in path}
+        counts = Counter(state.uid for path, state in copies.items() if original_name(path) == "duel")
+        is_touched = any(is_copy(act.path) for act in self.record.acts)
+        doubt = RELEASE if host.released else "a user has changed or moved a copy" if is_touched else None
+        most = max(counts.values(), default=0)
+        self.check(most <= limit, f"duel has {most} copies", doubt)
+        is_named = any("duel has" in one.text for one in self._told[host].problems if one.code == "conflicts")
+        self.check(most < limit or is_named, f"the status doesn't name duel, with {most} copies", doubt)
+
+
+class Space(Judge):
+    """No agent fills a disk that has some space left. Meanwhile, deletions and edits of small files arrive."""
+
+    name = "space"
+    _LIMIT = 15 * SECOND
+
+    def job_done(self, host: Host) -> None:
+        if host.tight_since is not None:
+            self._check_room(host, os.statvfs(host.disk.root).f_bavail > 0)
+
+    def ran_out(self, host: Host) -> None:
+        """An agent has logged ENOSPC."""
+        if host.tight_since is not None:
+            self._check_room(host, False)
+
+    def _check_room(self, host: Host, holds: bool) -> None:
+        if not self._has_written(host):
+            since = host.tight_since or 0
+            earlier = (act for act in self.record.acts if act.time < since and act.after and act.host != host.number)
+            is_admitted = any(not self.world.had_before(host, act, since) for act in earlier if act.after.size >= SMALL)
+            doubt = RELEASE if host.released else "the space was taken after its reservation" if is_admitted else None
+            self.check(holds, f"{host.name} has filled its disk", doubt)
+
+    def _has_written(self, host: Host) -> bool:
+        """Whether a user has taken space, on which the agent may have counted."""
+        since = host.tight_since or 0
+        return any(act.host == host.number and act.time >= since and act.after for act in self.record.acts)
+
+    def tightness_ends(self, host: Host) -> None:
+        world, since = self.world, host.tight_since or 0
+        if self._has_written(host) or sum(one.lasted_until(since - 30 * SECOND) for one in world.troubles) > 1:
+            return
+        for act in self.record.acts:
+            is_small = act.before and act.before.kind == "file" and (act.after is None or act.after.size < SMALL)
+            if is_small and not act.moved and since < act.time < world.now - self._LIMIT and act.path == "config":
+                doubt = self.by_release(since, host.number) or self.record.void.get(act)
+                if any(world.has_held(one.number, since) for one in world.hosts):
+                    doubt = "a deletion is held"
+                self.check(not self.record.is_behind(host.number, act), f"{host.name} still lacks {act}", doubt)
+
+
+class Mounts(Judge):
+    """No agent removes the inode of a bind-mounted file or makes it a version, and the status names a replaced one."""
+
+    name = "mounts"
+
+    def agent_changed(self, host: Host, changes: list[Change], arrived: list[Act]) -> None:
+        for inode in host.mounted_inodes.copy():
+            is_there = inode in host.disk.inodes.values()
+            fault = f"writes through a mount on {host.name} would be lost"
+            self.check(is_there, fault, RELEASE if host.released else None)
+            if not is_there:
+                host.mounted_inodes.discard(inode)
+
+    def user_acted(self, host: Host, acts: list[Act]) -> None:
+        host.mounted_inodes &= set(host.disk.inodes.values())
+
+    def replaced_for_long(self, host: Host, status: Status) -> None:
+        is_named = any(problem.code == "mounted" for problem in status.problems)
+        self.check(is_named, f"{host.name} doesn't name a replaced file that is mounted")
