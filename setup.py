@@ -3,6 +3,7 @@
 import re
 import shutil
 import subprocess
+import sys
 import zlib
 from pathlib import Path
 
@@ -92,5 +93,6 @@ setup(
     version=version(),
     cmdclass={"build_py": Build, "sdist": Sdist},
     ext_modules=[NATIVE],
-    options={"bdist_wheel": {"py_limited_api": "cp311"}},
+    # The stable ABI promises only that later Pythons run the module. Headers of 3.13 make one that fails on 3.11.
+    options={"bdist_wheel": {"py_limited_api": f"cp{sys.version_info.major}{sys.version_info.minor}"}},
 )

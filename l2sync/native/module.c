@@ -17,7 +17,18 @@ static PyMethodDef methods[] = {
 /* setup.py defines SOURCE_CHECKSUM. */
 static int add_constants(PyObject *self) { return PyModule_AddStringMacro(self, SOURCE_CHECKSUM); }
 
+/* Whatever Py_LIMITED_API says, the headers of a later Python may choose functions that this one has in another form:
+ * from 3.13, PyArg_ParseTuple takes "#" formats, which that of 3.12 refuses. pip checks a wheel's tag, but a module
+ * that was built in a checkout has none. */
+static int check_python(PyObject *Py_UNUSED(self)) {
+    if (Py_Version >> 16 >= PY_VERSION_HEX >> 16) return 0;
+    PyErr_Format(PyExc_ImportError, "the C module was built by Python %d.%d, which is later than this one: build it again",
+                 PY_MAJOR_VERSION, PY_MINOR_VERSION);
+    return -1;
+}
+
 static PyModuleDef_Slot slots[] = {
+    {Py_mod_exec, check_python},
     {Py_mod_exec, add_constants},
     {0, NULL},
 };
