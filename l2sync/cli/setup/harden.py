@@ -15,6 +15,7 @@ from l2sync.agent.config.file import Config, load_config
 from l2sync.cli.base.exit_codes import Code, Failure
 from l2sync.cli.base.output import printable, say
 from l2sync.cli.base.parameters import HomePath
+from l2sync.system.mounts import mount_unit
 from l2sync.system.replace_file import replace_file
 
 DROP_IN = Path("/etc/systemd/system/l2sync.service.d/trees.conf")
@@ -22,10 +23,12 @@ _HOMES = ("/home", "/root", "/run/user")
 _TEMPORARY = ("/tmp", "/var/tmp")
 _SYSTEM = ("/usr", "/boot", "/efi")
 """What ProtectSystem=yes makes read-only."""
+_MAX_UNIT_NAME = 255
 _HEAD = """\
 # Written by `l2sync harden`. Run it again after trees are added or moved.
 [Unit]
 # The agent must start after the trees' file systems are mounted, and end before they are unmounted.
+# Not RequiresMountsFor=: after a disk that comes too late, systemd would never start the agent.
 {mounts}
 
 [Service]
@@ -93,9 +96,16 @@ def drop_in(config: Config) -> str:
     trees = [tree.path for tree in config.trees]
     # Not "yes", which would also hide a copy of l2sync that the unit mounts below /root.
     homes = "read-only" if any(_within(path, _HOMES) for path in trees) else "tmpfs"
-    mounts = "\n".join(f"RequiresMountsFor={_quoted(path)}" for path in trees)
     paths = "\n".join(f"ReadWritePaths={_quoted('-' + path)}" for path in _written_to(config))
+    mounts = "\n".join(f"{key}={unit}" for unit in _mount_units(trees) for key in ("Wants", "After"))
     return _HEAD.format(mounts=mounts, homes=homes, paths=paths)
+
+
+def _mount_units(trees: list[str]) -> list[str]:
+    """The units of all places at which a file system of these trees could be mounted."""
+    roots = [Path(os.path.normpath(tree)) for tree in trees]
+    units = (mount_unit(place) for root in roots for place in (*reversed(root.parents), root) if place.name)
+    return [unit for unit in dict.fromkeys(units) if len(unit) <= _MAX_UNIT_NAME]
 
 
 def unit_faults(config: Config, place: Path = DROP_IN) -> Iterator[Fault]:

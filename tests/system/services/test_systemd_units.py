@@ -54,6 +54,18 @@ def test_what_speaks_http_has_a_unit_with_next_to_no_rights(service: str, tmp_pa
     assert exposure(copy) <= 1.5
 
 
+@pytest.mark.parametrize("service", ["", "-gate", "-hooks", "-command@", "-workload@"])
+def test_what_looks_up_accounts_starts_after_the_name_service(service: str) -> None:
+    after = setting("After", UNIT.with_name(f"l2sync{service}.service").read_text())
+    assert "nss-user-lookup.target" in " ".join(after).split()
+
+
+def test_the_gate_stops_before_anything_else_ends_its_vms() -> None:
+    text = UNIT.with_name("l2sync-gate.service").read_text()
+    assert {"libvirt-guests.service", "virt-guest-shutdown.target"} <= {*" ".join(setting("After", text)).split()}
+    assert "virt-guest-shutdown.target" in setting("Wants", text), "an inactive target orders nothing"
+
+
 def test_the_unit_that_works_on_a_queue_is_never_given_up(tmp_path: Path) -> None:
     """Each message is a start, and systemd limits these."""
     (text,) = re.findall(r"```ini\n(.*?)```", (UNIT.parents[1] / "docs/queues.md").read_text(), re.DOTALL)
@@ -130,7 +142,8 @@ def test_a_drop_in_lets_the_service_write_to_the_trees_only(unit: Path, tmp_path
         '"-/srv/www"', '"-/srv/a b%%c"', '"-/home/x"', '"-/srv/state"', '"-/run/elsewhere"',
     ]  # fmt: skip
     assert setting("ProtectSystem", text) == ["strict"] and setting("ProtectHome", text) == ["read-only"]
-    assert setting("RequiresMountsFor", text) == ['"/srv/www"', '"/srv/a b%%c/"', '"/home/x"']
+    mounts = ["srv.mount", "srv-www.mount", r"srv-a\x20b\x25c.mount", "home.mount", "home-x.mount"]
+    assert setting("Wants", text) == setting("After", text) == mounts and not setting("RequiresMountsFor", text)
     assert added(unit, text) == (0, "")
     assert added(unit, text + "ReadWritePaths=srv\n")[1] != "", "systemd reads it"
     added(unit, text)
