@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import os
 import random
 import secrets
 import signal
 from collections.abc import AsyncIterator, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from enum import Enum, auto
+from functools import partial
 from pathlib import Path
 
 import structlog
@@ -19,6 +21,7 @@ from l2sync.base.error_text import reason_of
 from l2sync.base.transitions import observed
 from l2sync.frames import UNHURRIED, Keyring
 from l2sync.link import GateLink, LinkDown, MultiLink, PacketLink
+from l2sync.system.late import NotYet, log_wait, may_pass, require_file, require_mount, waiting_text
 
 from .config.ambiguities import ambiguities
 from .config.errors import ConfigError, Fault
@@ -32,11 +35,13 @@ from .host.clocks import Clocks
 from .host.coalesced_timers import CoalescedTimers
 from .host.control_group import control_group_id
 from .host.entropy import fresh
-from .host.instance_lock import only_agent
+from .host.instance_lock import only_agent, require_state
 from .host.key_file import read_keys
 from .host.key_steps import load_steps
+from .host.local_socket import UNKNOWN_GROUP, open_to_group
 from .host.machine_identity import claim_state
 from .host.malloc_tuning import give_back, tame_allocator, tame_collector
+from .host.startup import RETRY_S, start_when_possible
 from .host.systemd import Notifier
 from .log.logging import set_up_logs, warn_of_unlisted
 from .node_runtime import NodeRuntime, SessionInputs, build
@@ -55,6 +60,8 @@ LONG_S = 600.0
 """If a session lasted longer than this, its error doesn't count as a repetition of the one before."""
 REFUSED_S = 15.0
 """The wait after the cluster has refused this node, before it tries to join again."""
+GROUP_S = 2.0
+"""How long the start waits for the name service. Then the agent runs without its control group, until that is known."""
 _RESTART_KEYS = ("state_dir", "control_socket", "control_group")
 """The settings of [node] that a reload can't change."""
 
@@ -71,18 +78,47 @@ def run_agent(file: Path) -> None:
 
     Raises ConfigError if the configuration can't be used. Any other error is logged, and raises SystemExit(1).
     """
-    config, keys = _read(file)
-    set_up_logs(config.log.format, config.log.level)
+    config, keys, state_lock = start_when_possible(partial(_prepare, file), partial(_refuse_requests, file))
     _warn_of_ambiguities(config)
     tame_allocator()
     agent = Agent(file, config, keys)
     tame_collector()
+    with state_lock, _one_error(), observed(warn_of_unlisted):
+        trio.run(agent.run, restrict_keyboard_interrupt_to_checkpoints=True)
+
+
+def _prepare(file: Path) -> tuple[Config, dict[int, bytes], ExitStack]:
+    """Read configuration and keys, and lock the state directory. Raises ConfigError, NotYet."""
+    require_mount(file)
+    config = load_config(file)
+    set_up_logs(config.log.format, config.log.level)
     state_dir = Path(config.node.state_dir)
-    with only_agent(state_dir, str(file)), _one_error(), observed(warn_of_unlisted):
+    require_state(state_dir)
+    require_mount(config.node.control_socket)
+    require_file(config.cluster.key_file)
+    keys = _checked_keys(config)
+    with ExitStack() as lock:
+        lock.enter_context(only_agent(state_dir, str(file)))
         if faults := [*format_faults(config)]:
             raise ConfigError(faults)
         claim_state(state_dir, config.node.name, str(file))
-        trio.run(agent.run, restrict_keyboard_interrupt_to_checkpoints=True)
+        return config, keys, lock.pop_all()
+
+
+async def _refuse_requests(file: Path, why: str) -> None:
+    """Tell commands what the start waits for, if the control socket can be made."""
+
+    def server() -> ControlServer:
+        config, group = load_config(file), UNKNOWN_GROUP
+        require_mount(config.node.control_socket)
+        with suppress(ConfigError):
+            group = control_group_id(config) or UNKNOWN_GROUP
+        return ControlServer(Path(config.node.control_socket), group, list)
+
+    with suppress(ConfigError, NotYet):
+        control = await trio.to_thread.run_sync(server, abandon_on_cancel=True)
+        control.shut(why, soon=False)
+        await control.serve()
 
 
 def _warn_of_ambiguities(config: Config) -> None:
@@ -90,13 +126,12 @@ def _warn_of_ambiguities(config: Config) -> None:
         structlog.get_logger().warning("setting_ambiguous", reason=str(fault))
 
 
-def _read(file: Path) -> tuple[Config, dict[int, bytes]]:
-    """Read the configuration and its key file. Raises ConfigError if they can't be used."""
-    config = load_config(file)
+def _checked_keys(config: Config) -> dict[int, bytes]:
+    """Read the key file. Raises ConfigError if it can't be used, or a tree has this host's identity."""
     keys = read_keys(Path(config.cluster.key_file))
     if faults := [fault for fault in identity_faults(config) if fault.fatal]:
         raise ConfigError(faults)
-    return config, keys
+    return keys
 
 
 class Agent:
@@ -111,12 +146,17 @@ class Agent:
         self.config = config
         self.keys = keys
         self.notifier = Notifier()
-        self.control = ControlServer(Path(config.node.control_socket), control_group_id(config), self._reload)
+        group = UNKNOWN_GROUP if config.node.control_group else None
+        self.control = ControlServer(Path(config.node.control_socket), group, self._reload)
+        self._group_fault = "" if group is None else "the name service has not answered for node.control_group"
+        """Why only root can use the sockets, although a control group is set."""
         self.coalesced_timers = CoalescedTimers()
         self._reloads = ReloadState()
         self._log = structlog.get_logger()
         self._running: NodeRuntime | None = None
         self._waits_for = "starting"
+        self._delayed_by = ""
+        """The last fault that has delayed the first node."""
         self._next = Next.AGAIN
         self._lived = False
         """Whether a node has been started, which shows that the configuration can be used."""
@@ -135,11 +175,37 @@ class Agent:
                 nursery.start_soon(self._obey, signals)
                 nursery.start_soon(self.notifier.keep_alive, self.describe, self.coalesced_timers)
                 nursery.start_soon(give_back, self.coalesced_timers)
+                if self._group_fault:
+                    with trio.move_on_after(GROUP_S):
+                        await self._look_up_group()
                 await nursery.start(self.control.serve)
+                if self._group_fault:
+                    nursery.start_soon(self._admit_group, os.lstat(self.control.path).st_ino)
                 nursery.start_soon(self.be_ready_in_time)
                 while self._next is not Next.END:
                     await self.live()
                 nursery.cancel_scope.cancel()
+
+    async def _look_up_group(self) -> None:
+        """Ask the name service for the control group, and note why it is unknown if it is."""
+        try:
+            self.control.group = await trio.to_thread.run_sync(control_group_id, self.config, abandon_on_cancel=True)
+        except ConfigError as error:
+            self._group_fault = str(error)
+        else:
+            self._group_fault = ""
+
+    async def _admit_group(self, inode: int) -> None:
+        """Open the sockets to the control group as soon as it exists. ``inode``: that of the control socket."""
+        log_wait(self._group_fault)
+        while self._group_fault:
+            await trio.sleep(RETRY_S)
+            await self._look_up_group()
+        assert self.control.group is not None
+        with suppress(FileNotFoundError):
+            open_to_group(self.control.path, inode, self.control.group)
+        if self.config.cluster.segment:  # the socket for frames belongs to the session
+            self._scope.cancel()
 
     async def be_ready_in_time(self) -> None:
         """Report readiness after `READY_S`, so that a huge index or a hanging disk doesn't hold up the boot.
@@ -153,7 +219,8 @@ class Agent:
     def describe(self) -> str:
         """The state of the agent in one line, for the service manager. Never raises."""
         try:
-            return self._waits_for if self._running is None else self._running.describe()
+            line = self._waits_for if self._running is None else self._running.describe()
+            return f"{line}; {waiting_text(self._group_fault)}" if self._group_fault else line
         except Exception as error:
             self._log.error("not_described", exc_info=error)
             return f"an error in the agent: {reason_of(error)}"
@@ -161,7 +228,8 @@ class Agent:
     async def live(self) -> None:
         """Run one node from start to end. An error ends only its session; the agent goes on after a wait.
 
-        Raises ConfigError if no node has been started yet, because then the configuration can't be used at all.
+        Raises ConfigError if no node has been started yet, because then the configuration can't be used at all. A
+        fault that may pass, such as a full disk, is waited for.
         """
         began = trio.current_time()
         try:
@@ -169,8 +237,12 @@ class Agent:
                 await self._serve()
             return
         except Exception as error:
-            if self._next is Next.END or (not self._lived and config_faults(error)):
+            is_at_start = not self._lived and bool(config_faults(error))
+            if self._next is Next.END or (is_at_start and not may_pass(error)):
                 raise
+            if is_at_start:
+                await self._delay_start(str(error))
+                return
             if trio.current_time() - began > LONG_S:
                 self._backoff.reset()
             self.sessions_failed += 1
@@ -182,6 +254,15 @@ class Agent:
         self._wait_for(f"{told}: {reason}", soon=False)
         with trio.CancelScope() as self._scope:
             await trio.sleep(wait)
+
+    async def _delay_start(self, reason: str) -> None:
+        if reason != self._delayed_by:
+            log_wait(reason)
+        self._delayed_by = reason
+        self._wait_for(waiting_text(reason), soon=False)
+        self.notifier.ready()
+        with trio.CancelScope() as self._scope:
+            await trio.sleep(2 * RETRY_S)
 
     async def _serve(self) -> None:
         """Open the link and the indexes, run one node, and close them again."""
@@ -207,7 +288,7 @@ class Agent:
                 self._log.info("started", node=config.node.name, session=f"{session:016x}", interface=link.interface)
                 self.control.open(running.control_service)
                 self.notifier.ready()
-                self.notifier.status(running.describe())
+                self.notifier.status(self.describe())
                 await self._hold(running, link)
             finally:
                 self._running = None
@@ -321,7 +402,8 @@ class Agent:
         faults: list[str] = []
         self.notifier.reloading()
         try:
-            config, keys = _read(self.file)
+            config = load_config(self.file)
+            keys = _checked_keys(config)
         except ConfigError as error:
             faults = [str(fault) for fault in error.faults]
         else:

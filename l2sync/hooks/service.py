@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import signal
 from collections.abc import AsyncIterator
+from functools import partial
 from pathlib import Path
 
 import structlog
@@ -13,8 +14,9 @@ import trio
 from l2sync.agent.config.errors import ConfigError
 from l2sync.agent.config.file import Config
 from l2sync.agent.config.hooks import MOST_HOOKS, HookSection
-from l2sync.agent.host.instance_lock import only_agent
+from l2sync.agent.host.instance_lock import only_agent, require_state
 from l2sync.agent.host.malloc_tuning import tame_allocator
+from l2sync.agent.host.startup import start_when_possible
 from l2sync.agent.host.systemd import Notifier
 from l2sync.agent.log.logging import set_up_logs
 from l2sync.client.retry import retry
@@ -23,6 +25,7 @@ from l2sync.process.descendants import adopt_orphans
 from l2sync.schema.requests import HooksQuery
 from l2sync.schema.status import HookInfo
 from l2sync.schema.wording import count
+from l2sync.system.late import require_mount
 
 from .launch import Launcher
 from .settings import hook_faults, load_hooks
@@ -44,18 +47,29 @@ def run_hooks(file: Path, socket: Path | None) -> None:
 
     Without any hook, this returns at once. Raises ConfigError.
     """
-    config, hooks = load_hooks(file)
-    set_up_logs(config.log.format, config.log.level)
+    config, hooks, lock = start_when_possible(partial(_prepare, file))
     if not hooks:
         structlog.get_logger().info("no_hooks", file=str(file))
         Notifier().ready()  # else systemd would call it a failure
         return
     directory = Path(config.node.state_dir) / DIRECTORY
-    with only_agent(directory, str(file), what="process that runs hooks"):
+    with lock:
         adopt_orphans()
         tame_allocator()
         service = HookService(config, hooks, directory, socket or Path(config.node.control_socket))
         trio.run(service.run, restrict_keyboard_interrupt_to_checkpoints=True)
+
+
+def _prepare(file: Path) -> tuple[Config, tuple[HookSection, ...], contextlib.ExitStack]:
+    """Read the hooks, and lock their directory if there are any. Raises ConfigError, NotYet."""
+    require_mount(file)
+    config, hooks = load_hooks(file)
+    set_up_logs(config.log.format, config.log.level)
+    state_dir, lock = Path(config.node.state_dir), contextlib.ExitStack()
+    if hooks:
+        require_state(state_dir)
+        lock.enter_context(only_agent(state_dir / DIRECTORY, str(file), what="process that runs hooks"))
+    return config, hooks, lock
 
 
 class HookService:

@@ -5,14 +5,17 @@ from __future__ import annotations
 import fcntl
 import socket
 import struct
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from ipaddress import IPv4Address
 from pathlib import Path
+
+import trio
 
 from l2sync.base.addresses import plain_address
 
 _SIOCGIFADDR = 0x8915
 """The ioctl that reads an interface's IPv4 address (netdevice(7))."""
+_POLL_INTERVAL_S = 4.0
 
 
 def own_address(listen: Iterable[str]) -> str | None:
@@ -22,6 +25,14 @@ def own_address(listen: Iterable[str]) -> str | None:
     if named := next((host for host in external if not host.is_unspecified), None):
         return str(named)
     return _first_address() if external else None
+
+
+async def wait_for_own_address(listen: Collection[str]) -> None:
+    """Return when `own_address` has one, as after a late DHCP lease. With loopback addresses only, that is never."""
+    if all(plain_address(host).is_loopback for host in listen):
+        await trio.sleep_forever()
+    while own_address(listen) is None:  # noqa: ASYNC110 - the gate's unit allows no netlink
+        await trio.sleep(_POLL_INTERVAL_S)
 
 
 def _first_address() -> str | None:

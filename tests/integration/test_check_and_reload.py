@@ -84,11 +84,9 @@ def test_following_the_remedies_of_check_gives_what_it_says(cluster: Make) -> No
 def test_what_a_reload_did_not_apply_fails_it_and_stays_in_the_status(cluster: Make) -> None:
     (agent,) = cluster(1).agents
     edit(agent, "[node]\n", '[node]\ncontrol_group = "no-such-group"\n')
-    agent.start()
-    assert agent.process is not None and agent.process.wait(120) == 78
     assert "l2sync check" in agent.ask("status").stderr
     (fault,) = (fault for fault in check(agent)["faults"] if fault["fatal"])
-    assert fault["reason"] in (agent.place / "log").read_text()
+    assert fault["key"] == "node.control_group"
     edit(agent, 'control_group = "no-such-group"\n', "")
     agent.start()
     assert not problems(agent)

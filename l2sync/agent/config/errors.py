@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from l2sync.base.display_path import printable
+from l2sync.system.late import NotYet
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,6 +24,10 @@ class Fault:
         return printable(f"{where}: {self.reason}; {self.remedy}")
 
 
+class LateFault(Fault):
+    """A fault that may end without a change of the settings. A service waits for that."""
+
+
 class ConfigError(Exception):
     """The agent can't run with this configuration. ``faults`` has all faults that were found, not only the first."""
 
@@ -30,3 +35,5 @@ class ConfigError(Exception):
         self.faults = tuple(faults)
         self.lines = [str(fault) for fault in self.faults]
         super().__init__("\n".join(self.lines))
+        if self.faults and all(isinstance(fault, LateFault) for fault in self.faults):
+            self.__cause__ = NotYet(str(self))

@@ -490,6 +490,8 @@ def _node_faults(node: NodeSection) -> Iterator[tuple[str, str]]:
     yield from name_faults(node.name)
     yield from path_faults("state_dir", node.state_dir)
     yield from path_faults("control_socket", node.control_socket)
+    if "\0" in node.control_group:
+        yield "control_group", "it has a NUL character"
     if len(os.fsencode(node.control_socket)) > MAX_SOCKET:
         yield "control_socket", f"the path is longer than {MAX_SOCKET} bytes"
 

@@ -12,6 +12,14 @@ def expand_home(path: str) -> str:
     return os.path.expanduser(path)
 
 
+def unknown_user(path: str) -> str | None:
+    """The user of a path that still begins with `~USER` after its expansion."""
+    first = path.partition("/")[0]
+    return (
+        first[1:] if first.startswith("~") and first[1:] and "\0" not in path and not os.path.lexists(first) else None
+    )
+
+
 def expand_home_in(file: str, path: str) -> str:
     """Expand `~` and `~USER` in a configuration file.
 

@@ -12,10 +12,11 @@ from typing import Any, TypeVar
 import msgspec
 
 from l2sync.base.field_values import field_value
+from l2sync.system.late import NotYet
 from l2sync.system.text_file import MissingFileError, TextFileError, read_text_file
 
-from .errors import ConfigError, Fault
-from .home_paths import expand_home_in
+from .errors import ConfigError, Fault, LateFault
+from .home_paths import expand_home_in, unknown_user
 
 _Section = TypeVar("_Section", bound=msgspec.Struct)
 _PATH_KEYS = ("path", "state_dir", "control_socket", "certificate", "key", "ca", "tokens")
@@ -60,6 +61,10 @@ class TableReader:
             if field.name in table:
                 try:
                     values[field.name] = self._value(field.name, field.type, table[field.name])
+                except NotYet as error:
+                    self.faults.append(
+                        LateFault(self._file, _key(where, field.name), str(error), "give an absolute path")
+                    )
                 except msgspec.ValidationError as error:
                     self.fault(_key(where, field.name), _plain(str(error)))
                 except ValueError as error:
@@ -69,9 +74,11 @@ class TableReader:
         return kind(**values) if len(self.faults) == before else None
 
     def _value(self, key: str, kind: Any, value: object) -> Any:
-        """Convert a key's value to its type. Raises msgspec.ValidationError, ValueError."""
+        """Convert a key's value to its type. Raises msgspec.ValidationError, ValueError, NotYet."""
         if isinstance(value, str) and (key in _PATH_KEYS or key.endswith("_file")):
             value = expand_home_in(self._file, value)
+            if (user := unknown_user(value)) is not None:
+                raise NotYet(f"there is no user {user}")
         return msgspec.convert(field_value(key, kind, value, time.time()), kind)
 
     def refuse_unknown(self, where: str, table: Mapping[str, Any], known: list[str]) -> None:

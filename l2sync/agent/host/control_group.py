@@ -16,6 +16,6 @@ def control_group_id(config: Config) -> int | None:
         return None
     try:
         return grp.getgrnam(name).gr_gid
-    except (KeyError, ValueError):  # ValueError: a NUL in the name
+    except KeyError:
         remedy = f"name a group of this host, or create it: groupadd --system {quote(name)}"
         raise ConfigError([Fault(config.file, "node.control_group", f'there is no group "{name}"', remedy)]) from None

@@ -9,8 +9,14 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from l2sync.agent.config.errors import ConfigError, Fault
+from l2sync.system.late import require_mount
 
 _LOCK = "lock"
+
+
+def require_state(state_dir: Path) -> None:
+    """Raises NotYet if the directory is on a mount that is missing. One made beneath it would be a new identity."""
+    require_mount(state_dir / _LOCK)
 
 
 @contextlib.contextmanager
@@ -33,8 +39,9 @@ def only_agent(state_dir: Path, config: str, key: str = "node.state_dir", what: 
             owner = os.pread(descriptor, 32, 0).decode(errors="replace").strip() or "unknown"
             reason = f"{state_dir} is in use by another {what} (process {owner})"
             raise ConfigError([Fault(config, key, reason, "end that one, or set another directory")]) from None
-        os.ftruncate(descriptor, 0)
-        os.pwrite(descriptor, f"{os.getpid()}\n".encode(), 0)
+        with contextlib.suppress(OSError):  # the number only serves the message above, and the disk may be full
+            os.ftruncate(descriptor, 0)
+            os.pwrite(descriptor, f"{os.getpid()}\n".encode(), 0)
         yield
     finally:
         os.close(descriptor)

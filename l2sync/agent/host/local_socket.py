@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import socket
+import stat
 import struct
 from pathlib import Path
 
@@ -11,6 +12,9 @@ from l2sync.agent.config.errors import ConfigError, Fault
 from l2sync.process.rights import Rights, peer_rights
 
 MODE = 0o660
+OWNER_MODE = 0o600
+UNKNOWN_GROUP = -1
+"""Stands for a group that does not exist yet. Only the owner may use the socket then, not even the owner's group."""
 _BACKLOG = 2048
 """Room for all clients at once: at a full backlog, a non-blocking connect(2) of a Unix socket fails."""
 _SO_PEERGROUPS = 59  # not in the socket module: asm-generic/socket.h
@@ -39,7 +43,7 @@ def listen(path: Path, group: int | None, kind: socket.SocketKind = socket.SOCK_
         listener.bind(str(aside))
         if group is not None:
             os.chown(aside, -1, group)
-        os.chmod(aside, MODE)
+        os.chmod(aside, OWNER_MODE if group == UNKNOWN_GROUP else MODE)
         listener.listen(_BACKLOG)
         os.rename(aside, path)
     except OSError as error:
@@ -51,6 +55,18 @@ def listen(path: Path, group: int | None, kind: socket.SocketKind = socket.SOCK_
     finally:
         aside.unlink(missing_ok=True)
     return listener
+
+
+def open_to_group(path: Path, inode: int, group: int) -> None:
+    """Let a group use the socket that `listen` has made with this inode, if it is still there. Raises OSError."""
+    descriptor = os.open(path, os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC)
+    try:
+        status = os.fstat(descriptor)
+        if stat.S_ISSOCK(status.st_mode) and (status.st_ino, status.st_uid) == (inode, os.geteuid()):
+            os.chown(f"/proc/self/fd/{descriptor}", -1, group)
+            os.chmod(f"/proc/self/fd/{descriptor}", MODE)
+    finally:
+        os.close(descriptor)
 
 
 def _answers(path: Path, kind: socket.SocketKind) -> bool:

@@ -56,9 +56,8 @@ def claim_state(state_dir: Path, name: str, config: str, machine_id: Path = MACH
             if MACHINE.load(state_dir) != Owner(here, name):
                 MACHINE.save(state_dir, Owner(here, name))
         except OSError as error:
-            fault = Fault(
-                config, "node.state_dir", f"{file}: {error.strerror}", "set a directory that the agent can write to"
-            )
+            remedy = "set a directory that the agent can write to"
+            raise ConfigError([Fault(config, "node.state_dir", f"{file}: {error.strerror}", remedy)]) from error
     if fault is not None:
         raise ConfigError([fault])
 

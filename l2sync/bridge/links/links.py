@@ -16,6 +16,7 @@ from l2sync.base.time_units import SECOND
 from l2sync.bridge.coordinator.base import HostRecord, Unreachable
 from l2sync.bridge.settings import OverlaySettings
 from l2sync.schema.overlay import BridgeInfo, SegmentLink
+from l2sync.system.listeners import absent_addresses
 from l2sync.system.settings import split_address
 
 from .authenticator import ZapAuthenticator
@@ -192,6 +193,7 @@ class Links:
         """Why hosts can't be reached, or can't reach this one."""
         return [
             *(one.problem for one in self._listeners if one.problem),
+            *absent_addresses(one.address for one in self._listeners),
             *(dialer.problem for dialer in self._dialers.values() if dialer.problem and not dialer.is_self),
         ]
 

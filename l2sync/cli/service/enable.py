@@ -26,7 +26,16 @@ from .config_edit import Value
 from .engine_setup import check_engines, prepare_engines, verify_polkit, workload_users
 from .gate_account import create_account
 from .gate_setup import check_gate, load_host, start_gate
-from .unit_control import AGENT, GATE, WITNESS, changing_services, enable_unit, require_units, start_unit
+from .unit_control import (
+    AGENT,
+    GATE,
+    WITNESS,
+    changing_services,
+    enable_unit,
+    require_addresses,
+    require_units,
+    start_unit,
+)
 
 if TYPE_CHECKING:
     from l2sync.gate.http.settings import HttpSettings
@@ -138,6 +147,7 @@ def witness(cluster: str | None, listen: Sequence[str]) -> None:
         changes: dict[str, Value] = {} if cluster is None else {"cluster": cluster}
         settings, changed = write_witness_files(changes | ({"listen": list(listen)} if listen else {}))
         start_unit(WITNESS, "to apply its settings" if changed else "")  # returns when it listens
+        require_addresses(WITNESS, settings.listen)
         enable_unit(WITNESS)
         say(f"the witness of {settings.cluster} listens on {', '.join(settings.listen)}")
         say("next, on both hosts:")

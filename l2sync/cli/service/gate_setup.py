@@ -24,6 +24,7 @@ from l2sync.cli.base.output import say
 from l2sync.cli.base.systemctl import systemctl
 from l2sync.cli.setup.gate_service import gate_configuration
 from l2sync.schema.requests import ReloadQuery
+from l2sync.system.listeners import absent_addresses
 
 from . import gate_account
 from .config_edit import Changes, assignment, edit_file
@@ -35,6 +36,7 @@ from .unit_control import (
     is_active,
     is_enabled,
     journal,
+    require_addresses,
     start_unit,
     state,
     wait_until_ready,
@@ -147,9 +149,12 @@ def wait_for_gate(settings: GateSettings, since: float) -> str:
 
     def obstacle() -> str:
         reasons = (_probe(replace(settings, listen=(address,))) for address in settings.listen)
-        reason = next(filter(None, reasons), "")
-        if any(re.search("not.(be )?reloaded", line) for line in journal(GATE, since)):
+        reason = "; ".join(absent_addresses(settings.listen)) or next(filter(None, reasons), "")
+        logged = "\n".join(journal(GATE, since))
+        if re.search("not.(be )?reloaded", logged):
             raise with_journal(GATE, "the gate has refused the new settings, and keeps the old ones")
+        if re.search("gate.started", logged):
+            require_addresses(GATE, settings.listen)
         return reason
 
     wait_until_ready(GATE, obstacle)

@@ -16,6 +16,7 @@ from l2sync.agent.config.errors import ConfigError
 from l2sync.cli.base.exit_codes import Code, Failure
 from l2sync.cli.base.output import say
 from l2sync.cli.base.systemctl import is_booted, systemctl, unit_properties
+from l2sync.system.listeners import absent_addresses
 
 AGENT, GATE, GATE_SOCKET = "l2sync.service", "l2sync-gate.service", "l2sync-gate.socket"
 WITNESS = "l2sync-witness.service"
@@ -140,6 +141,12 @@ def wait_until_ready(unit: str, obstacle: Callable[[], str]) -> None:
         if time.monotonic() > deadline:
             raise with_journal(unit, f"{unit} is not ready after {START_TIMEOUT_S:.0f} s: {reason}")
         time.sleep(_POLL_INTERVAL_S)
+
+
+def require_addresses(unit: str, listen: Sequence[str]) -> None:
+    """Raises Failure if a unit is to listen at addresses that this host lacks. It would wait for them without end."""
+    if absent := absent_addresses(listen):
+        raise with_journal(unit, f"{'; '.join(absent)}, so {unit} waits: add it, or repeat this with another --listen")
 
 
 def journal(unit: str, since: float = 0) -> list[str]:

@@ -21,6 +21,7 @@ from l2sync.hooks.settings import hook_faults, load_hooks
 
 from .gate_service import gate_service_faults
 from .host_checks import host_faults
+from .late_checks import address_faults
 
 
 @click.command()
@@ -66,7 +67,8 @@ def _looked_at(file: Path) -> tuple[Config | None, Sequence[Fault]]:
         config = load_config(file)
     except ConfigError as error:
         return None, [*error.faults, *gate_faults(file)]
-    return config, [*host_faults(config), *gate_faults(file), *gate_service_faults(config), *hook_faults(config)]
+    of_gate = [*gate_faults(file), *address_faults(file), *gate_service_faults(config)]
+    return config, [*host_faults(config), *of_gate, *hook_faults(config)]
 
 
 def _check_for_programs(file: Path) -> None:

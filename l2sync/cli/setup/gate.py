@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import signal
+import stat
 import time
 from contextlib import suppress
 from importlib.util import find_spec
@@ -15,11 +16,12 @@ import click
 
 from l2sync.agent.config.default_paths import DEFAULT_CONFIG
 from l2sync.agent.config.errors import ConfigError
+from l2sync.agent.host.local_socket import OWNER_MODE
 from l2sync.agent.host.malloc_tuning import tame_allocator, tame_collector
 from l2sync.agent.log.logging import set_up_logs
 from l2sync.cli.base.connection import agent, control_socket, socket_option
 from l2sync.cli.base.exit_codes import Code, Failure
-from l2sync.cli.base.gate_settings import load_gate_settings, missing_package, read_gate_settings, read_overlay_settings
+from l2sync.cli.base.gate_settings import missing_package, read_gate_settings, read_overlay_settings
 from l2sync.cli.base.output import say
 from l2sync.cli.base.parameters import FILE
 
@@ -46,7 +48,7 @@ def gate(config: Path, wait: bool, socket: Path | None) -> None:
     """
     if wait:  # a reload must not end a gate that is starting, and reads its settings afterwards anyway
         signal.signal(signal.SIGHUP, lambda *_: None)
-    load_gate_settings(config)
+    _wait_for_files(config)
     try:  # no other command needs these packages
         from l2sync.bridge.settings import OverlaySettings
         from l2sync.gate.http.settings import GateSettings
@@ -81,8 +83,27 @@ def gate(config: Path, wait: bool, socket: Path | None) -> None:
         raise Failure(str(error).split("\n"), Code.CONFIG) from None
 
 
+def _wait_for_files(config: Path) -> None:
+    """Wait for the configuration, the token and the TLS files, if they may still come. Raises Failure."""
+    from l2sync.agent.host.startup import start_when_possible
+    from l2sync.system.late import require_file, require_mount
+
+    def prepare() -> None:
+        require_mount(config)
+        for file in read_gate_settings(config).files().values():
+            require_file(file)
+
+    try:
+        start_when_possible(prepare)
+    except ConfigError as error:
+        raise Failure(error.lines, Code.CONFIG) from None
+
+
 def _is_absent(path: Path) -> bool:
-    """Whether nobody listens at a socket. Waiting mends no other error."""
+    """Whether nobody listens at a socket, or the agent still waits for its group. Waiting mends no other error."""
     with suppress(OSError), new_socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK) as probe:
-        return probe.connect_ex(str(path)) in (errno.ENOENT, errno.ECONNREFUSED)
+        code = probe.connect_ex(str(path))
+        if code == errno.EACCES:
+            return stat.S_IMODE(path.stat().st_mode) == OWNER_MODE
+        return code in (errno.ENOENT, errno.ECONNREFUSED)
     return False

@@ -35,6 +35,7 @@ from l2sync.system.installation import BUILD_PACKAGES
 
 from .harden import unit_faults
 from .installed_unit import lease_faults
+from .late_checks import mount_faults
 from .lease_checks import tree_lease_faults
 
 _LOCAL = ("veth", "docker", "br-", "virbr", "vnet", "tap", "ifb", "dummy")
@@ -55,7 +56,7 @@ _WATCHES_ENOUGH = 1_048_576
 def host_faults(config: Config) -> list[Fault]:
     """All faults of this host. Those that are not fatal are warnings."""
     found = [fault for name in config.cluster.interfaces for fault in _interface_faults(config, name)]
-    found += [*_capability_faults(config), *_start_faults(config)]
+    found += [*_capability_faults(config), *mount_faults(config), *_start_faults(config)]
     found += _place_faults(config, "node.state_dir", Path(config.node.state_dir))
     if (fault := machine_fault(Path(config.node.state_dir), config.node.name, config.file)) is not None:
         found.append(fault)
@@ -125,7 +126,7 @@ def _capability_faults(config: Config) -> Iterator[Fault]:
 
 
 def _start_faults(config: Config) -> Iterator[Fault]:
-    """What stops the agent before it has a control socket."""
+    """Faults of the key, the control group and the control socket."""
     yield from _errors_of(partial(read_keys, Path(config.cluster.key_file)), partial(control_group_id, config))
     socket = config.node.control_socket
     if os.path.exists(socket) and not Path(socket).is_socket():

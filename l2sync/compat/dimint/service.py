@@ -17,7 +17,7 @@ from l2sync.bridge.links.base import Caller
 from l2sync.bridge.settings import OverlaySettings
 from l2sync.client.trio_client import TrioClient
 from l2sync.system.listeners import Listeners
-from l2sync.system.own_address import own_address
+from l2sync.system.own_address import own_address, wait_for_own_address
 from l2sync.system.settings import SettingsError
 
 from .overlord import Overlord
@@ -91,7 +91,11 @@ class OverlordService:
         bound = [one.getsockname()[:2] for one in sockets]
         local = [address(host, port) for host, port in bound if is_loopback(host)]
         public = [address(own, port) for host, port in bound if (own := own_address([host]))]
-        await self._overlord.serve_clients(sockets, public, local)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._overlord.serve_clients, sockets, public, local)
+            if len(local) + len(public) < len(bound):  # a wildcard, and the host has no address to announce yet
+                await wait_for_own_address([host for host, _ in bound if not own_address([host])])
+                self._scope.cancel()
 
     async def _serve_nodes(self, addresses: Sequence[str]) -> None:
         await self._overlord.serve_nodes(await self._open(self._node_listeners, addresses, "nodes"))

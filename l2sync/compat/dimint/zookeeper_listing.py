@@ -34,7 +34,7 @@ class ZookeeperListing:
     """This host's ephemeral znodes below DiMint's ``root``. ``clients``: where DiMint clients reach this host."""
 
     def __init__(self, client: ZookeeperClient, root: str, clients: Sequence[str] = ()) -> None:
-        self._client, self._root, self._clients = client, root, list(_public_addresses(clients))
+        self._client, self._root, self._clients = client, root, clients
         self._published: Mapping[str, bytes] = {}
         self._due = -math.inf
         self._started = time.time()
@@ -76,7 +76,9 @@ class ZookeeperListing:
         own = sha1(here.name.encode(), usedforsecurity=False).hexdigest()
         process = {**self._process(), _MARKER: msgspec.to_builtins(here)}
         entries = {f"{self._root}/node/list/{own}": {**process, "key_count": 0}}
-        entries |= {f"{self._root}/overlord/host_list/{address}": process for address in self._clients}
+        entries |= {
+            f"{self._root}/overlord/host_list/{address}": process for address in _public_addresses(self._clients)
+        }
         if is_bridge:
             entries[f"{self._root}/node/role/{own}"] = {**_connect(here), _MARKER: process[_MARKER]}
         return {path: msgspec.json.encode(value) for path, value in entries.items()}
