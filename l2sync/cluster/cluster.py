@@ -25,6 +25,7 @@ from .membership.bans import Bans
 from .membership.join import Membership, SelfState
 from .membership.liveness import LivenessCallbacks
 from .membership.registrar import Registrar
+from .paths.audibility import Audibility
 from .paths.path_mtu import PathMtu
 from .paths.reachability import Reachability
 from .paths.relay_chain import RelayChain
@@ -77,6 +78,7 @@ class Cluster:
         self.liveness.mtu = mtu
         self.banning = Bans(self.cluster_state, self.messenger, self.membership)
         self.reachability = Reachability(self.cluster_state)
+        self.audibility = Audibility(self.cluster_state)
         self.path_mtu = PathMtu(self.cluster_state, mtu)
         self.relay_chain = RelayChain(self.cluster_state, self.messenger)
         self.lock_manager = LockManager(
@@ -98,6 +100,7 @@ class Cluster:
             self.lock_manager,
             self.messenger,
             self.reachability,
+            self.audibility,
             self.path_mtu,
             self.relay_routes,
             # After all that may change the route mode or take a peer offline: the chain follows both.
@@ -113,6 +116,7 @@ class Cluster:
             self.registrar,
             self.lock_manager,
             self.reachability,
+            self.audibility,
             self.components,
         )
 
@@ -341,6 +345,9 @@ class Cluster:
 
     def _look(self, now: int) -> None:
         """See who is heard: once in each ping interval, and more often while a peer is silent."""
+        if self.audibility.unheard(now):
+            for peer in [peer for peer in self.cluster_state.online() if not peer.far]:
+                self.liveness.offline(peer, "does not hear this node", now)
         self.reachability.listen(now)
         self.relay_routes.look(now)
 

@@ -38,6 +38,7 @@ from .delivery.stream_reports import report_in
 from .lock.lock_manager import LockManager
 from .membership.join import Membership
 from .membership.registrar import Registrar
+from .paths.audibility import Audibility
 from .paths.reachability import Reachability
 
 CLUSTER_KINDS = frozenset(kind for kind in STREAMED if FRAME_KINDS[kind].owner is Owner.CLUSTER)
@@ -55,6 +56,7 @@ class FrameDispatcher:
         registrar: Registrar,
         lock_manager: LockManager,
         reachability: Reachability,
+        audibility: Audibility,
         components: Iterable[Component],
     ) -> None:
         self.cluster_state = cluster_state
@@ -63,6 +65,7 @@ class FrameDispatcher:
         self.registrar = registrar
         self.lock_manager = lock_manager
         self.reachability = reachability
+        self.audibility = audibility
         self._receivers: dict[type[Message], list[Component]] = {}
         for component in components:
             for message in component.messages:
@@ -105,6 +108,8 @@ class FrameDispatcher:
             self._joining[message](header, message.parse(body), now, source)
         elif peer is None or peer.state is not PeerState.ONLINE:
             self.unplaced(peer, header, now, source)
+            if peer is not None and message is Ping:
+                self.audibility.pinged(peer, Ping.parse(body), now)
         elif kind in STREAMED:
             self._streamed(peer, header, body, now)
         elif message in self._receivers:

@@ -1,7 +1,8 @@
 """Several links as one, for a host with more than one interface to its cluster, or with a gate (decision 112).
 
 A link that is down or missing leaves the others working. It is opened again by `refresh`. `LinkSelection` chooses by
-which links a frame goes. A frame that arrives by several links is passed on once.
+which links a frame goes, and `EchoCheck` finds those that don't send. A frame that arrives by several links is passed
+on once.
 """
 
 from __future__ import annotations
@@ -14,7 +15,8 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import astuple
 from typing import NamedTuple, Protocol
 
-from .base import FrameTooLong, Link, LinkDown, LinkStatistics, Received, ReceivedRun
+from .base import REFUSING_S, SENDS_NOTHING, FrameTooLong, Link, LinkDown, LinkStatistics, Received, ReceivedRun
+from .echo_check import EchoCheck
 from .ethernet.packet import PacketLink
 from .selection import LinkSelection
 
@@ -25,6 +27,8 @@ _STUCK = 250_000_000
 _ROUNDS = 4
 """Unhurried frames of a port are read at most so many times in a row, because anybody can send them without end."""
 _KIND_AT = 3
+_ADDRESS = 6
+_NO_CARRIER = "the interface has no carrier"
 
 
 class Port(Link, Protocol):
@@ -78,6 +82,8 @@ class MultiLink:
         self._clock = clock
         self._members = [_Member(name, opener) for name, opener in openers.items()]
         self._selection = LinkSelection(len(self._members))
+        self.echo_check = EchoCheck(self._selection)
+        """Has to be given the time, and a means to ask peers for echoes."""
         self._copies = _Copies()
         self._turn = 0
         self._poll: select.epoll | None = select.epoll()
@@ -149,6 +155,8 @@ class MultiLink:
             every = payloads[0][_KIND_AT] in self._everywhere
             places = range(len(self._members)) if every else self._selection.to_all(now)
             targets = [(self._members[place], address) for place in places]
+        elif len(address) > _ADDRESS:  # see `Way.scoped`
+            targets, live = [(self._members[address[_ADDRESS]], address[:_ADDRESS])], []
         elif self._gate is not None and address in [member.mac for member in self._members] + [self._gate.mac]:
             return self._gate.send_run(payloads, address)
         else:
@@ -254,7 +262,7 @@ class MultiLink:
             try:
                 if member.up:
                     member.live().refresh()
-                    self._tell(member, None if member.live().connected() else "the interface has no carrier")
+                    self._tell(member, self._sending_fault(member) if member.live().connected() else _NO_CARRIER)
             except LinkDown as error:
                 self._lose(member, error)
         self._open()
@@ -278,6 +286,10 @@ class MultiLink:
             self._poll.close()
             self._poll = None
             os.close(self._alarm)
+
+    def _sending_fault(self, member: _Member) -> str | None:
+        mute = member.refused_for >= REFUSING_S * 1e9 or self.echo_check.is_mute(self._members.index(member))
+        return SENDS_NOTHING if mute else None
 
     def _identity(self) -> tuple[object, ...]:
         return tuple((member.mac, member.port and member.port.mtu) for member in self._members)
@@ -317,7 +329,7 @@ class MultiLink:
                 self._tell(member, error.reason)
                 continue
             self._poll.register(member.live().fileno(), select.EPOLLIN)
-            self._tell(member, None if connected else "the interface has no carrier")
+            self._tell(member, None if connected else _NO_CARRIER)
         if any(member.up for member in self._members):
             with contextlib.suppress(BlockingIOError):
                 os.eventfd_read(self._alarm)
@@ -339,7 +351,12 @@ class MultiLink:
             del self.faults[member.name]
         else:
             self.faults[member.name] = reason
-        self._selection.set_down(place for place, one in enumerate(self._members) if one.name in self.faults)
+        # A port that sends nothing is not down: it is still asked for echoes, which show when it works again.
+        reasons = [self.faults.get(one.name) for one in self._members]
+        down = [place for place, why in enumerate(reasons) if why not in (None, SENDS_NOTHING)]
+        self._selection.set_down(down)
+        for place in down:
+            self.echo_check.clear(place)
         self._changed(member.name, reason)
 
 
@@ -357,6 +374,8 @@ class _Member:
         """Frames that this port has taken, but another one has not. So the caller will pass them again."""
         self._took_at: int | None = None
         """When the port took a frame for the last time before it refused one (ns). None: it has room."""
+        self.refused_for = 0
+        """The time from then to its last refusal (ns)."""
 
     @property
     def mac(self) -> bytes | None:
@@ -375,7 +394,7 @@ class _Member:
                 self.port.hear(self._sessions)
         else:
             self.port.reopen()
-        self.up, self.ahead, self._took_at = True, frozenset(), None
+        self.up, self.ahead, self._took_at, self.refused_for = True, frozenset(), None, 0
 
     def hear(self, sessions: Collection[int]) -> None:
         self._sessions = sessions
@@ -396,6 +415,7 @@ class _Member:
                 self._took_at = now
             elif now - self._took_at > _STUCK:
                 done = len(payloads)  # lost, as on any segment
+            self.refused_for = 0 if self._took_at is None else now - self._took_at
         return done
 
     def close(self) -> None:

@@ -2,7 +2,8 @@
 
 The choice rests on pings, because every node sends them all the time, and by all of its links. Each ping of a peer is a
 round: it has arrived by some links, and not by others. So a link that has gone silent for a peer shows after two
-rounds, if another one still carries its pings. A peer that is silent everywhere changes nothing.
+rounds, if another one still carries its pings. A peer that is silent everywhere changes nothing. Whether a link also
+sends is found out by `EchoCheck`.
 
 Links are named by their places in the configuration. Of links that are equally good, the first one is taken.
 """
@@ -37,6 +38,11 @@ class Way(NamedTuple):
     link: int
     address: bytes
 
+    @property
+    def scoped(self) -> bytes:
+        """The address with the link as a seventh byte. A `MultiLink` sends a frame for it by this way only."""
+        return self.address + bytes([self.link])
+
 
 @dataclass(slots=True)
 class _Peer:
@@ -49,9 +55,10 @@ class _Peer:
     relayed_at: int = -SILENT
     """When another node last relayed a ping that was new here (ns)."""
 
-    def good(self) -> list[Way]:
-        """The ways that work, the best one first."""
+    def good(self, suspects: frozenset[int]) -> list[Way]:
+        """The ways that work, the best one first. Those by ``suspects`` count only if there are no others."""
         working = {way: rounds.bit_count() for way, rounds in self.ways.items() if rounds & _LATELY}
+        working = {way: count for way, count in working.items() if way.link not in suspects} or working
         enough = max(working.values(), default=0) - _SLACK
         return sorted((way for way, count in working.items() if count >= enough), key=lambda way: way.link)
 
@@ -66,6 +73,7 @@ class LinkSelection:
     def __init__(self, links: int) -> None:
         self._links = frozenset(range(links))
         self._down: frozenset[int] = frozenset()
+        self._suspects: frozenset[int] = frozenset()
         self._peers: dict[int, _Peer] = {}
         self._by_address: dict[bytes, set[int]] = {}
         """The sessions that were heard at an address."""
@@ -85,6 +93,20 @@ class LinkSelection:
         """These links are down, and no others."""
         self._down = frozenset(links)
         self._chosen_at = -_CHOICE_LASTS
+
+    def set_suspects(self, links: Iterable[int]) -> None:
+        """Frames by these links may not arrive. A peer that is heard by no other link gets frames by all of them."""
+        if (suspects := frozenset(links)) != self._suspects:
+            self._suspects, self._chosen_at = suspects, -_CHOICE_LASTS
+
+    def working_ways(self, now: int) -> dict[int, list[Way]]:
+        """By session, the ways by which pings have lately arrived."""
+        found = {
+            session: [way for way, rounds in peer.ways.items() if rounds & _LATELY and way.link not in self._down]
+            for session, peer in self._peers.items()
+            if now - peer.at < SILENT
+        }
+        return {session: ways for session, ways in found.items() if ways}
 
     def heard(self, link: int, address: bytes, session: int, serial: int, now: int, relayed: bool = False) -> None:
         """A ping has arrived. ``relayed``: another node has sent it on, so it tells nothing of the peer's own links."""
@@ -110,18 +132,22 @@ class LinkSelection:
             self._by_address.setdefault(address, set()).add(session)
 
     def to_one(self, address: bytes) -> tuple[Way, ...]:
-        """The ways by which a frame to this address is to go: one, unless nobody has been heard there."""
+        """The ways by which a frame to this address is to go: one, unless none is known to work."""
         peers = [self._peers[session] for session in self._by_address.get(address, ())]
         other: Way | None = None
+        avoided = self._down | self._suspects
         for peer in peers:  # a recording may have come from this address, too: so any way to the address itself wins
-            for way in peer.good():
-                if way.link not in self._down:
-                    if way.address == address:
-                        return (way,)
-                    other = other or way
+            ways = [way for way in peer.good(self._suspects) if way.link not in avoided]
+            if len(peers) == 1:  # by a link of the frames to all, or a fault of that link would pass for storm control
+                ways = [way for way in ways if way.link in self._chosen] or ways
+            for way in ways:
+                if way.address == address:
+                    return (way,)
+                other = other or way
         if other is not None:
             return (other,)
-        return tuple(Way(link, address) for link in self._up())
+        suspect = [way for peer in peers for way in peer.good(self._suspects) if way.link not in self._down]
+        return tuple({way.link: way for way in suspect}.values()) or tuple(Way(link, address) for link in self._up())
 
     def to_all(self, now: int) -> tuple[int, ...]:
         """The fewest links that reach all peers, as far as that is known."""
@@ -139,7 +165,8 @@ class LinkSelection:
         for session, since in self._expected.items():
             peer = self._peers.get(session)
             if peer is not None and peer.ways and now - peer.at < SILENT:
-                wanted.add(frozenset(way.link for way in peer.good()).intersection(up))
+                reach = frozenset(way.link for way in peer.good(self._suspects)).intersection(up)
+                wanted.update([frozenset([link]) for link in reach] if reach <= self._suspects else [reach])
             elif now - since < NEW or (peer is not None and now - peer.relayed_at < SILENT):
                 return up  # it may hear us by any link: it is new, or we don't hear it
         wanted.discard(frozenset())

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import subprocess
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from random import Random
 
@@ -109,3 +111,92 @@ def test_a_port_of_a_bridge_is_named_by_status_and_check_and_their_remedy_works(
         (other.tree / "file").write_text("content")
         assert wait((hypervisor.tree / "file").exists)
         assert "port of" not in problems(hypervisor)
+
+
+HUNG = "tbf rate 8bit burst 1600 limit 100mb"
+"""A queue that does not drain: the socket fills, and then refuses frames."""
+MUTE = "blackhole"
+"""A queue that takes all frames, and drops them."""
+SENDS_NOTHING = "eth0: no host gets what is sent by it; check"
+
+
+@contextmanager
+def not_sending(agent: Agent, qdisc: str) -> Iterator[None]:
+    """Meanwhile, eth0 sends nothing. It keeps its carrier, and receives."""
+    command = ["tc", "-n", agent.host.namespace, "qdisc"]
+    subprocess.run([*command, "replace", "dev", "eth0", "root", *qdisc.split()], check=True)
+    yield
+    subprocess.run([*command, "del", "dev", "eth0", "root"], check=True)
+
+
+def log(agent: Agent) -> str:
+    return (agent.place / "log").read_text()
+
+
+@pytest.mark.parametrize("qdisc", [HUNG, MUTE], ids=["hung", "mute"])
+def test_the_second_interface_takes_over_from_one_that_stops_sending(tmp_path: Path, qdisc: str) -> None:
+    with Cluster(2, tmp_path) as cluster:
+        # Given a host with two interfaces
+        first, second = cluster.agents
+        cable = SecondCable(first, cluster.lab)
+        cluster.start()
+        cluster.settle()
+        # When the one in use stops sending
+        with not_sending(first, qdisc):
+            # Then changes arrive in both directions, and status names it
+            (first.tree / "large").write_bytes(Random(1).randbytes(900_000))
+            (second.tree / "small").write_text("content")
+            assert wait(lambda: (second.tree / "large").exists() and (first.tree / "small").exists(), 30)
+            assert wait(lambda: SENDS_NOTHING in problems(first), 30)
+            assert "storm control" not in log(first)
+        # When it works again, then it is used again
+        assert wait(lambda: "eth0" not in problems(first))
+        before = cable.carried()
+        (first.tree / "next").write_bytes(Random(2).randbytes(SIZE // 8))
+        cluster.flush()
+        cluster.judge()
+        assert cable.carried() - before < SIZE // 16
+
+
+@pytest.mark.parametrize(("qdisc", "size"), [(HUNG, 900_000), (MUTE, 0)], ids=["hung", "mute and idle"])
+def test_a_host_whose_only_interface_stops_sending_says_so(tmp_path: Path, qdisc: str, size: int) -> None:
+    with Cluster(2, tmp_path) as cluster:
+        first, _ = cluster.agents
+        cluster.start()
+        cluster.settle()
+        # When the interface stops sending
+        with not_sending(first, qdisc):
+            if size:
+                (first.tree / "fills the socket").write_bytes(Random(1).randbytes(size))
+            # Then the host knows that it is alone, and why
+            assert wait(lambda: SENDS_NOTHING in problems(first), 30)
+            first.ask_until(["alone: eth0: no host gets"], "status")
+            assert "interface_fails" in log(first) and "peer_offline" in log(first)
+        # When it works again, then nothing is left of that
+        cluster.flush()
+        cluster.judge()
+        assert "eth0" not in problems(first)
+
+
+def test_interfaces_that_come_after_the_agent_are_waited_for_and_taken_up(tmp_path: Path) -> None:
+    with Cluster(2, tmp_path) as cluster:
+        # Given a host whose eth0 does not exist yet, and whose eth1 is down
+        late, other = cluster.agents
+        SecondCable(late, cluster.lab)
+        late.host.remove_interface()
+        ip(f"-n {late.host.namespace} link set eth1 down")
+        cluster.start()
+        # Then its agent waits, and says for what
+        assert wait(
+            lambda: "eth0: there is no such interface" in log(late) and "eth1: the interface is down" in log(late)
+        )
+        # When one comes, then it runs on that one, and names the other
+        ip(f"-n {late.host.namespace} link set eth1 up")
+        cluster.settle()
+        assert "eth0: there is no such interface" in problems(late)
+        # When the other one comes, then it is taken up
+        late.host.restore_interface()
+        assert wait(lambda: "eth0" not in problems(late))
+        ip(f"-n {late.host.namespace} link set eth1 down")
+        (other.tree / "file").write_text("content")
+        assert wait((late.tree / "file").exists)

@@ -152,6 +152,7 @@ _SAYINGS = {
     "segment_not_named": "the host at {address} brings frames of other segments; {remedy}",
     "interface_fails": "{interface} does not work: {reason}",
     "interface_works": "{interface} works again",
+    "interface_fault_over": "nothing shows any more that frames sent by {interface} get lost",
     "link_down": "the interface is down: {reason}",
     "link_up": "the interface is up again",
     "filter_not_set": "the kernel's filter for frames could not be set: {reason}",

@@ -1,7 +1,7 @@
 """The driver: passes disk events, requests and the time to a node, and carries out the node's effects in order.
 
-The node gets the time only when all its earlier effects are done. So a link that takes no more frames slows the node
-down, and no queue grows. While an effect waits for the disk, only pings and acks overtake it.
+The node gets the time only when all its earlier effects are done. So a full link slows the node down, within the
+limit of `Backpressure`, and no queue grows. While an effect waits for the disk, only pings and acks overtake it.
 """
 
 from __future__ import annotations
@@ -22,6 +22,7 @@ from l2sync.node import Node, api
 from .effect_runner import EffectHandlers, EffectRunner, any_slow
 from .frame_reader import FrameReader
 from .interfaces import SocketLink
+from .send_monitor import SendMonitor
 from .standby_pings import standby_pings
 from .tree_executor import TreeExecutor
 
@@ -57,6 +58,8 @@ class Driver:
         self.reader = FrameReader(node, link, clock, self._run_timers, self._frame_failed)
         """Reads the incoming frames."""
         self.effect_runner = EffectRunner(link, self.tree_executors, handlers, self._answered, self._contain)
+        backpressure = self.effect_runner.backpressure
+        self._send_monitor = SendMonitor(link, node.cluster.audibility, backpressure, self.reader.set_mute)
         self._failure: Exception | None = None
         self._clock = clock
         self._wake = trio.Event()
@@ -272,6 +275,7 @@ class Driver:
         if self.node.needs_pings(now):
             self.reader.catch_up_if_stale(now)
             now = self._clock()
+        self._send_monitor.handle_timer(now)
         self.node.handle_timer(now)
         return True
 

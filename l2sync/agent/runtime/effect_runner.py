@@ -16,15 +16,11 @@ from l2sync.link import FrameTooLong, LinkDown
 from l2sync.node import api
 from l2sync.store import Paused, is_damage
 
+from .backpressure import Backpressure
 from .interfaces import SocketLink
 from .tree_executor import TreeExecutor
 
 _RETRY_S = 1.0
-_QUEUE_FULL_S = 0.0005
-MAX_SEND_TRIES = 500
-"""How often in a row a frame is offered to a full queue. A veth reports a frame that its peer drops in the same way."""
-_NO_RETRY_S = 1.0
-"""For how long after that refused frames are dropped at once, so that pings and acks get their turn."""
 SLOW = frozenset({api.Persist, api.RememberIds, api.RememberBans, api.RememberJoin, api.ReplaceReplicaId})
 """Effects that must be durable before the next effect is carried out (decision 32)."""
 
@@ -68,12 +64,12 @@ class EffectRunner:
         """
         self.stuck: str | None = None
         """The reason why the next effects wait, if an index can't be written."""
+        self.backpressure = Backpressure(link)
         self._link = link
         self._tree_executors = tree_executors
         self._handlers = handlers
         self._answered = answered
         self._contain = contain
-        self._no_retry_until = float("-inf")
         self._log = structlog.get_logger()
 
     @contextmanager
@@ -150,37 +146,23 @@ class EffectRunner:
         """Send frames; returns those for which the link had no room, or None."""
         try:
             if isinstance(effect, api.Send):
-                return None if self._link.send(effect.frame, effect.address) else effect
-            taken = self._link.send_run(effect.frames, effect.address)
-            if taken < len(effect.frames):
+                if not self._link.send(effect.frame, effect.address):
+                    return effect
+            elif (taken := self._link.send_run(effect.frames, effect.address)) < len(effect.frames):
+                if taken:
+                    self.backpressure.reset()
                 return api.SendRun(effect.frames[taken:], effect.address)
         except FrameTooLong as error:
             self._log.warning("frame_too_long", reason=str(error))
         except (LinkDown, trio.ClosedResourceError):
             pass  # the frames are lost, as can happen on any segment; reliable messages are sent again
+        self.backpressure.reset()
         return None
 
     async def _send(self, effect: api.Send | api.SendRun) -> None:
         """Send frames, and wait for room. Those that the interface keeps refusing are lost, as on any segment."""
-        tries = 0
-        while (left := self._send_now(effect)) is not None:
-            stuck = isinstance(left, api.Send) or (
-                isinstance(effect, api.SendRun) and len(left.frames) == len(effect.frames)
-            )
-            effect, tries = left, tries + 1 if stuck else 1
-            if self._link.queue_full:
-                if tries >= MAX_SEND_TRIES:
-                    self._no_retry_until = trio.current_time() + _NO_RETRY_S
-                if trio.current_time() < self._no_retry_until:
-                    await trio.lowlevel.checkpoint()
-                    return
-                await trio.sleep(_QUEUE_FULL_S)
-                continue
-            try:
-                await trio.lowlevel.wait_writable(self._link.fileno())
-            except (LinkDown, trio.ClosedResourceError):
-                await trio.lowlevel.checkpoint()
-                return
+        while (left := self._send_now(effect)) is not None and await self.backpressure.wait():
+            effect = left
 
     async def _persist(self, effect: api.Persist, ahead: Sequence[api.ReadChunks]) -> None:
         """Write entries to a tree's index, and wait until they are durable. The reads in ``ahead`` are only begun."""

@@ -105,9 +105,11 @@ class FrameReader:
     ) -> None:
         """``awake`` lets due timers run. ``failed`` is called with each error that the node raises on a frame."""
         self.link_down: str | None = None
-        """The reason why the link is down; None if it is up."""
+        """The reason why the link is down, or sends nothing; None if it works."""
         self.faults = 0
         """The number of frames on which the node raised an error."""
+        self._down: str | None = None
+        self._mute: str | None = None
         self._node = node
         self._link = link
         self._clock = clock
@@ -211,18 +213,24 @@ class FrameReader:
                 self._log.error("frame_not_understood", exc_info=error)
                 self._failed(error)
 
+    def set_mute(self, reason: str | None) -> None:
+        """The link sends nothing for this reason; None if it sends again."""
+        self._mute, self.link_down = reason, self._down or reason
+
+    def _set_down(self, reason: str | None) -> None:
+        self._down, self.link_down = reason, reason or self._mute
+
     async def _recover(self, error: Exception) -> None:
-        if self.link_down is None:
-            self._log.warning("link_down", reason=str(error))
-        self.link_down = str(error)
+        self._log.warning("link_down", reason=str(error))
+        self._set_down(str(error))
         while True:
             await trio.sleep(_RETRY_S)
             try:
                 trio.lowlevel.notify_closing(self._link.fileno())
                 self._link.reopen()
             except LinkDown as again:
-                self.link_down = str(again)
+                self._set_down(str(again))
                 continue
-            self.link_down = None
+            self._set_down(None)
             self._log.info("link_up")
             return

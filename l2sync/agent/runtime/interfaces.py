@@ -13,6 +13,10 @@ class SocketLink(Link, Protocol):
 
     queue_full: bool
 
+    @property
+    def interface(self) -> str:
+        """The names of its interfaces, for people."""
+
     def receive_runs(self, limit: int = 64) -> Sequence[ReceivedRun]:
         """As `receive`, but frames that were sealed together may come as one run, valid until the next call."""
 

@@ -29,6 +29,7 @@ from l2sync.overlay.sealed_frame import NOBODY, SHORTEST, ends, has_crossed, mar
 from l2sync.overlay.segment_port import LONGEST, NO_ADDRESS, PortFrame, Want, parse
 from l2sync.overlay.trains import couple, uncouple
 
+from .backpressure import Backpressure
 from .frame_check import FrameCheck, Travelling
 
 _BATCH = 256
@@ -46,9 +47,8 @@ _AGAIN_S = 5.0
 _CLIENTS_EVERY_S = 0.01
 _STARTS_EVERY_S = 0.5
 """Clients are accepted, and taps opened, this often at most. To close a tap holds up the agent for some ms."""
-_QUEUE_FULL_S = 0.0005
 _LONGEST_WAIT_S = 1.0
-"""If an interface takes no frame for so long (s), what waits for it is dropped."""
+"""What a slow interface has not taken after so long (s) is dropped."""
 _SESSION = slice(13, 21)
 
 
@@ -81,7 +81,7 @@ class SegmentBridge:
         self._client: socket.socket | None = None
         self._serving = trio.CancelScope()
         self._started_at = -math.inf
-        self._taps: list[SegmentTap] = []
+        self._taps: dict[SegmentTap, Backpressure] = {}
         self._log = structlog.get_logger()
 
     def renew(self, keys: dict[int, bytes], active: int) -> None:
@@ -201,15 +201,15 @@ class SegmentBridge:
             except LinkDown:
                 await trio.sleep(_RETRY_S)
                 continue
-            self._taps.append(tap)
-            self._link.mac = self._taps[0].mac
+            self._taps[tap] = Backpressure(tap)
+            self._link.mac = next(iter(self._taps)).mac
             try:
                 async with trio.open_nursery() as nursery:
                     nursery.start_soon(self._overhear_unhurried, tap)
                     await self._overhear(tap)
                     nursery.cancel_scope.cancel()
             finally:
-                self._taps.remove(tap)
+                del self._taps[tap]
                 trio.lowlevel.notify_closing(tap.fileno())
                 tap.close()
 
@@ -239,7 +239,7 @@ class SegmentBridge:
                 await _rest(count := len(heard), began)
             with contextlib.suppress(LinkDown):
                 if tap.refresh():
-                    self._link.mac = self._taps[0].mac
+                    self._link.mac = next(iter(self._taps)).mac
 
     def _hear(self, heard: Sequence[tuple[bytes, bytes, Reach]]) -> None:
         """Hand over what others on the segment have sent, if it may be for a node elsewhere."""
@@ -282,29 +282,29 @@ class SegmentBridge:
                 self._link.deliver(frame)
             if not alone or address != own:
                 onward.append((frame, address if alone else NO_ADDRESS, reach))
-        for tap in list(self._taps):
+        for tap, backpressure in list(self._taps.items()):
             for (address, reach), run in groupby(onward, key=lambda one: one[1:]):
                 to = tap.group if reach is Reach.GROUP else None if address == NO_ADDRESS else address
-                await self._put(tap, [frame for frame, _, _ in run], to)
+                await self._put(tap, backpressure, [frame for frame, _, _ in run], to)
 
-    async def _put(self, tap: SegmentTap, frames: Sequence[bytes], address: bytes | None) -> None:
+    async def _put(
+        self, tap: SegmentTap, backpressure: Backpressure, frames: Sequence[bytes], address: bytes | None
+    ) -> None:
         """Put frames on one interface. Those that are too long for it are dropped, as a bridge of Ethernet does."""
         fitting = [frame for frame in frames if len(frame) <= tap.mtu]
         self.counters["bridge_too_long"] += len(frames) - len(fitting)
-        with trio.move_on_after(_LONGEST_WAIT_S):
-            while fitting:
-                try:
-                    fitting = fitting[tap.send_run(fitting, address) :]
-                    if fitting and tap.queue_full:
-                        await trio.sleep(_QUEUE_FULL_S)
-                    elif fitting:
-                        await trio.lowlevel.wait_writable(tap.fileno())
-                except FrameTooLong:
-                    with contextlib.suppress(LinkDown):
-                        tap.refresh()
-                    break
-                except (LinkDown, trio.ClosedResourceError):
-                    break
+        try:
+            with trio.move_on_after(_LONGEST_WAIT_S):
+                while fitting:
+                    if taken := tap.send_run(fitting, address):
+                        backpressure.reset()
+                    if (fitting := fitting[taken:]) and not await backpressure.wait():
+                        break
+        except FrameTooLong:
+            with contextlib.suppress(LinkDown):
+                tap.refresh()
+        except LinkDown:
+            pass
         self.counters["bridge_dropped"] += len(fitting)
 
 

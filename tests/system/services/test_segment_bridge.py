@@ -354,3 +354,20 @@ async def test_content_is_brought_although_much_later_frames_have_overtaken_it(l
         for frame in (first, far.frame(), late):
             gate.bring(frame)
         assert mark_crossed(late) in (await scene.brought(gate))[0]
+
+
+async def test_an_interface_that_stops_sending_holds_up_no_frame_for_our_node(tmp_path: Path):
+    with Lab(2) as lab:
+        async with running(lab, tmp_path) as scene:
+            # given an interface whose queue does not drain
+            gate, far, here = await scene.client(), Sealer(FAR), list[bytes]()
+            hung = f"qdisc replace dev {INTERFACE} root tbf rate 8bit burst 1600 limit 100mb"
+            await trio.run_process(["tc", "-n", lab.hosts[0].namespace, *hung.split()])
+            # when the gate brings more than its socket holds, then our node gets all of it
+            with trio.fail_after(30):
+                for number in range(400):
+                    gate.bring(frame := far.frame(bytes(1400)), Reach.GROUP if number % 2 else Reach.ALL)
+                    while mark_crossed(frame) not in here:
+                        await trio.sleep(0.001)
+                        here += [payload for payload, _ in scene.link.receive()]
+            assert scene.bridge.counters["bridge_dropped"] > 0

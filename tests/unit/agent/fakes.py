@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import socket
 from collections.abc import Callable, Collection, Iterable, Sequence
+from random import Random
 
 import trio
 
 from l2sync.base.wakeups import Urgency
+from l2sync.cluster import Cluster
 from l2sync.consensus import Send as SendToQuorum
 from l2sync.link import LinkDown, LinkStatistics
 from l2sync.modtree import TreePath
@@ -21,6 +23,7 @@ class FakeLink:
     """A link whose other end is a socket in the test's hands."""
 
     def __init__(self) -> None:
+        self.interface = "fake0"
         self.mtu = 1500
         self.mac = b"\x02" * 6
         self.queue_full = False
@@ -115,6 +118,7 @@ class FakeNode:
     """Returns the effects that were put into it."""
 
     def __init__(self) -> None:
+        self.cluster = Cluster(name="me", session=1, nonce=bytes(8), room=1400, registry={}, rng=Random(0))
         self.seen: list[object] = []
         self.effects: list[api.Effect] = []
         self.deadline: int | None = None

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import contextlib
+import socket
 import time
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
@@ -22,6 +24,7 @@ from l2sync.base.wakeups import Urgency
 from l2sync.consensus import Envelope, Member, Send
 from l2sync.consensus.messages import Submit
 from l2sync.frames import Kind
+from l2sync.link.base import SENDS_NOTHING
 from l2sync.modtree import Kind as EntryKind
 from l2sync.modtree import Observation, TreePath
 from l2sync.node import api
@@ -190,6 +193,29 @@ async def test_frames_that_the_interface_never_takes_hold_up_no_others(autojump_
         b.poke(*[api.Send(b"large", None)] * 100, api.SendRun([b"one", b"large"], None), api.Send(b"ping", None))
         await trio.sleep(1)
         assert b.link.sent == [b"one", b"ping"]
+
+
+@pytest.mark.parametrize("queue_full", [False, True], ids=["socket", "queue"])
+async def test_a_link_that_never_drains_holds_up_no_timer_and_is_named(queue_full: bool, autojump_clock: object):
+    async with bench() as b:
+        # Given a socket that never becomes writable
+        with socket.socket(fileno=socket.dup(b.link.fileno())) as own, contextlib.suppress(BlockingIOError):
+            while own.send(b"x", socket.MSG_DONTWAIT):
+                pass
+        b.link.full, b.link.queue_full = 10**9, queue_full
+        # Then the node gets the time after one wait, and later without any
+        for timers, patience in enumerate((1.5, 0.01, 0.01), 1):
+            b.node.deadline = 0
+            b.poke(*[api.Send(b"lost", None)] * 100)
+            await trio.sleep(patience)
+            assert b.node.timers == timers
+            await trio.sleep(2)
+        assert b.driver.reader.link_down == f"fake0: {SENDS_NOTHING}"
+        # When it takes frames again, then a full socket is waited for as before
+        b.link.full, b.link.room, b.node.deadline = 0, 1, 0
+        b.poke(api.Send(b"one", None), api.Send(b"two", None))
+        await trio.sleep(1)
+        assert b.link.sent == [b"one", b"two"] and b.driver.reader.link_down is None
 
 
 @pytest.mark.parametrize("refused", range(1, 4))

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import select
 import socket
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 
 import pytest
 
 from l2sync.link import FrameTooLong, LinkDown, LinkStatistics, MultiLink, ProvenPing, Received
+from l2sync.link.base import SENDS_NOTHING
 
 PING, HELLO, DATA = 8, 1, 12
 PEER = b"\x02\x00\x00\x00\x00\x09"
@@ -140,6 +141,28 @@ class Bench:
                 self.ports[port].arrives(frame(PING, number))
         self.now += len(numbers) * SECOND
         return self.link.receive_unhurried()
+
+    def check(self, rounds: int, echo_by: Collection[int], online: bool = True) -> None:
+        """For some seconds, the peer pings by all ports, and answers the probes that were sent by some."""
+
+        def ask(session: int, addresses: Sequence[bytes], echoed: Callable[[], None]) -> bool:
+            for address in addresses if online else ():
+                self.link.send(frame(DATA, 0), address)
+            if any((frame(DATA, 0), PEER) in self.ports[port].sent for port in echo_by):
+                echoed()
+            self.sent()
+            return online
+
+        for _ in range(rounds):
+            self.pinged(self.now // SECOND + 1, by=range(len(self.ports)))
+            self.link.echo_check.handle_timer(self.now, ask)
+            self.link.refresh()
+
+    def in_use(self) -> list[int]:
+        """How many of two frames, one to all and one to the peer, each port gets."""
+        self.link.send(frame(DATA, 1))
+        self.link.send(frame(DATA, 2), PEER)
+        return [len(frames) for frames in self.sent()]
 
     def readable(self) -> bool:
         return bool(select.select([self.link], [], [], 0)[0])
@@ -341,3 +364,45 @@ def test_a_link_that_goes_down_while_it_is_opened_is_opened_again(monkeypatch: p
     bench.link.refresh()
     bench.ports[0].arrives(frame(DATA, 1))
     assert bench.readable() and not bench.link.faults
+
+
+def test_a_link_that_receives_but_does_not_send_is_avoided_named_and_used_again() -> None:
+    bench = Bench()
+    bench.check(3, echo_by=(0, 1))
+    assert bench.in_use() == [2, 0]
+    # When only the second link brings echoes, then it takes over, and later the first is named
+    bench.check(4, echo_by=[1])
+    assert bench.in_use() == [0, 2] and not bench.link.faults
+    bench.check(4, echo_by=[1])
+    assert bench.link.faults == {"eth0": SENDS_NOTHING}
+    # When the first one works again
+    bench.check(2, echo_by=(0, 1))
+    assert bench.in_use() == [2, 0]
+    assert bench.told == [("eth0", SENDS_NOTHING), ("eth0", None)]
+
+
+@pytest.mark.parametrize("online", [True, False], ids=["busy", "half registered"])
+def test_a_peer_that_answers_by_no_link_gets_frames_by_all_and_no_link_is_blamed(online: bool) -> None:
+    bench = Bench()
+    bench.check(20, echo_by=(), online=online)
+    assert bench.in_use() == [2, 2] and not bench.told
+    bench.check(2, echo_by=(0, 1))
+    assert bench.in_use() == [2, 0]
+
+
+def test_a_suspect_link_still_serves_a_peer_that_has_no_other() -> None:
+    bench = Bench()
+    bench.check(10, echo_by=[1])
+    bench.pinged(11, 12, 13, by=[0])
+    assert bench.in_use() == [2, 0]
+
+
+def test_a_link_that_refuses_all_frames_is_named_without_any_peer() -> None:
+    bench = Bench()
+    for room, faults in ((0, {"eth0": SENDS_NOTHING}), (10, {})):
+        bench.ports[0].room = room
+        for number in range(5):
+            bench.link.send(frame(PING, number))
+            bench.now += SECOND
+        bench.link.refresh()
+        assert bench.link.faults == faults

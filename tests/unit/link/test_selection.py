@@ -155,3 +155,14 @@ def test_a_recording_from_invented_addresses_fills_no_table() -> None:
         selection.heard(0, source, 1, 10, now)
     assert sum(len(selection.to_one(source)) == 1 for source in invented) < 8
     assert selection.to_one(address(1)) == (Way(0, address(1)),)
+
+
+def test_frames_to_one_take_the_link_of_frames_to_all() -> None:
+    # Given a peer on two segments, with an address on each
+    selection = LinkSelection(2)
+    selection.expect([1], 0)
+    for link in (0, 1):
+        selection.heard(link, address(1, link), 1, 1, SECOND)
+    # Then a comparison of unicast with broadcast is not one of two cards
+    assert selection.to_all(SECOND) == (0,)
+    assert selection.to_one(address(1, 1)) == (Way(0, address(1, 0)),)
