@@ -148,10 +148,10 @@ class Agent:
         self.notifier = Notifier()
         group = UNKNOWN_GROUP if config.node.control_group else None
         self.control = ControlServer(Path(config.node.control_socket), group, self._reload)
-        self._group_fault = "" if group is None else "the name service has not answered for node.control_group"
-        """Why only root can use the sockets, although a control group is set."""
         self.coalesced_timers = CoalescedTimers()
         self._reloads = ReloadState()
+        if group is not None:
+            self._reloads.group_fault = "the name service has not answered for node.control_group"
         self._log = structlog.get_logger()
         self._running: NodeRuntime | None = None
         self._waits_for = "starting"
@@ -175,11 +175,11 @@ class Agent:
                 nursery.start_soon(self._obey, signals)
                 nursery.start_soon(self.notifier.keep_alive, self.describe, self.coalesced_timers)
                 nursery.start_soon(give_back, self.coalesced_timers)
-                if self._group_fault:
+                if self._reloads.group_fault:
                     with trio.move_on_after(GROUP_S):
                         await self._look_up_group()
                 await nursery.start(self.control.serve)
-                if self._group_fault:
+                if self._reloads.group_fault:
                     nursery.start_soon(self._admit_group, os.lstat(self.control.path).st_ino)
                 nursery.start_soon(self.be_ready_in_time)
                 while self._next is not Next.END:
@@ -191,14 +191,14 @@ class Agent:
         try:
             self.control.group = await trio.to_thread.run_sync(control_group_id, self.config, abandon_on_cancel=True)
         except ConfigError as error:
-            self._group_fault = str(error)
+            self._reloads.group_fault = str(error)
         else:
-            self._group_fault = ""
+            self._reloads.group_fault = ""
 
     async def _admit_group(self, inode: int) -> None:
         """Open the sockets to the control group as soon as it exists. ``inode``: that of the control socket."""
-        log_wait(self._group_fault)
-        while self._group_fault:
+        log_wait(self._reloads.group_fault)
+        while self._reloads.group_fault:
             await trio.sleep(RETRY_S)
             await self._look_up_group()
         assert self.control.group is not None
@@ -220,7 +220,7 @@ class Agent:
         """The state of the agent in one line, for the service manager. Never raises."""
         try:
             line = self._waits_for if self._running is None else self._running.describe()
-            return f"{line}; {waiting_text(self._group_fault)}" if self._group_fault else line
+            return f"{line}; {waiting_text(self._reloads.group_fault)}" if self._reloads.group_fault else line
         except Exception as error:
             self._log.error("not_described", exc_info=error)
             return f"an error in the agent: {reason_of(error)}"

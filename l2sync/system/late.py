@@ -73,4 +73,4 @@ def log_wait(reason: object) -> None:
     """Log that something is waited for."""
     import structlog  # only here, for a faster start of commands
 
-    structlog.get_logger().warning("setting_ambiguous", reason=waiting_text(reason))
+    structlog.get_logger().warning("waiting_at_start", reason=waiting_text(reason))

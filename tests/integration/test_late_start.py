@@ -153,6 +153,7 @@ def test_the_agent_runs_for_root_alone_until_its_group_exists(agent: Agent, boot
 
     assert wait(agent.answers) and wait(lambda: sockets() == [(0, 0o600)] * 2)
     assert 'there is no group "late"' in boot.check(agent.config)
+    assert 'there is no group "late"' in problems(agent)
     # The capability lets it read a checkout in any place, and gives no right to write to a socket.
     caps = ["--inh-caps=+dac_read_search", "--ambient-caps=+dac_read_search"]
     member = ["setpriv", f"--reuid={GID}", f"--regid={GID}", "--clear-groups", *caps]

@@ -92,6 +92,7 @@ and node concerned:
 | `hooks` | nothing runs the configured hooks, or their configuration has an error |
 | `reload` | the last reload failed, and the former settings are in force |
 | `restart` | a changed setting is not applied until the agent is restarted |
+| `group` | `control_group` does not exist yet, so only root can use the control socket |
 | `no_agent` | no agent answers (only with `--watch`) |
 
 ## Counters

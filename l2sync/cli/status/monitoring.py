@@ -29,6 +29,7 @@ _WARNING_CODES = (
     "segments",
     "reload",
     "restart",
+    "group",
     "gate",
     "leases",
     "conflicts",

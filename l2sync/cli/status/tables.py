@@ -28,7 +28,7 @@ _MOST_FAILING = 10
 _LONG_AWAY = 3600
 """Seconds after which a node that is away may never return."""
 _MOST_AWAY = 3
-_OF_RELOADS = ("reload", "restart")
+_OF_RELOADS = ("reload", "restart", "group")
 _MOST_QUEUES = 3
 _LONG_WAITING = 600
 """Seconds after which somebody should have received a message."""
