@@ -32,6 +32,8 @@ _MIN_SAMPLE = 64 << 10
 _GIGABIT, _MAX_WINDOW_GROWTH = 125_000_000, 3
 _NEAR = 10 * MS
 """A shorter round trip (ns) is mostly the time that the receiver takes to answer. Meanwhile frames fill its buffer."""
+_PROBE_AFTER = 500 * MS
+"""A closed window lets a frame through this often (ns). If all that was on its way is lost, no report would open it."""
 _LEAST_FRAMES = 8
 """A round with fewer frames tells nothing of losses."""
 _BATCHES = 16
@@ -101,6 +103,8 @@ class _Receiver:
     elapsed: int = 0
     behind_since: int | None = None
     heard: int = 0
+    probed: bool = False
+    """Whether a closed window was probed since it last made progress."""
     lost_at: int = 0
     capacity: float = 0.0
     """When (ns) it last had a round with more losses than usual, and the bytes per second that it got then."""
@@ -152,6 +156,7 @@ class Pacer:
     _round_worst: int = -1
     _round_sent: int = 0
     _ready_at: int = 0
+    _sent_at: int = field(default=0, init=False)
     cuts: int = 0
 
     def __post_init__(self) -> None:
@@ -168,6 +173,7 @@ class Pacer:
         self.sent_bytes += size
         self.sent_frames += frames
         self._tokens -= size
+        self._sent_at = self._filled or 0
         self._ready_at = self._refilled()
         self._serials.append(last_serial)
         self._totals.append(self.sent_bytes)
@@ -199,8 +205,11 @@ class Pacer:
         receiver.heard = now
         self._ready_at = min(self._ready_at, max(now, self._refilled()))
         at = bisect_right(self._serials, report.last_serial)
-        if at:
-            receiver.seen = max(receiver.seen, self._totals[at - 1])
+        if at and self._totals[at - 1] > receiver.seen:
+            receiver.seen = self._totals[at - 1]
+            if receiver.probed:  # what an outage has swallowed tells nothing of the rate
+                receiver.probed = False
+                receiver.by_batch.clear()
         sent = self._by_batch.get(report.batch)
         if sent is None:
             return
@@ -310,6 +319,10 @@ class Pacer:
         )
         self._filled = now
         left = self.settings.burst if urgent else self._window_left(now)
+        if left <= 0 and now - self._sent_at >= _PROBE_AFTER:
+            left = 1
+            for receiver in self._receivers.values():
+                receiver.probed = True
         if left <= 0:
             # A report opens the window. Look again even without one, since a lagging receiver may be what closes it.
             self._ready_at = now + self.look_again

@@ -136,15 +136,16 @@ def log(agent: Agent) -> str:
 @pytest.mark.parametrize("qdisc", [HUNG, MUTE], ids=["hung", "mute"])
 def test_the_second_interface_takes_over_from_one_that_stops_sending(tmp_path: Path, qdisc: str) -> None:
     with Cluster(2, tmp_path) as cluster:
-        # Given a host with two interfaces
+        # Given a host with two interfaces, in the middle of a transfer
         first, second = cluster.agents
         cable = SecondCable(first, cluster.lab)
         cluster.start()
         cluster.settle()
+        (first.tree / "large").write_bytes(Random(1).randbytes(SIZE))
+        assert wait(lambda: cluster.lab.traffic()[0].sent > SIZE // 16)
         # When the one in use stops sending
         with not_sending(first, qdisc):
             # Then changes arrive in both directions, and status names it
-            (first.tree / "large").write_bytes(Random(1).randbytes(900_000))
             (second.tree / "small").write_text("content")
             assert wait(lambda: (second.tree / "large").exists() and (first.tree / "small").exists(), 30)
             assert wait(lambda: SENDS_NOTHING in problems(first), 30)
