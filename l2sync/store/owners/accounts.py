@@ -1,73 +1,131 @@
-"""Looks up this host's users and groups in the name service (NSS), with a cache and a time-out."""
+"""This host's users and groups, as far as the name service tells them in time (decision 127)."""
 
 from __future__ import annotations
 
-import grp
-import os
-import pwd
 import threading
-from collections.abc import Callable
-from contextlib import suppress
-from typing import TypeVar
+import time
+from concurrent.futures import Future
+from dataclasses import dataclass
+from typing import NamedTuple
 
+from l2sync.base.bounded_dict import BoundedDict
+from l2sync.base.time_units import MS, SECOND
 from l2sync.modtree import Account, AccountKind
 
-T = TypeVar("T")
-TIMEOUT_S = 2.0
-"""How long a look-up may take. A directory server that hangs must not stop the tree's thread."""
+from . import name_service
+from .name_service import AccountId, Answer, Question
+
+TIMEOUT, MIN_TIMEOUT = 250 * MS, 50 * MS
+"""How long one operation waits for all its look-ups, and for each further one after that."""
+LIFETIME = 60 * SECOND
+"""For how long an answer stands in for a newer one that is late, or fails. By then the id may be somebody else's."""
+NO_ANSWER = "it does not answer in time"
+_REFRESHED = 3600 * SECOND
+"""For how long after its last use a slow account is looked up ahead. A transfer may outlast `LIFETIME`."""
+_MAX_QUESTIONS = 4096
+
+
+class Result(NamedTuple):
+    """``found``: name and id. If it is None, ``outage`` says why the service can't tell; empty if it has told."""
+
+    found: tuple[bytes, int] | None
+    outage: str = ""
+
+
+@dataclass(slots=True)
+class _History:
+    """The look-ups of one question. Times are monotonic, in ns."""
+
+    answer: Answer | None = None
+    """The last one without an error."""
+    error: str = ""
+    """That of the last look-up."""
+    running: Future[Answer] | None = None
+    started_at: int = 0
+    used_at: int = 0
+    is_slow: bool = False
+    """Whether nobody waits for its look-ups, because the last one was late."""
+
+
+class Lookups:
+    """Runs at most one look-up for each question, and keeps its answer however late that comes. Any thread."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._histories = BoundedDict[Question, _History](_MAX_QUESTIONS)
+
+    def ask(self, question: Question, timeout: int) -> Result:
+        """A new answer if it comes within the time (ns), else a recent one."""
+        with self._lock:
+            history = self._history(question)
+            history.used_at = time.monotonic_ns()
+            self._collect(question, history)
+            self._start(question, history)
+            awaited = None if history.is_slow else history.running
+        if awaited is not None:
+            name_service.wait(awaited, timeout)
+        with self._lock:
+            self._collect(question, history)
+            history.is_slow |= history.running is not None
+            if history.answer is not None and time.monotonic_ns() - history.answer.at < LIFETIME:
+                return Result(history.answer.found)
+            return Result(None, history.error or NO_ANSWER)
+
+    def refresh(self) -> None:
+        """Renew the answers of slow accounts that are in use, before they expire. Call it every few seconds."""
+        now = time.monotonic_ns()
+        with self._lock:
+            for question, history in list(self._histories.items()):
+                if history.is_slow and now - history.used_at < _REFRESHED:
+                    self._collect(question, history)
+                    if history.answer is not None and history.answer.found and now - history.answer.at > LIFETIME // 2:
+                        self._start(question, history)
+
+    def _history(self, question: Question) -> _History:
+        history = self._histories[question] = self._histories.get(question) or _History()
+        return history
+
+    def _start(self, question: Question, history: _History) -> None:
+        if history.running is None:
+            history.started_at = time.monotonic_ns()
+            history.running = name_service.start(question)
+
+    def _collect(self, question: Question, history: _History) -> None:
+        if history.running is None or not history.running.done():
+            return
+        answer, history.running = history.running.result(), None
+        history.error, history.is_slow = answer.error, answer.at - history.started_at > TIMEOUT
+        if answer.error:
+            return
+        history.answer = answer
+        if answer.found is not None and isinstance(question, AccountId):  # that look-up has asked for the name, too
+            by_name = self._history(Account(question.kind, answer.found[0]))
+            if by_name.answer is None or by_name.answer.at < answer.at:
+                by_name.answer = answer
 
 
 class Accounts:
-    """The accounts of this host. One thread at a time uses it.
+    """The accounts as one operation sees them: each result stays as it is. One thread at a time uses it."""
 
-    Each result is cached until `forget`, so that one operation sees one state. A look-up that fails, or takes too long,
-    finds nothing.
-    """
-
-    def __init__(self) -> None:
-        self._ids: dict[Account, int | None] = {}
-        self._names: dict[tuple[AccountKind, int], bytes | None] = {}
-        self._lookup: threading.Thread | None = None
-
-    @property
-    def stalled(self) -> bool:
-        """Whether a look-up has timed out and still runs. Until it ends, all others fail at once."""
-        return self._lookup is not None and self._lookup.is_alive()
-
-    def forget(self) -> None:
-        """Empty the cache."""
-        self._ids.clear()
-        self._names.clear()
+    def __init__(self, lookups: Lookups | None = None) -> None:
+        self._lookups = lookups or Lookups()
+        self._results: dict[Question, Result] = {}
+        self._waited = 0
 
     def id_of(self, account: Account) -> int | None:
-        """The uid or gid of an account; None if there is no such account."""
-        if account not in self._ids:
-            name, is_user = os.fsdecode(account.name), account.kind == "user"
-            self._ids[account] = self._ask(lambda: pwd.getpwnam(name).pw_uid if is_user else grp.getgrnam(name).gr_gid)
-        return self._ids[account]
+        """The uid or gid of an account; None if there is no such account, or the service can't tell."""
+        return None if (found := self.result(account).found) is None else found[1]
 
     def name_of(self, kind: AccountKind, number: int) -> bytes | None:
-        """The name of a uid or gid; None if it has none, or if that name means another id."""
-        if (kind, number) not in self._names:
-            text = self._ask(lambda: pwd.getpwuid(number).pw_name if kind == "user" else grp.getgrgid(number).gr_name)
-            name = os.fsencode(text or "")
-            self._names[kind, number] = name if name and self.id_of(Account(kind, name)) == number else None
-        return self._names[kind, number]
+        """The name of a uid or gid; None if it has none, if that name means another id, or the service can't tell."""
+        return None if (found := self.result(AccountId(kind, number)).found) is None else found[0]
 
-    def _ask(self, lookup: Callable[[], T]) -> T | None:
-        if self.stalled:
-            return None
-        found: list[T] = []
-
-        def run() -> None:
-            with suppress(KeyError, ValueError, OverflowError, OSError):
-                found.append(lookup())
-
-        self._lookup = threading.Thread(target=run, name="accounts", daemon=True)
-        try:
-            self._lookup.start()
-        except RuntimeError:  # the limit of threads is reached
-            run()
-        else:
-            self._lookup.join(TIMEOUT_S)
-        return found[0] if found else None
+    def result(self, question: Question) -> Result:
+        """All that is known about a question."""
+        if (result := self._results.get(question)) is None:
+            began = time.monotonic_ns()
+            result = self._results[question] = self._lookups.ask(question, max(MIN_TIMEOUT, TIMEOUT - self._waited))
+            self._waited += time.monotonic_ns() - began
+            if result.found is not None and isinstance(question, AccountId):
+                self._results.setdefault(Account(question.kind, result.found[0]), result)
+        return result

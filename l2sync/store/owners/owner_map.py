@@ -7,9 +7,11 @@ the store has the *local* form, with this host's ids. So every check of rights i
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
+from itertools import islice
 from typing import TypeVar
 
+from l2sync.base.bounded_dict import BoundedDict
 from l2sync.modtree import (
     OWNER_NAMES,
     Account,
@@ -27,16 +29,19 @@ from l2sync.modtree import (
     with_names,
 )
 
-from .accounts import Accounts
+from .accounts import Accounts, Lookups
+from .name_service import AccountId, Question
 
 T = TypeVar("T", bound=Observation)
 NO_OWNER = 0xFFFFFFFF
 """The local id of an account that this host lacks. No file has it, and it is never set on one."""
 _PORTABLE = "portable"
 """The key under which a local entry keeps its portable form. Two names may have one id, so it can't be computed."""
-_MAX_MISSING = 64
-"""The most missing accounts that are looked up again with each health check."""
+_MAX_MISSING, _CHECKED_AT_ONCE = 4096, 64
+"""The most missing accounts that are remembered, and that one health check looks up again."""
 _MAX_NAME_SHOWN = 64
+_ABOVE = "a directory above it fails: "
+_OR_AWAY = "or check the directory service if it should have it"
 
 
 class NoAccount(OSError):
@@ -80,8 +85,13 @@ class OwnerMap:
         """As `incoming`, for the targets of a commit."""
         return targets, {}
 
-    def outgoing(self, found: list[Observation]) -> tuple[list[Observation], dict[TreePath, str]]:
-        """The portable forms of what a scan found, parents first, and the reasons for those that have none."""
+    def outgoing(
+        self, found: list[Observation], failed_before: Mapping[TreePath, str] | None = None
+    ) -> tuple[list[Observation], dict[TreePath, str]]:
+        """The portable forms of what a scan found, parents first, and the reasons for those that have none.
+
+        ``failed_before``: the reasons from earlier parts of the same scan.
+        """
         return found, {}
 
     def named_ids(self, status: os.stat_result) -> tuple[int, int] | None:
@@ -102,14 +112,15 @@ class NamedOwners(OwnerMap):
 
     def __init__(self, author: str | None) -> None:
         self._author = author
-        self._accounts = Accounts()
-        self._missing: set[Account | tuple[AccountKind, int]] = set()
+        self._lookups = Lookups()
+        self._accounts = Accounts(self._lookups)
+        self._missing = BoundedDict[Question, None](_MAX_MISSING)
         """Names without an id, and ids without a name, for which paths have failed."""
         self._closed: dict[TreePath, str] = {}
         """Directories whose latest version was refused, with the reason. Their present owner may let in others."""
 
     def begin(self) -> None:
-        self._accounts.forget()
+        self._accounts = Accounts(self._lookups)
 
     def local(self, entry: Entry) -> Entry:
         if not (entry.uid or entry.gid or entry.xattrs):
@@ -173,12 +184,13 @@ class NamedOwners(OwnerMap):
             return f'{entry.host} wrote it before owners = "name" was set: touch it on a host where its owner is right'
         for kind, number in ids:
             if self._accounts.id_of(account := Account(kind, names[kind, number])) is None:
-                shown = account.name[:_MAX_NAME_SHOWN].decode(errors="backslashreplace")
-                return self._note_missing(account, f"there is no {kind} {shown!r}: create it on the host that lacks it")
+                return self._note_missing(account)
         return None
 
-    def outgoing(self, found: list[Observation]) -> tuple[list[Observation], dict[TreePath, str]]:
-        named, failed, closed = list[Observation](), dict[TreePath, str](), dict[TreePath, str]()
+    def outgoing(
+        self, found: list[Observation], failed_before: Mapping[TreePath, str] | None = None
+    ) -> tuple[list[Observation], dict[TreePath, str]]:
+        named, failed, closed = list[Observation](), dict[TreePath, str](), dict(failed_before or {})
         for seen in found:
             # Other hosts would put it into a directory that has its former owner.
             if not seen.deleted and (reason := _above(seen.path, closed)):
@@ -202,8 +214,7 @@ class NamedOwners(OwnerMap):
 
         def convert(kind: AccountKind, number: int) -> int:
             if (name := self._accounts.name_of(kind, number)) is None:
-                text = f"{kind} {number} has no name on this host: create that {kind}, or change the owner or the ACL"
-                raise NoAccount(self._note_missing((kind, number), text))
+                raise NoAccount(self._note_missing(AccountId(kind, number)))
             accounts.add(Account(kind, name))
             return name_id(name)
 
@@ -214,14 +225,19 @@ class NamedOwners(OwnerMap):
             raise NoAccount(reason)
         return named
 
-    def _note_missing(self, what: Account | tuple[AccountKind, int], reason: str) -> str:
+    def _note_missing(self, what: Question) -> str:
         """Have `accounts_added` look for an account. Returns the reason for the failure."""
-        if len(self._missing) < _MAX_MISSING:
-            self._missing.add(what)
-        return "the name service does not answer: see /etc/nsswitch.conf" if self._accounts.stalled else reason
+        self._missing[what] = None
+        shown = _shown(what)
+        if outage := self._accounts.result(what).outage:
+            return f"the name service can't look up {shown} ({outage}): check the directory service, and nsswitch.conf"
+        # libc reports only the last service's outcome, and some services answer "not found" while they are offline.
+        if isinstance(what, Account):
+            return f"there is no {shown}: create it on the host that lacks it, {_OR_AWAY}"
+        return f"{shown} has no name on this host: create that {what.kind}, change the owner or the ACL, {_OR_AWAY}"
 
     def named_ids(self, status: os.stat_result) -> tuple[int, int] | None:
-        accounts = Accounts()  # another cache, since this may be another thread
+        accounts = Accounts(self._lookups)  # not those of the operation, since this may be another thread
 
         def named_id(kind: AccountKind, number: int) -> int:
             name = accounts.name_of(kind, number) if number else None
@@ -230,13 +246,20 @@ class NamedOwners(OwnerMap):
         return named_id("user", status.st_uid), named_id("group", status.st_gid)
 
     def accounts_added(self) -> bool:
-        self._accounts.forget()
-        added = {one for one in self._missing if self._look_up(one) is not None}
-        self._missing -= added
-        return bool(added)
+        self._lookups.refresh()
+        self.begin()
+        before = len(self._missing)
+        for what in list(islice(self._missing, _CHECKED_AT_ONCE)):
+            del self._missing[what]
+            if self._accounts.result(what).found is None:
+                self._missing[what] = None  # at the end, so that all get their turn
+        return len(self._missing) < before
 
-    def _look_up(self, what: Account | tuple[AccountKind, int]) -> object:
-        return self._accounts.id_of(what) if isinstance(what, Account) else self._accounts.name_of(*what)
+
+def _shown(what: Question) -> str:
+    if isinstance(what, AccountId):
+        return f"{what.kind} {what.number}"
+    return f"{what.kind} {what.name[:_MAX_NAME_SHOWN].decode(errors='backslashreplace')!r}"
 
 
 def has_numbers(entry: Entry) -> bool:
@@ -259,4 +282,4 @@ def _ids(entry: Entry) -> list[tuple[AccountKind, int]]:
 def _above(path: TreePath, closed: dict[TreePath, str]) -> str | None:
     """The reason why a path fails if it is below one of these directories; None if it is not."""
     reason = next((closed[above] for above in ancestors(path) if above in closed), None) if closed and path else None
-    return reason and f"a directory above it fails: {reason}"
+    return reason and _ABOVE + reason.removeprefix(_ABOVE)

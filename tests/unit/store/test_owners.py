@@ -1,19 +1,17 @@
 """Owners by name in the store: each host has its own accounts, and no owner is ever guessed."""
 
-import grp
 import os
-import pwd
-import threading
+import time
 from dataclasses import replace
-from types import SimpleNamespace
 from unittest.mock import Mock
 
 import msgspec
 import pytest
 
-from l2sync.modtree import OWNER_NAMES, lingering, moved_aside, owner_text
+from l2sync.modtree import OWNER_NAMES, Account, lingering, moved_aside, owner_text
 from l2sync.store import TreeOptions
-from l2sync.store.owners import accounts
+from l2sync.store.owners import name_service
+from l2sync.store.scan import incremental_scan
 from tests.rig.replica import Replica
 
 pytestmark = pytest.mark.root
@@ -53,20 +51,12 @@ class Host(Replica):
 
 @pytest.fixture(autouse=True)
 def _name_service(monkeypatch):
-    def by_name(name):
-        return SimpleNamespace(pw_uid=ACCOUNTS[name], gr_gid=ACCOUNTS[name])
+    def look_up(question):
+        key = question.name if isinstance(question, Account) else question.number
+        known = ((name.encode(), number) for name, number in ACCOUNTS.items())
+        return name_service.Answer(next((one for one in known if key in one), None), "", time.monotonic_ns())
 
-    def by_id(number):
-        name = {known: name for name, known in reversed(ACCOUNTS.items())}[number]
-        return SimpleNamespace(pw_name=name, gr_name=name)
-
-    for module, name, lookup in (
-        (pwd, "getpwnam", by_name),
-        (grp, "getgrnam", by_name),
-        (pwd, "getpwuid", by_id),
-        (grp, "getgrgid", by_id),
-    ):
-        monkeypatch.setattr(module, name, lookup)
+    monkeypatch.setattr(name_service, "look_up", look_up)
 
 
 def test_the_index_keeps_what_came_even_if_two_names_have_one_id(tmp_path):
@@ -90,7 +80,7 @@ def test_nothing_is_put_into_a_directory_whose_new_group_is_unknown(tmp_path):
     a.put("dir", 0, 50, directory=True)
     assert not b.take_from(a, a.scan())
     a.put("dir", 0, 51, directory=True)
-    assert b.take_from(a, a.scan()) == {b"dir": "there is no group 'secret': create it on the host that lacks it"}
+    assert b.take_from(a, a.scan())[b"dir"].startswith("there is no group 'secret': create it on the host that lacks")
     a.put("dir/key", 0)
     later = a.scan()
     assert "a directory above it" in b.take_from(a, [a.entries[b"dir/key"]])[b"dir/key"]
@@ -190,14 +180,15 @@ def test_an_id_without_its_name_is_refused(tmp_path, names):
     assert b"file" in b.take_from(a, [forged]) and b.owner("file") is None
 
 
-def test_a_name_service_that_hangs_fails_paths_and_stops_nothing(tmp_path, monkeypatch):
-    a, released, calls = Host(tmp_path, "a"), threading.Event(), []
-    monkeypatch.setattr(accounts, "TIMEOUT_S", 0.01)
-    monkeypatch.setattr(pwd, "getpwuid", lambda number: (calls.append(number), released.wait(), {}[number]))
-    for uid in (0, 1, 2, 3):
-        a.put(f"file{uid}", uid)
-    try:
-        assert [entry.path for entry in a.scan() if entry.path] == [b"file0"]
-        assert len(calls) <= 1 and "name service does not answer" in a.store.unreadable[b"file3"]
-    finally:
-        released.set()
+def test_no_later_portion_is_sent_from_a_directory_whose_owner_has_no_name(tmp_path, monkeypatch):
+    monkeypatch.setattr(incremental_scan, "PORTION", 2)
+    a = Host(tmp_path, "a")
+    a.put("dir", 77, directory=True)
+    for path in ("dir/1", "dir/2", "dir/1/deep", "dir/2/deep"):
+        a.put(path, 0, directory=True)
+    seen, more = a.store.look_at([b"dir"])
+    assert more
+    while more:
+        part, more = a.store.look_on(anew=False)
+        seen += part
+    assert [one.path for one in seen if one.path] == []
