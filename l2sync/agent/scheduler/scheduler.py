@@ -380,6 +380,8 @@ class Scheduler:
             self._end(scan, scan.found, now)
             return
         scan.deferred.update(report.deferred)
+        if report.retracted:
+            self.committed(report.retracted)
         self._report(scan, report, now)
         if report.more:
             scan.enter(Phase.REPORTED)

@@ -49,3 +49,5 @@ class ScanReport(NamedTuple):
     details: ScanResult
     logs: Logs = MappingProxyType({})
     """All known logs, whichever scan has met them."""
+    retracted: frozenset[TreePath] = frozenset()
+    """Old names that an earlier scan has reported, and that turn out to wait for their new names: see `old_names`."""

@@ -28,6 +28,7 @@ from .file_hasher import FileHasher, Hashing
 from .file_identities import FileIdentities
 from .incremental_scan import IncrementalScan
 from .inode_spaces import recheck_old_links
+from .old_names import OldNames
 from .open_files import OpenFiles, logs_after
 from .recent_commits import RecentCommits
 from .scan_options import ScanOptions
@@ -82,8 +83,9 @@ class ScanSession:
         self._fresh = False
         self._reading_since = 0
         """A time (ns since 1970) before every read whose result is still to be recorded."""
-        self._unnamed: set[TreePath] = set()
-        """The unreadable paths whose owner has no name."""
+        self._withheld: set[TreePath] = set()
+        """The paths that count as unreadable although a scan has a result for them: see `_portable`."""
+        self._old_names = OldNames(index)
         self._closed_places: dict[TreePath, str] = {}
         """The problems with mounted file systems that were reported last."""
 
@@ -284,16 +286,28 @@ class ScanSession:
                     found.signatures[path] = (b"", gone)
         found.observations.sort(key=lambda seen: seen.path)
 
-    def _portable(self, found: ScanResult) -> list[Observation]:
-        """The observations in their portable form. A path whose owner has no name counts as unreadable instead."""
-        portable, unnamed = self._index.owners.outgoing(found.observations)
-        for path in self._unnamed.intersection(found.signatures) if self._unnamed else ():
+    def _portable(self, beneath: Beneath, request: ScanRequest, found: ScanResult) -> list[Observation]:
+        """The observations in their portable form. Some paths count as unreadable instead.
+
+        Those are the paths whose owner has no name, and the old names of what was moved to any unreadable path.
+        """
+        earlier = self._withheld.intersection(self.unreadable) if request.continues else set()
+        failed_before = {path: self.unreadable[path] for path in earlier if path not in self._old_names.held}
+        portable, withheld = self._index.owners.outgoing(found.observations, failed_before)
+        for path in self._withheld.intersection(found.signatures) if self._withheld else ():
             self.unreadable.pop(path, None)
-        self.unreadable = self.unreadable | unnamed
-        self._unnamed = self.unreadable.keys() & (self._unnamed | unnamed.keys())
-        if unnamed:
-            found.observations = [seen for seen in found.observations if seen.path not in unnamed]
-            found.signatures = {path: seen for path, seen in found.signatures.items() if path not in unnamed}
+        self.unreadable = self.unreadable | withheld
+        if not self.receive:
+            withheld |= self._old_names.hold(beneath, found, withheld, self.unreadable, self.seen)
+            self.unreadable |= withheld
+        if ended := self._withheld - self.unreadable.keys():  # no event tells of what is below a moved directory
+            others = self._withheld - ended - withheld.keys()
+            found.unsettled.update(path for path in others if not ended.isdisjoint(ancestors(path)))
+        self._withheld = self.unreadable.keys() & (self._withheld | withheld.keys())
+        if withheld:
+            portable = [seen for seen in portable if seen.path not in withheld]
+            found.observations = [seen for seen in found.observations if seen.path not in withheld]
+            found.signatures = {path: seen for path, seen in found.signatures.items() if path not in withheld}
         return portable
 
     def _recorded(
@@ -306,7 +320,7 @@ class ScanSession:
                 path: (flag_if_racy(sig, since, tick), seen) for path, (sig, seen) in found.signatures.items()
             }
             found.refreshed = [(path, flag_if_racy(sig, since, tick)) for path, sig in found.refreshed]
-        portable = self._portable(found)
+        portable = self._portable(beneath, request, found)
         if self._ignore.met:
             self._ignore.met = False
             self.ignored.changed()
@@ -331,7 +345,8 @@ class ScanSession:
         deferred = deferrals(found, request.deferred, time.monotonic_ns())
         waits = deferred or (paths is not None and request.deferred.keys() - paths)
         found.moved = self._identities.scanned(found, complete=not (self.unreadable or waits))
-        return ScanReport(portable, more, deferred, dict(self.unreadable), self._unwitnessed(found), found, logs)
+        unwitnessed, retracted = self._unwitnessed(found), self._old_names.retracted
+        return ScanReport(portable, more, deferred, dict(self.unreadable), unwitnessed, found, logs, retracted)
 
     def _update_carried(self, beneath: Beneath) -> None:
         self.carried = sorted({one for system in beneath.systems for one in system.xattrs.lacking})

@@ -27,6 +27,8 @@ class Bench:
         """The paths at which scans fail."""
         self.logs = {}
         """What scans return as logs."""
+        self.retracted = frozenset()
+        """The paths that the next scan retracts. No later one reports them."""
         self.running = None
         self.scans, self.events = [], []
         self.on_report = lambda seen: None
@@ -88,6 +90,8 @@ class Bench:
             changed = (path for path in paths if self.disk[path] != self.node.get(path) or path in held)
             found = [self.disk[path] for path in changed if path not in deferred]
             report = ScanReport(found, more, deferred, {}, frozenset(), ScanResult(found), dict(self.logs))
+            report, self.retracted = report._replace(retracted=self.retracted), frozenset()
+            self.disk = {path: seen for path, seen in self.disk.items() if path not in report.retracted}
         self.scheduler.scanned(report, self.now, 0)
         self.act()
 

@@ -374,3 +374,16 @@ def test_a_flush_during_a_poll_scans_the_logs_again():
     bench.scheduler.flush(lambda _: scans.append(len(bench.scans)), bench.now)
     bench.run(10 * MS)
     assert scans == [3]
+
+
+def test_a_held_deletion_is_dropped_if_its_new_name_fails_after_a_long_read():
+    bench = Bench()
+    bench.delays[b"new"] = Delay.HASHING
+    bench.write(b"new", naming=Naming.RENAMED)
+    bench.write(b"old", Kind.TOMBSTONE, Naming.REMOVED)
+    bench.run()
+    assert b"old" in bench.scheduler.held.changes
+    del bench.delays[b"new"], bench.disk[b"new"]
+    bench.retracted = frozenset([b"old"])
+    bench.run(3 * SECOND)
+    assert bench.order() == [] and bench.summary() is None
