@@ -8,7 +8,8 @@ import time
 from collections.abc import Iterable, Iterator, Mapping, Set
 from dataclasses import replace
 
-from l2sync.modtree import Entry, Kind, Observation, TreePath, ancestors, name
+from l2sync.base.display_path import display_path
+from l2sync.modtree import Entry, Kind, Observation, TreePath, ancestors, link_targets, name
 from l2sync.store.fs.fsync import make_durable
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.stat import signed_inode
@@ -35,6 +36,8 @@ from .scan_options import ScanOptions
 from .scan_request import ScanReport, ScanRequest
 from .scan_result import ScanResult, deferrals
 from .scanner import Scanner
+
+_TARGET = "its target lacks "
 
 
 class ScanSession:
@@ -289,7 +292,8 @@ class ScanSession:
     def _portable(self, beneath: Beneath, request: ScanRequest, found: ScanResult) -> list[Observation]:
         """The observations in their portable form. Some paths count as unreadable instead.
 
-        Those are the paths whose owner has no name, and the old names of what was moved to any unreadable path.
+        Those are the paths whose owner has no name, links to new ones of these, and the old names of what was moved to
+        any unreadable path.
         """
         earlier = self._withheld.intersection(self.unreadable) if request.continues else set()
         failed_before = {path: self.unreadable[path] for path in earlier if path not in self._old_names.held}
@@ -298,17 +302,34 @@ class ScanSession:
             self.unreadable.pop(path, None)
         self.unreadable = self.unreadable | withheld
         if not self.receive:
+            withheld |= self._dangling(portable, withheld)
+            self.unreadable |= withheld
             withheld |= self._old_names.hold(beneath, found, withheld, self.unreadable, self.seen)
             self.unreadable |= withheld
-        if ended := self._withheld - self.unreadable.keys():  # no event tells of what is below a moved directory
-            others = self._withheld - ended - withheld.keys()
-            found.unsettled.update(path for path in others if not ended.isdisjoint(ancestors(path)))
+        if ended := self._withheld - self.unreadable.keys():  # no event tells of the paths that have waited for these
+            for path in self._withheld - ended - withheld.keys():
+                if self.unreadable[path].startswith(_TARGET) or not ended.isdisjoint(ancestors(path)):
+                    found.unsettled.add(path)
         self._withheld = self.unreadable.keys() & (self._withheld | withheld.keys())
         if withheld:
             portable = [seen for seen in portable if seen.path not in withheld]
             found.observations = [seen for seen in found.observations if seen.path not in withheld]
             found.signatures = {path: seen for path, seen in found.signatures.items() if path not in withheld}
         return portable
+
+    def _dangling(self, seen: list[Observation], unnamed: Mapping[TreePath, str]) -> dict[TreePath, str]:
+        """The links that lead to a place which other hosts lack, because its owner has no name. With the reason."""
+        if not (unnamed or self._withheld) or not (links := [one for one in seen if one.kind is Kind.LINK]):
+            return {}
+        earlier = self._withheld.intersection(self.unreadable)  # without links: two could wait for each other
+        paths = {path for path in earlier if not self.unreadable[path].startswith(_TARGET)}.union(unnamed)
+        known = {path for path, row in self._index.rows(paths).items() if row.alive}
+        lacking = {place: path for path in sorted(paths - known) for place in (path, *ancestors(path)) if place}
+        found = dict[TreePath, str]()
+        for link in links:
+            for path in filter(None, (lacking.get(TreePath(one)) for one in link_targets(link.path, link.target))):
+                found[link.path] = f"{_TARGET}{display_path(path)}: {self.unreadable[path]}"
+        return found
 
     def _recorded(
         self, beneath: Beneath, request: ScanRequest, paths: Set[TreePath] | None, found: ScanResult, more: bool = False

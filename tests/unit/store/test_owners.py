@@ -192,3 +192,17 @@ def test_no_later_portion_is_sent_from_a_directory_whose_owner_has_no_name(tmp_p
         part, more = a.store.look_on(anew=False)
         seen += part
     assert [one.path for one in seen if one.path] == []
+
+
+def test_a_link_waits_for_a_new_target_whose_owner_has_no_name(tmp_path):
+    a = Host(tmp_path, "a")
+    a.put("release", 0, directory=True)
+    a.put("release/page", 77)
+    a.scan()
+    (a.root / "current").symlink_to("release")
+    (a.root / "other").symlink_to("elsewhere")
+    assert [entry.path for entry in a.scan(b"current", b"other") if entry.path] == [b"other"]
+    assert a.store.unreadable[b"current"].startswith("its target lacks release/page: user 77 has no name")
+    a.ids["ann"] = 77
+    assert [entry.path for entry in a.scan(b"release/page")] == [b"release/page"]
+    assert [entry.path for entry in a.scan(*a.store.unsettled)] == [b"current"] and not a.store.unreadable
