@@ -51,7 +51,7 @@ FAULTS = {
 }
 """The operations, each with its weight."""
 OPERATIONS = {*CHANGES, *COMMANDS, *FAULTS, "unpack", "odd", "mkfifo", "decide", "snapshot"} - {"remake"}
-OPERATIONS |= {"churn", "tighten", "mount"}
+OPERATIONS |= {"churn", "tighten", "mount", "jam", "boot"}
 """All that a scenario may have."""
 _MODES = (0o700, 0o700, 0o755, 0o755, 0o750)
 _GROUP_MODES = (0o750, 0o750, 0o750, 0o755, 0o700)
@@ -72,8 +72,8 @@ _FIFOS = 0.06
 """The share of scenarios in which users make FIFOs in place of most files."""
 _HASHING = 0.06
 """The share of scenarios in which most files are large enough to be hashed in the background."""
-_SERVERS = 0.12
-"""The share of scenarios with a busy file, endless conflicts, a tight disk or a mounted file."""
+_SERVERS = 0.15
+"""The share of scenarios with a busy file, endless conflicts, a tight disk, a mounted file, a bad card or a boot."""
 _TRANSFERS = 0.005
 """The share of scenarios in which a small write meets a transfer that lasts far longer than the write may take."""
 
@@ -121,12 +121,12 @@ def make(seed: int) -> Scenario:
 
 
 def _on_a_server(scenario: Scenario, rng: Random) -> Scenario:
-    """Insert one episode of what happens on real servers."""
+    """Insert one episode of what happens on real servers. That of a standby interface replaces the scenario."""
     host, other = rng.sample(range(scenario.hosts), 2)
     files = [op.path for op in scenario.initial if op.do == "write"] or ["a"]
     gap = partial(rng.choice, _GAPS_MS)
     initial: tuple[Operation, ...] = ()
-    match rng.choice(("busy", "duel", "tight", "mount", "mount")):
+    match rng.choice(("busy", "duel", "tight", "mount", "mount", "jam", "standby", "boot")):
         case "busy":
             scenario = replace(scenario, versions_kib=rng.choice((30, 60, 100)))
             churn = Operation("churn", host, "busy", n=rng.randint(6, 12), ms=150, after_ms=gap())
@@ -144,6 +144,16 @@ def _on_a_server(scenario: Scenario, rng: Random) -> Scenario:
                 Operation("write", other, f"large{n}", n=120_000, after_ms=rng.choice((0, 60))) for n in range(6)
             ]
             episode += [Operation(rng.choice(("write", "remove")), other, "config", after_ms=gap())]
+        case "jam":
+            episode = [Operation("jam", host, n=rng.randrange(2), ms=rng.choice(_OUTAGES_MS[3:]), after_frames=3)]
+            episode += [Operation("write", host, rng.choice(files), n=rng.choice((0, 1_200_000)))]
+        case "standby":
+            large = Operation("write", rng.choice((host, other)), "large", n=1_500_000, after_ms=rng.choice((0, 8000)))
+            jam = Operation("jam", host, n=rng.randrange(2), ms=16_000, after_ms=rng.choice((0, 60, 300, 1000)))
+            small = Operation("write", host, "small", after_ms=gap())
+            return Scenario(scenario.seed, scenario.hosts, (), (large, jam, small), rate_mbit=10, standby=True)
+        case "boot":
+            episode = [Operation("boot", host, n=rng.randint(1, 3), ms=rng.choice(_OUTAGES_MS[3:]), after_ms=gap())]
         case _:
             mount = Operation("mount", host, rng.choice(files), n=rng.randrange(2), ms=rng.choice((300, 2500, 7000)))
             episode = [mount, Operation(rng.choice(("write", "save", "remove")), other, mount.path, after_ms=gap())]

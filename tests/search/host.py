@@ -21,6 +21,8 @@ import trio.testing
 
 from l2sync.agent.config.template import configuration_text
 from l2sync.agent.host.join_marks import clear_invited, mark_invited
+from l2sync.agent.runtime.open_link import EVERYWHERE, ping_opener
+from l2sync.link import MultiLink
 from l2sync.schema.named import Named
 from l2sync.schema.requests import Reply, StatusQuery, decode_reply, encode_line
 from l2sync.schema.status import Status
@@ -58,9 +60,14 @@ def current_agent() -> AgentProcess | None:
     return cast(AgentProcess | None, PROCESS.get(None))
 
 
-def _open_link(interfaces: object, ethertype: int, keyring: Any, gate: None) -> Link:
+def _open_link(interfaces: object, ethertype: int, keyring: Any, gate: None) -> Link | MultiLink:
     process = cast(AgentProcess, PROCESS.get())
-    return Link(process.host.world.switch, process.host.port, keyring.tag, _module(process.package, "link").LinkDown)
+    host, down = process.host, _module(process.package, "link").LinkDown
+    if host.standby_port is None:
+        return Link(host.world.switch, host.port, keyring.tag, down)
+    ports = {"sim0": host.port, "sim1": host.standby_port}
+    openers = {name: partial(Link, host.world.switch, port, keyring.tag, down) for name, port in ports.items()}
+    return MultiLink(openers, EVERYWHERE, prove=ping_opener(keyring))
 
 
 def _connect(connect: Callable[..., sqlite3.Connection], *arguments: object, **options: object) -> sqlite3.Connection:
@@ -99,12 +106,14 @@ class AgentProcess:
         self._end()
 
     async def _live(self) -> None:
-        """An agent that can't use its state directory ends, and its service manager starts it again."""
+        """An agent of 0.2.0 that can't use its state directory ends, and its service manager starts it again."""
         while not self._stopping:
             try:
                 await self._agent.live()
             except Exception as error:
-                if not (self.host.full and _module(self.package, "agent.agent").config_faults(error)):
+                if self.package == CURRENT or not (
+                    self.host.full and _module(self.package, "agent.agent").config_faults(error)
+                ):
                     raise
                 self.host.note(f"the agent can't start: {error}")
                 await trio.sleep(2)
@@ -205,6 +214,7 @@ class Host:
         self.disk = Disk(home)
         self.config, self.socket = home / "l2sync.toml", home / "control"
         self.port = world.switch.add_port()
+        self.standby_port = world.switch.add_port() if world.scenario.standby else None
         self.agent: AgentProcess | None = None
         self.power = trio.Lock()
         """Held by the operation that has stopped the agent, until it has started the next one."""

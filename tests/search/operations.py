@@ -10,6 +10,7 @@ from random import Random
 
 import msgspec
 import trio
+from msgspec.structs import replace
 
 from l2sync.schema import requests
 from l2sync.schema.requests import Reply
@@ -239,6 +240,32 @@ class Faults:
             await trio.sleep(op.ms / 1000)
             self._world.switch.cuts.subtract(pairs)
 
+    async def jam(self, op: Operation) -> None:
+        """The card keeps its carrier and receives, but sends nothing. ``n``: it takes the frames all the same."""
+        host, world, began = self._host, self._world, self._world.now
+        ports = [port for one in world.hosts for port in (one.port, one.standby_port) if port is not None]
+        faults = world.switch.cuts if op.n else world.switch.jams
+        keys = [(host.port, port) for port in ports] if op.n else [host.port]
+        with world.trouble(host, "cut"), world.trouble(host, "deaf"):
+            faults.update(keys)
+            await trio.sleep(op.ms / 1000)
+            if world.cards.is_due(began) and (status := await world.status(host)) is not None:
+                world.cards.jammed(host, began, status)
+            faults.subtract(keys)
+
+    async def boot(self, op: Operation) -> None:
+        """Restart the agent before what it needs is there. ``n``: 1: a carrier, 2: space for its state, 3: both."""
+        async with self._host.power, trio.open_nursery() as late:
+            with self._world.trouble(self._host, "down"):
+                await self._host.end(kill=False)
+                if op.n & 1:
+                    late.start_soon(self.unplug, op)
+                if op.n & 2 and not self._host.full:
+                    late.start_soon(self._fill, replace(op, n=1 << 20, other="state"))
+                await trio.sleep(0.001)
+                await self._host.start()
+                await trio.sleep(op.ms / 1000)
+
     async def replay(self, op: Operation) -> None:
         """A stranger sends the last frames again after ``ms``. ``n``: he alters each, by a bit or by its length."""
         frames, switch = list(self._world.frames), self._world.switch
@@ -259,8 +286,10 @@ class Faults:
 
     async def fill(self, op: Operation) -> None:
         """Leave ``n`` bytes free for the tree; 0: even its ballast is used up. ``other``: and none for the state."""
-        if self._host.full or self._host.power.locked():
-            return
+        if not self._host.full and not self._host.power.locked():
+            await self._fill(op)
+
+    async def _fill(self, op: Operation) -> None:
         with self._world.trouble(self._host, "full"):
             self._host.full = True
             if not op.n:

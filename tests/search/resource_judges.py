@@ -1,4 +1,4 @@
-"""The judges of what an agent takes from its host: space for versions, copies and transfers, and mounted inodes."""
+"""The judges of how an agent treats its host's resources: disk space, mounted inodes, and network cards."""
 
 from __future__ import annotations
 
@@ -133,3 +133,26 @@ class Mounts(Judge):
     def replaced_for_long(self, host: Host, status: Status) -> None:
         is_named = any(problem.code == "mounted" for problem in status.problems)
         self.check(is_named, f"{host.name} doesn't name a replaced file that is mounted")
+
+
+class Cards(Judge):
+    """The status names a card that sends nothing. If there is another, changes arrive by that within 10 s."""
+
+    name = "cards"
+    _TAKEOVER, _NOTICE = 10 * SECOND, 15 * SECOND
+
+    def is_due(self, since: int) -> bool:
+        """Whether a jam has lasted long enough, and is the only trouble."""
+        troubles = sum(one.lasted_until(since - 30 * SECOND) for one in self.world.troubles)
+        return self.world.now - since >= self._NOTICE and troubles == 2 and not self.world.scenario.released
+
+    def jammed(self, host: Host, since: int, status: Status) -> None:
+        has_standby = host.standby_port is not None
+        told = [one.text for one in status.problems if one.code == ("interface" if has_standby else "link")]
+        self.check(any("sim0" in text for text in told), f"{host.name} doesn't name its card: {status.verdict}")
+        online = len(self.world.hosts) - 1 if has_standby else 0
+        self.check(status.attendance.here == online, f"{host.name} says {status.verdict}")
+        for act in self.record.acts if has_standby else ():
+            if self.world.began <= act.time < (deadline := max(since, act.time) + self._TAKEOVER) < self.world.now:
+                others = (one for one in self.world.hosts if one.number != act.host)
+                self.check(all(self.world.had_before(one, act, deadline) for one in others), f"{act} came too late")

@@ -142,6 +142,8 @@ class Switch:
         """By port: the link that an agent has open."""
         self.cuts = Counter[tuple[int, int]]()
         """By source and receiving port: the number of faults that drop these frames."""
+        self.jams = Counter[int]()
+        """By port: the number of faults that keep its queue from draining."""
         self._planned: set[int] = set()
         segment.drop_when = lambda source, port, _: self.cuts[source, port] > 0
 
@@ -179,6 +181,10 @@ class Link(SimulatedLink):
     def fileno(self) -> int:
         return self._ready
 
+    def connected(self) -> bool:
+        self._check()
+        return True
+
     def wake(self) -> None:
         """Make the descriptor readable, as a frame or an error does."""
         if not self._is_ready:
@@ -198,6 +204,9 @@ class Link(SimulatedLink):
 
     def send(self, payload: bytes, address: bytes | None = None) -> bool:
         self.now, payload = self._switch.timeline.now, bytes(payload)
+        if self._switch.jams[self.port]:
+            self._check()
+            return False
         if sent := super().send(payload, address):
             self._switch.tap(payload)
             self._switch.plan()

@@ -124,6 +124,7 @@ class World:
         others = judges.Intact, judges.Order, judges.Joining, judges.Holds, judges.Loss, judges.Outcome, judges.Together
         self.judges = [*(judge(self) for judge in others), self._rights, self.true_words, self._wire, self.cost]
         self.space, self.mounts = resource_judges.Space(self), resource_judges.Mounts(self)
+        self.cards = resource_judges.Cards(self)
         self.judges += [resource_judges.Retention(self), resource_judges.Copies(self), self.mounts]
 
     @property

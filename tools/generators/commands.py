@@ -78,6 +78,8 @@ and node concerned:
 | `failing` | paths cannot be updated here |
 | `local` | local changes are not sent (`direction = "receive"`) |
 | `leases` | the agent cannot see all processes that have files of a tree open for writing |
+| `conflicts` | a path has reached `max_conflicts`, or has ten conflict copies |
+| `mounted` | a file that a container has mounted was replaced, or written to afterwards |
 | `joining` | this node, or one of its trees, has not joined the cluster yet |
 | `refused` | the cluster refuses this node |
 | `link` | the interface is down, or all of them |

@@ -44,7 +44,7 @@ OPTIONS_WITHOUT_UNIT = {
     "number",
 }
 FIELDS_WITHOUT_UNIT = {"ethertype", "min_nodes", "max_delete_percent", "queue", "cpu", "max_deliveries", "number"}
-FIELDS_WITHOUT_UNIT |= {"after", "version", "token", "sender", "id"}
+FIELDS_WITHOUT_UNIT |= {"after", "version", "token", "sender", "id", "max_conflicts"}
 
 
 def parameters(group: click.Command) -> Iterator[click.Parameter]:
