@@ -14,6 +14,7 @@ from .commit.applier import Applier
 from .commit.outcomes import CommitResult
 from .commit.outdated_files import OutdatedFiles
 from .commit.unclosed_directories import UnclosedDirectories
+from .commit.unplaced_files import UnplacedFiles
 from .commit.waiting_paths import WaitingPaths
 from .fs.open_directories import Directories
 from .fs.timestamp_granularity import flag_if_racy
@@ -67,6 +68,7 @@ class Batches:
         self._reusable_staging = ReusableStaging(index)
         self.reservations = Reservations(guard.root, index, self._staged, self._reusable_staging, versions)
         self.unclosed = UnclosedDirectories(index)
+        self.unplaced = UnplacedFiles(index)
         self._outdated = BoundedDict[int, OutdatedFiles](_MAX_SESSIONS)
         """By the origin's session. In its next one, the origin may have lost a version in a rollback."""
         self.waiting = WaitingPaths(index, scans.placed)
@@ -95,7 +97,7 @@ class Batches:
         self._end(key, keep=False)
         batch = self._staged[key] = StagedBatch(beneath, _label(key))
         refused = self._trust.refused(entries, beneath)
-        self._note_unapplied(key, entries, refused)
+        self._note_failed(key, entries, refused)
         entries = [entry for entry in entries if entry.path not in refused]
         batch.journaled = self._index.journal.write(batch.label, entries)
         directories = Directories(beneath)
@@ -112,7 +114,7 @@ class Batches:
                     next(steps)
             except StopIteration as end:
                 self._check_room(batch)
-                self._note_unapplied(key, entries, end.value.failed)
+                self._note_failed(key, entries, end.value.failed)
                 return StagingResult(end.value.missing, end.value.failed | refused)
             return None
 
@@ -145,6 +147,7 @@ class Batches:
         self._note_unapplied(key, entries, refused)
         outdated = self._outdated_for(key)
         refused |= self.unclosed.refused([entry for entry in entries if entry.path not in refused])
+        self.unplaced.note(entries, refused)
         targets = [target for target in targets if target.entry.path not in refused]
         self._guard.before_commit(beneath)
         if (batch := self._of(key, beneath)) is None:
@@ -158,8 +161,9 @@ class Batches:
         try:
             with self._versions.keeping(beneath, targets) as keeping:
                 rules, note, scans, own = self._ignore, self._guard.note, self._scans, self.arrivals
+                index, freeing, unplaced = self._index, self.freeing, self.unplaced
                 applier = Applier(
-                    beneath, self._index, rules, special, batch, note, outdated, own, keeping, self.freeing, scans
+                    beneath, index, rules, special, batch, note, outdated, own, keeping, freeing, scans, unplaced
                 )
                 result, records = applier.run(targets)
             refreshed = applier.refreshed
@@ -179,6 +183,8 @@ class Batches:
         except BaseException:
             interrupted.add(batch.label)
             raise
+        self.unplaced.note(entries, result.failed)
+        self.unplaced.forget(result.applied)
         for one in self._outdated.values():
             one.forget(result.applied)
         self._note_unapplied(key, entries, (changed := set(result.changed)).union(result.failed))
@@ -198,6 +204,15 @@ class Batches:
         self._reusable_staging.committed(beneath, (entry for entry, _ in records))
         self._versions.thin(beneath, time.time_ns())
         return result
+
+    def note_unmapped(self, key: BatchKey, entries: Iterable[Entry], refused: Mapping[TreePath, str]) -> None:
+        """Some of these portable entries are refused because of their owners, each for its reason."""
+        if refused:
+            self._note_failed(key, [self._index.owners.local(one) for one in entries if one.path in refused], refused)
+
+    def _note_failed(self, key: BatchKey, entries: list[Entry], failed: Mapping[TreePath, str]) -> None:
+        self._note_unapplied(key, entries, failed)
+        self.unplaced.note(entries, failed)
 
     def _note_unapplied(self, key: BatchKey, entries: list[Entry], paths: Collection[TreePath]) -> None:
         """Other hosts rely on the entries at these paths, which are not in place here."""

@@ -471,6 +471,7 @@ class TreeStore:
         """
         begun: Callable[[Beneath], StagingResult | None] | None = None
         refused: dict[TreePath, str] = {}
+        entries = list(entries)
 
         def step() -> StagingResult | None:
             nonlocal begun
@@ -479,6 +480,7 @@ class TreeStore:
                 if begun is None:
                     local, unmapped = self.index.owners.incoming(entries, self.index.entry)
                     refused.update(unmapped)
+                    self._batches.note_unmapped(key, entries, unmapped)
                     begun = self._batches.prepare(beneath, key, local, chunks)
                 staged = begun(beneath)
                 return staged and StagingResult(staged.missing, staged.failed | refused)
@@ -500,8 +502,9 @@ class TreeStore:
         targets = list(targets)
         replaces = any(target.expected is not None and target.expected.kind is Kind.FILE for target in targets)
         with self._access.replacing() if replaces else self._access.trusted() as beneath:
-            targets, refused = self.index.owners.targets(targets, self.index.entry)
-            result = self._batches.commit(beneath, key, targets, last, self.options.devices)
+            local, refused = self.index.owners.targets(targets, self.index.entry)
+            self._batches.note_unmapped(key, (target.entry for target in targets), refused)
+            result = self._batches.commit(beneath, key, local, last, self.options.devices)
             result.applied = self.index.owners.all_portable(result.applied)
             result.failed.update(refused)
             return result

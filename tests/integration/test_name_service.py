@@ -54,32 +54,33 @@ def files(agent: Agent, directory: str) -> int:
     return len(list(agent.tree.glob(f"{directory}/*")))
 
 
-@pytest.mark.parametrize("side", ["sender"])
-def test_a_rename_during_an_outage_deletes_nothing(cluster: Callable[[int], Cluster], module: Path, side: str) -> None:
+def test_a_rename_during_an_outage_deletes_nothing(cluster: Callable[[int], Cluster], module: Path) -> None:
     made = cluster(2)
     a, b = made.agents
-    (a.tree / "docs").mkdir()
-    for name in ("unrelated", *(f"docs/{number}" for number in range(FILES))):
-        write(a.tree / name, name, 51001, 51001)
+    renames = {"sent": (a, b), "received": (b, a)}
+    for top in renames:
+        (a.tree / top / "docs").mkdir(parents=True)
+        for name in ("unrelated", *(f"docs/{number}" for number in range(FILES))):
+            write(a.tree / top / name, top + name, 51001, 51001)
     started(made, module)
-    troubled = a if side == "sender" else b
-    troubled.end()  # so it has no recent answers
-    (troubled.place / "directory").unlink()
-    start(troubled, module)
+    a.end()  # so it has no recent answers
+    (a.place / "directory").unlink()
+    start(a, module)
     made.settle()
 
-    (a.tree / "docs").rename(a.tree / "docs-2026")
-    (a.tree / "unrelated").unlink()
-    assert wait(lambda: not (b.tree / "unrelated").exists())
-    write(a.tree / "later", "", 0, 0)
-    assert wait((b.tree / "later").exists)
-    assert (files(b, "docs"), files(b, "docs-2026")) == (FILES, 0)
-    assert wait(lambda: "Connection refused" in told(troubled))
-    assert "directory service" in told(troubled) and "create" not in told(troubled)
+    for top, (origin, peer) in renames.items():
+        (origin.tree / top / "docs").rename(origin.tree / top / "docs-2026")
+        (origin.tree / top / "unrelated").unlink()
+        assert wait(lambda: not (peer.tree / top / "unrelated").exists())  # noqa: B023
+        write(origin.tree / top / "later", "", 0, 0)
+        assert wait((peer.tree / top / "later").exists)
+        assert (files(peer, f"{top}/docs"), files(peer, f"{top}/docs-2026")) == (FILES, 0)
+    assert "Connection refused" in told(a) and "directory service" in told(a) and "create" not in told(a)
 
-    serve(troubled)
-    assert wait(lambda: not (b.tree / "docs").exists())
-    assert files(b, "docs-2026") == FILES and owner(b.tree / "docs-2026/0") == (52001, 52001)
+    serve(a)
+    assert wait(lambda: not any((peer.tree / top / "docs").exists() for top, (_, peer) in renames.items()))
+    assert [files(peer, f"{top}/docs-2026") for top, (_, peer) in renames.items()] == [FILES, FILES]
+    assert [owner(agent.tree / "sent/docs-2026/0") for agent in (a, b)] == [(51001, 51001), (52001, 52001)]
     made.settle()
 
 

@@ -129,8 +129,9 @@ class DeletionRestore(Component):
 
         If some of them work now, the trees differ anew, so they are soon compared for the others.
         """
-        if shared.path_failures.failing and shared.paused is None and not shared.sends_only:
-            self._ask_for(shared, sorted(shared.path_failures.failing)[:_ASKED_AT_ONCE], False, now)
+        if (failing := shared.path_failures.failing) and shared.paused is None and not shared.sends_only:
+            paths = sorted(failing, key=lambda path: (failing[path].deletion, path))  # those may wait for the others
+            self._ask_for(shared, paths[:_ASKED_AT_ONCE], False, now)
 
     def _ask_for(self, shared: SharedTree, paths: Iterable[TreePath], below: bool, now: int) -> None:
         """Ask a peer that has the tree to send these paths again; with ``below``, also everything below them."""

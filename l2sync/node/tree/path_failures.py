@@ -113,6 +113,13 @@ class PathFailures:
         self._note(self.failing, path, reason, version, now)
         self.failing[path].deletion = deletion
 
+    def applied(self, paths: Iterable[TreePath], now: int) -> None:
+        """These paths are in place. If one had failed, it may be a new name that a failed deletion waits for."""
+        ended = [self.failing.pop(path) for path in paths if path in self.failing] if self.failing else []
+        for failure in self.failing.values() if any(not one.deletion for one in ended) else ():
+            if failure.deletion:
+                failure.retry_at = min(failure.retry_at, now)
+
     def held_back(self, path: TreePath, version: bytes, now: int) -> bool:
         """Whether this version has failed here and its wait is not over."""
         failure = self.failing.get(path)

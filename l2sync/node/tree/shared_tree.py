@@ -430,12 +430,11 @@ class SharedTree:
             self.on_change(entries, False)
         if self.replication_log is not None:
             self.replication_log.append([entry for entry, _ in entries])
+        self.path_failures.applied((entry.path for entry, _ in entries), now)
         for entry, old in entries:
             if entry.kind is not _TOMBSTONE and (old is None or old.deleted):
                 born.append(entry.path)
             self.tree.put(entry)
-            if self.path_failures.failing:
-                self.path_failures.failing.pop(entry.path, None)
             if entry.path in self.local_only.known and (old is None or not old.same_state(entry)):
                 standing = self.local_only.known.pop(entry.path)
                 if standing.kind is Kind.TOMBSTONE and as_written(entry).deleted:

@@ -51,6 +51,7 @@ from .outdated_files import OutdatedFiles
 from .precondition import Precondition, PreconditionCheck
 from .step_plan import StepPlan
 from .touched_directories import TouchedDirectories
+from .unplaced_files import KeptNames, UnplacedFiles
 from .unshare import SharedInodes
 
 _UNLINKED = b""
@@ -77,7 +78,9 @@ class Applier:
         keeping: Keeping | None,
         freeing: DeferredFree | None,
         scans: ScanSession,
+        unplaced: UnplacedFiles,
     ) -> None:
+        self._unplaced = unplaced
         self._receive, self._reported = scans.receive, {} if scans.receive else scans.seen
         self._beneath = beneath
         self._outdated = outdated
@@ -99,6 +102,7 @@ class Applier:
         self._new_files = NewFiles(batch, arrivals)
         self._forwarding = Forwarding(batch, self._written.enter)
         self._order = StepPlan(())
+        self._kept_names = KeptNames(unplaced, (), self._result.failed)
         self._hidden = HiddenDirectories(batch, self._directories, self.outcomes, ())
         self._records: list[tuple[Entry, bytes]] = []
         self.refreshed: dict[TreePath, bytes] = {}
@@ -217,6 +221,8 @@ class Applier:
         reported = (path for path in self._reported.keys() & paths if not self._reported[path][1].deleted)
         gone = set(filter(self._directories.is_gone, reported))
         self._order = StepPlan(entries)
+        if self._order.needed:  # the deletion of an old name is a pointer
+            self._kept_names = KeptNames(self._unplaced, entries, self._result.failed)
         ordered = {entry.path for entry in entries if self._order.concerns(entry)} if self._order.needed else set()
         for entry in self._new_files.take(entries, rows.keys() | ordered | gone if ordered or gone else rows):
             row = rows.get(entry.path)
@@ -331,6 +337,8 @@ class Applier:
         if was_directory and any(covers(job.path, path) for path in self.outcomes.blocked):
             self.outcomes.change(job)  # the exchange would take the open file's path away for a moment
             return
+        if was_directory and self._keeps_name(job):
+            return
         directory = self._written.enter_for(job.path)
         if job.staged is None:
             self._change_attributes(job, directory)
@@ -396,8 +404,14 @@ class Applier:
                 raise Raced
             held.give(job.entry, self._beneath.system(job.path).xattrs)
 
+    def _keeps_name(self, job: Job) -> bool:
+        """Whether a job fails because what it would remove was moved, and could not get its new name."""
+        if (reason := self._kept_names.reason(job)) is not None:
+            self.outcomes.fail(job, reason)
+        return reason is not None
+
     def _remove(self, job: Job) -> None:
-        if not (was_directory := job.was_directory) and not self._may_proceed(job):
+        if (not (was_directory := job.was_directory) and not self._may_proceed(job)) or self._keeps_name(job):
             return
         directory = self._written.enter_for(job.path)
         if not was_directory:

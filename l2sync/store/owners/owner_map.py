@@ -116,8 +116,6 @@ class NamedOwners(OwnerMap):
         self._accounts = Accounts(self._lookups)
         self._missing = BoundedDict[Question, None](_MAX_MISSING)
         """Names without an id, and ids without a name, for which paths have failed."""
-        self._closed: dict[TreePath, str] = {}
-        """Directories whose latest version was refused, with the reason. Their present owner may let in others."""
 
     def begin(self) -> None:
         self._accounts = Accounts(self._lookups)
@@ -144,9 +142,6 @@ class NamedOwners(OwnerMap):
         return [self.portable(entry) for entry in entries]
 
     def own(self, entries: Iterable[Entry]) -> Iterable[Entry]:
-        entries = list(entries)
-        for entry in entries if self._closed else ():
-            self._closed.pop(entry.path, None)
         return [self.local(entry) for entry in entries]
 
     def incoming(
@@ -166,12 +161,9 @@ class NamedOwners(OwnerMap):
 
     def _refused(self, entries: list[Entry], known: Callable[[TreePath], Entry | None]) -> dict[TreePath, str]:
         refused = {one.path: why for one in entries if not one.deleted and (why := self._refusal(one, known))}
-        for entry in entries:
-            if entry.kind is Kind.DIR and entry.path in refused:
-                self._closed[entry.path] = refused[entry.path]
-            else:
-                self._closed.pop(entry.path, None)
-        below = {one.path: why for one in entries if not one.deleted and (why := _above(one.path, self._closed))}
+        # For later batches, `UnclosedDirectories` decides: the refused version may be lost with its host's disk.
+        closed = {one.path: refused[one.path] for one in entries if one.kind is Kind.DIR and one.path in refused}
+        below = {one.path: why for one in entries if not one.deleted and (why := _above(one.path, closed))}
         return below | refused
 
     def _refusal(self, entry: Entry, known: Callable[[TreePath], Entry | None]) -> str | None:

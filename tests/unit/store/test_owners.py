@@ -78,12 +78,13 @@ def test_rights_are_checked_on_local_ids(tmp_path):
 def test_nothing_is_put_into_a_directory_whose_new_group_is_unknown(tmp_path):
     a, b = Host(tmp_path, "a", staff=50, secret=51), Host(tmp_path, "b", staff=60)
     a.put("dir", 0, 50, directory=True)
+    (a.root / "dir").chmod(0o750)
     assert not b.take_from(a, a.scan())
     a.put("dir", 0, 51, directory=True)
     assert b.take_from(a, a.scan())[b"dir"].startswith("there is no group 'secret': create it on the host that lacks")
     a.put("dir/key", 0)
     later = a.scan()
-    assert "a directory above it" in b.take_from(a, [a.entries[b"dir/key"]])[b"dir/key"]
+    assert "dir could not be closed" in b.take_from(a, [a.entries[b"dir/key"]])[b"dir/key"]
     assert b.owner("dir/key") is None and not b.store.accounts_added()
 
     b.ids["secret"] = 61
