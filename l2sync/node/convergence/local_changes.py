@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
+from itertools import groupby
 
 from l2sync.base.deadlines import earliest
 from l2sync.base.time_units import SECOND
-from l2sync.modtree import ROOT, Entry, Observation, finder, looks_new
+from l2sync.modtree import ROOT, Entry, Observation, TreePath, finder, looks_new
 from l2sync.modtree.opened_directory import is_marked
 from l2sync.node.api import ContinueScan, DiskEvent, JoinMark, Observed, Persist, Rescan, ScanParts
 from l2sync.node.api.scan_parts import SCAN_PARTS
@@ -42,6 +43,8 @@ class _Author:
     name: str | None = None
     decide_by: int | None = None
     """When it is decided at the latest (ns)."""
+    unread: set[TreePath] = field(default_factory=set)
+    """The paths that could not be read while the tree was joining. They count as found when they can."""
 
 
 class LocalChanges(Component):
@@ -105,10 +108,28 @@ class LocalChanges(Component):
         elif shared.scan_parts is ScanParts.SCANNING:
             shared.scan_parts = SCAN_PARTS.enter(shared.scan_parts, ScanParts.NONE)
         self.go_on(shared, now)
+        self._note_unread(shared, event)
         shared.offer([path for path in healed if path in shared.tree], now)
         if event.whole:
             shared.path_failures.retry_now(now)
             self._hold_manager.deletion_restore.try_again(shared, now)
+
+    def _note_unread(self, shared: SharedTree, event: Observed) -> None:
+        unread = self._authors[shared].unread
+        if shared.joining and not shared.sends_only:
+            unread.update(path for path in event.unreadable if path not in shared.tree)
+        elif not (shared.found or event.unreadable):
+            unread.clear()
+
+    def _observe(self, shared: SharedTree, some: list[Observation], author: str, now: int) -> list[Entry]:
+        unread, day = self._authors[shared].unread, self.ctx.day(now)
+        if not unread:
+            return shared.observe(some, author, now, day)
+        made = list[Entry]()
+        for is_found, run in groupby(some, lambda one: one.path in unread and one.path not in shared.tree):
+            made += shared.observe(list(run), finder(author) if is_found else author, now, day)
+        unread.difference_update(one.path for one in some)
+        return made
 
     def _is_private(self, shared: SharedTree, event: Observed) -> bool:
         """Whether a scan's results concern only files that no other node knows. Their deletion needs no guard."""
@@ -173,7 +194,7 @@ class LocalChanges(Component):
             shared.local_only.note(shared.tree, some)
         else:
             known = {one.path: shared.tree.get(one.path) for one in some} if shared.first else {}
-            if made := shared.observe(some, author, now, self.ctx.day(now)):
+            if made := self._observe(shared, some, author, now):
                 # A file may be changed while the first scan goes on. Its whole portion is told then.
                 changed = any((old := known.get(one.path)) is not None and looks_new(old, one) for one in made)
                 self.ctx.emit(Persist(shared.name, tuple(made), shared.counter, silent=shared.first and not changed))
