@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from .disk import ancestors
 from .scenario import Operation, Scenario
+from .simulated_names import OUTAGE, with_name_outage
 
 FILES = ("a", "b", "d/f", "d/g", "d/s/h", "e/f")
 DIRECTORIES = ("d", "d", "e", "d/s")
@@ -51,7 +52,7 @@ FAULTS = {
 }
 """The operations, each with its weight."""
 OPERATIONS = {*CHANGES, *COMMANDS, *FAULTS, "unpack", "odd", "mkfifo", "decide", "snapshot"} - {"remake"}
-OPERATIONS |= {"churn", "tighten", "mount", "jam", "boot"}
+OPERATIONS |= {"churn", "tighten", "mount", "jam", "boot", OUTAGE}
 """All that a scenario may have."""
 _MODES = (0o700, 0o700, 0o755, 0o755, 0o750)
 _GROUP_MODES = (0o750, 0o750, 0o750, 0o755, 0o700)
@@ -117,7 +118,7 @@ def make(seed: int) -> Scenario:
     if (servers := Random(f"servers {seed}")).random() < _SERVERS:
         scenario = _on_a_server(scenario, servers)
     transfers = Random(f"transfers {seed}")
-    return _with_transfer(scenario, transfers) if transfers.random() < _TRANSFERS else scenario
+    return _with_transfer(scenario, transfers) if transfers.random() < _TRANSFERS else with_name_outage(scenario)
 
 
 def _on_a_server(scenario: Scenario, rng: Random) -> Scenario:

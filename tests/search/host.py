@@ -31,6 +31,7 @@ from .disk import Disk
 from .kernel import MS, stat_calls
 from .runner import RELEASED
 from .simulated_io import IN_REQUEST, PROCESS, Link, SimulatedWorker, run_in_no_thread
+from .simulated_names import has_names
 
 if TYPE_CHECKING:
     from .world import World
@@ -270,6 +271,8 @@ class Host:
             tree["keep_versions_size"] = f"{self.world.scenario.versions_kib}K"
         if self.world.scenario.max_conflicts:
             tree["max_conflicts"] = self.world.scenario.max_conflicts
+        if has_names(self.world.scenario):
+            tree["owners"] = "name"
         key, trees = str(self.world.key_file), [(TREE, str(self.disk.root))]
         options: dict[str, Any] = {"settings": {"node": node}, "tree_settings": {TREE: tree}}
         text = configuration_text("search", key, Link.interface, self.name, trees, **options)

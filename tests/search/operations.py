@@ -284,6 +284,10 @@ class Faults:
             self._host.stalled_until = self._world.now + op.ms * 1_000_000
             await trio.sleep(op.ms / 1000)
 
+    async def name_outage(self, op: Operation) -> None:
+        """The name service is away or slow. ``n``: see `simulated_names`."""
+        await self._world.names.outage(self._host, op)
+
     async def fill(self, op: Operation) -> None:
         """Leave ``n`` bytes free for the tree; 0: even its ballast is used up. ``other``: and none for the state."""
         if not self._host.full and not self._host.power.locked():

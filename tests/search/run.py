@@ -30,6 +30,7 @@ from .operations import Commands, act_at_once, carry_out
 from .runner import RELEASED
 from .scenario import Operation, Outcome, Scenario
 from .simulated_hashing import SimulatedHashing
+from .simulated_names import has_names
 from .world import Trouble, World
 
 CONVERGENCE = 90 * SECOND
@@ -68,6 +69,8 @@ def _run(scenario: Scenario, finish: Callable[[Outcome], NoReturn], main: Callab
     world = World(scenario, _HOME, finish)
     if scenario.hashing_ms:
         SimulatedHashing(scenario.seed, scenario.hashing_ms, lambda: world.working).install()
+    if has_names(scenario):
+        world.names.install()
     gc.disable()  # when it runs depends on what the process did before it forked
     scheduling = import_module("trio._core._run")  # as pytest-trio does for Hypothesis
     scheduling._ALLOW_DETERMINISTIC_SCHEDULING = True  # noqa: SLF001

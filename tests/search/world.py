@@ -29,6 +29,7 @@ from .kernel import MS, SECOND, START, Timeline
 from .record import Act, Knowledge, Record, changes, same_content
 from .scenario import Outcome, Scenario
 from .simulated_io import Switch
+from .simulated_names import SimulatedNames
 
 _RECOVERY = 30 * SECOND
 """For how long the end of a trouble may cause work or delays."""
@@ -116,6 +117,7 @@ class World:
         rules = Rules(loss=scenario.loss, jitter=scenario.jitter_us * 1000, rate=rate, mtu=scenario.mtu)
         self.switch = Switch(SimulatedSegment(Random(scenario.seed), rules), self.timeline, self._frame_sent)
         self.hosts = [Host(self, number, home / f"h{number}") for number in range(scenario.hosts)]
+        self.names = SimulatedNames(self)
         self.record = Record(scenario.hosts)
         self.true_words, self.locks = judges.TrueWords(self), judges.Locks(self)
         self.progress, self._wire, self._rights = judges.Progress(self), judges.Wire(self), judges.Rights(self)
