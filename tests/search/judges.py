@@ -383,6 +383,8 @@ class Order(Judge):
         was_open = host.last_open.get(file.path, 0) > max(file.time, self.world.now - 2 * SECOND)
         if was_open or file.path in host.open_paths():
             return "a file that is open on the receiver holds up no other path"
+        if excuse := self.world.names.excuse(file):
+            return excuse
         if self.world.troubled(host, max(file.time, pointer.time - 60 * SECOND), "full"):
             return "a file that can't be created holds up only the links to it"
         relays = (one for one in self.world.hosts if self.record.disks[one.number].arrived & pointer.bit)
@@ -737,7 +739,7 @@ class Together(Judge):
             if not any(self.record.rivals(act)):
                 having = (one for one, disk in enumerate(self.record.disks) if disk.arrived & directory.bit)
                 relays = (one for one in having if self.record.is_behind(one, act))
-                doubt = self.record.void.get(act) or self.by_release(act.time, *relays)
+                doubt = self.record.void.get(act) or self.by_release(act.time, *relays) or self.world.names.excuse(act)
                 if self.world.troubled(host, act.time, "full"):
                     doubt = "the disk is full"
                 if self._changed_while_apart(host, directory):
