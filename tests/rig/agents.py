@@ -59,7 +59,7 @@ class Agent:
 
         ``segment``: its name, if the cluster has several. ``attached``: the agent uses no interface.
         """
-        self.number, self.host, self.place = number, host, place
+        self.number, self.host, self.place, self._key = number, host, place, key
         place.mkdir(parents=True, exist_ok=True)
         self.tree = place / "tree" if tree is None else tree
         self.tree.mkdir(parents=True, exist_ok=True)
@@ -72,6 +72,16 @@ class Agent:
         self.process: subprocess.Popen[bytes] | None = None
         self.code: Path | None = None
         """A directory with another `l2sync` package to start from now on, such as an earlier version's."""
+
+    def init(self, *options: str) -> None:
+        """Replace the configuration by the one that `l2sync init` writes, with this agent's own state and socket."""
+        self.config.unlink()
+        words = ["init", "--config", self.config, "--key-file", self._key, "--cluster", "test", *options]
+        words += ["--interface", self.host.interface, "--node", f"web{self.number}", "--tree", f"www={self.tree}"]
+        done = self.host.run([sys.executable, "-m", "l2sync.cli", *words], capture_output=True, text=True, check=False)
+        assert done.returncode == 0, done.stderr
+        places = f'[node]\nstate_dir = "{self.place}/state"\ncontrol_socket = "{self.socket}"\n'
+        self.config.write_text(self.config.read_text().replace("[node]\n", places))
 
     def command(self, *words: str) -> list[str]:
         """The command line of an `l2sync` command for this agent."""
