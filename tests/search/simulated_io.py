@@ -196,11 +196,13 @@ class Link(SimulatedLink):
         if self._inbox:
             self.wake()
 
-    def receive_runs(self, limit: int = 64) -> list[Received]:
+    def receive(self, limit: int = 64) -> list[Received]:
         if self._is_ready and len(self._inbox) <= limit:
             self._is_ready = False
             os.eventfd_read(self._ready)
-        return self.receive(limit)
+        return super().receive(limit)
+
+    receive_runs = receive
 
     def send(self, payload: bytes, address: bytes | None = None) -> bool:
         self.now, payload = self._switch.timeline.now, bytes(payload)
