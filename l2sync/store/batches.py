@@ -95,7 +95,7 @@ class Batches:
         """
         entries = list(entries)
         self._end(key, keep=False)
-        batch = self._staged[key] = StagedBatch(beneath, _label(key))
+        batch = self._staged[key] = StagedBatch(beneath, _label(key), self.reservations.reserve)
         refused = self._trust.refused(entries, beneath)
         self._note_failed(key, entries, refused)
         entries = [entry for entry in entries if entry.path not in refused]
@@ -151,7 +151,7 @@ class Batches:
         targets = [target for target in targets if target.entry.path not in refused]
         self._guard.before_commit(beneath)
         if (batch := self._of(key, beneath)) is None:
-            batch = self._staged[key] = StagedBatch(beneath, _label(key))
+            batch = self._staged[key] = StagedBatch(beneath, _label(key), self.reservations.reserve)
         # Before the disk is changed: after a crash, recovery finishes the commit by the journal (decision 27).
         batch.journaled |= self._index.journal.write(batch.label, _not_noted(targets, batch.journaled))
         note_openings(self._index, targets)

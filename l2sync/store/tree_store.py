@@ -39,6 +39,7 @@ from .scan.scan_request import ScanReport, ScanRequest
 from .scan.scan_result import Deferral, Delay, ScanResult
 from .scan.scan_session import ScanSession
 from .scan.stat_sweep import differing
+from .staging.free_space import margin_of
 from .staging.prepare import StagingResult
 from .tree_access import TreeAccess
 from .tree_history import TreeHistory
@@ -212,6 +213,9 @@ class TreeStore:
                 self._batches.spares.expire(beneath)
                 if self._versions.expired(time.time_ns()):
                     self._versions.thin(beneath, time.time_ns())
+                free, size = self.room
+                if (lacking := 2 * margin_of(size) - free) > 0:  # other programs need space, too
+                    self._versions.give_up(beneath, size, lacking)
                 self._versions.evictions.save()
                 restore_ballast(beneath.home, self.room[0])
                 if self.open_files.writers.recheck(beneath, MARKER):
@@ -370,7 +374,6 @@ class TreeStore:
     def warnings(self) -> tuple[str, ...]:
         """Warnings about the tree as a whole. Any thread."""
         notes = self.notes + self.options.warnings + self._access.notes
-        notes += self._versions.evictions.warnings(self.options.keep_versions_ns, time.time_ns())
         return notes + self.ignore_rules.warnings + self._databases.warnings
 
     @property
@@ -572,6 +575,11 @@ def has_room_again(store: TreeStore) -> bool:
     with suppress(Paused, OSError), store._access.index_errors():  # noqa: SLF001
         return reservations.awaited is not None and reservations.has_room_again(store.guard.check())
     return False
+
+
+def retention_warnings(store: TreeStore) -> tuple[str, ...]:
+    """How far back the kept versions reach, if that is less than is configured. Any thread."""
+    return store._versions.evictions.warnings(store.options.keep_versions_ns, time.time_ns())  # noqa: SLF001
 
 
 def mount_notices(store: TreeStore) -> tuple[Notice, ...]:

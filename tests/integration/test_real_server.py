@@ -72,6 +72,23 @@ def test_a_log_of_two_hosts_is_named_and_pushes_no_deleted_file_out(place):
         assert wait(lambda: a.ask("status", "--check").returncode == 0)
 
 
+def test_resolving_many_copies_is_no_mass_deletion(place):
+    with Cluster(2, place) as made:
+        a, b = made.agents
+        for agent in made.agents:
+            for number in range(30):
+                (agent.tree / str(number)).write_text(f"{number} of {agent.number}")
+            assert agent.config.write_text(agent.config.read_text() + "max_delete_percent = 20\n")
+        made.start()
+        made.flush()
+        for agent in made.agents:  # files that came within the last minute don't count
+            agent.end()
+        made.start()
+        made.settle()
+        assert a.status()["trees"][0]["conflicts"] == 30 and a.ask("resolve", "www", "--keep", "newest").returncode == 0
+        assert wait(lambda: not list(b.tree.glob("*.conflict-*")), 30)
+
+
 def test_status_and_why_name_a_file_that_a_container_has_mounted(place):
     with Cluster(2, place, more=INIT) as made:
         a, b = made.agents

@@ -17,7 +17,7 @@ from l2sync.native import DATA_PATH
 from l2sync.schema.positions import LagInfo, TreePositions
 from l2sync.schema.status import ProblemInfo, Status, TreeInfo
 from l2sync.store import TreeStore
-from l2sync.store.tree_store import mount_notices
+from l2sync.store.tree_store import mount_notices, retention_warnings
 
 from .health import judge
 from .quorum_requests import QuorumRequests
@@ -172,7 +172,11 @@ class AgentStatus:
         store = self._driver.tree_executors[tree.name].store
         free, size = store.room
         own: dict[str, object] = {"watch": watch.way, "privileged": store.trust.privileged}
-        own |= {"warnings": (*store.warnings, *_of_mounts(store, False)), "disk_free": free, "disk_size": size}
+        own |= {
+            "warnings": (*store.warnings, *retention_warnings(store), *_of_mounts(store, False)),
+            "disk_free": free,
+            "disk_size": size,
+        }
         own["pending"] = tree.pending + len(unclosed(watch.scheduler))
         if owed is not None and tree.state in ("in sync", "partial"):
             own["state"] = "syncing"

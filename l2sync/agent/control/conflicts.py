@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Collection, Iterable, Iterator
+from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
@@ -89,6 +90,17 @@ def choose(conflict: Conflict, keep: Keep, me: str, place: TreePath = ROOT) -> E
     if not versions:
         raise CannotResolve(f"no version of it was written {'here' if keep == 'ours' else 'on another node'}")
     return max(versions, key=lambda one: (one.mtime_ns, one is conflict.standing, one.path))
+
+
+@contextmanager
+def unguarded(resolved: set[TreePath], conflicts: Iterable[Conflict]) -> Iterator[None]:
+    """Within the block, the copies of these conflicts are in `DeletionGuard.resolved`."""
+    copies = {copy.path for conflict in conflicts for copy in conflict.copies} - resolved
+    resolved |= copies
+    try:
+        yield
+    finally:
+        resolved -= copies
 
 
 async def settle(

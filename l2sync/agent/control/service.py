@@ -64,7 +64,7 @@ from l2sync.store import CannotRestore, NotCrossed, Paused
 from .agent_status import AgentStatus, ReportPositions
 from .change_log import ChangeLog
 from .client_locks import ClientLocks, Held
-from .conflicts import copies_of, copy_named, names_copy_area, settle, wanted
+from .conflicts import copies_of, copy_named, names_copy_area, settle, unguarded, wanted
 from .event_journal import EventJournal
 from .event_source import EventSource
 from .flush import flush
@@ -264,12 +264,14 @@ class ControlService:
                 if tree_executor.store.options.copies_aside:  # no watcher reports changes in the copy area
                     await self.watches[name].scan(self.driver.node.conflicts(name), at_once=True)
             path = place[1] if place is not None else ROOT
-            for conflict in wanted(self.driver.node.in_conflict(name), path, query.keep):
-                settled, paths = await settle(tree_executor, self.roots[name], conflict, query.keep, me, path)
-                done.append(settled)
-                changed += paths
-            with contextlib.suppress(Exception):  # if this fails, the watcher still reports the change
-                await self.watches[name].scan(changed)
+            conflicts = list(wanted(self.driver.node.in_conflict(name), path, query.keep))
+            with unguarded(self.driver.node.trees[name].deletion_guard.resolved, conflicts):
+                for conflict in conflicts:
+                    settled, paths = await settle(tree_executor, self.roots[name], conflict, query.keep, me, path)
+                    done.append(settled)
+                    changed += paths
+                with contextlib.suppress(Exception):  # if this fails, the watcher still reports the change
+                    await self.watches[name].scan(changed)
         if not done and place is not None:
             raise Refusal("failed", f"{os.fsdecode(place[1]) or place[0]} has no conflict copies: see l2sync conflicts")
         return done

@@ -61,6 +61,7 @@ class PendingDeletions:
             held.judge_at = now + QUIET  # a large pack may be reported later than the deletions
         vanished = {path: old for path, old in lost.vanished.items() if path not in known}
         spared = [path for path, old in vanished.items() if guard.spares and guard.spares(path, old.kind is Kind.DIR)]
+        spared += sorted(guard.resolved.intersection(vanished).difference(spared))
         minor = {path: vanished.pop(path) for path in spared}
         moved = guard.moves.went(vanished, minor)
         gone = [path for path in vanished if path not in moved]

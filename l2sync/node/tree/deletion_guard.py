@@ -89,6 +89,8 @@ class DeletionGuard:
     """Fewer losses than this are never held."""
     open_until: int = 0
     """Until when (ns) a user lets all deletions pass."""
+    resolved: set[TreePath] = field(default_factory=set)
+    """The conflict copies that a user's `resolve` is removing. Their loss is ignored."""
     moves: Moves = field(default_factory=Moves)
     repacks: Repacks = field(default_factory=Repacks)
     _lately: LossWindow = field(default_factory=LossWindow)

@@ -11,7 +11,8 @@ import re
 import select
 import threading
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Set
+from itertools import islice
 from typing import NamedTuple
 
 from .descriptor import opened
@@ -24,7 +25,10 @@ _MAX_PROBED = 256
 """If more process ids were used since the last scan, listing /proc is cheaper than trying each."""
 _RECENT = 8
 """After a full scan, so many processes with the highest ids count as new."""
-_MAX_TABLE = 4 << 20
+_MAX_TABLE, _MIN_TABLE, _BUDGET = 1 << 20, 16 << 10, 8 << 20
+"""Bytes that are read of a table; fewer once the budget is used up, until the next full scan. Any user can make more."""
+_MAX_MOUNTS = 1024
+"""Of one namespace."""
 _BOUND = re.compile(rb"^(\d+) \d+ (\S+) (/\S+) (\S+) ", re.MULTILINE)
 """A mount whose root is not that of its file system: id, device, root, mount point."""
 _DELETED = b"//deleted"
@@ -41,38 +45,51 @@ class BindMount(NamedTuple):
     pid: int
 
 
+class _Table(NamedTuple):
+    """The mounts of one namespace. ``pid``: the process in which they were read."""
+
+    pid: int
+    mounts: tuple[BindMount, ...]
+
+
 class BindMounts:
-    """The bind mounts on this host. A namespace is known by the id of its first mount. Any thread."""
+    """The bind mounts on this host, of the file systems that were asked for. Any thread.
+
+    A namespace is known by the id of its first mount. The kernel reuses that, so a table holds only while its process
+    has it.
+    """
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._tables: dict[bytes, tuple[BindMount, ...]] = {}
+        self._devices: set[bytes] = set()
+        self._tables: dict[bytes, _Table] = {}
         self._all: tuple[BindMount, ...] = ()
         self._listed: set[int] = set()
         self._new_processes: dict[int, int] = {}
         self._new_namespaces: dict[bytes, int] = {}
         """Both with the time (ns) at which they were first seen."""
-        self._last_pid = 0
+        self._last_pid = self._bytes_read = 0
         self._scanned_at: int | None = None
         self._own_table: tuple[int, select.poll] | None = None
 
-    def read(self, again: Iterable[int] = (), fully: bool = False) -> tuple[BindMount, ...]:
-        """All mounts; the same object while they are the same. ``again``: processes whose tables must be current.
+    def read(self, devices: Set[bytes], again: Iterable[int] = (), fully: bool = False) -> tuple[BindMount, ...]:
+        """The mounts; the same object while they are the same. Raises OSError.
 
-        Raises OSError.
+        ``devices``: as mount tables name them. ``again``: processes whose tables must be current.
         """
         with self._lock:
             now, before = time.monotonic_ns(), dict(self._tables)
             last_pid = int(_read("/proc/loadavg", 128).split()[-1])
             stale = {*again, os.getpid()} if self._own_table_changed() else set(again)
             is_due = fully or self._scanned_at is None or not 0 <= now - self._scanned_at < _FULL_SCAN_NS
-            if is_due or not all(self._examine(pid, now, anew=True) in before for pid in stale):
+            if is_due or not devices <= self._devices or not all(self._read_again(pid) for pid in stale):
+                self._devices.update(devices)
                 self._scan_all(now)
             else:
                 self._scan_new(last_pid, now)
             self._last_pid = last_pid
             if self._tables != before:
-                self._all = tuple(mount for table in self._tables.values() for mount in table)
+                self._all = tuple(mount for table in self._tables.values() for mount in table.mounts)
             return self._all
 
     def _own_table_changed(self) -> bool:
@@ -83,13 +100,17 @@ class BindMounts:
         self._own_table[1].register(os.open(TABLE, os.O_RDONLY | os.O_CLOEXEC), select.POLLPRI)
         return False
 
+    def _read_again(self, pid: int) -> bool:
+        """Returns False if the process has ended, or has left its namespace."""
+        return (key := _namespace(pid)) in self._tables and self._read_table(key, pid)
+
     def _scan_all(self, now: int) -> None:
-        before, self._tables, self._scanned_at = self._tables, {}, now
-        self._listed, young = _processes(), self._new_namespaces
-        self._new_namespaces = {}
+        before, self._tables, self._scanned_at, self._bytes_read = self._tables, {}, now, 0
+        self._listed = _processes()
         for pid in sorted(self._listed):
-            self._examine(pid, now)
-        self._new_namespaces = {key: young.get(key, now) for key in self._tables if key in young or key not in before}
+            is_first = (key := _namespace(pid)) and key not in self._tables and self._read_table(key, pid)
+            if is_first and (key not in before or before[key].pid != pid):
+                self._new_namespaces[key] = now
         self._new_processes.update(dict.fromkeys(sorted(self._listed)[-_RECENT:], now))
 
     def _scan_new(self, last_pid: int, now: int) -> None:
@@ -98,28 +119,38 @@ class BindMounts:
             before, self._listed = self._listed, _processes()
             new = self._listed - before
         self._new_processes = dict.fromkeys(new, now) | self._new_processes
-        unread = set(self._new_namespaces)
+        entered: dict[bytes, int] = {}
         for pid, since in list(self._new_processes.items()):
-            key = self._examine(pid, now)
-            if key in unread:
-                unread.discard(key)
-                self._examine(pid, now, anew=True)
-            if key is None or now - since >= _SETUP_NS:
+            if key := _namespace(pid):
+                entered.setdefault(key, pid)
+            if not key or now - since >= _SETUP_NS:
                 del self._new_processes[pid]
+        for key, pid in entered.items():
+            known = self._tables.get(key)
+            if known is None or _namespace(known.pid) != key:
+                self._new_namespaces[key] = now
+                self._read_table(key, pid)
+            elif key in self._new_namespaces:
+                self._read_table(key, known.pid)
         self._new_namespaces = {key: since for key, since in self._new_namespaces.items() if now - since < _SETUP_NS}
 
-    def _examine(self, pid: int, now: int, anew: bool = False) -> bytes | None:
-        """Read a process's table, if it is unknown or wanted ``anew``. Returns its namespace; None if it has ended."""
-        with contextlib.suppress(OSError):
-            if not (key := _read(f"/proc/{pid}/mountinfo", 16).partition(b" ")[0]):
-                return None
-            if anew or key not in self._tables:
-                found = _BOUND.findall(_read(f"/proc/{pid}/mountinfo", _MAX_TABLE))
-                if key not in self._tables:
-                    self._new_namespaces[key] = now
-                self._tables[key] = tuple(_mount(pid, *fields) for fields in found)
-            return key
-        return None
+    def _read_table(self, key: bytes, pid: int) -> bool:
+        """Returns False if the process has ended."""
+        try:
+            text = _read(f"/proc/{pid}/mountinfo", _MAX_TABLE if self._bytes_read < _BUDGET else _MIN_TABLE)
+        except OSError:
+            return False
+        self._bytes_read += len(text) * (key not in self._tables)
+        found = (match.groups() for match in _BOUND.finditer(text) if match[2] in self._devices)
+        self._tables[key] = _Table(pid, tuple(_mount(pid, *fields) for fields in islice(found, _MAX_MOUNTS)))
+        return True
+
+
+def _namespace(pid: int) -> bytes:
+    """The id of a process's first mount; empty if it has ended."""
+    with contextlib.suppress(OSError):
+        return _read(f"/proc/{pid}/mountinfo", 16).partition(b" ")[0]
+    return b""
 
 
 def _mount(pid: int, number: bytes, device: bytes, root: bytes, point: bytes) -> BindMount:

@@ -11,7 +11,7 @@ from l2sync.store.index.index import Index
 from .kept import Kept
 
 _META = "evictions"
-_REMEDY = "raise keep_versions_size, if the disk has the space"
+_REMEDY = "make room for them: on the disk, and in keep_versions_size"
 
 
 class Evictions:

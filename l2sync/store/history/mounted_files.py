@@ -29,6 +29,7 @@ from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import DIRECTORY, RENAME_NOREPLACE, CrossDevice, rename_beneath, stat_beneath
 from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.index.index import Index
+from l2sync.store.staging.free_space import fits
 from l2sync.store.staging.swap import PARTIAL, Keep, diverting
 
 from .kept import AREA as VERSIONS
@@ -110,18 +111,20 @@ class MountedFiles:
                 for one in self._mounted.values()
                 if not one.is_directory or (directories_too and _inode(directories.seen(one.path)) != one.inode)
             }
-            if (table := bind_mounts.read(again, fully)) is self._table:
+            for system in beneath.systems:
+                if system not in self._sources:
+                    self._sources[system] = source_of(system.fd)
+            devices = {device for device, _ in self._sources.values()}
+            if (table := bind_mounts.read(devices, again, fully)) is self._table:
                 return
             new = {mount.pid for mount, _, _ in self._own(beneath, table) if mount.id not in self._mounted}
-            table = self._table = bind_mounts.read(new) if new and not fully else table
+            table = self._table = bind_mounts.read(devices, new) if new and not fully else table
             found = (self._resolve(mount, top, rest, directories) for mount, top, rest in self._own(beneath, table))
             self._mounted = {one.mount.id: one for one in islice(filter(None, found), _MAX_MOUNTS)}
 
     def _own(self, beneath: Beneath, table: tuple[BindMount, ...]) -> Iterator[tuple[BindMount, bytes, bytes]]:
         """The mounts from this tree, each with the top of its file system in the tree, and its source below that."""
-        for system in beneath.systems if table else ():
-            if system not in self._sources:
-                self._sources[system] = source_of(system.fd)
+        for system in beneath.systems:
             device, prefix = self._sources[system]
             for mount in table:
                 # A file that was mounted onto itself takes its mount point along, and the path shows the new file.
@@ -150,14 +153,14 @@ class MountedFiles:
         return None
 
     def _hold(self, beneath: Beneath, path: TreePath, child: bytes, directory: int, keep: Keep | None) -> bool:
-        """Move a replaced file to the quarantine, and keep a copy as its version. Raises OSError."""
+        """Move a replaced file to the quarantine, and keep a copy as its version if that fits. Raises OSError."""
         (system, rest), status = beneath.place(path), stat_beneath(directory, child)
         holder = b"mounted-%b-%d-%d" % (secrets.token_hex(4).encode(), status.st_size, status.st_mtime_ns)
         place = b"/".join(filter(None, (ASIDE, holder, parent(TreePath(rest)))))
         self._has_holders[system] = True
         make_directories(system, place)
         with opened(system.open(place, DIRECTORY)) as fd:
-            if keep is not None:
+            if keep is not None and fits(fd, status.st_blocks * 512):
                 (copy := Copy(PARTIAL, fd)).make(child, directory)
                 try:
                     keep(PARTIAL, fd)

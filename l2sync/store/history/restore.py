@@ -41,7 +41,7 @@ from .ancestor_records import read_record
 from .exposure import OPEN, agent_only, grants_more, opened_level
 from .kept import Kept
 from .restore_directories import CannotRestore, Level, RestoreDirectories
-from .versions import Keeping, content_of, kept_versions
+from .versions import Keeping, content_of, kept_copies_of, kept_versions
 
 Absent: TypeAlias = Mapping[str, float]
 """The hosts whose changes of the tree don't arrive now, each with the time when it was last heard (s since 1970)."""
@@ -83,6 +83,9 @@ def wanted(beneath: Beneath, path: TreePath, version: bytes | None) -> list[Kept
     own = [kept for kept in found if kept.path == path]
     if version is not None:
         chosen = [kept for kept in own if kept.id == version]
+        copies = () if chosen else kept_copies_of(beneath, path)
+        for copy in (kept for one in copies for kept in kept_versions(beneath, one) if kept.id == version):
+            raise CannotRestore(f"that is a version of the conflict copy {_text(copy.path)}: restore that path")
         if not chosen:
             raise CannotRestore(f"no version {_text(version)} of {_text(path)} is kept; l2sync versions lists them")
         return chosen

@@ -59,6 +59,7 @@ _ID = re.compile(rb"(\d{8}-\d{6})\.(\d{9})-[A-Za-z0-9._-]{1,64}")
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _EACH = 1024
 """Bytes that each version counts besides its content, so that the number of empty ones is bounded, too."""
+_MIN_GUARANTEED = 1 << 20
 _GUARANTEED_SHARE = 10
 """Last versions don't give way to the tree's files while they take no more than this part of the file system."""
 _FEW = 8
@@ -144,11 +145,12 @@ class Versions:
         if self.keep_ns <= 0 and self.deleted_ns <= 0:
             return 0
         known = self._retention(beneath)
-        return known.cost if self.brief else max(known.earlier_cost, known.cost - disk_size // _GUARANTEED_SHARE)
+        guaranteed = max(disk_size // _GUARANTEED_SHARE, _MIN_GUARANTEED)
+        return known.cost if self.brief else max(known.earlier_cost, known.cost - guaranteed)
 
     def give_up(self, beneath: Beneath, disk_size: int, wanted: int) -> None:
         """Free so many bytes of the `surplus`. Never raises OSError."""
-        if freed := min(wanted, self.surplus(beneath, disk_size)):
+        if (freed := min(wanted, self.surplus(beneath, disk_size))) > 0:
             self._evict(beneath, self._retention(beneath).cost - freed, time.time_ns())
 
     def _evict(self, beneath: Beneath, limit: int, now_ns: int) -> None:

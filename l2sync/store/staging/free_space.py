@@ -51,7 +51,7 @@ class _Room(NamedTuple):
 
     @property
     def margin(self) -> int:
-        return min(self.size // _MARGIN_SHARE, _MAX_MARGIN)
+        return margin_of(self.size)
 
 
 class _Need(NamedTuple):
@@ -64,11 +64,15 @@ class _Need(NamedTuple):
 
 
 class _Admission(NamedTuple):
-    """``shortfall``: the fewest further bytes with which a refused file would fit; None if none lacks bytes."""
+    """``shortfall``: the fewest further bytes with which a refused file would fit; None if none lacks bytes.
+
+    ``deficit``: the bytes that have to be freed for the admitted files.
+    """
 
     reserved: int
     refused: dict[TreePath, str]
     shortfall: int | None
+    deficit: int
 
 
 _trees = WeakValueDictionary[Path, "Reservations"]()
@@ -135,10 +139,7 @@ class Reservations:
         """Free no more than admits further files: one that would not fit anyway must not empty the caches."""
         with _lock:
             room = _room(area)
-        surplus, admission = self._surplus(beneath, room), self._admit(room, needs)
-        if admission.shortfall is not None and admission.shortfall <= surplus:
-            lacking = sum(need.size for need in needs if need.path in admission.refused and need.size <= surplus)
-            self.free_caches(beneath, room.size, max(lacking, admission.shortfall))
+        self.free_caches(beneath, room.size, self._admit(room, needs, self._surplus(beneath, room)).deficit)
 
     def _needs(self, entries: Sequence[Entry]) -> list[_Need]:
         rows, needs = self._index.rows(entry.path for entry in entries), []
@@ -148,14 +149,16 @@ class Reservations:
             needs.append(_Need(size - (before or 0) > SMALL, before is None, size + FILE_OVERHEAD, entry.path))
         return sorted(needs)
 
-    def _admit(self, room: _Room, needs: list[_Need]) -> _Admission:
+    def _admit(self, room: _Room, needs: list[_Need], freeable: int = 0) -> _Admission:
+        """``freeable``: bytes that count as free, too."""
+        deficit = 0
         reserved, inodes, refused, shortfalls = 0, room.inodes, dict[TreePath, str](), list[int]()
         floor = self._floor(room)
         for need in needs:
             is_edit = not (need.is_large or need.is_new)
             free = (room.free if is_edit else room.available) - reserved
             margin = floor if is_edit else room.margin if need.is_large else room.margin // 2
-            if (shortfall := need.size + margin - free) > 0:
+            if (shortfall := need.size + margin - free) > freeable:
                 shortfalls.append(shortfall)
                 refused[need.path] = (
                     f"no space for it: it needs {amount(need.size)}, {amount(max(free, 0))} are free, "
@@ -165,7 +168,8 @@ class Reservations:
                 refused[need.path] = "no space for it: its file system has too few free inodes"
             else:
                 reserved, inodes = reserved + need.size, inodes - 1
-        return _Admission(reserved, refused, min(shortfalls, default=None))
+                deficit = max(deficit, shortfall)
+        return _Admission(reserved, refused, min(shortfalls, default=None), deficit)
 
     def _floor(self, room: _Room) -> int:
         """The bytes that edits leave free: a quarter of the margin, or half of what other programs have left."""
@@ -173,6 +177,18 @@ class Reservations:
         if not floor // 2 <= room.free <= 2 * floor:  # no edit has gone that far
             floor = self._floors[room.device] = max(room.free, 0) // 2
         return min(floor, room.margin // 4)
+
+
+def margin_of(disk_size: int) -> int:
+    """The bytes that large files leave free on a file system."""
+    return min(disk_size // _MARGIN_SHARE, _MAX_MARGIN)
+
+
+def fits(directory: int, size: int) -> bool:
+    """Whether so many bytes can be written at once in an open directory, above the margin. Raises OSError."""
+    with _lock:
+        room = _room(directory)
+    return size + FILE_OVERHEAD <= room.available - room.margin
 
 
 def _room(directory: int, exact: bool = True) -> _Room:

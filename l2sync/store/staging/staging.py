@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import contextlib
+import errno
 import os
 import secrets
 from collections import OrderedDict
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from itertools import takewhile
-from typing import NamedTuple
+from typing import NamedTuple, TypeAlias
 
 from blake3 import blake3
 
@@ -36,6 +37,7 @@ _WRITEBACK = 16 << 20
 _NO_OWNER = 0xFFFFFFFF
 _CREATE = os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
 _WRITE = os.O_RDWR | os.O_NOFOLLOW | os.O_CLOEXEC
+_Reserve: TypeAlias = Callable[["StagedBatch", int, Sequence[Entry]], dict[TreePath, str]]
 
 
 class StagedFile:
@@ -71,7 +73,9 @@ class StagedBatch:
     A chunk is missing until it is written to all of its places. A file gets its attributes with its last chunk.
     """
 
-    def __init__(self, beneath: Beneath, label: str) -> None:
+    def __init__(self, beneath: Beneath, label: str, reserve_space: _Reserve | None = None) -> None:
+        """``reserve_space``: `Reservations.reserve`, for copies. None: a user has asked for them."""
+        self._reserve_space = reserve_space
         self.label = f"{label}.{secrets.token_hex(8)}"
         """Name of the batch's directories and of its journal.
 
@@ -274,6 +278,8 @@ class StagedBatch:
     def copy_open(self, entry: Entry, source: int, size: int) -> StagedFile:
         """Stage a copy of an open file, which shares its blocks if the file system can. Raises OSError, EOFError."""
         file = StagedFile(entry, self.fresh_name(), 0, self.at(entry.path))
+        if self._reserve_space is not None and (refused := self._reserve_space(self, file.area, [entry])):
+            raise OSError(errno.EFBIG, refused[entry.path])  # ENOSPC would make the tree count as full
         with opened(os.open(file.name, _CREATE, 0o600, dir_fd=file.area)) as fd:
             copy_all(source, fd, size)
             give_open(entry, fd, self.beneath.system(entry.path).xattrs)

@@ -7,12 +7,15 @@ import random
 import shutil
 import subprocess
 
+import msgspec
 import pytest
 
 from l2sync.base.time_units import DAY
-from l2sync.store.tree_store import has_room_again
+from l2sync.store.tree_store import has_room_again, retention_warnings
 from tests.rig.file_systems import MB, mounted
 from tests.rig.replica import Replica
+
+from .test_mounted_files import container
 
 pytestmark = pytest.mark.root
 
@@ -98,7 +101,43 @@ def test_kept_versions_give_way_down_to_a_tenth_but_not_to_what_can_never_fit(re
     take(b, a, a.scan())
     assert list(take(b, a, write(a, 36 * MB, "huge"))) == [b"huge"] and len(b.store.history.versions()) == 15
     assert not take(b, a, write(a, 30 * MB, "new")) and 1 <= len(b.store.history.versions()) <= 3
-    assert "kept versions reach back" in b.store.warnings[0]
+    assert "kept versions reach back" in retention_warnings(b.store)[0]
+
+
+def test_versions_give_up_no_more_than_is_lacking(replica, small):
+    a, b = replica("a"), small("b", keep_versions_ns=DAY)
+    take(b, a, write(a, 15 * MB, "report"))
+    (a.root / "report").unlink()
+    for _ in range(6):
+        take(b, a, write(a, MB, "log"))
+    assert not take(b, a, write(a, free(b) - MB, "new")) and b.store.history.versions()[0].path == b"report"
+
+
+def test_versions_give_way_to_other_programs(replica, small):
+    a, b = replica("a"), small("b", keep_versions_ns=DAY)
+    take(b, a, write(a, 2 * MB, *map(str, range(18))))
+    for number in range(18):
+        (a.root / str(number)).unlink()
+    take(b, a, a.scan())
+    for number in range(14):
+        assert b.store.health() is None
+        (b.root.parent / str(number)).write_bytes(bytes(2 * MB))
+    assert b.store.history.versions()
+
+
+def test_a_copy_of_a_local_file_needs_space_too(replica, small):
+    a, b = replica("a"), small("b")
+    take(b, a, write(a, 20 * MB, "large"))
+    copy = msgspec.structs.replace(b.entries[b"large"], path=b"copy")
+    assert "no space for it" in b.commit((9, 1), [copy]).failed[b"copy"] and (b.root / ".l2sync/ballast").exists()
+
+
+def test_a_large_mounted_file_is_deleted_without_a_copy(replica, small, tmp_path):
+    a, b = replica("a"), small("b", keep_versions_ns=DAY)
+    take(b, a, write(a, 25 * MB, "large"))
+    with container(b.root / "large", tmp_path / "point"):
+        (a.root / "large").unlink()
+        assert not take(b, a, a.scan()) and not (b.root / "large").exists()
 
 
 @pytest.mark.parametrize("kind", ["ext4", "tmpfs"])

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shutil
 import subprocess
+import time
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -72,6 +73,20 @@ def test_a_write_to_the_replaced_file_is_kept_and_named_and_spoils_no_version(pa
     assert kept == ["first"] * bool(b.options.keep_versions_ns)
     place.unlink()
     assert notices(b) == [] and not any((b.root / ".l2sync/aside").iterdir())
+
+
+def test_a_container_is_seen_that_has_the_mount_ids_of_an_earlier_one(pair, tmp_path, monkeypatch):
+    _, b = pair
+    (tmp_path / "other").touch()
+    now = time.monotonic_ns
+    for turn in range(1, 6):
+        with container(tmp_path / "other", tmp_path / "point"):
+            assert notices(b) == []
+            monkeypatch.setattr(time, "monotonic_ns", lambda turn=turn: now() + turn * 3 * 10**9)
+            assert notices(b) == []
+        time.sleep(0.1)  # the kernel frees the ids later
+        with container(b.root / "my conf/app.ini", tmp_path / "point"):
+            assert len(notices(b)) == 1
 
 
 def test_a_file_that_a_local_editor_replaces_is_named(pair, tmp_path):

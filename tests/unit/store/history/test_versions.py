@@ -27,6 +27,7 @@ from l2sync.store.history import versions
 from l2sync.store.history.kept import Kept
 from l2sync.store.history.restore_directories import CannotRestore
 from l2sync.store.staging import swap
+from l2sync.store.tree_store import retention_warnings
 from tests.rig.replica import Replica, differences
 
 Pair = tuple[Replica, Replica]
@@ -352,7 +353,7 @@ def test_a_busy_file_pushes_out_its_own_versions_and_the_status_says_so(keeping:
         b.mirror(a)
     texts = [text[:5] for _, text in kept(b)]
     assert len(texts) == 4 and (texts[0], texts[1], texts[-1]) == ("first", "00000", "66666")
-    (warning,) = b.store.warnings
+    (warning,) = retention_warnings(b.store)
     assert "each path's last one 1 day" in warning and "such as log are thinned" in warning
 
 
@@ -367,9 +368,9 @@ def test_the_oldest_last_versions_go_first_and_the_status_says_how_far_back_they
     b.reopen()
     now = time.time_ns()
     monkeypatch.setattr(time, "time_ns", lambda: now + DAY // 8)
-    assert b.store.warnings[0].startswith("kept versions reach back 3 h, not 1 day: raise keep_versions_size")
+    assert retention_warnings(b.store)[0].startswith("kept versions reach back 3 h, not 1 day: make room")
     monkeypatch.setattr(time, "time_ns", lambda: now + DAY)
-    assert b.store.warnings == ()
+    assert retention_warnings(b.store) == ()
 
 
 def test_what_has_expired_goes_with_its_directories(keeping: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
