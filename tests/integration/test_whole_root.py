@@ -79,3 +79,11 @@ def test_the_sync_goes_on_and_the_history_stays_and_is_closed_again(cluster: Mak
     made.flush()
     assert history(a) == history(b) == before
     assert [agent.ask("status", "--check").returncode for agent in made.agents] == [0, 0]
+
+
+def test_a_copy_that_takes_the_place_of_the_root_is_watched(cluster: Make) -> None:
+    made = with_history(cluster)
+    a = made.agents[0]
+    with a.stopped():  # or it may find no root, and pause
+        subprocess.run("cp -a tree new && mv tree old && mv new tree", shell=True, cwd=a.place, check=True)
+    assert goes_on(made, "first") and goes_on(made, "second")

@@ -364,7 +364,7 @@ class TreeWatch:
     def _ask_store(self) -> tuple[str | None, bool, list[str], bool]:
         """Check the tree. It runs in the worker's thread.
 
-        Returns the reason why the tree can't be used (or None), whether a mount in it has changed or a missing
+        Returns the reason why the tree can't be used (or None), whether its root or a mount has changed or a missing
         account has appeared, what was repaired in the private directory, and whether a refused file would fit.
         """
         store = self.tree_executor.store
@@ -373,5 +373,8 @@ class TreeWatch:
                 self.tree_executor.forget({})
             except Paused as error:
                 reason = reason_of(error)
-        rescan = reason is None and (store.remounted() or store.accounts_added())
+        watcher = self.watcher
+        rescan = reason is None and (
+            store.remounted() or store.accounts_added() or (watcher is not None and watcher.has_lost_root())
+        )
         return reason, rescan, store.take_news(), reason is None and has_room_again(store)

@@ -24,6 +24,7 @@ from l2sync.store.fs.openat import DIRECTORY
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.ignore.matcher import IgnoredDirectories
 from l2sync.store.root.mounts import View
+from l2sync.store.root.root_identity import identity_at
 
 GONE = errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.EXDEV, errno.EACCES
 _FEW = 200
@@ -80,6 +81,7 @@ class Watcher(ABC):
 
         ``mounts``: gives what is mounted within the tree, as last found.
         """
+        self._root = root
         self._beneath = Beneath(root)
         self._mounts = mounts
         self._ignored = ignored
@@ -111,6 +113,10 @@ class Watcher(ABC):
     def warning(self) -> str | None:
         """What an administrator should do; None if nothing."""
         return None
+
+    def has_lost_root(self) -> bool:
+        """Whether another directory has the root's path now. Nothing in that one is reported. Raises OSError."""
+        return identity_at(self._root) != self._beneath.identity
 
     def fileno(self) -> int:
         """The descriptor that the event loop waits for."""
