@@ -30,7 +30,7 @@ from .live_databases import LiveDatabases
 from .options import TreeOptions
 from .root.ballast import SIZE as BALLAST_SIZE
 from .root.ballast import restore_ballast
-from .root.marker import MARKER
+from .root.marker import MARKER, hide_from_git
 from .root.mounts import Mounts, View
 from .root.privileges import Privileges
 from .root.root_guard import Paused, RootGuard
@@ -157,6 +157,11 @@ class TreeStore:
         if self._batches.any_staged:  # until `health`, so that no later batch overtakes them
             self.guard.suspended = "other users could reach its staged files, which are fetched again"
 
+    def _restore_extras(self, beneath: Beneath) -> None:
+        """Make the files of the private directory that the sync itself doesn't need."""
+        hide_from_git(beneath.home)
+        restore_ballast(beneath.home, self.room[0])
+
     def _begin(self) -> None:
         beneath = self.guard.check()
         if self.guard.fallen_back():
@@ -166,7 +171,7 @@ class TreeStore:
             self._access.recover(beneath)
         self._batches.interrupted.take_adopted()  # the node has not read the index yet, so it learns them from there
         self._mounts.remounted()
-        restore_ballast(beneath.home, self.room[0])
+        self._restore_extras(beneath)
 
     @property
     def replica(self) -> int:
@@ -217,7 +222,7 @@ class TreeStore:
                 if (lacking := 2 * margin_of(size) - free) > 0:  # other programs need space, too
                     self._versions.give_up(beneath, size, lacking)
                 self._versions.evictions.save()
-                restore_ballast(beneath.home, self.room[0])
+                self._restore_extras(beneath)
                 if self.open_files.writers.recheck(beneath, MARKER):
                     with self._access.trusted():
                         pass  # entering the tree probes its file systems

@@ -79,11 +79,29 @@ def test_the_sync_goes_on_and_the_history_stays_and_is_closed_again(cluster: Mak
     made.flush()
     assert history(a) == history(b) == before
     assert [agent.ask("status", "--check").returncode for agent in made.agents] == [0, 0]
+    assert a.ask("restore", str(a.tree / "key1")).returncode == 0
+    made.flush()
+    assert (b.tree / "key1").read_text() == "secret" and not shows_a_secret(a) and not shows_a_secret(b)
 
 
-def test_a_copy_that_takes_the_place_of_the_root_is_watched(cluster: Make) -> None:
+@pytest.mark.parametrize("command", ["rm -r .l2sync", "cp -a . ../new && mv ../tree ../old && mv ../new ../tree"])
+def test_a_host_that_loses_its_conflict_copies_takes_none_from_another(cluster: Make, command: str) -> None:
     made = with_history(cluster)
-    a = made.agents[0]
-    with a.stopped():  # or it may find no root, and pause
-        subprocess.run("cp -a tree new && mv tree old && mv new tree", shell=True, cwd=a.place, check=True)
+    a, b = made.agents
+    before = history(b)
+    with a.stopped():
+        subprocess.run(command, shell=True, cwd=a.tree, check=True)
     assert goes_on(made, "first") and goes_on(made, "second")
+    made.flush()
+    assert wait(lambda: history(a)[1] == before[1]) and history(b) == before
+    assert a.ask("resolve", "www", "--keep", "newest").returncode == 0
+    made.flush()
+    assert history(a)[1] == history(b)[1] == []
+
+
+def test_git_takes_nothing_of_the_history(cluster: Make) -> None:
+    a = with_history(cluster).agents[0]
+    listed = subprocess.check_output(
+        "git init -q && git add -A && git clean -fd && git ls-files", shell=True, cwd=a.tree
+    )
+    assert listed == b"page\n" and history(a)[0] == ["secret"]

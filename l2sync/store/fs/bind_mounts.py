@@ -26,7 +26,7 @@ _MAX_PROBED = 256
 _RECENT = 8
 """After a full scan, so many processes with the highest ids count as new."""
 _MAX_TABLE, _MIN_TABLE, _BUDGET = 1 << 20, 16 << 10, 8 << 20
-"""Bytes that are read of a table; fewer once the budget is used up, until the next full scan. Any user can make more."""
+"""Bytes that are read of a table; fewer once the budget of a full scan is used up, since any user can make more."""
 _MAX_MOUNTS = 1024
 """Of one namespace."""
 _BOUND = re.compile(rb"^(\d+) \d+ (\S+) (/\S+) (\S+) ", re.MULTILINE)

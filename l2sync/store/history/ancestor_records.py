@@ -4,14 +4,15 @@ A record is a file, named by a hash of the version's path and ID. It is written 
 removed after it. Equal records are hard links of one file. A missing or damaged record counts as unknown (decision
 131).
 
-Format: the byte 1; then for the root and each directory down to the version, mode, uid, gid and the lengths of its two
-access control lists (each a big-endian u32), followed by these lists.
+Format: the byte 1; then for the root and each directory down to the version, and for a file itself, mode, uid, gid and
+the lengths of its two access control lists (each a big-endian u32), followed by these lists.
 """
 
 from __future__ import annotations
 
 import contextlib
 import os
+import stat
 import struct
 from collections.abc import Iterable, Mapping
 
@@ -19,7 +20,6 @@ from blake3 import blake3
 
 from l2sync.base.bounded_dict import BoundedDict
 from l2sync.modtree import ROOT, Kind, TreePath, parent
-from l2sync.modtree.acl import ACCESS_ACL
 from l2sync.store.fs.access import Access
 from l2sync.store.fs.chunker import READ
 from l2sync.store.fs.descriptor import opened
@@ -70,15 +70,16 @@ class RecordBuilder:
             record = self._built[level] = record + _pack(self._access(level))
         return record
 
-    def of_file(self, path: TreePath) -> bytes:
-        """The record of a file. It ends with the file's own permissions if its kept version may lack their list."""
+    def of_file(self, path: TreePath, status: os.stat_result) -> bytes:
+        """The record of a file or link. A file's ends with its own permissions, which a `chmod -R` may change."""
         record = self.of_directory(parent(path))
-        system = self._beneath.system(path)
-        if not system.nested and system.xattrs.keeps(ACCESS_ACL):
+        if not stat.S_ISREG(status.st_mode):
             return record
         row = self._index.row(path)
-        own = indexed_access(row) if row is not None and row.kind is Kind.FILE else None
-        return record + _pack(own) if own is not None and own.acl else record
+        indexed = indexed_access(row) if row is not None and row.kind is Kind.FILE else None
+        if indexed is not None and indexed.acl:  # the kept version may lack the list
+            return record + _pack(indexed)
+        return record + _pack(Access(stat.S_IMODE(status.st_mode), status.st_uid, status.st_gid))
 
     def _access(self, path: TreePath) -> Access:
         row = self._index.row(path)

@@ -9,7 +9,7 @@ from __future__ import annotations
 import contextlib
 import os
 import stat
-from collections.abc import Iterable
+from collections.abc import Iterable, Set
 from pathlib import Path
 
 from l2sync.modtree import COPY_MARK, TreePath, child_path, has_copy_name, name, parent
@@ -18,6 +18,8 @@ from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.file_handle import set_time
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import DIRECTORY, RENAME_NOREPLACE, rename_beneath, stat_beneath
+from l2sync.store.fs.stat import signed_ctime
+from l2sync.store.fs.statx import birth_time
 from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.index.index import Index
 from l2sync.store.private_area import COPIES, COPY_AREA
@@ -55,6 +57,24 @@ def place_all_copies(beneath: Beneath, index: Index, reported: Iterable[TreePath
         for system in beneath.systems:
             if system.has_copy_area:
                 _clean(system, used, beneath.copies_aside)
+
+
+def lost_with_area(beneath: Beneath, index: Index, missing: Set[TreePath]) -> set[TreePath]:
+    """Those of the missing paths that are copies which vanished with the whole copy area, while their directory stays.
+
+    A command over the root has done that, such as `rsync --delete`, or the tree was copied. Nobody chose against them.
+    """
+    copies = [path for path in missing if has_copy_name(path) and parent(path) not in missing]
+    lost = set[TreePath]()
+    for path, row in index.rows(copies).items() if beneath.copies_aside and copies else ():
+        try:
+            with opened(beneath.system(path).open(COPY_AREA, DIRECTORY)) as area:
+                is_lost = 0 < (signed_ctime(row.signature) or 0) < birth_time(area)
+        except OSError:
+            is_lost = True
+        if is_lost and row.alive:
+            lost.add(path)
+    return lost
 
 
 def locate_copies(root: Path, mounts: View, paths: Iterable[TreePath]) -> dict[TreePath, bytes]:

@@ -197,7 +197,8 @@ class _Restorer:
         if standing is not None and self._keeping.too_large(standing):
             raise CannotRestore("the file there is larger than keep_versions_size: move it away first")
         with opened(self._beneath.open(parent(kept.place), DIRECTORY)) as place:
-            entry = _within(self._entry(kept, place), tombstone)
+            own = read_record(self._beneath, kept.place)[len(levels) :]
+            entry = _within(_as_kept(self._entry(kept, place), own), tombstone)
             if lost_acl := tombstone is not None and self._had_other_acl(tombstone, entry):
                 xattrs = tuple(one for one in entry.xattrs if one[0] != ACCESS_ACL)
                 entry = msgspec.structs.replace(_for_owner(entry), xattrs=xattrs)
@@ -303,6 +304,14 @@ class _Restorer:
             target = held.target() if kept.kind is Kind.LINK else b""
         size = status.st_size if kept.kind is Kind.FILE else 0
         return with_attributes(Entry(path=kept.path, kind=kept.kind, size=size, target=target), status, xattrs)
+
+
+def _as_kept(entry: Entry, recorded: Sequence[Access]) -> Entry:
+    """The entry without the rights that a command over the whole root has given its kept version since."""
+    if not recorded or entry.kind is not Kind.FILE or (own := recorded[0]) == (now := Access.of(entry)):
+        return entry
+    xattrs = tuple(one for one in entry.xattrs if one[0] != ACCESS_ACL or now.acl == own.acl)
+    return msgspec.structs.replace(entry, mode=entry.mode & own.mode, uid=own.uid, gid=own.gid, xattrs=xattrs)
 
 
 def _within(entry: Entry, tombstone: Entry | None) -> Entry:

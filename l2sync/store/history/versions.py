@@ -251,7 +251,7 @@ class Keeping:
         if kind is None or kind not in _KEPT or status.st_nlink > 1 or self.too_large(status):
             return False
         place = self._directory(TreePath(AREA + b"/" + path))
-        now, record = time.time_ns(), self._builder.of_file(path)
+        now, record = time.time_ns(), self._builder.of_file(path, status)
         while True:
             kept = Kept(path, _id(now, author), kind, status.st_size, status.st_mtime_ns, now, cost + len(record))
             try:

@@ -19,6 +19,7 @@ from l2sync.store.private_area import check_empty, check_private
 
 _ID = b"id"
 _ASIDE = b"id.new"
+_GITIGNORE = b".gitignore"
 MARKER = PRIVATE + b"/" + _ID
 MARK = re.compile(rb"(within )?[0-9a-f]{32}( \d+)?")
 """Also matches the marker of a file system that was mounted within a tree."""
@@ -44,6 +45,13 @@ def write_mark(system: System, text: bytes) -> None:
     """Write a file system's marker, durably. Makes the private directory if it is missing. Raises NotOurs, OSError."""
     make_private(system)
     replace_file(_ID, system.private, text + b"\n")
+
+
+def hide_from_git(system: System) -> None:
+    """Keep `git add` in the root from taking kept versions into a repository that users can read. Never raises."""
+    with contextlib.suppress(OSError):
+        if not os.access(_GITIGNORE, os.F_OK, dir_fd=system.private):
+            replace_file(_GITIGNORE, system.private, b"*\n")
 
 
 def replace_file(child: bytes, directory: int, content: bytes) -> None:

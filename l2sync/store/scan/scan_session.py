@@ -15,7 +15,7 @@ from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.stat import signed_inode
 from l2sync.store.fs.timestamp_granularity import flag_if_racy
 from l2sync.store.fs.tree_root import Beneath
-from l2sync.store.history.copy_placement import place_all_copies, place_copies
+from l2sync.store.history.copy_placement import lost_with_area, place_all_copies, place_copies
 from l2sync.store.history.quarantine import clear_transit
 from l2sync.store.history.versions import Versions
 from l2sync.store.ignore.matcher import IgnoredDirectories, IgnoreMatcher
@@ -366,7 +366,9 @@ class ScanSession:
         deferred = deferrals(found, request.deferred, time.monotonic_ns())
         waits = deferred or (paths is not None and request.deferred.keys() - paths)
         found.moved = self._identities.scanned(found, complete=not (self.unreadable or waits))
-        unwitnessed, retracted = self._unwitnessed(found), self._old_names.retracted
+        missing = {seen.path for seen in found.observations if seen.deleted} if beneath.copies_aside else set()
+        unwitnessed = self._unwitnessed(found) | lost_with_area(beneath, self._index, missing)
+        retracted = self._old_names.retracted
         return ScanReport(portable, more, deferred, dict(self.unreadable), unwitnessed, found, logs, retracted)
 
     def _update_carried(self, beneath: Beneath) -> None:

@@ -528,7 +528,7 @@ def test_records_go_with_their_versions(two: Pair, monkeypatch: pytest.MonkeyPat
     for number in range(20):
         (a.root / f"top/closed/{number}").write_text("x")
     delete(a, b)
-    assert len(records(b)) == 23 and len({one.stat().st_ino for one in records(b)}) == 2
+    assert len(records(b)) == 23 and len({one.stat().st_ino for one in records(b)}) == 4
     shutil.rmtree(b.root / ".l2sync/versions/top/closed/sub")  # as an administrator may
     b.scan()
     assert len(records(b)) == 21
