@@ -34,6 +34,8 @@ _NEAR = 10 * MS
 """A shorter round trip (ns) is mostly the time that the receiver takes to answer. Meanwhile frames fill its buffer."""
 _PROBE_AFTER = 500 * MS
 """A closed window lets a frame through this often (ns). If all that was on its way is lost, no report would open it."""
+_OUTAGE = 250 * MS
+"""If nothing arrives for so long (ns), that is no congestion."""
 _LEAST_FRAMES = 8
 """A round with fewer frames tells nothing of losses."""
 _BATCHES = 16
@@ -103,8 +105,8 @@ class _Receiver:
     elapsed: int = 0
     behind_since: int | None = None
     heard: int = 0
-    probed: bool = False
-    """Whether a closed window was probed since it last made progress."""
+    stalled_since: int | None = None
+    """Since when (ns) it is known to get nothing of what is on its way."""
     lost_at: int = 0
     capacity: float = 0.0
     """When (ns) it last had a round with more losses than usual, and the bytes per second that it got then."""
@@ -207,9 +209,11 @@ class Pacer:
         at = bisect_right(self._serials, report.last_serial)
         if at and self._totals[at - 1] > receiver.seen:
             receiver.seen = self._totals[at - 1]
-            if receiver.probed:  # what an outage has swallowed tells nothing of the rate
-                receiver.probed = False
-                receiver.by_batch.clear()
+            if receiver.stalled_since is not None and now - receiver.stalled_since >= _OUTAGE:
+                receiver.by_batch.clear()  # what an outage has swallowed tells nothing of the rate
+            receiver.stalled_since = None
+        elif receiver.stalled_since is None and receiver.seen < self.sent_bytes:
+            receiver.stalled_since = now
         sent = self._by_batch.get(report.batch)
         if sent is None:
             return
@@ -322,7 +326,7 @@ class Pacer:
         if left <= 0 and now - self._sent_at >= _PROBE_AFTER:
             left = 1
             for receiver in self._receivers.values():
-                receiver.probed = True
+                receiver.stalled_since = self._sent_at
         if left <= 0:
             # A report opens the window. Look again even without one, since a lagging receiver may be what closes it.
             self._ready_at = now + self.look_again
