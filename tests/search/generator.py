@@ -52,7 +52,7 @@ FAULTS = {
 }
 """The operations, each with its weight."""
 OPERATIONS = {*CHANGES, *COMMANDS, *FAULTS, "unpack", "odd", "mkfifo", "decide", "snapshot"} - {"remake"}
-OPERATIONS |= {"churn", "tighten", "mount", "jam", "boot", OUTAGE}
+OPERATIONS |= {"churn", "tighten", "mount", "jam", "boot", "wipe", OUTAGE}
 """All that a scenario may have."""
 _MODES = (0o700, 0o700, 0o755, 0o755, 0o750)
 _GROUP_MODES = (0o750, 0o750, 0o750, 0o755, 0o700)
@@ -61,6 +61,8 @@ _USERS = (1001, 1002, 1003)
 _GAPS_MS = (0, 0, 1, 5, 20, 45, 52, 55, 60, 100, 130, 300, 300, 1000, 2500)
 """Most are near the time in which a change is scanned and sent."""
 _OUTAGES_MS = (1, 1, 50, 300, 300, 1000, 2500, 2500, 4000, 4000, 4000, 6000, 12_000, 22_000)
+_OF_HISTORY = ("unpack", "snapshot", "reinstall", "clone")
+"""These need the marker or the kept versions, which a wipe destroys."""
 _PACES = (70, 150, 400)
 _MAX_OPERATIONS = 30
 _PERMISSIONS = 0.15
@@ -74,7 +76,7 @@ _FIFOS = 0.06
 _HASHING = 0.06
 """The share of scenarios in which most files are large enough to be hashed in the background."""
 _SERVERS = 0.15
-"""The share of scenarios with a busy file, endless conflicts, a tight disk, a mounted file, a bad card or a boot."""
+"""The share of scenarios with an episode of `_on_a_server`."""
 _TRANSFERS = 0.005
 """The share of scenarios in which a small write meets a transfer that lasts far longer than the write may take."""
 
@@ -127,7 +129,7 @@ def _on_a_server(scenario: Scenario, rng: Random) -> Scenario:
     files = [op.path for op in scenario.initial if op.do == "write"] or ["a"]
     gap = partial(rng.choice, _GAPS_MS)
     initial: tuple[Operation, ...] = ()
-    match rng.choice(("busy", "duel", "tight", "mount", "mount", "jam", "standby", "boot")):
+    match rng.choice(("busy", "duel", "tight", "mount", "mount", "jam", "standby", "boot", "wipe")):
         case "busy":
             scenario = replace(scenario, versions_kib=rng.choice((30, 60, 100)))
             churn = Operation("churn", host, "busy", n=rng.randint(6, 12), ms=150, after_ms=gap())
@@ -155,6 +157,9 @@ def _on_a_server(scenario: Scenario, rng: Random) -> Scenario:
             return Scenario(scenario.seed, scenario.hosts, (), (large, jam, small), rate_mbit=10, standby=True)
         case "boot":
             episode = [Operation("boot", host, n=rng.randint(1, 3), ms=rng.choice(_OUTAGES_MS[3:]), after_ms=gap())]
+        case "wipe" if not any(op.do in _OF_HISTORY for op in (*scenario.initial, *scenario.operations)):
+            scenario, edit = replace(scenario, aside=True), Operation("write", host, rng.choice(files))
+            episode = [edit, replace(edit, host=other), Operation("wipe", host, after_ms=gap())]
         case _:
             mount = Operation("mount", host, rng.choice(files), n=rng.randrange(2), ms=rng.choice((300, 2500, 7000)))
             episode = [mount, Operation(rng.choice(("write", "save", "remove")), other, mount.path, after_ms=gap())]

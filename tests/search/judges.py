@@ -138,6 +138,7 @@ class Loss(Judge):
             act
             for act in self.record.acts
             if act.before is not None and not same_content(act.before, act.after) and act not in self.record.found
+            if act not in self.record.wiped
         ]
         for act in self.record.acts:
             if act.after is None or act.after.kind == "dir" or same_content(act.before, act.after):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 from collections import Counter
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager
@@ -337,6 +338,17 @@ class Faults:
         self._host.full, self._host.tight_since = False, None
         self._disk.set_free(0, None)
         self._disk.set_free(1, None)
+
+    async def wipe(self, op: Operation) -> None:
+        """Remove the private directory, as `rsync --delete` onto the root does. Only what no other host has is lost."""
+        host, record = self._host, self._world.record
+        if host.released:
+            return
+        with self._world.trouble(host, "wiped"):
+            shutil.rmtree(self._disk.root / disk.PRIVATE, ignore_errors=True)
+            wiped = [act for act in self._world.user_acted(host) if act.before is not None]
+            elsewhere = [state for one in record.disks for state in one.view.values()]
+            record.wiped.update(act for act in wiped if act.before in elsewhere)
 
     async def snapshot(self, op: Operation) -> None:
         host, world = self._host, self._world

@@ -98,6 +98,8 @@ class Record:
         """The writes that were `replaced_unsent` in a restored snapshot, each with the time of the rollback."""
         self.restored: set[Act] = set()
         """The held deletions that a restore had to undo, and has undone."""
+        self.wiped: set[Act] = set()
+        """The removals of copies with a whole private directory, which must not spread to other hosts."""
         self.found: set[Act] = set()
         """The acts that a host made before it first joined."""
 
