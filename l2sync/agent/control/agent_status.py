@@ -16,8 +16,6 @@ from l2sync.link.ethernet.interfaces import port_fault
 from l2sync.native import DATA_PATH
 from l2sync.schema.positions import LagInfo, TreePositions
 from l2sync.schema.status import ProblemInfo, Status, TreeInfo
-from l2sync.store import TreeStore
-from l2sync.store.tree_store import mount_notices, retention_warnings
 
 from .health import judge
 from .quorum_requests import QuorumRequests
@@ -25,7 +23,6 @@ from .quorum_requests import QuorumRequests
 _STARTED = int(time.time())
 """When this process started, roughly (s since 1970)."""
 _PORT_CHECK_INTERVAL_NS = 2_000_000_000
-_MAX_MOUNTS_NAMED = 5
 
 ReportPositions = Callable[[str, Collection[str], int], TreePositions]
 """Says who holds which positions of a tree: see `PositionTracker.report`."""
@@ -91,8 +88,8 @@ class AgentStatus:
             others.append(ProblemInfo("quorum", problem))
         others += self._quorum.majority_problems()
         others += self._lease_problems()
-        for name, executor in self._driver.tree_executors.items():
-            others += (ProblemInfo("mounted", f"{name}: {text}", name) for text in _of_mounts(executor.store, True))
+        for name, watch in self._watches.items():
+            others += (ProblemInfo("mounted", f"{name}: {text}", name) for text in watch.mount_faults)
         return judge(told, (*self._hindrances(status), *unseen), warnings=others)
 
     def _lease_problems(self) -> Iterable[ProblemInfo]:
@@ -173,7 +170,7 @@ class AgentStatus:
         free, size = store.room
         own: dict[str, object] = {"watch": watch.way, "privileged": store.trust.privileged}
         own |= {
-            "warnings": (*store.warnings, *retention_warnings(store), *_of_mounts(store, False)),
+            "warnings": (*store.warnings, *watch.advice),
             "disk_free": free,
             "disk_size": size,
         }
@@ -181,11 +178,3 @@ class AgentStatus:
         if owed is not None and tree.state in ("in sync", "partial"):
             own["state"] = "syncing"
         return replace(tree, **own)
-
-
-def _of_mounts(store: TreeStore, faults: bool) -> list[str]:
-    """The first notices of bind-mounted files: those that are faults, or the others."""
-    texts = [str(one) for one in mount_notices(store) if one.is_fault is faults]
-    if len(texts) > _MAX_MOUNTS_NAMED:
-        texts[_MAX_MOUNTS_NAMED:] = [f"and {len(texts) - _MAX_MOUNTS_NAMED:,} more mounted files; see l2sync why PATH"]
-    return texts

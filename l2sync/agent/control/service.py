@@ -264,7 +264,8 @@ class ControlService:
                 if tree_executor.store.options.copies_aside:  # no watcher reports changes in the copy area
                     await self.watches[name].scan(self.driver.node.conflicts(name), at_once=True)
             path = place[1] if place is not None else ROOT
-            conflicts = list(wanted(self.driver.node.in_conflict(name), path, query.keep))
+            if not (conflicts := list(wanted(self.driver.node.in_conflict(name), path, query.keep))):
+                continue
             with unguarded(self.driver.node.trees[name].deletion_guard.resolved, conflicts):
                 for conflict in conflicts:
                     settled, paths = await settle(tree_executor, self.roots[name], conflict, query.keep, me, path)

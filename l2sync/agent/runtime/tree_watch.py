@@ -22,7 +22,8 @@ from l2sync.modtree import Entry, TreePath
 from l2sync.node.api.events import SpaceFreed
 from l2sync.store import Debouncer, Paused, Touched, Watcher
 from l2sync.store.fs.writers import LeaseWarning
-from l2sync.store.tree_store import has_room_again, mount_notices, own_arrivals, unreported_paths
+from l2sync.store.tree_store import has_room_again, mount_notices, own_arrivals, retention_warnings, unreported_paths
+from l2sync.store.watch.watcher import has_lost_root
 
 from .disk_jobs import DiskJobs
 from .tree_executor import TreeExecutor
@@ -37,6 +38,7 @@ _AGAIN_MOST_S = 60.0
 """The first and the longest wait before a tree is watched again after an error (s)."""
 _LONG = 600 * SECOND
 """If the watch has lasted longer than this (ns), its error doesn't count as a repetition of the one before."""
+_MAX_MOUNTS_NAMED = 5
 GATHER_S = Wake.OWN_WRITES.delay_s
 """While a large batch is committed, its thousands of reports are collected for this long before each read (s)."""
 
@@ -78,7 +80,7 @@ class TreeWatch:
         self._opened = trio.Event()
         self._warned = False
         self._lease_warning: LeaseWarning | None = None
-        self._mount_faults: set[str] = set()
+        self._logged_faults: set[str] = set()
         self._ear = trio.CancelScope()
         self._behind = False
         """Whether the watcher has read reports from the kernel that it has yet to process in a thread."""
@@ -98,6 +100,22 @@ class TreeWatch:
     def blind(self) -> bool:
         """Whether the kernel doesn't report all changes, so that scans have to find them."""
         return self.watcher is None or self.watcher.exhausted or self.watcher.outgrown
+
+    @property
+    def mount_faults(self) -> list[str]:
+        """Sentences on replaced files that are bind-mounted, or were written to so."""
+        return self._of_mounts(faults=True)
+
+    @property
+    def advice(self) -> list[str]:
+        """Sentences on versions that were evicted, and on files that are bind-mounted."""
+        return [*retention_warnings(self.tree_executor.store), *self._of_mounts(faults=False)]
+
+    def _of_mounts(self, faults: bool) -> list[str]:
+        texts = [str(one) for one in mount_notices(self.tree_executor.store) if one.is_fault is faults]
+        if len(texts) > _MAX_MOUNTS_NAMED:
+            texts[_MAX_MOUNTS_NAMED:] = [f"and {len(texts) - _MAX_MOUNTS_NAMED:,} more mounted files; see l2sync why"]
+        return texts
 
     async def run(self) -> None:
         """Watch until cancelled. The whole tree is scanned first. After an error the watch is started again."""
@@ -357,9 +375,9 @@ class TreeWatch:
 
     def _log_mount_faults(self) -> None:
         faults = {str(one) for one in mount_notices(self.tree_executor.store) if one.is_fault}
-        for text in sorted(faults - self._mount_faults):
+        for text in sorted(faults - self._logged_faults):
             self._log.warning("mounted_file", reason=text)
-        self._mount_faults = faults
+        self._logged_faults = faults
 
     def _ask_store(self) -> tuple[str | None, bool, list[str], bool]:
         """Check the tree. It runs in the worker's thread.
@@ -375,6 +393,6 @@ class TreeWatch:
                 reason = reason_of(error)
         watcher = self.watcher
         rescan = reason is None and (
-            store.remounted() or store.accounts_added() or (watcher is not None and watcher.has_lost_root())
+            store.remounted() or store.accounts_added() or (watcher is not None and has_lost_root(watcher))
         )
         return reason, rescan, store.take_news(), reason is None and has_room_again(store)

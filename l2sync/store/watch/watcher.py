@@ -114,10 +114,6 @@ class Watcher(ABC):
         """What an administrator should do; None if nothing."""
         return None
 
-    def has_lost_root(self) -> bool:
-        """Whether another directory has the root's path now. Nothing in that one is reported. Raises OSError."""
-        return identity_at(self._root) != self._beneath.identity
-
     def fileno(self) -> int:
         """The descriptor that the event loop waits for."""
         return self._either.fileno()
@@ -278,3 +274,8 @@ class OwnArrivals:
         finally:
             with suppress(OSError):  # the watcher's reader meets the same error
                 watcher._collect(arrived=True)  # noqa: SLF001
+
+
+def has_lost_root(watcher: Watcher) -> bool:
+    """Whether another directory has the root's path now. Nothing in that one is reported. Raises OSError."""
+    return identity_at(watcher._root) != watcher._beneath.identity  # noqa: SLF001

@@ -142,6 +142,7 @@ class _Answers:
 
 class _Seen:
     way = "inotify"
+    mount_faults = advice = ()
 
     async def catch_up(self) -> int:
         return 0

@@ -31,6 +31,7 @@ class Watch:
     blind = False
     scheduler = Scheduler("t", TreeView(lambda: None, bool, bool, bool, lambda: (0, 0)), Debouncer(), 0)
     way = "inotify"
+    mount_faults = advice = ()
 
     async def catch_up(self) -> int:
         self.caught_up += 1
