@@ -28,8 +28,9 @@ DESCRIPTION = """\
 ## Description
 
 The configuration is `/etc/l2sync/l2sync.toml`, in TOML. It needs the table `[cluster]`, and one `[[tree]]`
-for each tree. `l2sync init` writes a short file, in which three values differ from the defaults: `conflicts = "aside"`,
-`keep_versions_days = 7` and `broker = []`. `l2sync check` reports each error with file, key, reason and
+for each tree. `l2sync init` writes a short file, in which four values differ from the defaults: `conflicts = "aside"`,
+`max_conflicts = 10`, `keep_versions_days = 7` and `broker = []`.
+`l2sync check` reports each error with file, key, reason and
 remedy. Unknown tables and keys are errors.
 
 This file, the key file and the token file may be in UTF-8 or UTF-16, with a byte order mark and any line ends. Comments

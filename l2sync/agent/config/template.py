@@ -47,7 +47,7 @@ def configuration_text(
         parts.append(
             _table("[[tree]]", {"name": name, "path": path, **_NEW_TREE, **(tree_settings or {}).get(name, {})})
         )
-    return "\n".join([_HEAD, *parts])
+    return _HEAD + "\n".join(parts)
 
 
 def _table(header: str, keys: Mapping[str, Value]) -> str:
