@@ -17,10 +17,11 @@ from l2sync.modtree.generations import is_deliberate
 from l2sync.modtree.opened_directory import FILES, NOT_OWNER, admits_owner, is_marked, opens
 from l2sync.store.fs.access import Access
 from l2sync.store.fs.descriptor import opened
-from l2sync.store.fs.file_handle import give_open, make, narrowed, restrict, same_thing, set_time
+from l2sync.store.fs.file_handle import FileHandle, give_open, make, narrowed, restrict, same_thing, set_time
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import DIRECTORY, rewound, stat_beneath
-from l2sync.store.fs.stat import kind_of, owner_of, signature, without_ctime
+from l2sync.store.fs.stat import kind_of, owner_of, signature, signed_ctime, signed_inode, signed_owner, without_ctime
+from l2sync.store.fs.statx import birth_time
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.fs.xattrs import access_list
 from l2sync.store.history.exposure import grants_more, lets_more_through, opened_level
@@ -215,7 +216,8 @@ class CommitDirectories:
             is_anothers = owner not in (None, found.st_uid) and not self._is_restricted(child)
             if child not in ended and (known is None or is_anothers):
                 return True
-            if not stat.S_ISDIR(found.st_mode) and not _is_known(found, known):
+            is_changed = not stat.S_ISDIR(found.st_mode) and not _is_known(found, known)
+            if is_changed and (closed or not _is_same_file(name(child), directory, known or b"")):
                 raise Raced
             below = self._descendants(child, found, lambda *_: True) if closed and stat.S_ISDIR(found.st_mode) else ()
             if any(path not in ended and not _is_known(seen, indexed) for path, seen, indexed in below):
@@ -308,3 +310,13 @@ def _is_known(found: os.stat_result, known: bytes | None) -> bool:
     if known is None or stat.S_ISDIR(found.st_mode):
         return known is not None
     return without_ctime(signature(found)) == without_ctime(known)
+
+
+def _is_same_file(child: bytes, directory: int, known: bytes) -> bool:
+    """Whether a file has the inode, mode and owner of a signature, as a log has that is being written. Raises OSError.
+
+    It must be born before the signature was taken, because inode numbers are reused.
+    """
+    with FileHandle(child, directory) as held:
+        is_alike = held.status.st_ino == signed_inode(known) and owner_of(held.status) == signed_owner(known)
+        return is_alike and held.status.st_nlink == 1 and 0 < birth_time(held.fd) <= (signed_ctime(known) or 0)

@@ -8,10 +8,14 @@ from __future__ import annotations
 import os
 from enum import Enum, auto
 
+import msgspec
+
 from l2sync.modtree import ROOT, Kind, name
+from l2sync.store.fs.access import Access
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.stat import as_racy, kind_of, same_attributes, signature, signed_inode, without_ctime
 from l2sync.store.fs.tree_root import Beneath
+from l2sync.store.history.exposure import grants_more
 from l2sync.store.ignore.matcher import IgnoreMatcher
 from l2sync.store.staging.swap import Raced
 
@@ -72,7 +76,19 @@ class PreconditionCheck:
         is_replaced = row is not None and signed_inode(row.signature) not in (0, signed_inode(signature(status)))
         if job.before is not None and not is_replaced and is_already(job.before, status, self._directories):
             return Precondition.FREE
-        return Precondition.CHANGED
+        return Precondition.FREE if self._closes_busy_directory(job, status) else Precondition.CHANGED
+
+    def _closes_busy_directory(self, job: Job, status: os.stat_result) -> bool:
+        """Whether a job only takes rights from a directory that only has a new time, as while files are put into it."""
+        before, entry = job.before, job.entry
+        if before is None or not before.kind is entry.kind is Kind.DIR:
+            return False
+        if (entry.uid, entry.gid, entry.xattrs) != (before.uid, before.gid, before.xattrs):
+            return False
+        lost = before.mode & ~entry.mode
+        if not lost or lost & ~0o777 or grants_more(Access.of(before), Access.of(entry)) or entry.mode & ~before.mode:
+            return False
+        return is_already(msgspec.structs.replace(before, mtime_ns=status.st_mtime_ns), status, self._directories)
 
     def check_name(self, job: Job) -> None:
         """Read a file again that holds the entry's content by its name only (decision 88).
