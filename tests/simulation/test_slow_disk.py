@@ -54,7 +54,7 @@ def test_a_disk_that_was_too_slow_has_everything_in_the_end() -> None:
     origin, _, slow = world.hosts
     slow.slow = SECOND
     for number in range(100):
-        world.write(origin, b"%d" % number, b"x")
+        world.write(origin, b"%d/file" % number, b"x")  # with a directory, it joins no group commit
         world.run(SECOND // 20)
     assert slow.node is not None and slow.node.counters["batches_refused"]
     slow.slow = 0

@@ -79,7 +79,7 @@ class Component:
         """
 
     def busy(self, shared: SharedTree) -> bool:
-        """Whether a change of this tree is under way here. Trees are compared only while none is."""
+        """Whether a change of this tree is under way here. Comparisons of trees wait for its end."""
         return False
 
     def forget(self, shared: SharedTree, now: int) -> None:

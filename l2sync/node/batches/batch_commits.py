@@ -19,6 +19,7 @@ from .closed_ancestors import keep_closed, protect_survivors, relied_on, report_
 from .commit_queue import CommitQueue
 from .commit_stages import CommitStages
 from .entry_filter import adopt_standing, without_held_paths
+from .group_commit import absorb, group_of
 from .incoming_batch import IncomingBatch
 from .incoming_state import ONCE_COMPLETE, CommitState, ContentState
 from .merge_plan import is_news, make_plan
@@ -54,6 +55,8 @@ class BatchCommits:
         self._receive_budget = receive_budget
         self._paused: set[str] = set()
         """Trees that were paused when their next commit was due."""
+        self._unreported: dict[BatchKey, IncomingBatch] = {}
+        """Staged batches whose origins are told so once the commit queue is short. Meanwhile, those collect changes."""
 
     def complete(self, batch: IncomingBatch, now: int) -> None:
         """Nothing is needed from the origin any more: tell it, and commit the batch if its lock has ended."""
@@ -61,7 +64,10 @@ class BatchCommits:
             return
         batch.enter(ONCE_COMPLETE[batch.content])
         self._staging.store(batch)
-        self._done(batch, Stage.STAGED, batch.failed)
+        if batch.is_small or batch.released or not self.commit_queue.is_long(batch.shared):
+            self._done(batch, Stage.STAGED, batch.failed)
+        else:  # backpressure: a batch that is staged on disk can't join a group commit
+            self._unreported[batch.key] = batch
         self.queue(batch, now)
 
     def queue(self, batch: IncomingBatch, now: int) -> None:
@@ -72,7 +78,11 @@ class BatchCommits:
             self._next_commit(batch.shared, now)
 
     def settle(self, now: int) -> None:
-        """Go on with the commits of trees that are no longer paused."""
+        """Go on with the commits of trees that are no longer paused, and report what is staged."""
+        for key, batch in list(self._unreported.items()):
+            if batch.released or not self.commit_queue.is_long(batch.shared):
+                del self._unreported[key]
+                self._done(batch, Stage.STAGED, batch.failed)
         for name in [name for name in self._paused if self.ctx.trees[name].paused is None]:
             self._paused.discard(name)
             self._next_commit(self.ctx.trees[name], now)
@@ -85,6 +95,7 @@ class BatchCommits:
         while shared.paused is None and (batch := self.commit_queue.first(shared, is_held)) is not None:
             if batch.committing:
                 return
+            self._form_group(batch)
             adopt_standing(self.ctx, batch, now)
             entries = [entry for entry in batch.relevant if entry.path not in batch.failed]
             # Another batch may have brought more meanwhile. No local change gives way to what was replaced since.
@@ -116,6 +127,20 @@ class BatchCommits:
             self._remove(batch, CommitState.COMMITTED)
             self._note_failures(batch, batch.failed, now)
             self._done(batch, Stage.COMMITTED, batch.failed)
+
+    def _form_group(self, batch: IncomingBatch) -> None:
+        """Let a batch take over the small ones that wait behind it."""
+        inquiries = self.opening_gate.inquiries
+        group = group_of(batch, self.commit_queue.ready(batch.shared))
+        if not group or any(map(inquiries.has_doubt, (batch, *group))):
+            return
+        self._staging.count(-sum(len(data) for _, data in batch.unstored))
+        absorb(batch, group)
+        self._staging.count(sum(len(data) for _, data in batch.unstored))
+        for other in group:
+            self._staging.discard(other)
+            other.advance(CommitState.COMMITTING)
+            self._remove(other, CommitState.COMMITTED)
 
     def _commit_round(self, batch: IncomingBatch) -> None:
         assert batch.rounds is not None
@@ -236,10 +261,11 @@ class BatchCommits:
 
     def _done(self, batch: IncomingBatch, stage: Stage, failed: dict[TreePath, str]) -> None:
         failed = {**batch.put_off, **failed}
-        told = tuple((bytes(path), reason[:200]) for path, reason in list(failed.items())[:_FAILED_TOLD])
         peer = self.ctx.cluster.peers.get(batch.peer)
         if peer is not None and peer.session == batch.key[0]:
-            self.ctx.cluster.send(Kind.DONE, Done(batch.number, stage, told).pack(), self.ctx.now, batch.peer)
+            for number, paths in batch.group.items() or [(batch.number, frozenset(failed))]:
+                told = tuple((bytes(path), why[:200]) for path, why in failed.items() if path in paths)[:_FAILED_TOLD]
+                self.ctx.cluster.send(Kind.DONE, Done(number, stage, told).pack(), self.ctx.now, batch.peer)
 
     def drop(self, batch: IncomingBatch) -> None:
         """End a batch early, unless it is being committed or has ended."""
@@ -264,6 +290,7 @@ class BatchCommits:
         """Forget a batch, which has come to this end."""
         batch.advance(end)
         self._batches.pop(batch.key, None)
+        self._unreported.pop(batch.key, None)
         self.opening_gate.inquiries.forget(batch.key)
         self._receive_budget.forget(batch.key)
         self.commit_queue.remove(batch.shared.name, batch.key)

@@ -10,6 +10,8 @@ from l2sync.node.tree.shared_tree import SharedTree
 
 from .incoming_batch import IncomingBatch
 
+_LONG = 6
+
 
 class CommitQueue:
     """Queues each tree's batches in the order in which they became ready to commit.
@@ -37,9 +39,21 @@ class CommitQueue:
 
     def first(self, shared: SharedTree, is_held: Callable[[IncomingBatch], bool]) -> IncomingBatch | None:
         """The batch that is being committed, or the next that can be and is not held."""
-        waiting = [self._batches[key] for key in self._queues.get(shared.name, []) if key in self._batches]
+        waiting = self._waiting(shared)
         under_way = next((batch for batch in waiting if batch.committing), None)
         return under_way or next((batch for batch in waiting if self._may_commit(batch) and not is_held(batch)), None)
+
+    def ready(self, shared: SharedTree) -> list[IncomingBatch]:
+        """The batches that wait for nothing but their turn."""
+        return [batch for batch in self._waiting(shared) if self._may_commit(batch)]
+
+    def is_long(self, shared: SharedTree) -> bool:
+        """Whether the disk is committing, and many batches wait for it."""
+        waiting = self._waiting(shared)
+        return len(waiting) > _LONG and any(batch.committing for batch in waiting)
+
+    def _waiting(self, shared: SharedTree) -> list[IncomingBatch]:
+        return [self._batches[key] for key in self._queues.get(shared.name, []) if key in self._batches]
 
     def _may_commit(self, batch: IncomingBatch) -> bool:
         # One that lacks directories may wait for this very batch. If it doesn't, their batch is followed as well.

@@ -75,7 +75,9 @@ class IncomingBatch:
     was_paused: bool = False
     """Whether a pause may have caused its failures. They get no retry delay, in which pointers would overtake them."""
     follows: frozenset[BatchKey] = frozenset()
-    """If it has pointers: the batches that the origin may have had when it released this one."""
+    """If it has pointers or deletions: the batches that it must not overtake."""
+    group: dict[int, frozenset[TreePath]] = field(default_factory=dict)
+    """In a group commit: the paths of each batch by its number, also of this one."""
     entry_bytes: int = 0
     """Bytes of memory, about, that the batch's entries take, and its chunks in the table."""
     largest: int = 0

@@ -59,6 +59,12 @@ class IncomingBatches(Component):
         """Whether this tree has an incoming batch."""
         return bool(self.batches) and any(batch.shared is shared for batch in self.batches.values())
 
+    def advancing(self, shared: SharedTree, now: int) -> frozenset[BatchKey]:
+        """The keys of this tree's batches, but for those that have long waited for a lock. That may take hours."""
+        batches = (batch for batch in self.batches.values() if batch.shared is shared)
+        limit = now - self.ctx.settings.stage_timeout
+        return frozenset(one.key for one in batches if one.released or not one.staged or one.progress_at > limit)
+
     def pending(self, shared: SharedTree) -> int:
         """The number of entries in this tree's incoming batches."""
         return sum(len(b.relevant or b.entries) for b in self.batches.values() if b.shared is shared)
@@ -191,21 +197,31 @@ class IncomingBatches(Component):
             if not commit or batch.content is ContentState.LISTING:
                 self.commits.drop(batch)
                 continue
-            if batch.has_pointers and batch.relevant:
-                batch.follows = frozenset(other.key for other in self.batches.values() if self._precedes(other, batch))
+            batch.follows = frozenset(other.key for other in self._predecessors(batch))
             batch.advance(CommitState.RELEASED)
             if not batch.relevant and (batch.passed_over or batch.shared.paused is not None):
                 self.commits.drop(batch)  # without a word: the origin would take this node for one that has it all
             else:
                 self.commits.queue(batch, now)
 
+    def _predecessors(self, batch: IncomingBatch) -> list[IncomingBatch]:
+        """The batches that one which is released now must not overtake.
+
+        Deletions follow pointers, since they may remove a link's former target. To rule out a cycle, they don't if a
+        pointer follows them.
+        """
+        others = [other for other in self.batches.values() if other.shared is batch.shared and other.relevant]
+        if batch.has_pointers and batch.relevant:
+            return [other for other in others if self._precedes(other, batch)]
+        if any(entry.deleted for entry in batch.relevant) and not any(batch.key in other.follows for other in others):
+            return [other for other in others if other.released and other.has_pointers]
+        return []
+
     def _precedes(self, other: IncomingBatch, batch: IncomingBatch) -> bool:
         """Whether the origin of a batch that is released now may have committed another one.
 
         A third node's release can arrive later here than there. If that batch has pointers, it may follow this one.
         """
-        if other.shared is not batch.shared or not other.relevant:
-            return False
         if other.released or other.key[0] == batch.key[0] or other.has_pointers:
             return other.released
         lock = self.ctx.cluster.locks.get(*other.key)

@@ -93,6 +93,10 @@ class OpenerInquiries:
             self._request(inquiry, False, now)
         return not inquiry.is_over(now)
 
+    def has_doubt(self, batch: IncomingBatch) -> bool:
+        """Whether a batch needs an inquiry."""
+        return bool(_doubt_about(self.ctx, batch).files)
+
     def admit(self, batch: IncomingBatch, entries: list[Entry], now: int) -> tuple[list[Entry], set[TreePath]]:
         """End a batch's inquiry. Returns the entries to commit, and the files among them that must be restricted.
 

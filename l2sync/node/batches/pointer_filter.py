@@ -17,16 +17,18 @@ _MAX_DIRECTORIES = 10_000
 
 
 def without_early_pointers(ctx: Context, batch: IncomingBatch, entries: list[Entry]) -> list[Entry]:
-    """The entries without the pointers that have come too early. Those are added to ``batch.put_off``."""
+    """The entries without the pointers and deletions that have come too early. Those are added to ``batch.put_off``.
+
+    A deletion may remove the target of a link whose new version this node has missed.
+    """
     state = batch.shared.caught_up
-    if not batch.has_pointers and batch.key[0] not in state.deferred:
-        return entries
     peer = ctx.cluster.cluster_state.sessions.get(batch.key[0])
     if peer is None or batch.shared.sends_only or state.with_peer(peer, batch.number):
         return entries
     if peer.pinged and not ctx.supports(peer, Feature.CATCH_UP):
         return entries
-    if not (has_pointers := any(entry.is_pointer for entry in entries)) and peer.session not in state.deferred:
+    has_pointers = any(entry.is_pointer for entry in entries)
+    if not (has_pointers or peer.session in state.deferred or any(_removes(batch, entry) for entry in entries)):
         return entries
     directories, known = state.directories, len(state.directories)
     added = list[TreePath]()
@@ -40,6 +42,10 @@ def without_early_pointers(ctx: Context, batch: IncomingBatch, entries: list[Ent
     if len(taken := [entry for entry in entries if entry.path not in batch.put_off]) < len(entries):
         state.defer(peer, batch.number if has_pointers else 0, ctx.now)
     return taken
+
+
+def _removes(batch: IncomingBatch, entry: Entry) -> bool:
+    return entry.deleted and (mine := batch.shared.tree.get(entry.path)) is not None and not mine.deleted
 
 
 def _precedes_content(batch: IncomingBatch, entry: Entry) -> bool:

@@ -10,6 +10,7 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from l2sync.base.deadlines import earliest
 from l2sync.base.time_units import SECOND
@@ -17,7 +18,7 @@ from l2sync.cluster import Event, PeerPinged
 from l2sync.frames import Ask, Digests, Piece, TreeState
 from l2sync.modtree import ROOT, InvalidPath, TreePath, tree_path
 from l2sync.modtree import Piece as TreePiece
-from l2sync.node.api import ScanParts
+from l2sync.node.api import BatchKey, ScanParts
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context, TreeFlag, TreeReadiness, readiness
 from l2sync.node.batches.incoming_batches import IncomingBatches
@@ -37,13 +38,27 @@ _WAITING = 64
 """Messages with digests that wait for the end of a batch, for each tree."""
 WAITING_BYTES = 32 << 20
 """The memory that they may take, for each tree. A hostile member can send messages of 8 MiB."""
-_WAIT_MOST = 3 * SECOND
+_WAIT_MOST = 30 * SECOND
 """How long (ns) they do. What a peer sent earlier no longer describes its tree."""
+_BUSY_PERIOD = 10 * SECOND
+"""How often (ns) a tree is compared that keeps changing, and always has work under way."""
+_BULK = 8 << 20
+"""It is not while more bytes than this are on their way: the comparison would have them sent again."""
 _CHANGING_MOST = 5 * SECOND
 """How long (ns) a comparison waits at most for a moment in which nothing of the tree has just changed."""
 DEEPER_AT_ONCE = 256
 """Limit of the pieces in answer to one message. If all of a large tree differs, there would else be a piece for each
 directory, and few of them would be answered."""
+
+
+class _Waiting(NamedTuple):
+    """Digests that wait for ``batches``, which were incoming at their arrival (ns). Later ones don't prolong that."""
+
+    arrived: int
+    peer: int
+    message: Digests
+    memory: int
+    batches: frozenset[BatchKey]
 
 
 @dataclass(slots=True)
@@ -86,8 +101,7 @@ class AntiEntropy(Component):
         self._outgoing_batches = outgoing_batches
         self._under_way = under_way
         self._rounds: dict[str, _Round] = {name: _Round() for name in context.trees}
-        self._waiting: dict[str, deque[tuple[int, int, Digests, int]]] = {name: deque() for name in context.trees}
-        """For each tree: when digests came (ns), from which peer, the digests, and the memory that they take."""
+        self._waiting: dict[str, deque[_Waiting]] = {name: deque() for name in context.trees}
 
     def _ready(self, shared: SharedTree) -> list[tuple[int, TreeState]]:
         return [(p.id, s) for p, s in self.ctx.sharing(shared) if readiness(s) == TreeReadiness.READY]
@@ -127,12 +141,17 @@ class AntiEntropy(Component):
         current = self._rounds[shared.name]
         if busy:  # the trees probably differ, and a digest would cost too much to make sure
             current.differ_since = now if current.differ_since is None else current.differ_since
-            return
+            is_due = max(current.differ_since, current.last) <= now - _BUSY_PERIOD < shared.changed_at
+            if not is_due or self._has_bulk(shared):
+                return
         ready = self._ready(shared)
         own = shared.digest
-        shared.peers_in_sync |= {peer for peer, state in ready if state.digest == own}
-        current.looked, current.differing = (now, own), {peer for peer, state in ready if state.digest != own}
         digests = tuple(sorted({state.digest for _, state in ready} | {own}))
+        if not busy:
+            shared.peers_in_sync |= {peer for peer, state in ready if state.digest == own}
+            current.looked, current.differing = (now, own), {peer for peer, state in ready if state.digest != own}
+        elif len(digests) == 1:  # that proves nothing while changes are on their way
+            return
         if len(digests) == 1:
             if ready:
                 self.tombstone_gc.in_step(shared)
@@ -160,12 +179,17 @@ class AntiEntropy(Component):
         self.ctx.counters["comparisons"] += 1
         self._send_pieces(shared, [(ROOT, b"")], None, now)
 
+    def _has_bulk(self, shared: SharedTree) -> bool:
+        if shared.found or _many(shared) or self._incoming_batches.pending(shared) > MANY:
+            return True
+        return self._incoming_batches.left(shared) + self._outgoing_batches.left(shared) > _BULK
+
     def next_deadline(self) -> int | None:
         """When to check again (ns); None if all trees are equal."""
         return earliest(map(self._deadline, self.ctx.trees.values()))
 
     def _deadline(self, shared: SharedTree) -> int | None:
-        if self._waiting[shared.name]:
+        if (waiting := self._waiting[shared.name]) and self._is_free(waiting[0]):
             return self.ctx.timed_at + 50_000_000
         current = self._rounds[shared.name]
         if current.differ_since is None or shared.paused is not None or not shared.scanned:
@@ -197,10 +221,10 @@ class AntiEntropy(Component):
             return
         if is_probe(message):
             self._reply_to_probe(peer, shared, message, now)
-        elif self._incoming_batches.busy(shared):
+        elif batches := self._incoming_batches.advancing(shared, now):
             waiting = self._waiting[shared.name]
-            waiting.append((now, peer, message, _memory(message)))
-            while len(waiting) > _WAITING or sum(one[3] for one in waiting) > WAITING_BYTES:
+            waiting.append(_Waiting(now, peer, message, _memory(message), batches))
+            while len(waiting) > _WAITING or sum(one.memory for one in waiting) > WAITING_BYTES:
                 waiting.popleft()
         else:
             self.digests(peer, shared, message, now)
@@ -212,14 +236,17 @@ class AntiEntropy(Component):
             self._send_pieces(shared, [place for one in found for place in one.deeper], peer, now)
 
     def go_on(self, shared: SharedTree, now: int) -> None:
-        """Drop digests that have waited too long. If no batch is received any more, compare the others."""
+        """Drop digests that have waited too long. Compare those whose batches have ended."""
         waiting = self._waiting[shared.name]
-        while waiting and now - waiting[0][0] > _WAIT_MOST:
+        while waiting and now - waiting[0].arrived > _WAIT_MOST:
             waiting.popleft()
-        while waiting and not self._incoming_batches.busy(shared):
-            _, peer, message, _ = waiting.popleft()
+        while waiting and self._is_free(waiting[0]):
+            first = waiting.popleft()
             with suppress(InvalidPath):  # only what does not wait is held against a peer
-                self.digests(peer, shared, message, now)
+                self.digests(first.peer, shared, first.message, now)
+
+    def _is_free(self, waiting: _Waiting) -> bool:
+        return waiting.batches.isdisjoint(self._incoming_batches.batches)
 
     def digests(self, peer: int, shared: SharedTree, message: Digests, now: int) -> None:
         """A peer has sent digests of parts of its tree. Raises InvalidPath.

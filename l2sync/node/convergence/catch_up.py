@@ -13,6 +13,7 @@ from l2sync.base.time_units import SECOND
 from l2sync.cluster import Event, Peer, PeerOffline, PeerOnline, PeerPinged
 from l2sync.frames import Compare, Compared, Feature, Outcome, Piece, Purpose
 from l2sync.modtree import ROOT, tree_path
+from l2sync.node.api import BatchKey
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context, TreeReadiness, readiness
 from l2sync.node.base.per_tree import PerTree
@@ -62,6 +63,8 @@ class CatchUp(Component):
         self._under_way = under_way
         self._comparisons = PerTree[dict[int, _Comparison]](lambda _: {})
         self._next_attempt = PerTree[dict[int, int]](lambda _: {})
+        self._awaited = PerTree[dict[int, set[BatchKey]]](lambda _: {})
+        """By the peer's session: the batches that the next request waits for."""
         self._requests = 0
 
     def cluster_reported(self, event: Event, now: int) -> None:
@@ -71,6 +74,7 @@ class CatchUp(Component):
                 shared.caught_up.forget(event.session)
                 self._comparisons[shared].pop(event.session, None)
                 self._next_attempt[shared].pop(event.session, None)
+                self._awaited[shared].pop(event.session, None)
         elif isinstance(event, PeerOnline):
             for shared in self.ctx.trees.values():
                 shared.caught_up.met_peer(now)
@@ -95,8 +99,6 @@ class CatchUp(Component):
             if shared.paused is not None:
                 shared.caught_up.missed(now)  # peers may not even send to this node
                 continue
-            if not shared.caught_up.deferred or self._receiving(shared):
-                continue
             for session in list(shared.caught_up.deferred):
                 peer = self.ctx.cluster.cluster_state.sessions.get(session)
                 if peer is not None and not peer.pinged and any(peer is one for one in self.ctx.online()):
@@ -110,15 +112,21 @@ class CatchUp(Component):
     def _can_help(self, shared: SharedTree, peer: Peer) -> bool:
         return self.ctx.supports(peer, Feature.CATCH_UP) and any(one is peer for one, _ in self.ctx.sharing(shared))
 
-    def _receiving(self, shared: SharedTree) -> bool:
-        """Whether much content is on its way that peers have committed. A comparison would have it sent again."""
-        batches = self._incoming_batches.batches.values()
-        return any(batch.shared is shared and batch.released and not batch.is_small for batch in batches)
+    def _receiving(self, shared: SharedTree, peer: Peer) -> bool:
+        """Whether much content is on its way that peers have committed. A comparison would have it sent again.
+
+        Batches that come during the wait don't prolong it: a busy tree always has some.
+        """
+        batches, awaited = self._incoming_batches.batches.values(), self._awaited[shared]
+        large = {batch.key for batch in batches if batch.shared is shared and batch.released and not batch.is_small}
+        if left := large.intersection(awaited.pop(peer.session, large)):
+            awaited[peer.session] = left
+        return bool(left)
 
     def _ask(self, shared: SharedTree, peer: Peer, now: int) -> None:
         comparisons = self._comparisons[shared]
         comparison = comparisons.get(peer.session)
-        if comparison is not None and now < comparison.not_before:
+        if (comparison is not None and now < comparison.not_before) or self._receiving(shared, peer):
             return
         if comparison is None or comparison.awaited is not None or comparison.misses != _misses(shared, peer):
             if not self._begin_attempt(shared, peer, now):

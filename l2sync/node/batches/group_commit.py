@@ -1,0 +1,55 @@
+"""Group commit: a disk that is behind puts several small batches of one origin in place at once.
+
+The cost of a small commit hardly depends on its size. One by one, batches can come faster than they are committed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from l2sync.modtree import Entry, Kind, Order, TreePath
+from l2sync.transfer import chunk_table
+
+from .incoming_batch import IncomingBatch
+from .incoming_state import ContentState
+
+MIN_GROUP = 3
+"""Fewer batches of an origin are no backlog, and are committed one by one."""
+
+
+def group_of(first: IncomingBatch, ready: Sequence[IncomingBatch]) -> list[IncomingBatch]:
+    """The batches that can be committed with ``first``. ``ready``: those that could be committed next, in order."""
+    group, files, closed = list[IncomingBatch](), dict[TreePath, Entry](), dict[TreePath, Entry]()
+    for batch in (first, *(one for one in ready if one is not first and one.key[0] == first.key[0])):
+        if not _has_only_files(batch) or (batch is first and batch.content is not ContentState.IN_MEMORY):
+            break
+        if any(closed.get(one.path, one) != one for one in batch.closed):
+            break
+        older = ((files[one.path], one) for one in batch.relevant if one.path in files)
+        if any(old != new and old.version.compare(new.version) is not Order.BEFORE for old, new in older):
+            break
+        if batch.content is ContentState.IN_MEMORY:
+            group.append(batch)
+            files.update((one.path, one) for one in batch.relevant)
+            closed.update((one.path, one) for one in batch.closed)
+    return group[1:] if len(group) >= MIN_GROUP else []
+
+
+def _has_only_files(batch: IncomingBatch) -> bool:
+    """Whether a batch has only ordinary files, whose order doesn't matter, and none of them is left out."""
+    if batch.failed or batch.put_off or batch.standing or batch.has_pointers or batch.was_paused:
+        return False
+    return all(entry.kind is Kind.FILE and not entry.link_group for entry in batch.relevant)
+
+
+def absorb(first: IncomingBatch, others: Sequence[IncomingBatch]) -> None:
+    """Give ``first`` the newest version of each path in the group, with its content."""
+    group = first, *others
+    content = {batch.chunks[index]: data for batch in group for index, data in batch.unstored}
+    first.group = {batch.number: frozenset(one.path for one in batch.relevant) for batch in group}
+    first.relevant = tuple({one.path: one for batch in group for one in batch.relevant}.values())
+    first.closed = tuple({one.path: one for batch in group for one in batch.closed}.values())
+    first.maybe_missed = any(batch.maybe_missed for batch in group)
+    first.table = chunk_table(first.relevant)
+    first.chunks = tuple(first.table.chunks)
+    first.unstored = [(index, content[chunk]) for index, chunk in enumerate(first.chunks) if chunk in content]
