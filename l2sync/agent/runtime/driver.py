@@ -1,7 +1,8 @@
 """The driver: passes disk events, requests and the time to a node, and carries out the node's effects in order.
 
 The node gets the time only when all its earlier effects are done. So a full link slows the node down, within the
-limit of `Backpressure`, and no queue grows. While an effect waits for the disk, only pings and acks overtake it.
+limit of `Backpressure`, and no queue grows. While an effect waits for the disk, only pings and acks overtake it. If new
+writes follow each other without a gap, the node gets the time between two of them.
 """
 
 from __future__ import annotations
@@ -30,6 +31,8 @@ _TURN = 3_000_000
 """The driver works for this long (ns) before it lets other tasks run."""
 _LULL = 20_000_000
 """If nothing has come in for this long (ns), a deadline that the node no longer names is dropped."""
+_STARVED = 100_000_000
+"""After effects have followed each other for so long (ns), the node gets the time although more of them are due."""
 KEEP_ALIVE_S = 0.5
 """While effects wait for the disk, a ping and the acks that are owed are sent this often (s)."""
 CHANGES_PER_PING = 5000
@@ -303,7 +306,7 @@ class Driver:
                         self.effect_runner.carry_out_now(frame)  # if the link has no room, it is lost
 
     async def _run_loop(self) -> None:
-        turn = self._clock()
+        turn = timed = self._clock()
         while True:
             if self._failure is not None:
                 raise self._failure
@@ -317,7 +320,10 @@ class Driver:
                 await trio.lowlevel.checkpoint()
                 turn = self._clock()
             now = self._clock()
-            if effects or self._time_is_up(now):
+            if effects and not (any_slow(effects) and now - timed > _STARVED):
+                continue
+            timed = now
+            if self._time_is_up(now) or effects:
                 continue
             self._idle.set()
             self._wake = trio.Event()
@@ -328,7 +334,7 @@ class Driver:
                 self.reader.catch_up()
             if timed_out:  # else it was woken for work that somebody waits for
                 self._run_timers()
-            turn = self._clock()
+            turn = timed = self._clock()
 
     def _run_timers(self) -> None:
         """Let the coalesced timers that are due run, unless somebody waits for a small change."""
