@@ -11,6 +11,7 @@ from random import Random
 
 from msgspec.structs import replace
 
+from .busy_tree import BUSY_LOGS, with_busy_tree
 from .disk import ancestors
 from .scenario import Operation, Scenario
 from .simulated_names import OUTAGE, with_name_outage
@@ -52,7 +53,7 @@ FAULTS = {
 }
 """The operations, each with its weight."""
 OPERATIONS = {*CHANGES, *COMMANDS, *FAULTS, "unpack", "odd", "mkfifo", "decide", "snapshot"} - {"remake"}
-OPERATIONS |= {"churn", "tighten", "mount", "jam", "boot", "wipe", OUTAGE}
+OPERATIONS |= {"churn", "tighten", "mount", "jam", "boot", "wipe", OUTAGE, BUSY_LOGS}
 """All that a scenario may have."""
 _MODES = (0o700, 0o700, 0o755, 0o755, 0o750)
 _GROUP_MODES = (0o750, 0o750, 0o750, 0o755, 0o700)
@@ -120,7 +121,8 @@ def make(seed: int) -> Scenario:
     if (servers := Random(f"servers {seed}")).random() < _SERVERS:
         scenario = _on_a_server(scenario, servers)
     transfers = Random(f"transfers {seed}")
-    return _with_transfer(scenario, transfers) if transfers.random() < _TRANSFERS else with_name_outage(scenario)
+    scenario = _with_transfer(scenario, transfers) if transfers.random() < _TRANSFERS else with_name_outage(scenario)
+    return with_busy_tree(scenario)
 
 
 def _on_a_server(scenario: Scenario, rng: Random) -> Scenario:

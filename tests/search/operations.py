@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from l2sync.schema import requests
 from l2sync.schema.requests import Reply
 
-from . import disk, kernel
+from . import busy_tree, disk, kernel
 from .host import CURRENT, Host
 from .judges import MASS, UNDONE
 from .kernel import SECOND
@@ -284,6 +284,10 @@ class Faults:
         with self._world.trouble(self._host, "stall"):
             self._host.stalled_until = self._world.now + op.ms * 1_000_000
             await trio.sleep(op.ms / 1000)
+
+    async def busy_logs(self, op: Operation) -> None:
+        """All hosts write logs. See `busy_tree`."""
+        await busy_tree.write_logs(self._world, op, _act)
 
     async def name_outage(self, op: Operation) -> None:
         """The name service is away or slow. ``n``: see `simulated_names`."""
