@@ -154,3 +154,14 @@ def test_a_deletion_waits_for_a_link_that_waits_for_content() -> None:
     assert world.run(7 * SECOND, lambda: current(other) == b"releases/2")
     world.delete(origin, b"releases/1/0/f0")
     assert world.run(20 * SECOND, lambda: assert_whole(world) or world.same())
+
+
+@pytest.mark.slow
+def test_a_flood_of_batches_that_form_no_group_is_slowed_down_and_none_is_passed_over() -> None:
+    busy = Busy(100)
+    world = busy.world
+    for number in range(250):
+        world.write(world.hosts[0], b"uploads/%d/file" % number, b"%d" % number)
+        world.run(20 * MS)
+    settled(world)
+    assert not any(host.node.ctx.counters["batches_refused"] for host in world.hosts)

@@ -64,10 +64,10 @@ class BatchCommits:
             return
         batch.enter(ONCE_COMPLETE[batch.content])
         self._staging.store(batch)
-        if batch.is_small or batch.released or not self.commit_queue.is_long(batch.shared):
-            self._done(batch, Stage.STAGED, batch.failed)
-        else:  # backpressure: a batch that is staged on disk can't join a group commit
+        if self.commit_queue.is_full_for(batch, now):  # backpressure
             self._unreported[batch.key] = batch
+        else:
+            self._done(batch, Stage.STAGED, batch.failed)
         self.queue(batch, now)
 
     def queue(self, batch: IncomingBatch, now: int) -> None:
@@ -80,7 +80,7 @@ class BatchCommits:
     def settle(self, now: int) -> None:
         """Go on with the commits of trees that are no longer paused, and report what is staged."""
         for key, batch in list(self._unreported.items()):
-            if batch.released or not self.commit_queue.is_long(batch.shared):
+            if not self.commit_queue.is_full_for(batch, now):
                 del self._unreported[key]
                 self._done(batch, Stage.STAGED, batch.failed)
         for name in [name for name in self._paused if self.ctx.trees[name].paused is None]:
@@ -293,7 +293,7 @@ class BatchCommits:
         self._unreported.pop(batch.key, None)
         self.opening_gate.inquiries.forget(batch.key)
         self._receive_budget.forget(batch.key)
-        self.commit_queue.remove(batch.shared.name, batch.key)
+        self.commit_queue.remove(batch.shared.name, batch.key, self.ctx.now)
 
 
 def _is_own_deletion(entry: Entry, mine: Entry | None) -> bool:

@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 
+from l2sync.base.time_units import SECOND
 from l2sync.modtree import ROOT, Entry, Kind, parent
 from l2sync.node.api import BatchKey
 from l2sync.node.tree.shared_tree import SharedTree
 
 from .incoming_batch import IncomingBatch
 
-_LONG = 6
+_LONG, _LONG_FOR_SMALL = 6, 32
+"""Small batches may be committed as a group, and somebody waits for them."""
+_HANGING = SECOND
+"""A disk that has ended no commit for so long (ns) holds up no small batch: each would wait for its time-out."""
 
 
 class CommitQueue:
@@ -22,6 +26,7 @@ class CommitQueue:
     def __init__(self, batches: Mapping[BatchKey, IncomingBatch]) -> None:
         self._batches = batches
         self._queues: dict[str, list[BatchKey]] = {}
+        self._advanced_at: dict[str, int] = {}
 
     def __len__(self) -> int:
         """The number of batches that wait or are being committed."""
@@ -31,11 +36,12 @@ class CommitQueue:
         """Queue a batch."""
         self._queues.setdefault(batch.shared.name, []).append(batch.key)
 
-    def remove(self, tree: str, key: BatchKey) -> None:
+    def remove(self, tree: str, key: BatchKey, now: int) -> None:
         """Take a batch out of the queue: it is committed, or never will be."""
         queue = self._queues.get(tree, [])
         if key in queue:
             queue.remove(key)
+            self._advanced_at[tree] = now
 
     def first(self, shared: SharedTree, is_held: Callable[[IncomingBatch], bool]) -> IncomingBatch | None:
         """The batch that is being committed, or the next that can be and is not held."""
@@ -47,10 +53,14 @@ class CommitQueue:
         """The batches that wait for nothing but their turn."""
         return [batch for batch in self._waiting(shared) if self._may_commit(batch)]
 
-    def is_long(self, shared: SharedTree) -> bool:
-        """Whether the disk is committing, and many batches wait for it."""
-        waiting = self._waiting(shared)
-        return len(waiting) > _LONG and any(batch.committing for batch in waiting)
+    def is_full_for(self, batch: IncomingBatch, now: int) -> bool:
+        """Whether the disk is committing, and so many batches wait for it that the origin should hold back another."""
+        if batch.released or len(self._queues.get(batch.shared.name, ())) <= _LONG:
+            return False
+        if batch.is_small and now - self._advanced_at.get(batch.shared.name, 0) > _HANGING:
+            return False
+        waiting = self._waiting(batch.shared)
+        return len(waiting) > (_LONG_FOR_SMALL if batch.is_small else _LONG) and any(one.committing for one in waiting)
 
     def _waiting(self, shared: SharedTree) -> list[IncomingBatch]:
         return [self._batches[key] for key in self._queues.get(shared.name, []) if key in self._batches]
@@ -62,18 +72,17 @@ class CommitQueue:
 
     def _lacks_directories(self, batch: IncomingBatch) -> bool:
         """Whether this batch needs directories that an earlier, uncommitted batch of the same node brings."""
-        earlier = [
-            other
-            for other in self._batches.values()
-            if other.shared is batch.shared and other.key[0] == batch.key[0] and other.number < batch.number
-        ]
-        if not earlier:
+        if next(self._earlier(batch), None) is None:
             return False
         above = {parent(entry.path) for entry in batch.relevant if entry.path != ROOT and not entry.deleted}
         above.difference_update(entry.path for entry in batch.relevant if entry.kind is Kind.DIR)
         lacking = {path for path in above if not _is_directory(batch.shared.tree.get(path))}
-        coming = (entry for other in earlier for entry in (*other.relevant, *other.standing))
-        return any(entry.path in lacking and not entry.deleted for entry in coming)
+        coming = (entry for other in self._earlier(batch) for entry in (*other.relevant, *other.standing))
+        return bool(lacking) and any(entry.path in lacking and not entry.deleted for entry in coming)
+
+    def _earlier(self, batch: IncomingBatch) -> Iterator[IncomingBatch]:
+        own = (other for other in self._batches.values() if other.shared is batch.shared)
+        return (other for other in own if other.key[0] == batch.key[0] and other.number < batch.number)
 
 
 def _is_directory(entry: Entry | None) -> bool:
