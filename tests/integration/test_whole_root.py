@@ -1,4 +1,4 @@
-"""Commands over a whole root, which reach `.l2sync` too, with the settings of `l2sync init`."""
+"""Commands over a whole root, which reach `.l2sync` too, with the settings of `l2sync init --privileged`."""
 
 from __future__ import annotations
 
@@ -79,9 +79,7 @@ def test_the_sync_goes_on_and_the_history_stays_and_is_closed_again(cluster: Mak
     made.flush()
     assert history(a) == history(b) == before
     assert [agent.ask("status", "--check").returncode for agent in made.agents] == [0, 0]
-    assert a.ask("restore", str(a.tree / "key1")).returncode == 0
-    made.flush()
-    assert (b.tree / "key1").read_text() == "secret" and not shows_a_secret(a) and not shows_a_secret(b)
+    assert "as by chown -R" in a.ask("restore", str(a.tree / "key1")).stderr and not shows_a_secret(a)
 
 
 @pytest.mark.parametrize("command", ["rm -r .l2sync", "cp -a . ../new && mv ../tree ../old && mv ../new ../tree"])

@@ -20,7 +20,7 @@ from l2sync.modtree import Entry, Kind, TreePath, name, parent
 from l2sync.modtree.acl import ACCESS_ACL
 from l2sync.modtree.entry import deleted_content, had_other_acl
 from l2sync.modtree.replicas import lineage
-from l2sync.store.fs.access import Access
+from l2sync.store.fs.access import Access, lets_in_more
 from l2sync.store.fs.chunker import READ
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.file_handle import FileHandle, make, with_attributes
@@ -197,8 +197,12 @@ class _Restorer:
         if standing is not None and self._keeping.too_large(standing):
             raise CannotRestore("the file there is larger than keep_versions_size: move it away first")
         with opened(self._beneath.open(parent(kept.place), DIRECTORY)) as place:
-            own = read_record(self._beneath, kept.place)[len(levels) :]
-            entry = _within(_as_kept(self._entry(kept, place), own), tombstone)
+            entry = self._entry(kept, place)
+            for own in read_record(self._beneath, kept.place)[len(levels) :] if kept.kind is Kind.FILE else ():
+                entry = _as_kept(entry, own)
+                if tombstone is None:
+                    _check_readers(kept, entry, own)
+            entry = _within(entry, tombstone)
             if lost_acl := tombstone is not None and self._had_other_acl(tombstone, entry):
                 xattrs = tuple(one for one in entry.xattrs if one[0] != ACCESS_ACL)
                 entry = msgspec.structs.replace(_for_owner(entry), xattrs=xattrs)
@@ -245,7 +249,7 @@ class _Restorer:
                 if kept.kind is Kind.LINK or opened_level(before, merged, file._replace(mode=0o700)) is not None:
                     raise CannotRestore(f"{doubt}: try again when all hosts are in sync, or {_by_hand(kept)}")
                 return doubt
-        if len(record) > len(levels) and not file.acl and grants_more(record[-1], file):
+        if len(record) > len(levels) and record[-1].acl and not file.acl and grants_more(record[-1], file):
             return "this host could not keep its access control list"
         return None
 
@@ -306,12 +310,26 @@ class _Restorer:
         return with_attributes(Entry(path=kept.path, kind=kept.kind, size=size, target=target), status, xattrs)
 
 
-def _as_kept(entry: Entry, recorded: Sequence[Access]) -> Entry:
-    """The entry without the rights that a command over the whole root has given its kept version since."""
-    if not recorded or entry.kind is not Kind.FILE or (own := recorded[0]) == (now := Access.of(entry)):
+def _as_kept(entry: Entry, own: Access) -> Entry:
+    """The entry without the permissions that a command over the whole root has given its kept version since.
+
+    ``own``: those that it had. A new owner stays, because he may have changed the content.
+    """
+    if own == Access.of(entry):
         return entry
-    xattrs = tuple(one for one in entry.xattrs if one[0] != ACCESS_ACL or now.acl == own.acl)
-    return msgspec.structs.replace(entry, mode=entry.mode & own.mode, uid=own.uid, gid=own.gid, xattrs=xattrs)
+    lists = ((key, own.acl if key == ACCESS_ACL else value) for key, value in entry.xattrs if key != CAPABILITY)
+    xattrs = tuple((key, value) for key, value in lists if value or key != ACCESS_ACL)
+    return msgspec.structs.replace(entry, mode=entry.mode & own.mode & ~(stat.S_ISUID | stat.S_ISGID), xattrs=xattrs)
+
+
+def _check_readers(kept: Kept, entry: Entry, own: Access) -> None:
+    """Raise CannotRestore if a new owner or group of a kept version could read what was closed to them."""
+    now = Access.of(entry)
+    if (now.uid, now.gid) != (own.uid, own.gid) and lets_in_more(frozenset({(now, os.R_OK)}), (own, os.R_OK)):
+        raise CannotRestore(
+            f"it was {own}, but its kept version was given to {now.uid}:{now.gid}, as by chown -R; "
+            f"restore it on another host, or {_by_hand(kept)}"
+        )
 
 
 def _within(entry: Entry, tombstone: Entry | None) -> Entry:

@@ -393,7 +393,7 @@ def test_a_closing_that_no_host_repeats_holds_up_no_file_for_ever(two: Pair, mon
     (b.root / "top/open/f").write_text("first")
     a.mirror(b)
     (b.root / "top/open").chmod(0o700)
-    os.utime(a.root / "top/open", ns=(5, 5))
+    (a.root / "top/open").chmod(0o757)
     assert a.receive(b, b.scan()).changed == [b"top/open"]
     a.scan()
     (b.root / "top/open/f").write_text("second")
@@ -408,7 +408,7 @@ def test_a_closing_holds_up_only_the_files_of_hosts_that_have_it(two):
     make_directory(b.root / "top/open", 0o755)
     a.mirror(b)
     (b.root / "top/open").chmod(0o700)
-    os.utime(a.root / "top/open", ns=(5, 5))
+    (a.root / "top/open").chmod(0o757)
     assert a.receive(b, b.scan()).changed == [b"top/open"]
     a.scan()
     for name, relied_on, fails in (("f", {b"top/open"}, True), ("g", set(), False)):
@@ -626,3 +626,41 @@ def test_what_is_set_aside_stays_closed_wherever_it_is_copied(two: Pair) -> None
     (place,), _ = b.set_aside(KEY)
     assert (place / KEY.decode()).read_text() == "secret"
     assert {attributes(one) for one in (place, place / "top", place / "top/closed")} == {(0o700, 0, 0)}
+
+
+@pytest.mark.parametrize(
+    ("mode", "command", "restored"),
+    [
+        (0o600, "chmod a+rw", (0o600, 0)),
+        (0o640, f"setfacl -m u:{USER}:r", (0o640, 0)),
+        (0o4755, f"chown {USER} $0 && chmod 4755", (0o755, USER)),
+        (0o600, f"chown {USER}", None),
+    ],
+)
+def test_a_command_over_the_root_adds_no_right_to_a_restored_file(replica, mode, command, restored):
+    a, b = hosts(replica)
+    (a.root / "file").write_text("content")
+    (a.root / "file").chmod(mode)
+    b.mirror(a)
+    (a.root / "file").unlink()
+    b.mirror(a)
+    (kept,) = (b.root / ".l2sync/versions/file").iterdir()
+    subprocess.run(["sh", "-c", f"{command} $0", kept], check=True)
+    _, failed = b.store.history.restore(TreePath(b"file"), None)
+    if restored is None:
+        assert "as by chown -R" in failed[b"file"] and not (b.root / "file").exists()
+    else:
+        status = (b.root / "file").stat()
+        assert (stat.S_IMODE(status.st_mode), status.st_uid) == restored and can_read(b, b"file") is bool(mode & 4)
+
+
+def test_a_kept_version_has_its_acl_back_after_a_chmod(replica):
+    a, b = hosts(replica)
+    (a.root / "file").touch(0o600)
+    setfacl(a.root / "file", "-m", f"u:{USER}:r")
+    b.mirror(a)
+    (a.root / "file").unlink()
+    b.mirror(a)
+    next((b.root / ".l2sync/versions/file").iterdir()).chmod(0o664)
+    b.store.history.restore(TreePath(b"file"), None)
+    assert can_read(b, b"file") and not can_read(b, b"file", THIRD)
