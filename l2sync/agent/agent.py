@@ -202,8 +202,11 @@ class Agent:
             await trio.sleep(RETRY_S)
             await self._look_up_group()
         assert self.control.group is not None
-        with suppress(FileNotFoundError):
+        try:
             open_to_group(self.control.path, inode, self.control.group)
+        except OSError as error:
+            self._reloads.group_fault = f"the socket can't be given to node.control_group: {error.strerror}"
+            return
         if self.config.cluster.segment:  # the socket for frames belongs to the session
             self._scope.cancel()
 

@@ -53,7 +53,10 @@ At other paths, these errors may concern that path alone.
 _HOME = "home"
 _PAUSED = "paused_until"
 _MOST_NEWS = 16
-_SAME_ROOT = "the root is the same directory as before"
+_SAME_ROOT = (
+    "the root is the same directory as before. If a command has removed that directory, as rsync --delete does, "
+    "this host's kept versions went with it: exclude /.l2sync"
+)
 _NOTE = os.O_WRONLY | os.O_NONBLOCK | os.O_NOFOLLOW | os.O_CLOEXEC
 _NEW = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
 

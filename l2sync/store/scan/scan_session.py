@@ -38,6 +38,7 @@ from .scan_result import ScanResult, deferrals
 from .scanner import Scanner
 
 _TARGET = "its target lacks "
+_LINKED = "its deletion waits for the link "
 
 
 class ScanSession:
@@ -292,8 +293,8 @@ class ScanSession:
     def _portable(self, beneath: Beneath, request: ScanRequest, found: ScanResult) -> list[Observation]:
         """The observations in their portable form. Some paths count as unreadable instead.
 
-        Those are the paths whose owner has no name, links to new ones of these, and the old names of what was moved to
-        any unreadable path.
+        Those are the paths whose owner has no name, links to new ones of these, the deleted former targets of those
+        links, and the old names of what was moved to any unreadable path.
         """
         earlier = self._withheld.intersection(self.unreadable) if request.continues else set()
         failed_before = {path: self.unreadable[path] for path in earlier if path not in self._old_names.held}
@@ -305,10 +306,11 @@ class ScanSession:
             withheld |= self._dangling(portable, withheld)
             self.unreadable |= withheld
             withheld |= self._old_names.hold(beneath, found, withheld, self.unreadable, self.seen)
+            withheld = self._still_linked(portable) | withheld
             self.unreadable |= withheld
         if ended := self._withheld - self.unreadable.keys():  # no event tells of the paths that have waited for these
             for path in self._withheld - ended - withheld.keys():
-                if self.unreadable[path].startswith(_TARGET) or not ended.isdisjoint(ancestors(path)):
+                if self.unreadable[path].startswith((_TARGET, _LINKED)) or not ended.isdisjoint(ancestors(path)):
                     found.unsettled.add(path)
         self._withheld = self.unreadable.keys() & (self._withheld | withheld.keys())
         if withheld:
@@ -322,13 +324,25 @@ class ScanSession:
         if not (unnamed or self._withheld) or not (links := [one for one in seen if one.kind is Kind.LINK]):
             return {}
         earlier = self._withheld.intersection(self.unreadable)  # without links: two could wait for each other
-        paths = {path for path in earlier if not self.unreadable[path].startswith(_TARGET)}.union(unnamed)
+        paths = {path for path in earlier if not self.unreadable[path].startswith((_TARGET, _LINKED))}.union(unnamed)
         known = {path for path, row in self._index.rows(paths).items() if row.alive}
         lacking = {place: path for path in sorted(paths - known) for place in (path, *ancestors(path)) if place}
         found = dict[TreePath, str]()
         for link in links:
             for path in filter(None, (lacking.get(TreePath(one)) for one in link_targets(link.path, link.target))):
                 found[link.path] = f"{_TARGET}{display_path(path)}: {self.unreadable[path]}"
+        return found
+
+    def _still_linked(self, seen: list[Observation]) -> dict[TreePath, str]:
+        """The deletions of what a held link leads to on other hosts, with the reason."""
+        held = [path for path, why in self.unreadable.items() if why.startswith(_TARGET)]
+        links = (row.entry() for row in self._index.rows(held).values() if row.kind is Kind.LINK) if held else ()
+        targets = {TreePath(one): link.path for link in links for one in link_targets(link.path, link.target)}
+        above = {path: link for target, link in targets.items() for path in ancestors(target)}
+        found = dict[TreePath, str]()
+        for path in (one.path for one in seen if one.deleted) if targets else ():
+            if link := next(filter(None, map(targets.get, (path, *ancestors(path)))), above.get(path)):
+                found[path] = f"{_LINKED}{display_path(link)}: {self.unreadable[link]}"
         return found
 
     def _recorded(

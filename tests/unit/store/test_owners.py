@@ -207,3 +207,24 @@ def test_a_link_waits_for_a_new_target_whose_owner_has_no_name(tmp_path):
     a.ids["ann"] = 77
     assert [entry.path for entry in a.scan(b"release/page")] == [b"release/page"]
     assert [entry.path for entry in a.scan(*a.store.unsettled)] == [b"current"] and not a.store.unreadable
+
+
+def test_the_former_target_of_a_held_link_is_deleted_after_it(tmp_path):
+    a = Host(tmp_path, "a")
+    for path in ("old", "new"):
+        a.put(path, 0, directory=True)
+    for path in ("old/page", "other"):
+        a.put(path, 0)
+    (a.root / "current").symlink_to("old")
+    a.scan()
+    a.put("new/page", 77)
+    for path in ("current", "old/page", "other"):
+        (a.root / path).unlink()
+    (a.root / "current").symlink_to("new")
+    (a.root / "old").rmdir()
+    assert [entry.path for entry in a.scan() if entry.deleted] == [b"other"]
+    assert a.store.unreadable[b"old/page"].startswith("its deletion waits for the link current: its target lacks")
+    a.ids["ann"] = 77
+    a.scan(b"new/page")
+    assert {entry.path for entry in a.scan(*a.store.unsettled)} >= {b"current", b"old", b"old/page"}
+    assert not a.store.unreadable
