@@ -104,6 +104,7 @@ def test_approve_goes_on_without_the_cluster_and_an_earlier_release_starts(clust
     assert wait(lambda: states(new) == ["joining"])
     new.end()
     new.code = unpack("dc18690b", place / "earlier")
+    new.config.write_text(new.config.read_text().replace("max_conflicts = 10\n", ""))  # as for any downgrade
     new.start()
     assert wait(lambda: states(new) == ["in sync"])
     new.end()

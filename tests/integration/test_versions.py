@@ -73,7 +73,8 @@ def test_kept_versions_are_nobody_elses_and_bounded(pair: Cluster) -> None:
     a, b = pair.agents
     for number in range(5):
         change(a, str(number) * 300_000)
-    assert wait(lambda: len(listed(b)) == 3)
+    assert wait(lambda: [one["size"] for one in listed(b)].count(300_000) == 3)
+    before = listed(b)
     assert not (a.tree / ".l2sync" / "versions").exists()
     planted = a.tree / ".l2sync" / "versions" / "d" / "f" / str(listed(b)[0]["id"])
     (a.tree / ".l2sync/versions").mkdir(mode=0o700)
@@ -81,7 +82,7 @@ def test_kept_versions_are_nobody_elses_and_bounded(pair: Cluster) -> None:
     planted.write_text("planted")
     assert a.ask("rescan").returncode == 0
     pair.flush()
-    assert [one["size"] for one in listed(b)] == [300_000] * 3
+    assert listed(b) == before
     pair.judge()
 
 

@@ -44,10 +44,10 @@ class Farm:
         self._numbers = itertools.count()
 
     @contextlib.contextmanager
-    def visited(self, in_place: Agent | None = None) -> Iterator[None]:
+    def visited(self, *excused: Agent) -> Iterator[None]:
         """Send requests meanwhile, and check the farm afterwards.
 
-        ``in_place``: a host on which a tool rewrites running code. There, requests fail without any sync too.
+        ``excused``: hosts on which requests may fail, because a tool rewrites running code in place.
         """
         stop = threading.Event()
         self.visits.clear()
@@ -67,9 +67,9 @@ class Farm:
         for user in users:
             user.result()
         self._check()
-        excused = in_place and in_place.number
+        judged = {agent.number for agent in self.agents if agent not in excused}
         failed = [
-            (host, path, answer.status) for host, path, answer in self.visits if host != excused and _failed(answer)
+            (host, path, answer.status) for host, path, answer in self.visits if host in judged and _failed(answer)
         ]
         errors = [path.read_text()[-2000:] for agent in self.agents for path in home(agent).glob("tmp/errors.log")]
         assert not failed, "\n".join(errors)
@@ -145,9 +145,12 @@ def farm() -> Iterator[Farm]:
 
 def test_a_plugin_is_updated_by_wordpress(farm: Farm) -> None:
     releases.pack(farm.place / "shop.zip", "shop", releases.plugin(2))
-    with farm.visited(in_place=farm.agents[1]):
+    # WordPress 6.1 empties the plugin's directory, and copies file by file. Each host may show any of these steps.
+    with farm.visited(*farm.agents):
         farm.shows("/", "plugin 1;")
         farm.administrator.update_plugin(farm.agents[1])
+        farm.shows("/", "plugin 2;")
+    with farm.visited():
         farm.shows("/", "plugin 2;")
 
 
@@ -172,7 +175,7 @@ def test_logrotate_on_all_hosts_loses_no_line(farm: Farm) -> None:
 def test_git_pulls_on_one_host_and_goes_back_on_another(farm: Farm) -> None:
     commit_theme(farm.agents[0], 2)
     for agent, words, release in ((farm.agents[1], ["pull", "--ff-only"], 2), (farm.agents[2], ["checkout", "v1"], 1)):
-        with farm.visited(in_place=agent):
+        with farm.visited(agent):
             farm.shows("/", f"theme {3 - release};")
             run(agent, *GIT, "-C", THEME, *words)
             farm.shows("/", f"theme {release};")
