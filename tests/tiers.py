@@ -58,7 +58,7 @@ def pytest_collection_modifyitems(config, items):
     sampled = set()
     for item in items:
         if item.get_closest_marker("sampled"):
-            if item.function in sampled:
+            if item.function in sampled and not item.get_closest_marker("deep"):
                 item.add_marker(pytest.mark.system)
             sampled.add(item.function)
     tier = config.getoption("--tier")

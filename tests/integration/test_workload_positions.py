@@ -152,7 +152,7 @@ def roll_back(agent: Agent, *parts: str) -> None:
         (agent.place / "snapshot" / part).rename(agent.place / part)
 
 
-@pytest.mark.parametrize("who", ["replica", "writer"])
+@pytest.mark.parametrize("who", ["replica", pytest.param("writer", marks=pytest.mark.deep)])
 def test_a_reinstalled_host_waits_for_a_complete_copy(place: Path, who: str) -> None:
     with shop(place) as here:
         here.open()
@@ -184,7 +184,7 @@ def test_a_reinstalled_replica_starts_once_it_has_synced_from_a_host_without_wor
         assert here.await_starts(2) == [0, ORDERS]
 
 
-@pytest.mark.parametrize("parts", ["state tree", "tree"])
+@pytest.mark.parametrize("parts", ["state tree", pytest.param("tree", marks=pytest.mark.deep)])
 def test_a_replica_that_was_rolled_back_within_the_run_needs_force(place: Path, parts: str) -> None:
     with shop(place) as here:
         here.open()
@@ -203,7 +203,7 @@ def test_a_replica_that_was_rolled_back_within_the_run_needs_force(place: Path, 
         assert here.await_starts(2) == [0, 0]
 
 
-@pytest.mark.parametrize("with_marker", [False, True])
+@pytest.mark.parametrize("with_marker", [False, pytest.param(True, marks=pytest.mark.deep)])
 def test_a_tree_that_was_emptied_under_its_index_is_restored_first(place: Path, with_marker: bool) -> None:
     with shop(place) as here:
         here.open()

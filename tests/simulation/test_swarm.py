@@ -18,6 +18,8 @@ from .swarm.run import run
 from .swarm.wide import make_wide, sizes_of, widen
 
 CASES = sorted((Path(__file__).parent / "swarm" / "cases").glob("*.json"))
+LONGEST = ("probes-put-off-a-request-for-ever", "answer-to-a-register-for-an-id-given-up")
+"""These take minutes together, so they belong to the deep tier."""
 
 
 def told(scenario: Scenario) -> str | None:
@@ -28,7 +30,9 @@ def told(scenario: Scenario) -> str | None:
 
 @pytest.mark.sampled
 @pytest.mark.slow
-@pytest.mark.parametrize("case", CASES, ids=lambda case: case.stem)
+@pytest.mark.parametrize(
+    "case", [pytest.param(one, id=one.stem, marks=[pytest.mark.deep] * (one.stem in LONGEST)) for one in CASES]
+)
 def test_what_once_broke_a_promise_breaks_none_any_more(case: Path) -> None:
     assert told(Scenario.load(case)) is None
 
@@ -44,7 +48,7 @@ def test_no_host_is_cut_off_farther_than_frames_are_handed_on(seed: int) -> None
         assert reached | 1 << host == everybody
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.slow
 def test_a_joining_host_that_may_be_the_opener_is_not_left_waiting_for_itself() -> None:
     assert told(make(249771475)) is None
@@ -61,7 +65,7 @@ def test_a_deletion_that_is_reissued_after_it_has_lost_still_replaces_its_file()
     assert told(make(716954522)) is None
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.slow
 def test_a_directory_that_is_found_again_after_a_rollback_still_yields_to_a_later_deletion() -> None:
     assert told(make_wide(244287743)) is None
