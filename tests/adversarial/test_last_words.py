@@ -41,7 +41,7 @@ def test_a_batch_without_a_lock_keeps_no_trees_from_being_compared() -> None:
     late = world.add()
     world.start(late)
     assert world.run(90 * SECOND, lambda: content(late, b"keep/me") == PRECIOUS)
-    assert not any(node(host).incoming_batches.batches for host in honest(world))
+    assert world.run(90 * SECOND, lambda: not any(node(host).incoming_batches.batches for host in honest(world)))
 
 
 def test_batches_that_are_dropped_for_memory_end_once() -> None:

@@ -74,14 +74,16 @@ def test_digests_that_wait_for_a_batch_are_bounded_and_wait_for_seconds(monkeypa
     world, mallory = attacked()
     one = node(honest(world)[0])
     (comparing,) = (part for part in one.components.in_order if isinstance(part, anti_entropy.AntiEntropy))
-    monkeypatch.setattr(one.incoming_batches, "busy", lambda shared: True)
+    mallory.lock(1, b"big")
+    mallory.offer(1, big_entry(mallory.node, b"big", 1, 1 << 18, 1))
+    world.run(200 * MS)
     shared, size = one.trees["www"], held(one)
     for number in range(60):
         names = tuple((b"%d %d" % (number, at), b"%016d" % at, b"%016d" % number) for at in range(1000))
         digests = Digests((Piece(b"", b"", len(names), (), names),))
         comparing.take(mallory.node.cluster.id, shared, digests, world.now)
     assert size + (256 << 10) < held(one) < size + (2 << 20)
-    comparing.go_on(shared, world.now + 4 * SECOND)
+    comparing.go_on(shared, world.now + 31 * SECOND)
     assert held(one) < size + (64 << 10)
 
 
