@@ -89,7 +89,7 @@ class MountedFiles:
             path = files.get((status.st_dev, status.st_ino))
             return path is not None and status.st_nlink == 1 and self._hold(beneath, path, child, directory, keep)
 
-        with diverting(divert):
+        with diverting(divert, frozenset(files)):
             yield
         self.check(beneath)
 

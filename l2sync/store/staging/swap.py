@@ -46,6 +46,7 @@ Divert: TypeAlias = Callable[[bytes, int, Keep | None], bool]
 """Is offered each file before it is kept or removed. Returns whether it has seen to both. Raises OSError."""
 
 _divert = ContextVar[Divert | None]("divert", default=None)
+_diverted = ContextVar[frozenset[tuple[int, int]]]("diverted", default=frozenset())
 _MOST_TIMES = 16
 """Number of exchanges after which a file that a user keeps saving is left as it is."""
 
@@ -390,13 +391,19 @@ def judge(child: bytes, directory: int, expected: os.stat_result) -> None:
 
 
 @contextlib.contextmanager
-def diverting(divert: Divert) -> Iterator[None]:
-    """Within the block, `dispose` asks this function first."""
-    token = _divert.set(divert)
+def diverting(divert: Divert, inodes: frozenset[tuple[int, int]]) -> Iterator[None]:
+    """Within the block, `dispose` asks this function first. ``inodes``: those that it may take, with their devices."""
+    token, inodes_token = _divert.set(divert), _diverted.set(inodes)
     try:
         yield
     finally:
         _divert.reset(token)
+        _diverted.reset(inodes_token)
+
+
+def is_diverted(status: os.stat_result) -> bool:
+    """Whether a file's inode must leave the tree when it loses its name."""
+    return (status.st_dev, status.st_ino) in _diverted.get()
 
 
 def dispose(
