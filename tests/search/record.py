@@ -250,8 +250,11 @@ class Record:
         standing = disk.view.get(act.path)
         if disk.arrived & act.bit or standing == act.after:
             return False
-        if act.after is not None and act.after.kind != "dir" and standing != act.before and disk.holds(act):
-            return False
+        if act.after is not None and act.after.kind != "dir" and disk.holds(act):
+            # A rival that has made the same state anew shows no arrival, but can win all the same.
+            twins = (rival for rival in self.by_path[act.path] if rival.is_concurrent(act) and rival.after == standing)
+            if standing != act.before or any(twins):
+                return False
         return not any(disk.arrived & rival.bit for rival in self.rivals(act))
 
     def rivals(self, act: Act) -> Iterator[Act]:
