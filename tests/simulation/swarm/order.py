@@ -67,7 +67,7 @@ class OrderJudge:
             self._refused.update((host.number, path) for path in event.failed)
         for pointer in () if self._faults or self.world.ledger.excused else event.applied:
             origin, files = self._older.get(pointer.dot, (host, ()))
-            if origin is host or ".conflict-" in repr(pointer.path) or _closes_for_a_copy(host, event, pointer):
+            if origin is host or ".conflict-" in repr(pointer.path) or _closes_first(host, event, pointer):
                 continue
             for file in files:
                 if self._undisturbed(origin, file) and self._is_missing(host, file.path) and self._takes(host, file):
@@ -91,15 +91,17 @@ class OrderJudge:
         return path not in host.store.volume.live and not in_the_way
 
 
-def _closes_for_a_copy(host: Host, event: api.Committed, pointer: Entry) -> bool:
-    """Whether a standing directory loses permissions before this batch makes a conflict copy below it."""
+def _closes_first(host: Host, event: api.Committed, pointer: Entry) -> bool:
+    """Whether a standing directory loses permissions before this batch puts content or a conflict copy below it."""
     (shared,) = host.node.trees.values()
     before, batch = shared.tree.get(pointer.path), host.node.incoming_batches.batches.get(event.key)
     if before is None or not (before.kind is pointer.kind is Kind.DIR and before.mode & ~pointer.mode):
         return False
     stages = None if batch is None else batch.rounds
-    copies = () if stages is None else frozenset().union(*stages.conflict_copies.values())
-    return any(pointer.path in ancestors(copy) for copy in copies)
+    if stages is None:
+        return False
+    copies = frozenset().union(*stages.conflict_copies.values())
+    return pointer.path in stages.closing or any(pointer.path in ancestors(copy) for copy in copies)
 
 
 def _is_older(file: Entry, pointer: Entry) -> bool:
