@@ -11,7 +11,7 @@ from l2sync.cluster.base.peer import Peer, PeerState
 from l2sync.cluster.base.state import ClusterState, OutFrame
 from l2sync.frames import Asking, Header, Kind, Message, Ping, Probe, ProbePath, Tally
 
-from .relay_routes import MOST_IDS
+from .relay_routes import MAX_IDS
 
 _UNHEARD_AFTER = 5 * SECOND
 """Longer than peers wait for a silent node. So they have taken this one offline before it gives them up."""
@@ -46,7 +46,7 @@ class Audibility(Component):
     def pinged(self, peer: Peer, ping: Ping, now: int) -> None:
         """Handle a ping of a peer, online or not."""
         own = self.cluster_state.id
-        if own >= MOST_IDS or int.from_bytes(ping.hears[: MOST_IDS // 8], "little") >> own & 1:
+        if own >= MAX_IDS or int.from_bytes(ping.hears[: MAX_IDS // 8], "little") >> own & 1:
             self._missed = None
         elif not peer.far:  # what gets lost between segments says nothing of an interface
             goes_on = self._missed is not None and not self._is_over(self._missed[1], now)

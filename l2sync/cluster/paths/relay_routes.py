@@ -22,7 +22,7 @@ from l2sync.cluster.base.route_modes import FanOut
 from l2sync.cluster.base.state import ClusterState
 from l2sync.frames import NOID, Header, Kind, Message, Ping
 
-MOST_IDS = 256
+MAX_IDS = 256
 """Only ids below this are listed. Higher ones count as heard. Ids are given from 0 on, so few clusters have any."""
 MOST_BETWEEN = 4
 """The most relays for one sender, and so the most extra copies of each of its frames on the segment."""
@@ -114,12 +114,12 @@ class RelayRoutes(Component):
     def look(self, now: int) -> None:
         """Update the nodes that this one hears directly. Called once or twice in each ping interval."""
         settings = self.cluster_state.settings
-        online = [peer for peer in self.cluster_state.online() if peer.id < MOST_IDS]
+        online = [peer for peer in self.cluster_state.online() if peer.id < MAX_IDS]
         heard = [peer for peer in online if now - peer.direct_at < settings.ping_interval * 2]
         hears = sum(1 << peer.id for peer in heard)
         self.cluster_state.heard = reduce(xor, (peer.session for peer in heard), 0) & 0xFFFFFFFF
         self._known = sum(1 << peer.id for peer in online if now - peer.met_at >= _KNOWN_FOR)
-        self._known |= 1 << self.cluster_state.id if self.cluster_state.id < MOST_IDS else 0
+        self._known |= 1 << self.cluster_state.id if self.cluster_state.id < MAX_IDS else 0
         self.cluster_state.hears = hears
         if self._own != self.cluster_state.id:
             self._own = self.cluster_state.id
@@ -135,7 +135,7 @@ class RelayRoutes(Component):
 
     def pinged(self, peer: Peer, message: Ping, now: int) -> None:
         """Handle a ping's list of the nodes that the peer hears directly."""
-        peer.relay.hears = hears = int.from_bytes(message.hears[: MOST_IDS // 8], "little")
+        peer.relay.hears = hears = int.from_bytes(message.hears[: MAX_IDS // 8], "little")
         if message.view == self.cluster_state.view or self._means_the_same(peer, message):
             self._apart.pop(peer.session, None)
         elif now - self._apart.setdefault(peer.session, now) >= _KNOWN_FOR:
@@ -182,7 +182,7 @@ class RelayRoutes(Component):
 
     def _note(self, node: int, hears: int) -> None:
         # A new node has yet to hear the others, so nothing follows from what it misses.
-        deaf = self._known & ~hears & ~(1 << node) if node < MOST_IDS and self._known >> node & 1 else 0
+        deaf = self._known & ~hears & ~(1 << node) if node < MAX_IDS and self._known >> node & 1 else 0
         if self._deaf.get(node, 0) != deaf:
             self._dirty = True
             if deaf:

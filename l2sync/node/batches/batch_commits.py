@@ -264,8 +264,9 @@ class BatchCommits:
         peer = self.ctx.cluster.peers.get(batch.peer)
         if peer is not None and peer.session == batch.key[0]:
             for number, paths in batch.group.items() or [(batch.number, frozenset(failed))]:
-                told = tuple((bytes(path), why[:200]) for path, why in failed.items() if path in paths)[:_FAILED_TOLD]
-                self.ctx.cluster.send(Kind.DONE, Done(number, stage, told).pack(), self.ctx.now, batch.peer)
+                errors = tuple((bytes(path), why[:200]) for path, why in failed.items() if path in paths)
+                reply = Done(number, stage, errors[:_FAILED_TOLD])
+                self.ctx.cluster.send(Kind.DONE, reply.pack(), self.ctx.now, batch.peer)
 
     def drop(self, batch: IncomingBatch) -> None:
         """End a batch early, unless it is being committed or has ended."""
