@@ -52,7 +52,7 @@ def test_a_disk_that_was_too_slow_has_everything_in_the_end() -> None:
     world.start()
     assert world.run(20 * SECOND, world.in_sync)
     origin, _, slow = world.hosts
-    slow.slow = SECOND
+    slow.slow = 3 * SECOND  # a disk that commits every second only slows the origin down
     for number in range(100):
         world.write(origin, b"%d/file" % number, b"x")  # with a directory, it joins no group commit
         world.run(SECOND // 20)
