@@ -20,6 +20,9 @@ _LOCK_FILES = ("requirements-gate.lock", "requirements.lock")
 """The first one that a commit has is used. Several segments need the gate."""
 _PIN = re.compile(r"^([\w.-]+)==([^\s;\\]+)(?:.*\\\n)*.*", re.MULTILINE)
 _DATA_PATH = "from l2sync.native import DATA_PATH; print(DATA_PATH)"
+_NEW_TREE = (
+    "from l2sync.agent.config.template import configuration_text as text; print(text('', '', '', '', [('', '')]))"
+)
 
 
 class BuildError(Exception):
@@ -50,6 +53,10 @@ class Build:
             return self.commit
         return f"{self.commit}, {self._output([sys.executable, '-P', '-c', _DATA_PATH])} data path"
 
+    def initial_tree_settings(self) -> str:
+        """The lines that its `l2sync init` writes for a tree, besides name and path. Empty before release 0.2.0."""
+        return self._output([sys.executable, "-P", "-c", _NEW_TREE]).partition('path = ""\n')[2]
+
     def _output(self, command: Sequence[str]) -> str:
         return subprocess.run(command, env=self.environment, capture_output=True, text=True, check=False).stdout.strip()
 
@@ -71,7 +78,7 @@ def of_commit(revision: str) -> Build:
         _git("archive", f"--output={archive}", commit)
         _run(["tar", "-xf", archive, "-C", target])
 
-    source = _cached(commit, export)
+    source = cached(commit, export)
     _compile(source)
     return Build(commit[:8], (source, *_libraries(source)))
 
@@ -99,7 +106,7 @@ def _libraries(source: Path) -> list[Path]:
         locked = ["--no-deps", "--require-hashes"] if "--hash" in requirements else []
         _run([sys.executable, "-m", "pip", "install", "--quiet", *locked, "--target", target, "--requirement", file])
 
-    return [_cached(f"libraries-{hashlib.sha256(requirements.encode()).hexdigest()[:16]}", install)]
+    return [cached(f"libraries-{hashlib.sha256(requirements.encode()).hexdigest()[:16]}", install)]
 
 
 def _installed(name: str) -> str | None:
@@ -116,7 +123,7 @@ def _compile(source: Path) -> None:
     _run([sys.executable, "-m", "compileall", "-q", "l2sync"], source)
 
 
-def _cached(name: str, fill: Callable[[Path], None]) -> Path:
+def cached(name: str, fill: Callable[[Path], None]) -> Path:
     """A directory of the cache. It gets its name only when ``fill`` has succeeded."""
     cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "l2sync-bench")
     place = cache / f"{name}-{sys.implementation.cache_tag}"

@@ -43,7 +43,9 @@ def _dispatch(words: list[str]) -> int:
         return segments.main(words[1:])
     options = parse(words)
     if options.install:
-        return machine.install(options.peers, options.plot is not None or not options.scenarios)
+        everything = not options.scenarios
+        source = everything or any(name.startswith("source") for name in options.scenarios)
+        return machine.install(options.peers, options.plot is not None or everything, source)
     peers = [*(PEERS[name] for name in options.peers), *set_up_builds(options.command, options.against)]
     if unknown := set(options.once).difference(kind.name for kind in peers):
         print(f"tools/bench: --once: {min(unknown)!r} is not among the peers", file=sys.stderr)
@@ -148,12 +150,14 @@ def _sweep(place: Path) -> None:
 
 
 def _clear(bench: Bench) -> None:
+    places = sorted(place for place in {bench.workdir, bench.disk_workdir} if place.exists())
     if bench.keep:
-        print(f"trees and logs: {bench.workdir}", file=sys.stderr)
+        print(f"trees and logs: {', '.join(map(str, places))}", file=sys.stderr)
         return
     # A second Ctrl-C must not leave half of it behind.
     before = signal.signal(signal.SIGINT, signal.SIG_IGN)
     try:
-        shutil.rmtree(bench.workdir, ignore_errors=True)
+        for place in places:
+            shutil.rmtree(place, ignore_errors=True)
     finally:
         signal.signal(signal.SIGINT, before)

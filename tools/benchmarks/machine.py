@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from benchmarks.peers import PEERS, Peer
+from benchmarks.scenarios import source
 
 _POLICY = Path("/usr/sbin/policy-rc.d")
 
@@ -38,9 +39,11 @@ def description() -> str:
     )
 
 
-def install(peers: Sequence[str], picture: bool) -> int:
-    """Install what the peers lack, from Debian, and what pictures need; the exit status of what failed."""
+def install(peers: Sequence[str], picture: bool, source_tree: bool) -> int:
+    """Install what the peers lack, from Debian, what pictures need, and the source tree; returns an exit status."""
     packages = sorted({package for name in peers for package in PEERS[name].missing().values()})
+    if source_tree and not source.ARCHIVE.exists():
+        packages.append(source.PACKAGE)
     if packages:
         print(f"installing: {' '.join(packages)}", file=sys.stderr)
         if status := apt(packages):

@@ -23,6 +23,8 @@ class Sizes:
     idle_seconds: float = 20.0
     entries: int = 1_000_000
     nodes: int = 200
+    source_share: float = 1.0
+    """Of the directories of the source tree."""
 
     @property
     def tree_in_memory(self) -> int:
@@ -44,6 +46,7 @@ class Sizes:
             idle_seconds=max(2.0, self.idle_seconds * factor),
             entries=max(1000, round(self.entries * factor)),
             nodes=max(3, round(self.nodes * factor)),
+            source_share=min(1.0, self.source_share * factor),
         )
 
 

@@ -65,7 +65,7 @@ def _parser() -> argparse.ArgumentParser:
         prog="tools/bench",
         description="Measure l2sync and others on a segment of virtual hosts. Needs root.",
         epilog="scenarios:\n"
-        + "".join(f"  {name:10} {scenario.about}\n" for name, scenario in SCENARIOS.items())
+        + "".join(f"  {name:12} {scenario.about}\n" for name, scenario in SCENARIOS.items())
         + f"\nrounds of --table:\n{textwrap.indent(textwrap.fill(', '.join(table.ROUNDS), 116), '  ')}\n"
         + f"\n{_EPILOG}",
         formatter_class=argparse.RawDescriptionHelpFormatter,

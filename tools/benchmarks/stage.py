@@ -11,18 +11,19 @@ import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from benchmarks.measure import Conditions, Result, Sizes
 from benchmarks.meters import sampling
 from benchmarks.peers import L2sync, Peer
-from benchmarks.peers.base import SENDER
+from benchmarks.peers.base import SENDER, Unable
 from benchmarks.reserve import Reserve, is_tmpfs
 from benchmarks.trees import Mark, difference, marks
 from l2sync.cli.demo.lab import Host, Lab
 
 WORKDIR_PREFIX = "l2sync-bench-"
+_DISK = Path("/var/tmp")
 _START_PATIENCE = 60.0
 _SAMPLING_S = 0.25
 """Seconds between samples of the memory of processes that end with a transfer. Each sample takes CPU time from it."""
@@ -61,6 +62,18 @@ class Bench:
             self.step = before
             raise
         self.step = before
+
+    @property
+    def disk_workdir(self) -> Path:
+        """Where trees are made that must be on a disk. It is removed only at the end: see `_retire`."""
+        return _DISK / self.workdir.name if is_tmpfs(self.workdir) else self.workdir
+
+    def on_disk(self) -> Bench:
+        """The same bench, with its working directory on a disk. Raises Unable."""
+        if is_tmpfs(self.disk_workdir):
+            raise Unable(f"{_DISK} is in memory; name a --workdir on a disk")
+        self.disk_workdir.mkdir(mode=0o700, exist_ok=True)
+        return replace(self, workdir=self.disk_workdir)
 
     def conditions(self, receivers: int | None = None, rate: float = 100.0, loss: float | None = None) -> Conditions:
         """What was asked for, and where nothing was, the scenario's own."""
@@ -134,15 +147,19 @@ class Stage:
         paths: list[str] | None = None,
         prepared: Path | None = None,
         arrivals: dict[int, float] | None = None,
+        durable: bool = False,
     ) -> None:
         """Change the source, and take the time from then until all have it.
 
         paths: what the change touches; it may fill them. prepared: a folder whose content the change moves in; it is
         looked at beforehand, since that takes time. arrivals: gets the seconds that each receiver took by itself.
+        durable: the time ends when the receivers' disks have it, as `l2sync flush` or `sync` tells.
         """
         peer, deadline = self.peer, time.monotonic() + self.bench.timeout
         wanted = marks(prepared, None, peer.strictness) if prepared is not None else []
         peer.prepare()
+        if durable:
+            os.sync()
         ended = {id(metered) for metered in peer.metered if metered.poll() is not None}
         for metered in peer.metered:
             metered.forget_peak()
@@ -156,10 +173,10 @@ class Stage:
         pause = _LIVE_SAMPLING_S if peer.live else _SAMPLING_S
         with sampling(peer.metered, pause), _arriving(peer, wanted, begin, deadline, arrivals):
             with self.bench.during(f"waiting for {result.title}"):
-                peer.transfer(wanted, deadline)
-            result.seconds = max(_RESOLUTION_S, peer.completed() - begin)
+                (peer.transfer_durably if durable else peer.transfer)(wanted, deadline)
+            result.seconds = max(_RESOLUTION_S, (time.monotonic() if durable else peer.completed()) - begin)
         result.sender_bytes, result.segment_bytes = self.sent_since(wire)
-        if isinstance(peer, L2sync):
+        if isinstance(peer, L2sync) and not durable:
             with self.bench.during(f"waiting for the agent's word on {result.title}"):
                 peer.flush(deadline - time.monotonic())
             result.figures["flushed_after"] = time.monotonic() - begin

@@ -21,6 +21,8 @@ _QUICKEST = "70f57991"
 """The commit that latency is compared with."""
 _UNCOMPILED = "e8db0998"
 """The last commit without a compiled data path. Memory, idle load and the Python path are compared with it."""
+_PER_ENTRY = "dc18690b"
+"""Release 0.2.0, which handles each entry in Python. CPU time, first meetings and latency are compared with it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,6 +89,9 @@ def _samples_shared(sizes: Sizes, runs: int) -> Sizes:
 _OPEN: Mapping[str, Any] = {"rate": 0.0}
 _GIGABIT: Mapping[str, Any] = {"rate": 1000.0, "receivers": 2}
 ROUNDS: dict[str, Round] = {
+    "source-2": Round(("source",), (_SSH,), _GIGABIT),
+    "source-1": Round(("source",), (_SSH,), {**_GIGABIT, "receivers": 1}),
+    "source-8": Round(("source-tmpfs",), (_SSH,), {"rate": 1000.0}),
     "gigabit": Round(("big",), (_SSH, _LOOP), _GIGABIT, _twice_as_big),
     "one": Round(("big",), (_SSH, _LOOP), {**_OPEN, "receivers": 1}),
     "eight": Round(("big",), (_SSH, _LOOP), _OPEN),
@@ -165,8 +170,21 @@ def _growth(line: str, figure: str, name: str, value: Figure, pick: str = "") ->
     return Line(line, f"{figure} / {_UNCOMPILED}'s", name, name, value, 1.1, pick=pick, against=_UNCOMPILED)
 
 
+def _since_release(line: str, figure: str, name: str, scenario: str, value: Figure, most: float, pick: str) -> Line:
+    return Line(line, f"{figure} / {_PER_ENTRY}'s", name, scenario, value, most, pick=pick, against=_PER_ENTRY)
+
+
+_SOURCE = "25,000 files of Linux's source, 1 Gbit/s"
+_SOURCE_1, _SOURCE_2 = f"{_SOURCE}, on a disk, 1 receiver", f"{_SOURCE}, on a disk, 2 receivers"
+_PER_SYNCED = "time / rsync over ssh, and sync"
 LINES = (
-    Line(_FAST, _PER_COPY, "gigabit", "big", _link, 1.4),
+    Line(_SOURCE_2, _PER_SYNCED, "source-2", "source", _seconds, 1.0, pick="first", against=_SSH),
+    Line(_SOURCE_1, _PER_SYNCED, "source-1", "source", _seconds, 1.2, pick="first", against=_SSH),
+    _since_release(_SOURCE_1, "sender's CPU time", "source-1", "source", _cpu_sender, 0.5, "first"),
+    _since_release(_SOURCE_1, "receiver's CPU time", "source-1", "source", _cpu_receiver, 0.75, "first"),
+    _since_release(f"{_SOURCE_1}, an equal second copy", "time", "source-1", "source", _seconds, 0.5, "equal"),
+    Line(f"{_SOURCE}, in memory, 8 receivers", _PER_SSH, "source-8", "source-tmpfs", _seconds, 0.7, against=_SSH),
+    Line(_FAST, _PER_COPY, "gigabit", "big", _link, 1.3),
     Line(_FAST, _PER_SSH, "gigabit", "big", _seconds, against=_SSH),
     Line(_FAST, _PER_LOOP, "gigabit", "big", _seconds, against=_LOOP),
     Line(_FAST, _PER_BYTE, "gigabit", "big", _sent, 1.06),
@@ -187,6 +205,7 @@ LINES = (
     _python_path(_FILES_100, "files-100", "tree"),
     Line(_FAST_LOST, "time / without loss", "gigabit-loss", "loss", _special("time_ratio"), 1.15, pick="1 %"),
     Line(_LATENCY, f"median / {_QUICKEST}'s", "latency", "settle0", _MEDIAN, 0.8, against=_QUICKEST),
+    _since_release(_LATENCY, "median", "latency", "settle0", _MEDIAN, 0.7, ""),
     Line(_LATENCY, "median, ms", "latency", "settle0", _MEDIAN),
     Line(_LATENCY, "99th percentile, ms", "latency", "settle0", _special("p99_ms"), 60.0),
     Line(_CP, _PER_BYTE, "cp", "cp", _sent, 1.06),
@@ -197,6 +216,8 @@ LINES = (
     _growth(_IDLE, "CPU time", "idle", _special("cpu_percent_mean")),
     Line(_IDLE, "MB of memory, worst", "idle", "idle", _MEMORY, 80.0),
     _growth(_IDLE, "memory", "idle", _MEMORY),
+    _since_release(_MILLION, "first scan and meeting", "million", "million", _special("joined_s"), 0.5, "idle"),
+    _since_release(_MILLION, "their peak memory", "million", "million", _special("peak_mb"), 1.0, "idle"),
     Line(_MILLION, "MB of memory, worst", "million", "million", _MEMORY, 350.0, pick="idle"),
     _growth(_MILLION, "memory", "million", _MEMORY, pick="idle"),
     Line(_MILLION, "MB at the most while restarting", "million", "million", _special("peak_mb"), pick="restart"),

@@ -18,7 +18,10 @@ from l2sync.cli.demo.joined_lab import JoinedLab
 from l2sync.cli.demo.lab import Host, Lab
 
 SENDER, RECEIVER = "sender", "receiver"
-COPYING = frozenset({"big", "tree", "edits", "delta", "rename", "slow", "loss", "receivers", "fair", "cp", "wide"})
+COPYING = frozenset(
+    {"big", "tree", "edits", "source", "source-tmpfs", "delta", "rename", "slow", "loss", "receivers", "fair", "cp"}
+    | {"wide"}
+)
 """What a tool can do that is started for each copy."""
 WATCHING = COPYING | {"latency", "settle0"}
 """What a tool can do that waits for changes by itself."""
@@ -109,6 +112,11 @@ class Peer(ABC):
     @abstractmethod
     def transfer(self, wanted: list[Mark], deadline: float) -> None:
         """Return when all hosts have what the source has. Raises Unable, TimeoutError."""
+
+    def transfer_durably(self, wanted: list[Mark], deadline: float) -> None:
+        """As `transfer`, and return when all of it is on the receivers' disks."""
+        self.transfer(wanted, deadline)
+        os.sync()
 
     def completed(self) -> float:
         """When the transfer that has just returned was complete, by the monotonic clock."""

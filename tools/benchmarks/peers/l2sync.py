@@ -36,6 +36,7 @@ control_socket = "{socket}"
 name = "tree"
 path = "{tree}"
 settle_ms = {settle}
+{settings}
 """
 _SETTLE = 50
 _IN_PROCESS = frozenset({"crowd", "replay", "ideal"})
@@ -58,6 +59,8 @@ class L2sync(Watcher):
         super().__init__(lab, folder, eager)
         self.agents: dict[int, Metered] = {}
         """The running agents, by their hosts' numbers."""
+        self.tree_settings = ""
+        """Further lines of the tree's table."""
 
     def start(self, deadline: float) -> None:
         """Start all agents, and return when each sees all others online and all trees equal."""
@@ -84,6 +87,7 @@ class L2sync(Watcher):
             tree=self.trees[host.number],
             settle=0 if self.eager else _SETTLE,
             destination=self.destination,
+            settings=self.tree_settings,
         )
 
     def join(self, deadline: float) -> None:
@@ -105,6 +109,9 @@ class L2sync(Watcher):
             super().transfer(wanted, deadline)
         except Unable as error:
             raise Unable(f"{error}\n  in sync: {self.status(0).get('in_sync')}") from error
+
+    def transfer_durably(self, wanted: list[Mark], deadline: float) -> None:
+        self.flush(deadline - time.monotonic())
 
     def flush(self, seconds: float) -> None:
         """Ask the agent whether all is everywhere; not in the time, but it has to be true."""

@@ -11,6 +11,7 @@ from benchmarks.scenarios.ideal import IDEAL
 from benchmarks.scenarios.idle import IDLE, MILLION
 from benchmarks.scenarios.latency import LATENCY, SETTLE0
 from benchmarks.scenarios.replay import REPLAY
+from benchmarks.scenarios.source import SOURCE, SOURCE_TMPFS
 from benchmarks.scenarios.storm import STORM
 from benchmarks.scenarios.sweeps import LOSS, RECEIVERS, SLOW
 from benchmarks.scenarios.wide import WIDE
@@ -20,6 +21,8 @@ _ALL = (
     BIG,
     TREE,
     EDITS,
+    SOURCE,
+    SOURCE_TMPFS,
     LATENCY,
     IDLE,
     SETTLE0,

@@ -53,17 +53,21 @@ def _million(bench: Bench, kind: type[Peer]) -> Iterator[Result]:
     entries = bench.sizes.entries
     patience = 120.0 + entries / _ENTRIES_A_SECOND
 
+    begin = 0.0
+
     def fill(peer: Peer) -> None:
+        nonlocal begin
         make_entries(peer.source, entries)
         subprocess.run(["cp", "-a", f"{peer.source}/.", peer.trees[1]], check=True)
+        begin = time.monotonic()
 
-    begin = time.monotonic()
     with bench.stage(kind, bench.conditions(receivers=1, rate=0.0), before=fill, patience=patience) as stage:
         peer = stage.peer
         assert isinstance(peer, L2sync)
         first = stage.result("million", "idle")
+        first.figures["joined_s"] = time.monotonic() - begin
         _rest(stage, first)
-        first.figures["filled_and_joined_s"] = time.monotonic() - begin
+        first.figures["peak_mb"] = first.peak / 1e6
         yield first
         yield _restart(stage, peer, patience)
         yield _differ(stage, peer, patience)

@@ -1,0 +1,74 @@
+"""A real source tree: six directories of Debian's Linux source, with the settings that `l2sync init` writes."""
+
+from __future__ import annotations
+
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+from benchmarks import builds
+from benchmarks.measure import Result, Sizes
+from benchmarks.peers import L2sync, Peer, Unable
+from benchmarks.scenarios.base import Scenario, move_into
+from benchmarks.stage import Bench, Stage
+
+PACKAGE = "linux-source-6.1"
+ARCHIVE = Path(f"/usr/src/{PACKAGE}.tar.xz")
+_DIRECTORIES = ("kernel", "fs", "net", "include", "Documentation", "tools")
+_RATE = 1000.0
+_SPACE = 300 << 20
+"""The bytes that one copy takes, in whole pages."""
+
+
+def _unpacked() -> Path:
+    """The directories, unpacked into the cache once for each version of the package. Raises Unable."""
+    if not ARCHIVE.exists():
+        raise Unable(f"not installed: {PACKAGE}; tools/bench --install installs it")
+
+    def unpack(target: Path) -> None:
+        members = [f"{PACKAGE}/{name}" for name in _DIRECTORIES]
+        subprocess.run(["tar", "-xf", ARCHIVE, "-C", target, "--strip-components=1", *members], check=True)
+
+    return builds.cached(f"{PACKAGE}-{ARCHIVE.stat().st_size}", unpack)
+
+
+def _deploy(stage: Stage, scenario: str, release: str, label: str) -> Result:
+    """A directory with a copy of the source is moved into the tree."""
+    result, prepared = stage.result(scenario, label), stage.peer.folder / "prepared"
+    (prepared / release).mkdir(parents=True)
+    count = max(1, round(len(_DIRECTORIES) * stage.sizes.source_share))
+    subprocess.run(["cp", "-a", *(_unpacked() / name for name in _DIRECTORIES[:count]), prepared / release], check=True)
+    sizes = [path.stat().st_size for path in prepared.rglob("*") if path.is_file() and not path.is_symlink()]
+    result.payload = sum(sizes)
+    stage.touch_memory(_SPACE)
+    stage.measure(result, lambda: move_into(prepared, stage.peer.source), prepared=prepared, durable=True)
+    result.figures |= {
+        "sender_us_per_file": result.cpu_sender / len(sizes) * 1e6,
+        "receiver_us_per_file": result.cpu_worst_receiver / len(sizes) * 1e6,
+    }
+    return result
+
+
+def _as_after_init(peer: Peer) -> None:
+    if isinstance(peer, L2sync):
+        peer.tree_settings = peer.build.initial_tree_settings()
+
+
+def _on_disk(bench: Bench, kind: type[Peer]) -> Iterator[Result]:
+    with bench.on_disk().stage(kind, bench.conditions(rate=_RATE), before=_as_after_init) as stage:
+        yield _deploy(stage, "source", "release-1", "first release")
+        yield _deploy(stage, "source", "release-2", "equal release")
+
+
+def _in_memory(bench: Bench, kind: type[Peer]) -> Iterator[Result]:
+    with bench.stage(kind, bench.conditions(rate=_RATE), before=_as_after_init) as stage:
+        yield _deploy(stage, "source-tmpfs", "release-1", "")
+
+
+def _space(sizes: Sizes, receivers: int) -> int:
+    return _SPACE * (receivers + 2)
+
+
+_ABOUT = "25,000 files of Debian's Linux source"
+SOURCE = Scenario("source", f"{_ABOUT} on a disk, then an equal copy, at 1 Gbit/s", lambda *_: 0, play=_on_disk)
+SOURCE_TMPFS = Scenario("source-tmpfs", f"{_ABOUT} in memory, at 1 Gbit/s", _space, play=_in_memory)
