@@ -592,6 +592,11 @@ def mount_notices(store: TreeStore) -> tuple[Notice, ...]:
     return store._access.mounted.notices  # noqa: SLF001
 
 
+def written_through_mounts(store: TreeStore) -> frozenset[TreePath]:
+    """The paths that the last `TreeStore.health` has found changed, and of which no watcher tells. Any thread."""
+    return store._access.mounted.unreported  # noqa: SLF001
+
+
 def own_arrivals(store: TreeStore) -> OwnArrivals:
     """What the commits of a tree share with its watcher."""
     return store._batches.arrivals  # noqa: SLF001

@@ -89,7 +89,7 @@ PLANTS = {
     "mounted-file-dropped": Plant(
         "a replaced file is kept or removed although it is mounted, as in 0.2.0",
         ("mounts",),
-        (Edit("l2sync/store/history/mounted_files.py", "        if not files:\n", "        if True:\n"),),
+        (Edit("l2sync/store/history/mounted_files.py", "if not (files := self._linked | files):", "if True:"),),
     ),
     "invited-overwrites": Plant(
         "an invited host that starts alone takes itself for the first, as in 0.2.0",

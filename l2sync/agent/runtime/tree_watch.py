@@ -22,7 +22,14 @@ from l2sync.modtree import Entry, TreePath
 from l2sync.node.api.events import SpaceFreed
 from l2sync.store import Debouncer, Paused, Touched, Watcher
 from l2sync.store.fs.writers import LeaseWarning
-from l2sync.store.tree_store import has_room_again, mount_notices, own_arrivals, retention_warnings, unreported_paths
+from l2sync.store.tree_store import (
+    has_room_again,
+    mount_notices,
+    own_arrivals,
+    retention_warnings,
+    unreported_paths,
+    written_through_mounts,
+)
 from l2sync.store.watch.watcher import has_lost_root
 
 from .disk_jobs import DiskJobs
@@ -349,6 +356,8 @@ class TreeWatch:
             held = self.tree_executor.store.held
             self._log_lease_warning()
             self._log_mount_faults()
+            if reason is None and (written := written_through_mounts(self.tree_executor.store)):
+                self._scans.begin(written)
             if has_room:
                 self.tree_executor.jobs.report(SpaceFreed(self.tree_executor.name))
         except OSError as error:

@@ -27,6 +27,7 @@ from l2sync.store.fs.in_use import has_writer
 from l2sync.store.fs.mount_table import source_of
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import DIRECTORY, RENAME_NOREPLACE, CrossDevice, rename_beneath, stat_beneath
+from l2sync.store.fs.stat import signature
 from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.index.index import Index
 from l2sync.store.staging.free_space import fits
@@ -68,7 +69,11 @@ class MountedFiles:
     def __init__(self, index: Index) -> None:
         self.notices: tuple[Notice, ...] = ()
         """As of the last check. Any thread."""
+        self.unreported: frozenset[TreePath] = frozenset()
+        """As of the last check: the changed hard links of replaced files. A watcher hears only of the mounted name."""
         self._index = index
+        self._linked: dict[tuple[int, int], TreePath] = {}
+        """The replaced files that may have other names in the tree: the path that was mounted, by inode."""
         self._mounted: dict[int, _Mounted] = {}
         """By the mount's id."""
         self._table: tuple[BindMount, ...] | None = None
@@ -77,17 +82,20 @@ class MountedFiles:
 
     @contextlib.contextmanager
     def replacing(self, beneath: Beneath) -> Iterator[None]:
-        """Within the block, a mounted file that loses its last name moves to the quarantine."""
+        """Within the block, a mounted file that loses a name moves to the quarantine.
+
+        That goes for each of its names, since a mount follows the one that it was made from.
+        """
         self._refresh(beneath)
         files = {one.inode: one.path for one in self._mounted.values() if one.inode and not one.is_directory}
-        if not files:
+        if not (files := self._linked | files):
             yield
             return
 
         def divert(child: bytes, directory: int, keep: Keep | None) -> bool:
             status = stat_beneath(directory, child)
             path = files.get((status.st_dev, status.st_ino))
-            return path is not None and status.st_nlink == 1 and self._hold(beneath, path, child, directory, keep)
+            return path is not None and self._hold(beneath, path, child, directory, keep)
 
         with diverting(divert, frozenset(files)):
             yield
@@ -97,11 +105,21 @@ class MountedFiles:
         """Set `notices`, and remove replaced files that are no longer mounted, and unchanged. Never raises OSError."""
         self._refresh(beneath, directories_too=True)
         notices = {_notice(one) for one in self._mounted.values() if one.is_replaced or not one.is_directory}
+        before = self._linked
+        self._linked = {one.inode: one.path for one in self._mounted.values() if one.inode and one.is_replaced}
         for system in beneath.systems:
             if self._has_holders.get(system, True):
                 with contextlib.suppress(OSError):
                     notices.update(self._check_holders(beneath, system))
+        names = (one for inode in before | self._linked for one in self._names_in_tree(beneath, inode).items())
+        self.unreported = frozenset(path for path, is_changed in names if is_changed)
         self.notices = tuple(sorted(notices, key=lambda one: (not one.is_fault, one)))
+
+    def _names_in_tree(self, beneath: Beneath, inode: tuple[int, int]) -> dict[TreePath, bool]:
+        """The synced names of an inode, each with whether it differs from the index."""
+        with Directories(beneath) as directories:
+            found = ((path, row, directories.seen(path)) for path, row in self._index.sharing(inode[1]).items())
+            return {path: signature(now) != row.signature for path, row, now in found if now and _inode(now) == inode}
 
     def _refresh(self, beneath: Beneath, directories_too: bool = False, fully: bool = False) -> None:
         """No table tells when a mount's source is renamed, so those are read again in which that may matter."""
@@ -181,16 +199,23 @@ class MountedFiles:
                 if not self._is_mounted(holder):
                     self._refresh(beneath, fully=not _is_written(_held(system, holder), match))
                 held = _held(system, holder)
-                if held is not None and _is_written(held, match):
-                    top = system.top + b"/" if system.nested else b""
+                top, inode, is_synced = system.top + b"/" if system.nested else b"", None, False
+                if held is not None:
+                    inode = held.status.st_dev, held.status.st_ino
+                    if held.status.st_nlink > 1:
+                        self._linked[inode] = TreePath(top + held.path)
+                        is_synced = bool(self._names_in_tree(beneath, inode))
+                if held is not None and _is_written(held, match) and not is_synced:
                     place = display_path(top + b"/".join((ASIDE, holder, held.path)))
                     text = f"replaced here, but the old file was written to through a mount; merge and remove {place}"
                     yield Notice(TreePath(top + held.path), text, True)
-                elif not self._is_mounted(holder) and not (held is not None and held.in_use):
+                elif not self._is_mounted(holder, inode) and not (held is not None and held.in_use):
                     shutil.rmtree(os.fsdecode(holder), dir_fd=aside)
 
-    def _is_mounted(self, holder: bytes) -> bool:
-        return any(one.holder == holder for one in self._mounted.values())
+    def _is_mounted(self, holder: bytes, inode: tuple[int, int] | None = None) -> bool:
+        """``inode``: of the held file. A mount of a name that a local user has removed shows no holder."""
+        replaced = (one for one in self._mounted.values() if one.is_replaced)
+        return any(one.holder == holder or (inode is not None and one.inode == inode) for one in replaced)
 
 
 class _Held(NamedTuple):

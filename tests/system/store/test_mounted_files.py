@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from l2sync.base.time_units import DAY
-from l2sync.store.tree_store import mount_notices
+from l2sync.store.tree_store import mount_notices, written_through_mounts
 
 pytestmark = pytest.mark.root
 
@@ -107,3 +107,59 @@ def test_a_mounted_directory_is_named_only_when_it_was_removed(pair, tmp_path):
         b.mirror(a)
         ((fault, _),) = notices(b)
         assert fault.startswith("my conf is replaced here")
+
+
+@pytest.fixture(params=["a link", "z link"])
+def linked(pair, request):
+    """The path of a second name of the file, which a commit meets before or after the mounted one."""
+    a, b = pair
+    (a.root / "my conf" / request.param).hardlink_to(a.root / "my conf/app.ini")
+    b.mirror(a)
+    return f"my conf/{request.param}"
+
+
+@pytest.mark.parametrize("change", ["edit", "rename"])
+def test_a_write_to_a_replaced_file_with_two_names_is_kept_and_named(pair, linked, tmp_path, change):
+    a, b = pair
+    with container(b.root / "my conf/app.ini", tmp_path / "point") as inside:
+        (a.root / linked).write_text("second") if change == "edit" else (a.root / "my conf").rename(a.root / "old")
+        assert not b.mirror(a).failed
+        b.reopen()
+        notices(b)
+        inside.write_text("of the container")
+    ((fault, _),) = notices(b)
+    assert (b.root / fault.rpartition("merge and remove ")[2]).read_text() == "of the container"
+
+
+@pytest.mark.parametrize("ends", [False, True], ids=["running", "ended"])
+def test_a_write_that_reaches_the_remaining_name_is_scanned(pair, linked, tmp_path, ends):
+    a, b = pair
+    with container(b.root / "my conf/app.ini", tmp_path / "point") as inside:
+        (a.root / "my conf/app.ini").unlink()
+        b.mirror(a)
+        b.reopen()
+        notices(b)
+        b.scan()
+        notices(b)
+        assert written_through_mounts(b.store) == set()
+        inside.write_text("of the container")
+        if not ends:
+            notices(b)
+            assert written_through_mounts(b.store) == {linked.encode()}
+    assert notices(b) == [] and not any((b.root / ".l2sync/aside").iterdir())
+    assert written_through_mounts(b.store) == {linked.encode()}
+
+
+def test_the_remaining_name_is_replaced_later(pair, linked, tmp_path):
+    a, b = pair
+    with container(b.root / "my conf/app.ini", tmp_path / "point") as inside:
+        (a.root / "my conf/app.ini").unlink()
+        b.mirror(a)
+        b.reopen()
+        notices(b)
+        (a.root / linked).write_text("second")
+        assert not b.mirror(a).failed and (b.root / linked).read_text() == "second"
+        inside.write_text("of the container")
+    ((fault, _),) = notices(b)
+    assert (b.root / fault.rpartition("merge and remove ")[2]).read_text() == "of the container"
+    assert {(b.root / one.place.decode()).read_text() for one in b.store.history.versions()} <= {"first"}
