@@ -579,7 +579,7 @@ class Holds(Judge):
             others = [other.view for other in self.record.disks if other is not disk]
             kept = {path for path in real if path not in disk.view and all(path in view for view in others)}
             kept -= {act.path for act in deletions if any(map(act.is_concurrent, self.record.rivals(act)))}
-            moves = (act for act in deletions if act.moved)
+            moves = (act for act in deletions if act.moved and disk.shown.get(act.path) is act)
             kept -= {act.path for act in moves if any(same_content(act.before, state) for state in present)}
             if self.world.troubled(host, self.world.now - HOLDING, "pause", "stall", "full"):
                 doubt = "the host could not scan in the last 5 s"

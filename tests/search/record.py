@@ -253,7 +253,8 @@ class Record:
         if act.after is not None and act.after.kind != "dir" and disk.holds(act):
             # A rival that has made the same state anew shows no arrival, but can win all the same.
             twins = (rival for rival in self.by_path[act.path] if rival.is_concurrent(act) and rival.after == standing)
-            if standing != act.before or any(twins):
+            copies = (state for path, state in disk.view.items() if path != act.path and same_file(path, act.path))
+            if standing != act.before or (any(twins) and any(same_content(state, act.after) for state in copies)):
                 return False
         return not any(disk.arrived & rival.bit for rival in self.rivals(act))
 

@@ -101,7 +101,8 @@ def _closes_first(host: Host, event: api.Committed, pointer: Entry) -> bool:
     if stages is None:
         return False
     copies = frozenset().union(*stages.conflict_copies.values())
-    return pointer.path in stages.closing or any(pointer.path in ancestors(copy) for copy in copies)
+    content = (one.path for one in batch.relevant if not one.deleted and not one.is_pointer)
+    return any(pointer.path in ancestors(path) for path in (*copies, *content))
 
 
 def _is_older(file: Entry, pointer: Entry) -> bool:
