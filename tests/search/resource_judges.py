@@ -6,9 +6,10 @@ import os
 from collections import Counter
 from typing import TYPE_CHECKING
 
+from l2sync.node.queries.status_builder import MAX_NAMED
 from l2sync.schema.status import Status
 
-from .disk import is_copy, original_name
+from .disk import is_copy, is_stashed, original_name
 from .judges import RELEASE, SMALL, Judge
 from .kernel import SECOND
 from .record import Act, Change
@@ -63,13 +64,16 @@ class Copies(Judge):
         limit, host = self.world.scenario.max_conflicts, self.world.hosts[0]
         if not limit:
             return
-        copies = {path: state for path, state in self.record.disks[0].view.items() if ".conflict-" in path}
+        view = self.record.disks[0].view
+        copies = {path: state for path, state in view.items() if ".conflict-" in path and not is_stashed(path)}
         counts = Counter(state.uid for path, state in copies.items() if original_name(path) == "duel")
         is_touched = any(is_copy(act.path) for act in self.record.acts)
         doubt = RELEASE if host.released else "a user has changed or moved a copy" if is_touched else None
         most = max(counts.values(), default=0)
         self.check(most <= limit, f"duel has {most} copies", doubt)
         is_named = any("duel has" in one.text for one in self._told[host].problems if one.code == "conflicts")
+        named = [one.copies for one in self._told[host].trees[0].crowded] if doubt is None else []
+        is_named |= len(named) == MAX_NAMED and min(named) >= sum(counts.values())
         self.check(most < limit or is_named, f"the status doesn't name duel, with {most} copies", doubt)
 
 
