@@ -135,7 +135,11 @@ def _replaced_as_the_clusters(world: World, path: TreePath, thing: Thing) -> boo
     equal = [one for one in versions if _holds(one, thing)]
     replaced = {one.dot for one in equal if any(_saw(other, one) and not _holds(other, thing) for other in versions)}
     found = [one for one in equal if one.dot not in replaced]
-    return bool(found) and all(
+    if not found:  # a held deletion is made when its hold ends, and includes what was merged meanwhile
+        merged = [one for one in log.indexed.get(path, ()) if one.dot in replaced]
+        unjoined = (one for one in equal if one.dot in world.ledger.unjoined)
+        return any(other.dot != one.dot and _saw(other, one) for one in unjoined for other in merged)
+    return all(
         one.dot in world.ledger.unjoined
         and any(merged.dot in replaced and _saw(merged, one) for merged in log.indexed[path])
         for one in found
