@@ -19,6 +19,7 @@ from l2sync.modtree import ROOT, Entry, Kind, Observation, TreePath, covers, to_
 from l2sync.modtree.acl import ACCESS_ACL
 from l2sync.store import CannotRestore, Paused, TreeOptions
 from l2sync.store.commit import new_files
+from l2sync.store.fs.bind_mounts import bind_mounts
 from l2sync.store.fs.stat import signature
 from l2sync.store.staging import staging
 from tests.rig.replica import Replica, chunk_table
@@ -157,7 +158,8 @@ class Schedules:
         base.mkdir()
         os.chdir(base)
         try:
-            with _in_bulk() if seed % 2 else contextlib.nullcontext():
+            # The search for mounts reads /proc, so its calls would depend on what else runs on the machine.
+            with _in_bulk() if seed % 2 else contextlib.nullcontext(), patch.object(bind_mounts, "read", lambda *_: ()):
                 return _Schedule(self.place, base, seed, draw, change).run()
         finally:
             os.chdir(self.place)
@@ -373,7 +375,22 @@ class _Schedule:
             f"{seen.head!r}, which was {path}, is lost"
             for path, seen in self.was.items()
             if seen.head and seen.head not in there and path in staying and staying[path].head == seen.head
+            if not self._destroyed_its_replacement(path)
         ]
+
+    def _destroyed_its_replacement(self, path: str) -> bool:
+        """Whether he has exchanged a file with one that the commit replaces, and then destroyed the new version.
+
+        That stood in its place until the agent could undo the exchange. Without the agent, he had destroyed the file.
+        """
+        done = [act for act in self.result.acts if not act.error]
+        for other, new in self.change.shall.items():
+            texts = (f"exchanges {path} with {other}", f"exchanges {other} with {path}")
+            exchanged = min((act.after for act in done if act.text in texts), default=None)
+            is_new = new.head and other in self.was and new.head != self.was[other].head
+            if is_new and exchanged is not None and any(a.spoiled == new.head and a.after > exchanged for a in done):
+                return True
+        return False
 
     def _believed(self, now: dict[str, Seen]) -> list[str]:
         """What no later look would read again is what the index says."""
