@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 import struct
+from collections.abc import Iterable
 from itertools import pairwise
 
 from construct import Array, Bytes, Const, Int8ub, Int16ub, Int32ub, Int64sb, Int64ub, Struct, this
@@ -22,6 +23,7 @@ FORMAT = 1
 CODED_HEAD = struct.Struct(">BBHIIqIQQQQHHBBBHI")
 """The fields before the path in a packed entry."""
 _DOT = struct.Struct(">QQ")
+_ATTRIBUTES = struct.Struct(">2xHIIqI")
 _XATTR = struct.Struct(">HI")
 _LENGTHS = struct.Struct(">32xI")
 """The length in a chunk's record, without the hash."""
@@ -70,12 +72,6 @@ ENTRY = Struct(
 _PACKED = "packed"
 _CHECKED = "checked"
 """A mark on entries that were checked when they were unpacked. Only those with a cached packed form get it."""
-_SMALL_FILE = struct.Struct(">2sHIIqI4sI8sQQH2sB8s")
-"""`CODED_HEAD` for a file below 4 GiB. The fields that are the same in all small files are read as bytes."""
-_SMALL_FILE_FIELDS = (bytes((FORMAT, FILE)), bytes(4), bytes(8), bytes(2), struct.pack(">BBHI", 0, 1, 0, 1))
-"""Format and kind; the size's upper half; no device; no target; no label, one dot, no attributes, one chunk."""
-_SMALL_FILE_TAIL = struct.Struct(">QQ32xI")
-"""The only dot, and the length of the only chunk."""
 _MOST_HELD = 1024
 """Packed entries up to this size (bytes) are cached in the entry. Larger ones belong to large files, for which packing
 takes no time compared with reading them."""
@@ -145,14 +141,34 @@ def _pack(entry: Entry) -> bytes:
     return b"".join(parts)
 
 
+def pack_new_files(files: Iterable[Observation], replica: int, counters: Iterable[int], author: str) -> list[bytes]:
+    """Pack the first versions of regular files without extended attributes or hard links. Raises MalformedEntry."""
+    head, dot = CODED_HEAD.pack, _DOT.pack
+    try:
+        name = author.encode()
+        return [
+            head(
+                FORMAT, FILE, one.mode, one.uid, one.gid, one.mtime_ns // SECOND, one.mtime_ns % SECOND, one.size, 0,
+                replica, counter, len(one.path), 0, len(name), 0, 1, 0, len(one.chunks) // CHUNK_RECORD,
+            ) + one.path + name + dot(replica, counter) + one.chunks
+            for one, counter in zip(files, counters, strict=True)
+        ]  # fmt: skip
+    except (struct.error, UnicodeError) as error:
+        raise MalformedEntry(f"an entry that cannot be packed: {error}") from error
+
+
+def packed_attributes(packed: bytes) -> tuple[int, int, int, int]:
+    """The mode, user, group and modification time (ns) of a packed entry."""
+    mode, uid, gid, seconds, ns = _ATTRIBUTES.unpack_from(packed)
+    return mode, uid, gid, seconds * SECOND + ns
+
+
 def unpack_entry(data: bytes, offset: int = 0, sound: bool = False) -> tuple[Entry, int]:
     """Unpack the entry at ``offset``; returns it and the offset of its end. ``sound``: it was checked before.
 
     Raises MalformedEntry if it is malformed, or exceeds a limit.
     """
     try:
-        if not offset and (entry := _unpack_small_file(data)) is not None:
-            return entry, len(data)
         entry, end = _unpack(data, offset)
         if not sound:
             _check(entry)
@@ -163,31 +179,6 @@ def unpack_entry(data: bytes, offset: int = 0, sound: bool = False) -> tuple[Ent
     except (struct.error, ValueError) as error:
         raise MalformedEntry(f"no entry: {error}") from error
     return entry, end
-
-
-def _unpack_small_file(data: bytes) -> Entry | None:
-    """`_unpack` and `_check` in one step for the commonest entry: a valid file of one chunk and one writer, which
-    fills all of ``data``. None for anything else.
-    """
-    start, mode, uid, gid, seconds, ns, upper, size, rdev, replica, counter, path_len, target, author_len, counts = (
-        _SMALL_FILE.unpack_from(data)
-    )
-    path_end = _SMALL_FILE.size + path_len
-    at = path_end + author_len
-    if (start, upper, rdev, target, counts) != _SMALL_FILE_FIELDS or at + _SMALL_FILE_TAIL.size != len(data):
-        return None
-    path, dot = TreePath(data[_SMALL_FILE.size : path_end]), (replica, counter)
-    if not (mode <= 0o7777 and ns < SECOND and 0 < size <= MOST_CHUNK and 0 < counter <= MOST_COUNT):
-        return None
-    if _SMALL_FILE_TAIL.unpack_from(data, at) != (replica, counter, size) or not is_ordinary(path):
-        return None
-    entry = Entry(
-        path, FILE, mode, uid, gid, seconds * SECOND + ns, size, b"", 0, (), b"", data[-CHUNK_RECORD:],
-        VersionVector((dot,)), data[path_end:at].decode(), dot,
-    )  # fmt: skip
-    beside = entry.__dict__
-    beside[_PACKED], beside[_CHECKED] = data, True
-    return entry
 
 
 def _unpack(data: bytes, offset: int) -> tuple[Entry, int]:

@@ -203,7 +203,7 @@ class Entry(Observation, frozen=True, dict=True):
     @property
     def host(self) -> str:
         """The name of the node that wrote or found the version."""
-        return self.author.removeprefix(_FOUND)
+        return host_of(self.author)
 
     @property
     def lingers(self) -> bool:
@@ -323,6 +323,11 @@ def looks_new(old: Entry | None, entry: Entry) -> bool:
         return entry.kind is not TOMBSTONE
     # Nearly all changes of a file change its time, and that is quicker to see.
     return (old.mtime_ns != entry.mtime_ns and entry.kind is not Kind.DIR) or not only_time(old, entry)
+
+
+def host_of(author: str) -> str:
+    """The name of the node in an entry's ``author``."""
+    return author.removeprefix(_FOUND)
 
 
 def finder(name: str) -> str:

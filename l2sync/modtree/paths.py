@@ -9,6 +9,8 @@ from collections.abc import Iterable, Iterator
 from functools import lru_cache
 from typing import NewType
 
+from l2sync.native import by_directory
+
 TreePath = NewType("TreePath", bytes)
 """A path below a tree's root: relative, and without an empty, ``.`` or ``..`` component. ``b""`` is the root itself."""
 
@@ -147,10 +149,15 @@ def link_targets(link: TreePath, target: bytes) -> Iterator[bytes]:
         yield target
 
 
+def parents(paths: Iterable[TreePath]) -> set[TreePath]:
+    """The `parent` of each path."""
+    return {TreePath(above) for above, _ in by_directory(paths)}
+
+
 def directories_above(paths: Iterable[TreePath]) -> set[TreePath]:
     """All directories above any of these paths, with the root. Each directory is visited only once."""
     found: set[TreePath] = set()
-    for path in {TreePath(path.rpartition(b"/")[0]) for path in paths if path}:
+    for path in parents(filter(None, paths)):
         while path not in found:
             found.add(path)
             path = parent(path)

@@ -6,6 +6,7 @@ a path that vanished is not lost if the same thing appears elsewhere, even as a 
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Collection, Container, Iterable, Mapping
 from itertools import islice, takewhile
 from typing import TypeAlias, TypeVar
@@ -145,20 +146,29 @@ class _Places:
         self._noted: dict[TreePath, tuple[int, int]] = {}
         self._alike: dict[int, dict[bytes, dict[TreePath, None]]] = {}
         """By what identifies the thing, then by name: the paths."""
+        self._unsorted = deque[tuple[list[Observation], int]]()
+        """Later additions, with their times. Mostly nothing is looked for before they expire."""
+        self._unsorted_count = 0
 
     def add(self, seen: Iterable[Observation]) -> None:
-        for one in seen:
-            if len(self._noted) >= _REMEMBERED:
-                return
-            if one.path in self._noted:
-                self.forget((one.path,))
-            face = likeness(one)
-            self._noted[one.path] = face, self.now
-            self._alike.setdefault(face, {}).setdefault(name(one.path), {})[one.path] = None
+        if some := list(islice(seen, max(0, _REMEMBERED - len(self._noted) - self._unsorted_count))):
+            self._unsorted.append((some, self.now))
+            self._unsorted_count += len(some)
+
+    def _sort(self) -> None:
+        unsorted, self._unsorted, self._unsorted_count = self._unsorted, deque(), 0
+        for some, added_at in unsorted:
+            for one in some:
+                self._remove((one.path,))
+                face = likeness(one)
+                self._noted[one.path] = face, added_at
+                self._alike.setdefault(face, {}).setdefault(name(one.path), {})[one.path] = None
 
     def take(self, wanted: Collection[Observation]) -> dict[TreePath, TreePath]:
         """For each thing that is known at another path: that path. It is then forgotten."""
         found: dict[TreePath, TreePath] = {}
+        if wanted and self._unsorted:
+            self._sort()
         for by_name in (True, False) if self._noted else ():
             for one in wanted:
                 alike = self._alike.get(likeness(one)) if one.path not in found else None
@@ -170,6 +180,11 @@ class _Places:
         return found
 
     def forget(self, paths: Iterable[TreePath]) -> None:
+        if self._unsorted and (paths := list(paths)):
+            self._sort()
+        self._remove(paths)
+
+    def _remove(self, paths: Iterable[TreePath]) -> None:
         for path in paths if self._noted else ():
             if (noted := self._noted.pop(path, None)) is None:
                 continue
@@ -181,7 +196,9 @@ class _Places:
                 del self._alike[noted[0]]
 
     def expire(self, before: int) -> None:
-        self.forget([path for path, _ in takewhile(lambda noted: noted[1][1] < before, self._noted.items())])
+        while self._unsorted and self._unsorted[0][1] < before:
+            self._unsorted_count -= len(self._unsorted.popleft()[0])
+        self._remove([path for path, _ in takewhile(lambda noted: noted[1][1] < before, self._noted.items())])
 
 
 def _last(some: dict[_Key, _Value]) -> _Key:

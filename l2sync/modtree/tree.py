@@ -6,25 +6,30 @@ evenly. Digests are kept for each value of the hash's first byte. A comparison d
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Set
+from collections.abc import Iterable, Iterator, Sequence, Set
 from dataclasses import dataclass, field
 from functools import partial
+from itertools import compress, islice
 from typing import NamedTuple
 
 from blake3 import blake3
 
+from l2sync.native import by_directory
+
 from .codec import pack_entry
-from .compact.block import Children, Row, name_hash
+from .compact.block import Children, Row, each_bucket, name_hash
 from .compact.records import Records
 from .compact.sorted_block import NO_ENTRY, digest_input
 from .copies import has_copy_name
 from .entry import DIR, FILE, MOVED, TOMBSTONE, Entry, as_written, lingering
 from .merge import in_conflict, is_conflict_copy
+from .packed_entries import PackedEntries
 from .paths import ROOT, TreePath, child_path, join_path, name, parent, split_path
 
 FEW = 32
 """A piece lists up to so many children one by one."""
 _SHORT = 16
+_AT_ONCE = 1000
 _MOST_NIBBLES = 16
 MOST_OFFERED = 50_000
 """The most paths that one comparison offers. Further ones are found by the next comparison."""
@@ -91,8 +96,9 @@ class ModTree:
         """
         tree = cls()
         tree._copies_by_name = copies_by_name
-        for one in packed:
-            tree._put(one)
+        packed = iter(packed)
+        while some := list(islice(packed, _AT_ONCE)):
+            tree._put_many(some)
         return tree
 
     def __len__(self) -> int:
@@ -306,35 +312,7 @@ class ModTree:
 
     def _digest_with(self, path: TreePath, entry: bytes, own: Children) -> bytes:
         """The digest of a directory and everything below it, if its own entry has the digest ``entry``."""
-        if own.undivided:
-            return self._digest_of_few(path, entry, own)
-        parts = [entry]
-        for byte, digest in sorted(self._bucket_digests(path, own).items()):
-            parts += (bytes((byte,)), digest)
-        return blake3(b"".join(parts)).digest()
-
-    def _digest_of_few(self, path: TreePath, entry: bytes, own: Children) -> bytes:
-        """As `_digest_with`, in one pass. Most directories are so small that they keep no digests of their buckets."""
-        parts, last, bucket = [entry], b"", b""
-        rows = sorted([(blake3(child).digest(1), child, digest) for child, _, digest in own.rows()])
-        deeper = own.deeper
-        for byte, child, digest in rows:
-            row = digest_input(child, self._known_digest(path, child) if child in deeper else digest)
-            if byte == last:
-                bucket += row
-                parts[-1] = blake3(bucket).digest()
-            else:
-                last, bucket = byte, row
-                parts += (byte, blake3(bucket).digest())
-        return blake3(b"".join(parts)).digest()
-
-    def _bucket_digests(self, path: TreePath, own: Children) -> dict[int, bytes]:
-        found = {
-            byte: rows if isinstance(rows, bytes) else self._digest_of(path, rows, own.deeper)
-            for byte, rows in own.buckets(partial(self._known_digest, path)).items()
-        }
-        own.know(found)
-        return found
+        return blake3(entry + own.buckets(partial(self._known_digest, path))).digest()
 
     def _digest_of(self, path: TreePath, rows: list[Row], deeper: Set[bytes]) -> bytes:
         parts = [self._part_of_digest(path, child, digest, deeper) for child, _, digest in sorted(rows)]
@@ -355,7 +333,7 @@ class ModTree:
         self.subtree_digest(path)
         found: dict[int, bytes] = {}
         if len(prefix) < 2:
-            digests = self._bucket_digests(path, own)
+            digests = each_bucket(own.buckets(partial(self._known_digest, path)))
             if prefix:
                 return {byte & 15: digest for byte, digest in digests.items() if byte >> 4 == int(prefix, 16)}
             for nibble in {byte >> 4 for byte in digests}:
@@ -395,6 +373,36 @@ class ModTree:
             if is_conflict_copy(path) and self._counts_as_copy(self._records.entry(path, record)):
                 self.conflicts.add(path)
 
+    def _put_many(self, packed: Sequence[bytes]) -> None:
+        """As `_put` for each of them. Their paths must differ."""
+        runs, size, others = self._records.make_plain(packed)
+        for one in others:
+            self._put(one)
+        for directory, names, records, digests in runs:
+            place = TreePath(directory)
+            own = self._directories[place] if place in self._directories else self._reach(place)
+            if not own.extend_if_new(names, records, digests):
+                for child, record, digest in zip(names, records, digests, strict=True):
+                    self._set(child_path(place, child), record, digest)
+                continue
+            self.changes += len(names)
+            if own.changed(names[0]):
+                self._touch(place)
+        self._count += len(packed) - len(others)
+        self.alive += len(packed) - len(others)
+        self.size += size
+
+    def _records_at(self, paths: Sequence[TreePath]) -> list[bytes]:
+        """The record of each path; empty if it has no entry."""
+        found = list[bytes]()
+        for directory, names in by_directory(paths):
+            own = self._directories.get(TreePath(directory))
+            records = [b""] * len(names) if own is None else own.records_of(names)
+            if not directory:
+                records = [record if child else self._root[0] for child, record in zip(names, records, strict=True)]
+            found += records
+        return found
+
     def _counts_as_copy(self, entry: Entry) -> bool:
         return in_conflict(entry) or (self._copies_by_name and entry.kind is not DIR and has_copy_name(entry.path))
 
@@ -412,8 +420,6 @@ class ModTree:
         above = self._directories.get(place)
         if above is None:
             above = self._reach(place)
-        if above.add_if_easy(child, record, digest):
-            return
         found = above.find(child)
         if found is None:
             above.add(child, record, digest)
@@ -468,3 +474,33 @@ class ModTree:
             del self._directories[place]
             self._directories[parent(place)].flatten(name(place))
             path = place
+
+
+# These work on whole batches. They are no methods, because `ModTree` is exported.
+
+
+def known_paths(tree: ModTree, paths: Sequence[TreePath]) -> set[TreePath]:
+    """Those of the paths that have an entry."""
+    return set(compress(paths, tree._records_at(paths)))  # noqa: SLF001
+
+
+def entries_at(tree: ModTree, paths: Sequence[TreePath]) -> PackedEntries:
+    """The entries of those of the paths that have one, in this order."""
+    records = tree._records_at(paths)  # noqa: SLF001
+    items = tree._records.items(list(compress(paths, records)), list(filter(None, records)))  # noqa: SLF001
+    return PackedEntries.of(items)
+
+
+def put_packed(tree: ModTree, packed: Sequence[bytes]) -> None:
+    """As `ModTree.put` for packed entries that were checked before. Their paths must differ."""
+    tree._put_many(packed)  # noqa: SLF001
+
+
+def unpacking_known(tree: ModTree, entries: Iterable[Entry]) -> PackedEntries:
+    """The same entries. Only those stay packed that are the only ones at their paths, here and in the tree."""
+    batch = PackedEntries.of(entries)
+    if not batch.has_packed:
+        return batch
+    if len(set(batch.paths)) < len(batch):
+        return batch.unpacking()
+    return batch.unpacking_at(known_paths(tree, batch.paths).union(tree.with_children(batch.paths)))

@@ -4,7 +4,10 @@
 #define PY_SSIZE_T_CLEAN
 #include <Python.h>
 
+#include <endian.h>
+#include <errno.h>
 #include <stdint.h>
+#include <stdlib.h>
 #include <string.h>
 
 /* The layout of a frame after its Ethernet header: see frames/header.py and frames/transfer.py. */
@@ -21,6 +24,11 @@ enum {
     MAX_SYMBOLS = 256,
 };
 
+enum { DIGEST_SIZE = 32, CHUNK_RECORD_SIZE = 36, MAX_SMALL_FILE = 128 << 10, SECOND = 1000000000 };
+#define MAX_SECONDS (INT64_MAX / SECOND) /* earlier times fit 64 bits of ns */
+
+void blake3(const void *input, size_t size, uint8_t digest[DIGEST_SIZE]);
+
 PyObject *seal_symbols(PyObject *module, PyObject *args);
 PyObject *open_symbols(PyObject *module, PyObject *args);
 PyObject *interpolate(PyObject *module, PyObject *args);
@@ -30,10 +38,34 @@ PyObject *write_files(PyObject *module, PyObject *args);
 PyObject *rename_files(PyObject *module, PyObject *args);
 PyObject *lstat_signatures(PyObject *module, PyObject *args);
 PyObject *read_signatures(PyObject *module, PyObject *args);
+PyObject *read_directory(PyObject *module, PyObject *args);
+PyObject *scan_files(PyObject *module, PyObject *args);
+PyObject *read_files(PyObject *module, PyObject *args);
+PyObject *hash_each(PyObject *module, PyObject *sequence);
+PyObject *inspect_entries(PyObject *module, PyObject *sequence);
+PyObject *highest_counters(PyObject *module, PyObject *sequence);
+PyObject *by_directory(PyObject *module, PyObject *sequence);
+PyObject *make_records(PyObject *module, PyObject *args);
+PyObject *expand_records(PyObject *module, PyObject *args);
+PyObject *bucket_digests(PyObject *module, PyObject *args);
 
 static inline PyObject *value_error(const char *text) {
     PyErr_SetString(PyExc_ValueError, text);
     return NULL;
+}
+
+static inline PyObject *new_bytes(const void *data, size_t size) { return PyBytes_FromStringAndSize(data, size); }
+
+static inline uint64_t get_big_endian(const uint8_t *from, int size) {
+    uint64_t value = 0;
+    while (size--) value = value << 8 | *from++;
+    return value;
+}
+
+/* Returns the end of what it has written. */
+static inline uint8_t *put_big_endian(uint8_t *to, uint64_t value, int size) {
+    while (size--) *to++ = (uint8_t)(value >> 8 * size);
+    return to;
 }
 
 /* Whether `count` items of `size` bytes, `stride` bytes apart, lie within `length` bytes. No product can overflow. */

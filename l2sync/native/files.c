@@ -2,14 +2,18 @@
  * The Python twins in files_twin.py document each function. */
 #include "compiled.h"
 
+#include <dirent.h>
 #include <fcntl.h>
 #include <linux/openat2.h>
+#include <signal.h>
 #include <stdio.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
+#include <sys/xattr.h>
 #include <unistd.h>
 
-enum { BLOCK = 4096, SECOND = 1000000000, PERMISSIONS = 0777, SIGNATURE_SIZE = 52 };
+enum { BLOCK = 4096, PERMISSIONS = 0777, SIGNATURE_SIZE = 52, LISTING_SIZE = 32 << 10 };
+enum { READ = O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC };
 
 /* One file of a call: its arguments and its result. Each function uses some of the fields. */
 struct item {
@@ -18,16 +22,24 @@ struct item {
     long long mode, uid, gid, mtime_ns;
     int done;
     struct stat status;
+    uint8_t *content, chunk[CHUNK_RECORD_SIZE];
+};
+
+/* The arguments of a call that hold for all its files. Each function uses some of the fields. */
+struct call {
+    int directory, target, leases;
+    long long recent_ns, young_ns;
+    const char *label;
 };
 
 struct operation {
     int (*parse)(PyObject *arguments, struct item *item); /* returns 0 on errors */
-    int (*act)(const int *directories, struct item *item); /* runs without the GIL; returns whether it is done */
+    int (*act)(const struct call *call, struct item *item); /* runs without the GIL; returns whether it is done */
     PyObject *(*result)(const struct item *item);
 };
 
 /* Parse all items, act on each without the GIL, and return the list of results. */
-static PyObject *for_each(const struct operation *operation, const int *directories, PyObject *sequence) {
+static PyObject *for_each(const struct operation *operation, const struct call *call, PyObject *sequence) {
     /* The names point into its items, so they must outlive whatever another thread does to the sequence. */
     PyObject *held = PySequence_Tuple(sequence), *results = NULL;
     if (!held) return NULL;
@@ -40,14 +52,16 @@ static PyObject *for_each(const struct operation *operation, const int *director
     while (parsed < count && operation->parse(PyTuple_GetItem(held, parsed), &items[parsed])) parsed++;
     if (parsed == count) {
         Py_BEGIN_ALLOW_THREADS
-        for (Py_ssize_t at = 0; at < count; at++) items[at].done = operation->act(directories, &items[at]);
+        for (Py_ssize_t at = 0; at < count; at++) items[at].done = operation->act(call, &items[at]);
         Py_END_ALLOW_THREADS
         results = PyList_New(0);
         for (Py_ssize_t at = 0; results && at < count; at++)
             if (append(results, operation->result(&items[at]))) Py_CLEAR(results);
     }
-    for (Py_ssize_t at = 0; at < count; at++)
+    for (Py_ssize_t at = 0; at < count; at++) {
         if (items[at].data.obj) PyBuffer_Release(&items[at].data);
+        free(items[at].content);
+    }
     PyMem_Free(items);
     Py_DECREF(held);
     return results;
@@ -112,13 +126,13 @@ static int set_attributes(int fd, struct item *file) {
     return !futimens(fd, (struct timespec[]){time, time});
 }
 
-static int write_file(const int *directory, struct item *file) {
+static int write_file(const struct call *call, struct item *file) {
     int flags = O_RDWR | O_CREAT | O_EXCL | O_NOFOLLOW | O_CLOEXEC;
-    int fd = openat(*directory, file->name, flags, (mode_t)file->mode | 0600);
+    int fd = openat(call->directory, file->name, flags, (mode_t)file->mode | 0600);
     if (fd < 0) return 0;
     int done = write_sparse(fd, file->data.buf, file->data.len) && set_attributes(fd, file);
     if (!close(fd) && done) return 1;
-    unlinkat(*directory, file->name, 0);
+    unlinkat(call->directory, file->name, 0);
     return 0;
 }
 
@@ -127,10 +141,10 @@ static PyObject *inode_of(const struct item *file) {
 }
 
 PyObject *write_files(PyObject *Py_UNUSED(module), PyObject *args) {
-    int directory;
+    struct call call = {0};
     PyObject *files;
-    if (!PyArg_ParseTuple(args, "iO", &directory, &files)) return NULL;
-    return for_each(&(struct operation){parse_file, write_file, inode_of}, &directory, files);
+    if (!PyArg_ParseTuple(args, "iO", &call.directory, &files)) return NULL;
+    return for_each(&(struct operation){parse_file, write_file, inode_of}, &call, files);
 }
 
 /* --- rename_files --- */
@@ -140,64 +154,197 @@ static int parse_names(PyObject *arguments, struct item *file) {
            PyArg_ParseTuple(arguments, "O&O&", child_name, &file->name, child_name, &file->new_name);
 }
 
-static int rename_file(const int *directories, struct item *file) {
-    return !renameat2(directories[0], file->name, directories[1], file->new_name, RENAME_NOREPLACE);
+static int rename_file(const struct call *call, struct item *file) {
+    return !renameat2(call->directory, file->name, call->target, file->new_name, RENAME_NOREPLACE);
 }
 
 static PyObject *is_done(const struct item *file) { return PyBool_FromLong(file->done); }
 
 PyObject *rename_files(PyObject *Py_UNUSED(module), PyObject *args) {
-    int directories[2];
+    struct call call = {0};
     PyObject *names;
-    if (!PyArg_ParseTuple(args, "iiO", &directories[0], &directories[1], &names)) return NULL;
-    return for_each(&(struct operation){parse_names, rename_file, is_done}, directories, names);
+    if (!PyArg_ParseTuple(args, "iiO", &call.directory, &call.target, &names)) return NULL;
+    return for_each(&(struct operation){parse_names, rename_file, is_done}, &call, names);
 }
 
 /* --- read_signatures, lstat_signatures --- */
 
 static int parse_name(PyObject *name, struct item *file) { return child_name(name, &file->name); }
 
-static int stat_child(const int *directory, struct item *file) {
-    return !fstatat(*directory, file->name, &file->status, AT_SYMLINK_NOFOLLOW);
+static int stat_child(const struct call *call, struct item *file) {
+    return !fstatat(call->directory, file->name, &file->status, AT_SYMLINK_NOFOLLOW);
 }
 
-static int stat_beneath(const int *directory, struct item *file) {
+static int stat_beneath(const struct call *call, struct item *file) {
     struct open_how how = {.flags = O_PATH | O_NOFOLLOW | O_CLOEXEC,
                            .resolve = RESOLVE_BENEATH | RESOLVE_NO_SYMLINKS | RESOLVE_NO_XDEV};
-    int fd = syscall(SYS_openat2, *directory, file->name, &how, sizeof how);
+    int fd = syscall(SYS_openat2, call->directory, file->name, &how, sizeof how);
     if (fd < 0) return 0;
     int done = !fstat(fd, &file->status);
     close(fd);
     return done;
 }
 
-static char *put_big_endian(char *to, uint64_t value, int size) {
-    while (size--) *to++ = (char)(value >> 8 * size);
-    return to;
-}
-
 static PyObject *signature_of(const struct item *file) {
     const struct stat *status = &file->status;
-    char packed[SIGNATURE_SIZE], *to = packed;
+    uint8_t packed[SIGNATURE_SIZE], *to = packed;
     to = put_big_endian(to, S_ISDIR(status->st_mode) ? 0 : status->st_ino, 8);
     to = put_big_endian(to, S_ISDIR(status->st_mode) ? 0 : status->st_size, 8);
     to = put_big_endian(put_big_endian(to, status->st_mtim.tv_sec, 8), status->st_mtim.tv_nsec, 4);
     to = put_big_endian(put_big_endian(to, status->st_ctim.tv_sec, 8), status->st_ctim.tv_nsec, 4);
     to = put_big_endian(to, status->st_mode, 4);
     put_big_endian(put_big_endian(to, status->st_uid, 4), status->st_gid, 4);
-    return PyBytes_FromStringAndSize(packed, file->done ? SIGNATURE_SIZE : 0);
+    return new_bytes(packed, file->done ? SIGNATURE_SIZE : 0);
 }
 
 PyObject *read_signatures(PyObject *Py_UNUSED(module), PyObject *args) {
-    int directory;
+    struct call call = {0};
     PyObject *names;
-    if (!PyArg_ParseTuple(args, "iO", &directory, &names)) return NULL;
-    return for_each(&(struct operation){parse_name, stat_beneath, signature_of}, &directory, names);
+    if (!PyArg_ParseTuple(args, "iO", &call.directory, &names)) return NULL;
+    return for_each(&(struct operation){parse_name, stat_beneath, signature_of}, &call, names);
 }
 
 PyObject *lstat_signatures(PyObject *Py_UNUSED(module), PyObject *args) {
-    int directory;
+    struct call call = {0};
     PyObject *names;
-    if (!PyArg_ParseTuple(args, "iO", &directory, &names)) return NULL;
-    return for_each(&(struct operation){parse_name, stat_child, signature_of}, &directory, names);
+    if (!PyArg_ParseTuple(args, "iO", &call.directory, &names)) return NULL;
+    return for_each(&(struct operation){parse_name, stat_child, signature_of}, &call, names);
+}
+
+/* --- read_directory --- */
+
+/* Returns the bytes of the next entries, 0 at the end, or -1 with errno. Their types are made known. */
+static ssize_t next_entries(int directory, char *listing) {
+    ssize_t size = syscall(SYS_getdents64, directory, listing, LISTING_SIZE);
+    for (ssize_t at = 0; at < size; at += ((struct dirent64 *)(listing + at))->d_reclen) {
+        struct dirent64 *child = (struct dirent64 *)(listing + at);
+        struct stat status;
+        if (child->d_type != DT_UNKNOWN) continue;
+        if (!fstatat(directory, child->d_name, &status, AT_SYMLINK_NOFOLLOW)) child->d_type = IFTODT(status.st_mode);
+    }
+    return size;
+}
+
+PyObject *read_directory(PyObject *Py_UNUSED(module), PyObject *args) {
+    int directory;
+    if (!PyArg_ParseTuple(args, "i", &directory)) return NULL;
+    _Alignas(struct dirent64) char listing[LISTING_SIZE + sizeof(struct dirent64)];
+    PyObject *children = PyList_New(0);
+    for (ssize_t size = 1; children && size && !PyList_Size(children);) {
+        Py_BEGIN_ALLOW_THREADS
+        size = next_entries(directory, listing);
+        Py_END_ALLOW_THREADS
+        if (size < 0) {
+            PyErr_SetFromErrno(PyExc_OSError);
+            Py_CLEAR(children);
+        }
+        for (ssize_t at = 0; children && at < size; at += ((struct dirent64 *)(listing + at))->d_reclen) {
+            const struct dirent64 *child = (struct dirent64 *)(listing + at);
+            if (!strcmp(child->d_name, ".") || !strcmp(child->d_name, "..")) continue;
+            if (append(children, Py_BuildValue("yO", child->d_name, child->d_type == DT_DIR ? Py_True : Py_False)))
+                Py_CLEAR(children);
+        }
+    }
+    return children;
+}
+
+/* --- scan_files --- */
+
+static int is_since(struct timespec time, long long ns) {
+    return time.tv_sec >= MAX_SECONDS || (time.tv_sec >= 0 ? time.tv_sec * SECOND + time.tv_nsec >= ns : ns < 0);
+}
+
+static int is_same_time(struct timespec a, struct timespec b) { return a.tv_sec == b.tv_sec && a.tv_nsec == b.tv_nsec; }
+
+static int is_unchanged(int fd, const struct stat *before) {
+    struct stat now;
+    return !fstat(fd, &now) && now.st_dev == before->st_dev && now.st_ino == before->st_ino &&
+           now.st_size == before->st_size && now.st_mode == before->st_mode && now.st_uid == before->st_uid &&
+           now.st_gid == before->st_gid && is_same_time(now.st_mtim, before->st_mtim) &&
+           is_same_time(now.st_ctim, before->st_ctim);
+}
+
+/* See store/fs/leases.py. */
+static int gets_lease(int fd) {
+    return !fcntl(fd, F_SETSIG, SIGURG) && !fcntl(fd, F_SETLEASE, F_RDLCK) && !fcntl(fd, F_SETLEASE, F_UNLCK);
+}
+
+static int lacks_xattrs(int fd, const char *label) {
+    char names[64];
+    ssize_t size = flistxattr(fd, names, sizeof names);
+    if (size <= 0) return !size || errno == ENOTSUP;
+    return (size_t)size == strlen(label) + 1 && !memcmp(names, label, size);
+}
+
+static int read_and_hash(int fd, struct item *file, off_t size, uint8_t chunk[CHUNK_RECORD_SIZE]) {
+    if (!(file->content = malloc(size + 1)) || (size && pread(fd, file->content, size, 0) != size)) return 0;
+    blake3(file->content, size, chunk);
+    put_big_endian(chunk + DIGEST_SIZE, size, 4);
+    return 1;
+}
+
+static int scan_file(const struct call *call, struct item *file) {
+    const struct stat *status = &file->status;
+    if (!stat_child(call, file) || !S_ISREG(status->st_mode) || status->st_nlink != 1 || status->st_size < 0 ||
+        status->st_size > MAX_SMALL_FILE || status->st_mtim.tv_sec < 0 || status->st_mtim.tv_sec >= MAX_SECONDS ||
+        is_since(status->st_ctim, call->young_ns))
+        return 0;
+    int fd = openat(call->directory, file->name, READ | O_NOATIME);
+    if (fd < 0) return 0;
+    int done = is_unchanged(fd, status) &&
+               (!is_since(status->st_mtim, call->recent_ns) || (call->leases && gets_lease(fd))) &&
+               lacks_xattrs(fd, call->label) && read_and_hash(fd, file, status->st_size, file->chunk) &&
+               is_unchanged(fd, status);
+    close(fd);
+    return done;
+}
+
+static PyObject *scanned(const struct item *file) {
+    const struct stat *status = &file->status;
+    if (!file->done) return Py_NewRef(Py_None);
+    return Py_BuildValue("NIIILLy#y#", signature_of(file), status->st_mode & 07777, status->st_uid, status->st_gid,
+                         (long long)status->st_mtim.tv_sec * SECOND + status->st_mtim.tv_nsec,
+                         (long long)status->st_size, file->chunk, (Py_ssize_t)(status->st_size ? CHUNK_RECORD_SIZE : 0),
+                         file->content, (Py_ssize_t)status->st_size);
+}
+
+PyObject *scan_files(PyObject *Py_UNUSED(module), PyObject *args) {
+    struct call call = {0};
+    PyObject *names;
+    if (!PyArg_ParseTuple(args, "iOLLpy", &call.directory, &names, &call.young_ns, &call.recent_ns, &call.leases,
+                          &call.label))
+        return NULL;
+    return for_each(&(struct operation){parse_name, scan_file, scanned}, &call, names);
+}
+
+/* --- read_files --- */
+
+static int parse_wanted(PyObject *arguments, struct item *file) {
+    const uint8_t *chunk;
+    Py_ssize_t size;
+    if (!is_tuple(arguments) || !PyArg_ParseTuple(arguments, "O&y#", child_name, &file->name, &chunk, &size)) return 0;
+    if (size != CHUNK_RECORD_SIZE || get_big_endian(chunk + DIGEST_SIZE, 4) > MAX_SMALL_FILE)
+        return value_error("no record of a small chunk") != NULL;
+    memcpy(file->chunk, chunk, size);
+    return 1;
+}
+
+static int read_file(const struct call *call, struct item *file) {
+    uint8_t found[CHUNK_RECORD_SIZE];
+    int fd = openat(call->directory, file->name, READ);
+    if (fd < 0) return 0;
+    int done = read_and_hash(fd, file, get_big_endian(file->chunk + DIGEST_SIZE, 4), found);
+    close(fd);
+    return done && !memcmp(found, file->chunk, sizeof found);
+}
+
+static PyObject *content_of(const struct item *file) {
+    return file->done ? new_bytes(file->content, get_big_endian(file->chunk + DIGEST_SIZE, 4)) : Py_NewRef(Py_None);
+}
+
+PyObject *read_files(PyObject *Py_UNUSED(module), PyObject *args) {
+    struct call call = {0};
+    PyObject *wanted;
+    if (!PyArg_ParseTuple(args, "iO", &call.directory, &wanted)) return NULL;
+    return for_each(&(struct operation){parse_wanted, read_file, content_of}, &call, wanted);
 }

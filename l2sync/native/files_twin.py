@@ -8,15 +8,28 @@ from __future__ import annotations
 
 import contextlib
 import ctypes
+import errno
+import fcntl
 import os
+import signal
 import stat
 import struct
 from collections.abc import Sequence
 from typing import TypeAlias
 
+from blake3 import blake3
+
+from .entries_twin import MAX_SECONDS, MAX_SMALL_FILE
+
 NewFile: TypeAlias = tuple[bytes, int, int, int, int, bytes | memoryview]
 """Name, permission bits, user, group, modification time (ns since 1970), and content."""
+ScannedFile: TypeAlias = tuple[bytes, int, int, int, int, int, bytes, bytes]
+"""Signature, mode, user, group, modification time (ns since 1970), size, chunk list, and content."""
 
+_READ = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
+_LISTING_SIZE = 32 << 10
+_DIRENT = struct.Struct("=16xHB")
+_DT_UNKNOWN, _DT_DIR = 0, 4
 _BLOCK = 4096
 _ZEROS = bytes(_BLOCK)
 _NO_OWNER = 0xFFFFFFFF
@@ -30,7 +43,7 @@ _HOW = struct.pack(
 _SIGNATURE = struct.Struct(">QQqIqIIII")
 _SECOND = 1_000_000_000
 
-_libc = ctypes.CDLL(None)
+_libc = ctypes.CDLL(None, use_errno=True)
 
 
 def _check_name(name: bytes) -> None:
@@ -142,6 +155,107 @@ def _read_signature(directory: int, name: bytes, crossing: bool) -> bytes:
         status = os.lstat(name, dir_fd=directory) if crossing else _stat_beneath(directory, name)
     except OSError:
         return b""
+    return _signature(status)
+
+
+def _signature(status: os.stat_result) -> bytes:
     identity = (0, 0) if stat.S_ISDIR(status.st_mode) else (status.st_ino, status.st_size)
     times = (*divmod(status.st_mtime_ns, _SECOND), *divmod(status.st_ctime_ns, _SECOND))
     return _SIGNATURE.pack(*identity, *times, status.st_mode, status.st_uid, status.st_gid)
+
+
+def read_directory(directory: int) -> list[tuple[bytes, bool]]:
+    """The next names in an open directory, each with whether it is a directory; none at the end. Raises OSError."""
+    listing, found = ctypes.create_string_buffer(_LISTING_SIZE), list[tuple[bytes, bool]]()
+    while not found and (size := _libc.getdents64(directory, listing, _LISTING_SIZE)):
+        if size < 0:
+            raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+        at, data = 0, listing.raw
+        while at < size:
+            length, kind = _DIRENT.unpack_from(data, at)
+            name = data[at + _DIRENT.size : data.index(0, at + _DIRENT.size)]
+            with contextlib.suppress(OSError):
+                if kind == _DT_UNKNOWN and stat.S_ISDIR(os.lstat(name, dir_fd=directory).st_mode):
+                    kind = _DT_DIR
+            if name not in (b".", b".."):
+                found.append((name, kind == _DT_DIR))
+            at += length
+    return found
+
+
+def scan_files(
+    directory: int, names: Sequence[bytes], young_ns: int, recent_ns: int, leases: bool, label: bytes
+) -> list[ScannedFile | None]:
+    """Read and hash small regular files with one name. None for any other, and for one that changes meanwhile.
+
+    None also for a file whose ctime is ``young_ns`` or later, or that has any extended attribute but ``label``. One
+    whose mtime is ``recent_ns`` or later is read only if ``leases`` is set, and a lease shows that it has no writer.
+    """
+    for name in names:
+        _check_name(name)
+    found = list[ScannedFile | None]()
+    for name in names:
+        try:
+            status = os.lstat(name, dir_fd=directory)
+            is_small = stat.S_ISREG(status.st_mode) and status.st_nlink == 1 and status.st_size <= MAX_SMALL_FILE
+            is_old = 0 <= status.st_mtime_ns < MAX_SECONDS * _SECOND and status.st_ctime_ns < young_ns
+            needs_lease = status.st_mtime_ns >= recent_ns
+            wanted = is_small and is_old and (leases or not needs_lease)
+            found.append(_scan_file(directory, name, status, needs_lease, label) if wanted else None)
+        except OSError:
+            found.append(None)
+    return found
+
+
+def _scan_file(directory: int, name: bytes, status: os.stat_result, lease: bool, label: bytes) -> ScannedFile | None:
+    fd, signed, size = os.open(name, _READ | os.O_NOATIME, dir_fd=directory), _signature(status), status.st_size
+    try:
+        if (opened := os.fstat(fd)).st_dev != status.st_dev or _signature(opened) != signed:
+            return None
+        if lease:
+            fcntl.fcntl(fd, fcntl.F_SETSIG, signal.SIGURG)
+            fcntl.fcntl(fd, fcntl.F_SETLEASE, fcntl.F_RDLCK)
+            fcntl.fcntl(fd, fcntl.F_SETLEASE, fcntl.F_UNLCK)
+        if _xattr_names(fd) not in ([], [os.fsdecode(label)]):
+            return None
+        content = os.pread(fd, size, 0) if size else b""
+        if len(content) != size or _signature(os.fstat(fd)) != signed:
+            return None
+    finally:
+        os.close(fd)
+    mode, chunks = stat.S_IMODE(status.st_mode), _chunk_record(content) if size else b""
+    return signed, mode, status.st_uid, status.st_gid, status.st_mtime_ns, size, chunks, content
+
+
+def _xattr_names(fd: int) -> list[str]:
+    try:
+        return os.listxattr(fd)
+    except OSError as error:
+        if error.errno != errno.ENOTSUP:
+            raise
+        return []
+
+
+def _chunk_record(content: bytes) -> bytes:
+    return blake3(content).digest() + len(content).to_bytes(4, "big")
+
+
+def read_files(directory: int, wanted: Sequence[tuple[bytes, bytes]]) -> list[bytes | None]:
+    """Read the start of files, each given by its name and the record of a small chunk. None where that is not it."""
+    for name, chunk in wanted:
+        _check_name(name)
+        if len(chunk) != len(_chunk_record(b"")) or int.from_bytes(chunk[-4:], "big") > MAX_SMALL_FILE:
+            raise ValueError("no record of a small chunk")
+    return [_read_file(directory, name, chunk) for name, chunk in wanted]
+
+
+def _read_file(directory: int, name: bytes, chunk: bytes) -> bytes | None:
+    try:
+        fd, size = os.open(name, _READ, dir_fd=directory), int.from_bytes(chunk[-4:], "big")
+        try:
+            content = os.pread(fd, size, 0) if size else b""
+        finally:
+            os.close(fd)
+    except OSError:
+        return None
+    return content if _chunk_record(content) == chunk else None

@@ -11,6 +11,16 @@ static PyMethodDef methods[] = {
     {"rename_files", rename_files, METH_VARARGS, NULL},
     {"lstat_signatures", lstat_signatures, METH_VARARGS, NULL},
     {"read_signatures", read_signatures, METH_VARARGS, NULL},
+    {"read_directory", read_directory, METH_VARARGS, NULL},
+    {"scan_files", scan_files, METH_VARARGS, NULL},
+    {"read_files", read_files, METH_VARARGS, NULL},
+    {"hash_each", hash_each, METH_O, NULL},
+    {"inspect_entries", inspect_entries, METH_O, NULL},
+    {"highest_counters", highest_counters, METH_O, NULL},
+    {"by_directory", by_directory, METH_O, NULL},
+    {"make_records", make_records, METH_VARARGS, NULL},
+    {"expand_records", expand_records, METH_VARARGS, NULL},
+    {"bucket_digests", bucket_digests, METH_VARARGS, NULL},
     {NULL, NULL, 0, NULL},
 };
 

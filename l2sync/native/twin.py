@@ -11,9 +11,19 @@ from functools import cache
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
+from .entries_twin import bucket_digests as bucket_digests
+from .entries_twin import by_directory as by_directory
+from .entries_twin import expand_records as expand_records
+from .entries_twin import hash_each as hash_each
+from .entries_twin import highest_counters as highest_counters
+from .entries_twin import inspect_entries as inspect_entries
+from .entries_twin import make_records as make_records
 from .files_twin import lstat_signatures as lstat_signatures
+from .files_twin import read_directory as read_directory
+from .files_twin import read_files as read_files
 from .files_twin import read_signatures as read_signatures
 from .files_twin import rename_files as rename_files
+from .files_twin import scan_files as scan_files
 from .files_twin import write_files as write_files
 from .frame_run import HEADER_SIZE, LENGTH, SERIAL_AT, Buffer
 

@@ -8,7 +8,7 @@ anything that announces them is sent.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 from operator import attrgetter
 from random import Random
@@ -373,7 +373,7 @@ class Node:
         shared = self.ctx.trees[tree]
         return list(shared.local_only.changes(shared.tree, ROOT))
 
-    def being_sent(self, tree: str) -> list[tuple[Entry, ...]]:
+    def being_sent(self, tree: str) -> list[Sequence[Entry]]:
         """The entries of each outgoing batch of a tree that a peer has yet to commit."""
         batches = self.outgoing_batches.batches.values()
         return [batch.entries for batch in batches if batch.shared.name == tree and batch.lacking()]

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import TypeAlias
 
 from l2sync.base.bounded_dict import BoundedDict
 from l2sync.modtree import Chunk, Entry, Target, TreePath
+from l2sync.modtree.packed_entries import PackedEntries, PackedTargets
 
 from .commit.applier import Applier
 from .commit.outcomes import CommitResult
@@ -93,12 +94,12 @@ class Batches:
 
         The last step returns the numbers of the chunks that are missing; the others return None.
         """
-        entries = list(entries)
+        entries = PackedEntries.of(entries)
         self._end(key, keep=False)
         batch = self._staged[key] = StagedBatch(beneath, _label(key), self.reservations.reserve)
         refused = self._trust.refused(entries, beneath)
         self._note_failed(key, entries, refused)
-        entries = [entry for entry in entries if entry.path not in refused]
+        entries = entries.without(refused)
         batch.journaled = self._index.journal.write(batch.label, entries)
         directories = Directories(beneath)
         preparation = Preparation(
@@ -108,7 +109,7 @@ class Batches:
 
         def step(now: Beneath) -> StagingResult | None:
             if self._of(key, now) is not batch:
-                return StagingResult([], {entry.path: "its staging was interrupted" for entry in entries})
+                return StagingResult([], dict.fromkeys(entries.paths, "its staging was interrupted"))
             try:
                 with directories:
                     next(steps)
@@ -140,40 +141,41 @@ class Batches:
 
         ``special``: whether FIFOs and device nodes are kept in sync as well.
         """
-        targets = list(targets)
+        targets = PackedTargets.of(targets)
         # Before the journal is written, because recovery would adopt what the journal names (decision 61).
-        entries = [target.entry for target in targets]
+        entries = targets.entries()
         refused = self._trust.refused(entries, beneath)
         self._note_unapplied(key, entries, refused)
         outdated = self._outdated_for(key)
-        refused |= self.unclosed.refused([entry for entry in entries if entry.path not in refused])
+        refused |= self.unclosed.refused(entries.without(refused))
         self.unplaced.note(entries, refused)
-        targets = [target for target in targets if target.entry.path not in refused]
+        admitted = entries.without(refused)
+        replacing = [target for target in targets.exceptions if target.entry.path not in refused]
         self._guard.before_commit(beneath)
         if (batch := self._of(key, beneath)) is None:
             batch = self._staged[key] = StagedBatch(beneath, _label(key), self.reservations.reserve)
         # Before the disk is changed: after a crash, recovery finishes the commit by the journal (decision 27).
-        batch.journaled |= self._index.journal.write(batch.label, _not_noted(targets, batch.journaled))
-        note_openings(self._index, targets)
+        batch.journaled |= self._index.journal.write(batch.label, _not_noted(admitted, batch.journaled))
+        note_openings(self._index, replacing)
         interrupted = self.interrupted.journals
-        self.waiting.release(beneath, (target.entry.path for target in targets))
+        self.waiting.release(beneath, admitted.paths)
         started = time.time_ns()
         try:
-            with self._versions.keeping(beneath, targets) as keeping:
+            with self._versions.keeping(beneath, replacing) as keeping:
                 rules, note, scans, own = self._ignore, self._guard.note, self._scans, self.arrivals
                 index, freeing, unplaced = self._index, self.freeing, self.unplaced
                 applier = Applier(
                     beneath, index, rules, special, batch, note, outdated, own, keeping, freeing, scans, unplaced
                 )
-                result, records = applier.run(targets)
+                result, records = applier.run(admitted)
             refreshed = applier.refreshed
             if tick := beneath.long_tick:
-                records = [(entry, flag_if_racy(sig, started, tick)) for entry, sig in records]
+                records = records._replace(signatures=[flag_if_racy(sig, started, tick) for sig in records.signatures])
                 refreshed = {path: flag_if_racy(sig, started, tick) for path, sig in refreshed.items()}
             if applier.outcomes.broken_off:
                 interrupted.add(rest := batch.label + _REST)
                 self._index.journal.write(rest, applier.outcomes.broken_off)
-            self.waiting.forget(entry.path for entry, _ in records)
+            self.waiting.forget(records.entries.paths)
             self.waiting.note(beneath, applier.outcomes.blocked)
             # The content of waiting paths stays staged, so that it need not be sent again.
             waiting = [path for path in self.waiting.paths if path in batch.files]
@@ -188,20 +190,20 @@ class Batches:
         for one in self._outdated.values():
             one.forget(result.applied)
         self._note_unapplied(key, entries, (changed := set(result.changed)).union(result.failed))
-        batch.targeted.update([entry.chunks for entry in entries if entry.path not in changed])
+        batch.targeted.update(entries.without(changed).chunks)
         result.failed.update(refused)
         self._scans.committed(records, applier.known)
-        self.arrivals.unconfirmed -= {entry.path for entry, sig in records if sig}
+        self.arrivals.unconfirmed -= set(records.signed_paths())
         with suppress(Paused):  # the next operation raises it
             self._guard.changed()
         self._index.set_signatures(refreshed.items())
-        self.spares.note_commit(beneath, records, (file.inode for file in batch.files.values()))
+        self.spares.note_commit(beneath, records.exceptions(), (file.inode for file in batch.files.values()))
         if last and waiting:
             self._reusable_staging.forget(beneath, waiting)
             self._end(key, keep=True)
         elif last:
             self._close_committed(self._staged.pop(key))
-        self._reusable_staging.committed(beneath, (entry for entry, _ in records))
+        self._reusable_staging.committed(beneath, records.entries)
         self._versions.thin(beneath, time.time_ns())
         return result
 
@@ -210,11 +212,11 @@ class Batches:
         if refused:
             self._note_failed(key, [self._index.owners.local(one) for one in entries if one.path in refused], refused)
 
-    def _note_failed(self, key: BatchKey, entries: list[Entry], failed: Mapping[TreePath, str]) -> None:
+    def _note_failed(self, key: BatchKey, entries: Sequence[Entry], failed: Mapping[TreePath, str]) -> None:
         self._note_unapplied(key, entries, failed)
         self.unplaced.note(entries, failed)
 
-    def _note_unapplied(self, key: BatchKey, entries: list[Entry], paths: Collection[TreePath]) -> None:
+    def _note_unapplied(self, key: BatchKey, entries: Sequence[Entry], paths: Collection[TreePath]) -> None:
         """Other hosts rely on the entries at these paths, which are not in place here."""
         unapplied = [entry for entry in entries if entry.path in paths] if paths else []
         self.unclosed.note(unapplied)
@@ -228,7 +230,7 @@ class Batches:
         """Content is kept if its entry was withdrawn, deferred, or met a change: it or its successor comes again."""
         unused = batch.by_content.keys() - batch.targeted
         files = batch.files.items() if unused or not batch.complete else ()
-        unfinished = [path for path, file in files if file.made and (file.left or file.entry.chunks in unused)]
+        unfinished = [path for path, file in files if file.made and (file.left or file.chunks in unused)]
         batch.close(keep=batch.received and bool(unfinished))
         if batch.received and unfinished:
             batch.files = {path: batch.files[path] for path in unfinished}
@@ -288,10 +290,10 @@ class Batches:
                 self._index.journal.close(batch.label)
 
 
-def _not_noted(targets: Iterable[Target], noted: Mapping[TreePath, Noted]) -> list[Entry]:
+def _not_noted(entries: PackedEntries, noted: Mapping[TreePath, Noted | bytes]) -> PackedEntries:
     """The entries of a commit that the batch's journal lacks."""
-    entries = (target.entry for target in targets)
-    return [one for one in entries if (known := noted.get(one.path)) is None or known.entry != one]
+    known = (one.entry if isinstance(one, Noted) else one for one in map(noted.get, entries.paths))
+    return entries.select([one != item for one, item in zip(known, entries.items, strict=True)])
 
 
 def _label(key: BatchKey) -> str:

@@ -11,6 +11,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from l2sync.modtree import Chunk, Entry, Kind, ModTree, Observation, Target, TreePath, ancestors, covers, unpack_entry
+from l2sync.modtree.packed_entries import PackedEntries, PackedTargets
 
 from .batches import Batches, BatchKey
 from .commit.outcomes import CommitResult
@@ -212,6 +213,7 @@ class TreeStore:
         self.held, self.guard.suspended = False, None
         self.freeing.finish()
         self.hashing.busy.expire()
+        self._scans.content.expire()
         try:
             with self._access.index_errors():
                 beneath = self._access.check()
@@ -449,11 +451,11 @@ class TreeStore:
 
         ``silent``: nobody has changed them now, so that no event tells of them.
         """
-        with self._access.index_errors(), self._scans.recording(self.index.owners.own(entries)) as records:
-            if not all(entry.version.dots for entry, _ in records):
+        with self._access.index_errors(), self._scans.recording(self.index.owners.own(entries)) as (records, rows):
+            if not all(entry.version.dots for entry in records.entries.exceptions):
                 drop_positions(self.index)
-            self.index.put(records, counter, silent=silent)
-            self._batches.spares.check_access(entry for entry, _ in records)
+            self.index.put(records, counter, known=rows, silent=silent)
+            self._batches.spares.check_access(records.entries)
             self.guard.wrote()
             with suppress(Paused):  # the next operation raises it
                 self.guard.changed()
@@ -479,7 +481,7 @@ class TreeStore:
         """
         begun: Callable[[Beneath], StagingResult | None] | None = None
         refused: dict[TreePath, str] = {}
-        entries = list(entries)
+        entries = PackedEntries.of(entries)
 
         def step() -> StagingResult | None:
             nonlocal begun
@@ -507,13 +509,14 @@ class TreeStore:
     def commit(self, key: BatchKey, targets: Iterable[Target], last: bool = True) -> CommitResult:
         """Put the targets in place on disk, and record them in the index. The ``last`` commit of a batch ends it."""
         self.freeing.finish()
-        targets = list(targets)
-        replaces = any(target.expected is not None and target.expected.kind is Kind.FILE for target in targets)
+        targets = PackedTargets.of(targets)
+        replaces = any(one.expected is not None and one.expected.kind is Kind.FILE for one in targets.exceptions)
         with self._access.replacing() if replaces else self._access.trusted() as beneath:
             local, refused = self.index.owners.targets(targets, self.index.entry)
-            self._batches.note_unmapped(key, (target.entry for target in targets), refused)
+            self._batches.note_unmapped(key, targets.entries() if refused else (), refused)
             result = self._batches.commit(beneath, key, local, last, self.options.devices)
-            result.applied = self.index.owners.all_portable(result.applied)
+            applied = self.index.owners.all_portable(result.applied)
+            result.applied = applied if targets.created else list(applied)
             result.failed.update(refused)
             return result
 
@@ -550,7 +553,7 @@ class TreeStore:
         None stands for a chunk that is gone.
         """
         with self._access.trusted() as beneath:
-            return read_chunks(beneath, wanted, self._scans.cannot_read, self.hashing.busy)
+            return read_chunks(beneath, wanted, self._scans.cannot_read, self.hashing.busy, self._scans.content)
 
     def close(self) -> None:
         """Close everything. Unfinished batches stay in the journal and on disk, for the next start."""
@@ -566,7 +569,7 @@ class TreeStore:
 def run_scan(store: TreeStore, request: ScanRequest) -> ScanReport:
     """Scan a tree, in its thread. Raises Paused, OSError. It is no method, because `TreeStore` is exported."""
     report = store._scan(request)  # noqa: SLF001
-    store.note_databases([*(one.path for one in report.observations), *report.deferred])
+    store.note_databases([*[one.path for one in report.observations], *report.deferred])
     return report
 
 

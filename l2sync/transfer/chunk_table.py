@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
-from l2sync.modtree import Chunk, Entry
+from l2sync.modtree import CHUNK_RECORD, Chunk, Entry
+from l2sync.modtree.packed_entries import PackedEntries
 
 
 @dataclass(slots=True)
@@ -27,15 +28,15 @@ def chunk_table(entries: Iterable[Entry]) -> ChunkTable:
     """Number the chunks of a batch's entries."""
     table = ChunkTable()
     index, chunks, places = table.index, table.chunks, table.places
-    for place, entry in enumerate(entries):
-        only = entry.only_hash
-        if only is not None:
-            if index.setdefault(only, len(chunks)) == len(chunks):
-                chunks.append(Chunk(only, entry.size))
+    entries, new = PackedEntries.of(entries), tuple.__new__
+    for place, packed in enumerate(entries.chunks):
+        if len(packed) == CHUNK_RECORD:
+            if index.setdefault(only := packed[:-4], len(chunks)) == len(chunks):
+                chunks.append(new(Chunk, (only, entries.sizes[place])))
                 places.append((place, 0))
             continue
         offset = 0
-        for chunk, times in entry.chunk_runs():
+        for chunk, times in entries[place].chunk_runs() if packed else ():
             if chunk.hash not in index:
                 index[chunk.hash] = len(chunks)
                 chunks.append(chunk)

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from l2sync.base.time_units import MS
 from l2sync.frames import Repair, SymbolSpan
-from l2sync.modtree import chunk_hash
+from l2sync.modtree.compact.zeros import chunk_hashes
 from l2sync.native import Buffer
 
 from .chunk_table import ChunkTable, ranges_of
@@ -261,10 +261,11 @@ class BatchReceiver:
         self._close(generation)
         try:
             records = unpack_records(restore(opened.k, opened.size, opened.spans))
-            chunks = [found for record in records if (found := self._part(*record)) is not None]
+            whole = [found for record in records if (found := self._part(*record)) is not None]
         except BadGeneration:
             self.refused += 1
             return []
+        chunks = self._verified(whole)
         self._done.add(generation)
         while self._floor in self._done:
             self._done.discard(self._floor)
@@ -276,6 +277,7 @@ class BatchReceiver:
         return chunks
 
     def _part(self, index: int, offset: int, data: Buffer) -> tuple[int, Buffer] | None:
+        """Take a part of a chunk. Returns the chunk if it is missing, and whole now."""
         if index not in self._missing:
             return None
         wanted = self._table.chunks[index]
@@ -299,12 +301,20 @@ class BatchReceiver:
             self._parts.pop(index, None)
             self._let_go(parts)
             data = joined
-        if chunk_hash(data) != wanted.hash:
-            self.refused += 1
-            return None
-        self._missing.discard(index)
-        self._lacking -= wanted.length
         return index, data
+
+    def _verified(self, whole: list[tuple[int, Buffer]]) -> list[tuple[int, Buffer]]:
+        """Those of the chunks that have the right hash. They are no longer missing."""
+        good, chunks = [], self._table.chunks
+        for one, digest in zip(whole, chunk_hashes([data for _, data in whole]), strict=True):
+            index = one[0]
+            if digest != chunks[index].hash:
+                self.refused += 1
+            elif index in self._missing:
+                self._missing.remove(index)
+                self._lacking -= len(one[1])
+                good.append(one)
+        return good
 
     def report(self, now: int) -> Repair | None:
         """The report for the origin, if one is due; else None."""

@@ -9,7 +9,9 @@ from pathlib import Path
 
 import msgspec
 
-from l2sync.modtree import Chunk, Entry, ModTree, Observation, Target, TreePath, to_entry
+from l2sync.modtree import Chunk, Entry, ModTree, Observation, Target, TreePath, fault, pack_entry, to_entry
+from l2sync.modtree.packed_entries import PackedEntries, PackedTargets
+from l2sync.native import inspect_entries
 from l2sync.store import CommitResult, TreeOptions, TreeStore
 
 _numbers = itertools.count(1)
@@ -67,7 +69,7 @@ class Replica:
         """Stage what is at hand; ``unstaged`` says what cannot be."""
         entries = list(entries)
         key = (7, next(_numbers))
-        prepared = self.store.prepare(key, entries, chunk_table(entries)[0])
+        prepared = self.store.prepare(key, as_on_the_wire(entries), chunk_table(entries)[0])
         self.missing, self.unstaged = prepared.missing, prepared.failed
         return key, entries
 
@@ -80,7 +82,11 @@ class Replica:
             self.store.store(key, [(n, data) for n, data in got if data is not None])
 
     def commit(self, key: tuple[int, int], entries: Iterable[Entry]) -> CommitResult:
-        result = self.store.commit(key, [self.target(entry) for entry in entries])
+        targets = [self.target(entry) for entry in entries]
+        created = as_on_the_wire([target.entry for target in targets if target.expected is None]).packed()
+        packed = set(created.paths)
+        others = [target for target in targets if target.entry.path not in packed]
+        result = self.store.commit(key, PackedTargets(others, created))
         self.entries.update((entry.path, entry) for entry in result.applied)
         return result
 
@@ -99,6 +105,13 @@ class Replica:
     def mirror(self, source: Replica) -> CommitResult:
         """Scan the source, bring all that is new there over here."""
         return self.receive(source, source.scan())
+
+
+def as_on_the_wire(entries: list[Entry]) -> PackedEntries:
+    """The entries with the plain files packed, as a node hands them to its store."""
+    forms = [b"" if fault(entry) else pack_entry(entry) for entry in entries]
+    plain = inspect_entries(forms)[0]
+    return PackedEntries.of(form if path else entry for entry, form, path in zip(entries, forms, plain, strict=True))
 
 
 def chunk_table(entries: list[Entry]) -> tuple[list[Chunk], list[tuple[TreePath, int]]]:

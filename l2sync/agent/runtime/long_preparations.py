@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 import outcome
 
+from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.node import api
 from l2sync.store import StagingResult
 
@@ -30,7 +31,7 @@ class LongPreparations:
 
     def begin(self, effect: api.Prepare) -> bool:
         """Begin to stage a batch. Returns False, and does nothing, if it has no large file."""
-        if not any(entry.size >= MIN_SIZE and entry.chunks for entry in effect.entries):
+        if max(PackedEntries.of(effect.entries).sizes, default=0) < MIN_SIZE:
             return False
         self._waiting[effect.key] = []
         step = self._jobs.store.prepare_in_steps(effect.key, effect.entries, list(effect.chunks))

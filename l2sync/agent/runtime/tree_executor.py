@@ -19,6 +19,7 @@ from l2sync.agent.scheduler.wording import explain
 from l2sync.base.time_units import SECOND
 from l2sync.base.wakeups import Urgency
 from l2sync.modtree import Kind, TreePath
+from l2sync.modtree.packed_entries import PackedEntries, PackedTargets
 from l2sync.node import api
 from l2sync.node.api.effects import DiskRequest, RecordLastFinal, StorePositions
 from l2sync.node.api.events import PositionsStored
@@ -267,7 +268,7 @@ class TreeExecutor:
         """Queue a commit, as one job with the staging that waits for it: the tree is then checked once."""
         staging, self._staging = self._staging, []
         began, arrivals, unconfirmed = self._clock(), own_arrivals(self.store), set[TreePath]()
-        placing = self._scheduler.own_writes.begin([target.entry.path for target in effect.targets], began)
+        placing = self._scheduler.own_writes.begin(paths := PackedTargets.of(effect.targets).paths(), began)
         quiet = effect.urgency is Urgency.SOON
         staged: list[api.DiskEvent] = []
 
@@ -277,7 +278,7 @@ class TreeExecutor:
                 staged.extend(step.work() for step in staging)
                 unclosed_directories(self.store).relied_on = effect.relied_on
                 result = self.store.commit(effect.key, effect.targets, effect.last)
-            applied, changed = tuple(result.applied), tuple(result.changed)
+            applied, changed = PackedEntries.of(result.applied), tuple(result.changed)
             return api.Committed(self.name, effect.key, applied, changed, dict(result.failed))
 
         def finish(result: outcome.Outcome[api.Committed]) -> None:
@@ -287,9 +288,9 @@ class TreeExecutor:
             except Exception as error:
                 reason = self.jobs.failed("disk_work", error)
                 staged.extend(step.fail(reason) for step in staging[len(staged) :])
-                failed = {target.entry.path: reason for target in effect.targets}
+                failed = dict.fromkeys(paths, reason)
                 committed = api.Committed(self.name, effect.key, (), (), failed)
-            self._scheduler.committed({entry.path for entry in committed.applied})
+            self._scheduler.committed(set(PackedEntries.of(committed.applied).paths))
             self._scheduler.pending.again(unconfirmed, began)
             self.scans.set_timer()
             if quiet:

@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 
 from l2sync.modtree import TreePath
+from l2sync.modtree.paths import parents
 
 _LONGEST_COMMIT = 60_000_000_000
 _ECHO = 20_000_000
@@ -36,7 +37,7 @@ class OwnWrites:
 
     def begin(self, paths: Collection[TreePath], now: int) -> Placing:
         """Note the start of a commit."""
-        placing = Placing({*paths, *[TreePath(path.rpartition(b"/")[0]) for path in paths]}, now + _LONGEST_COMMIT)
+        placing = Placing(parents(paths).union(paths), now + _LONGEST_COMMIT)
         self._current(now).append(placing)
         return placing
 

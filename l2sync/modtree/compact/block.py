@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import heapq
 import struct
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator
 from functools import lru_cache
 from itertools import chain, compress
 from typing import TypeAlias, cast
 
 from blake3 import blake3
+
+from l2sync.native import bucket_digests
 
 from .sorted_block import DIGEST, NO_ENTRY, SortedBlock
 
@@ -24,8 +26,9 @@ _BUCKETS = 256
 _each_digest = struct.Struct(f"{DIGEST}s" * _BUCKETS).unpack
 Row: TypeAlias = tuple[bytes, bytes, bytes]
 """The name, the record and the digest of a child."""
-Buckets: TypeAlias = dict[int, list[Row] | bytes]
-"""By the first byte of the names' hashes: the digest of these children if it is known, else the children."""
+_BYTES = [bytes((byte,)) for byte in range(_BUCKETS)]
+_LOOKUP_COST = 8
+"""Finding one name in a block takes as long as listing so many."""
 _NONE: frozenset[bytes] = frozenset()
 _END = b"/"
 """The separator between names. No name contains it, so a search for a name between two separators is exact."""
@@ -35,6 +38,11 @@ _ENDS = (_END, _END)
 def name_hash(child: bytes) -> bytes:
     """The hash of a name (8 bytes), by which a directory groups its children."""
     return blake3(child).digest(length=_NAME_HASH)
+
+
+def each_bucket(buckets: bytes) -> dict[int, bytes]:
+    """The digests in a result of `native.bucket_digests`, by the buckets' numbers."""
+    return dict(struct.iter_unpack(f"B{DIGEST}s", buckets))
 
 
 @lru_cache(maxsize=2048)  # the names of a batch are looked up several times
@@ -85,14 +93,19 @@ class Block:
         self._digests += digest
         self.records.append(record)
 
-    def add_if_new(self, name: bytes, record: bytes, digest: bytes) -> bool:
-        """Add a child if it is new, and the directory needn't be divided. Returns whether it did."""
-        if len(self.records) >= _MOST_IN_ONE or self._names.find(name.join(_ENDS)) >= 0:
-            return False
-        self._names += name + _END
-        self._digests += digest
-        self.records.append(record)
-        return True
+    def extend(self, names: list[bytes], records: list[bytes], digests: list[bytes]) -> None:
+        """Add children, which must not be in the block yet."""
+        self._names += _END.join(names) + _END
+        self._digests += b"".join(digests)
+        self.records += records
+
+    def bucket_digests(self, deeper: Iterable[bytes], subtree_digest: Callable[[bytes], bytes]) -> bytes:
+        """See `native.bucket_digests`. ``deeper``: the children of this block that have something below them."""
+        digests = self._digests.copy()
+        for name in deeper:
+            at = self.find(name) * DIGEST
+            digests[at : at + DIGEST] = subtree_digest(name)
+        return bucket_digests(self.names(), bytes(digests))
 
     def set(self, at: int, record: bytes, digest: bytes) -> None:
         """Replace the record and the digest at a position."""
@@ -159,10 +172,25 @@ class Children:
         at = -1 if block is None else block.find(name)
         return b"" if block is None or at < 0 else block.records[at]
 
-    def add_if_easy(self, name: bytes, record: bytes, digest: bytes) -> bool:
-        """Add a child if it is new, and no block has to be chosen and no digest invalidated. Returns whether it did."""
+    def records_of(self, names: list[bytes]) -> list[bytes]:
+        """The `record` of each of these names."""
+        if self._whole is None or _LOOKUP_COST * len(names) < len(self._whole):
+            return list(map(self.record, names))
+        known = dict(zip(self._whole.names(), self._whole.records, strict=True))
+        return [known.get(name, b"") for name in names]
+
+    def extend_if_new(self, names: list[bytes], records: list[bytes], digests: list[bytes]) -> bool:
+        """Add children if all are new, and the directory needn't be divided. Returns whether it did.
+
+        The caller has to call `changed` for one of them.
+        """
         block = self._whole
-        return block is not None and self.digest is None and block.add_if_new(name, record, digest)
+        if block is None or len(block) + len(names) > _MOST_IN_ONE:
+            return False
+        if len({*block.names(), *names}) < len(block) + len(names):
+            return False
+        block.extend(names, records, digests)
+        return True
 
     def drop(self, name: bytes) -> None:
         """Remove a child, which must be here."""
@@ -207,11 +235,6 @@ class Children:
             block, at = found
             block.set(at, block.records[at], block.digest(at))
 
-    @property
-    def undivided(self) -> bool:
-        """Whether all children are in one block, and no digests of buckets are kept."""
-        return self._known is None
-
     def uncertain(self) -> Iterable[bytes]:
         """The children in `deeper` whose digests may have to be computed before this directory's."""
         if self._whole is not None or not self.deeper:
@@ -240,39 +263,29 @@ class Children:
         """Name, record and digest of each child, in no particular order."""
         return chain.from_iterable(block.rows() for block in self._blocks())
 
-    def buckets(self, subtree_digest: Callable[[bytes], bytes]) -> Buckets:
-        """The buckets of the directory, each as its digest if that is known, else as its children.
+    def buckets(self, subtree_digest: Callable[[bytes], bytes]) -> bytes:
+        """The buckets of the directory, as `native.bucket_digests` returns them.
 
         ``subtree_digest`` gives the digest of a child in `deeper`.
         """
-        found: Buckets = {}
-        self._digest_sorted_blocks(subtree_digest)
-        if self._known is not None:
-            found = {byte: digest for byte, digest in enumerate(_each_digest(self._known)) if digest != NO_ENTRY}
-        unknown: dict[int, list[Row]] = {}
-        for block in self._stale_blocks():
-            for row in block.rows():
-                byte = first_byte(row[0])
-                if byte not in found:
-                    unknown.setdefault(byte, []).append(row)
-        found.update(unknown)
-        return found
-
-    def _digest_sorted_blocks(self, subtree_digest: Callable[[bytes], bytes]) -> None:
-        if self._stale_below is None or not self._stale:
-            return
-        blocks = cast(dict[int, SortedBlock], self._parts)
-        for name in self._stale_below:
-            blocks[first_byte(name)].set_subtree_digest(name, subtree_digest(name))
-        self._stale_below = set()
-        self.know({byte: block.bucket_digest() for byte, block in blocks.items() if self._stale >> byte & 1})
-
-    def know(self, digests: Mapping[int, bytes]) -> None:
-        """Store the digests of all buckets that were unknown. An undivided directory doesn't keep them."""
-        if self._known is not None and self._stale:
-            for byte, digest in digests.items():
+        if self._whole is not None:
+            return self._whole.bucket_digests(self.deeper, subtree_digest)
+        assert self._known is not None
+        for name in self._stale_below or ():
+            cast(SortedBlock, self._parts[first_byte(name)]).set_subtree_digest(name, subtree_digest(name))
+        self._stale_below = self._stale_below and set()
+        for part, block in self._parts.items():
+            if not self._stale >> part & 1:
+                continue
+            if isinstance(block, SortedBlock):
+                found = {part: block.bucket_digest()}
+            else:
+                found = each_bucket(block.bucket_digests(self.deeper & set(block.names()), subtree_digest))
+            for byte, digest in found.items():
                 self._known[byte * DIGEST : (byte + 1) * DIGEST] = digest
-            self._stale = 0
+        self._stale = 0
+        known = zip(_BYTES, _each_digest(self._known), strict=True)
+        return b"".join([byte + digest for byte, digest in known if digest != NO_ENTRY])
 
     def count(self, prefix: bytes) -> int:
         """The number of names whose hashes start with these nibbles."""

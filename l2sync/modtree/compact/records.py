@@ -9,12 +9,16 @@ the hash. Any other entry is stored in its packed form without the path, and com
 from __future__ import annotations
 
 import struct
+from collections.abc import Iterable
 from typing import NamedTuple
 
 from l2sync.modtree.codec import CODED_HEAD, FORMAT, MalformedEntry, unpack_entry
 from l2sync.modtree.entry import CHUNK_RECORD, CONTENT_NAME, DELETED_NAME, TOMBSTONE, Entry, Kind
+from l2sync.modtree.packed_entries import Item
 from l2sync.modtree.paths import TreePath
 from l2sync.modtree.version import VersionVector
+from l2sync.native import expand_records, make_records
+from l2sync.native.entries_twin import Run
 
 from .packed import compact, expand
 
@@ -22,6 +26,8 @@ _MOST_REPLICAS = 4
 """The most replicas in the version of a short record."""
 _NUMBER = struct.Struct(">H")
 _DOTS = tuple(struct.Struct(">" + "QQ" * count) for count in range(_MOST_REPLICAS + 1))
+_KEY = struct.Struct(">BHIIB?B")
+_SHAPES = tuple(struct.Struct(f">B?B{count}Q") for count in range(_MOST_REPLICAS + 1))
 _NARROW = tuple(struct.Struct(">HqII" + "I" * count) for count in range(_MOST_REPLICAS + 1))
 """Short records: the number of the common part, the time (two fields), the size and the counters."""
 _WIDE = tuple(struct.Struct(">HqIQ" + "Q" * count) for count in range(_MOST_REPLICAS + 1))
@@ -49,23 +55,53 @@ class _Common(NamedTuple):
     form: struct.Struct
 
 
-_Key = tuple[bytes, int, tuple[int, ...], bytes, bool]
-
-
 def _form(wide: bool, replicas: int) -> struct.Struct:
     return (_WIDE if wide else _NARROW)[replicas]
+
+
+class _Numbers(dict[bytes, int | None]):
+    """The number of each common part, which is added when it is first asked for; None if there are too many.
+
+    A key has kind, mode, uid and gid as they are packed; the writer's index, whether the record is wide, and the number
+    of replicas (a byte each); the replicas; and the author.
+    """
+
+    def __init__(self) -> None:
+        self.keys_by_number: list[bytes] = []
+        self.common: list[_Common] = []
+        self.tombstones: set[bytes] = set()
+        """How the short records of tombstones begin."""
+
+    def __missing__(self, key: bytes) -> int | None:
+        if (number := len(self.common)) >= _MOST_COMMON:
+            return None
+        kind, mode, uid, gid, writer, wide, count = _KEY.unpack_from(key)
+        replicas, author = struct.unpack_from(f">{count}Q", key, _KEY.size), key[_KEY.size + 8 * count :].decode()
+        self.common.append(_Common(Kind(kind), mode, uid, gid, writer, replicas, author, _form(wide, count)))
+        self.keys_by_number.append(key)
+        if kind == TOMBSTONE:
+            self.tombstones.add(_NUMBER.pack(number))
+        self[key] = number
+        return number
 
 
 class Records:
     """Converts packed entries to records, and records to entries. It stores the common parts of all records."""
 
-    __slots__ = ("_common", "_numbers", "_tombstones")
+    __slots__ = ("_common", "_numbers")
 
     def __init__(self) -> None:
-        self._common: list[_Common] = []
-        self._numbers: dict[_Key, int] = {}
-        self._tombstones: set[bytes] = set()
-        """How the short records of tombstones begin."""
+        self._numbers = _Numbers()
+        self._common = self._numbers.common
+
+    def make_plain(self, packed: Iterable[bytes]) -> tuple[list[Run], int, list[bytes]]:
+        """See `native.make_records`."""
+        return make_records(packed, self._numbers)
+
+    def items(self, paths: list[TreePath], records: list[bytes]) -> list[Item]:
+        """Convert records back: to packed entries where that is faster, else to entries."""
+        packed = expand_records(paths, records, self._numbers.keys_by_number)
+        return [one or self.entry(path, record) for one, path, record in zip(packed, paths, records, strict=True)]
 
     def make(self, packed: bytes) -> tuple[TreePath, bytes, int, int]:
         """Return path, record, kind and size of a packed entry that was checked before. Raises MalformedEntry."""
@@ -93,10 +129,6 @@ class Records:
             digest = digest[len(_BEFORE_NAME) :]
         elif digest and int.from_bytes(digest[_HASH:], "big") != size:
             return None
-        if version == (replica, counter) and size | counter < _NARROWEST:  # one writer: the same as below, but faster
-            number = self._numbers.get((packed[1:_OWNERS_END], 0, (replica,), packed[at:after], False))
-            if number is not None:
-                return _NARROW[1].pack(number, seconds, ns, size, counter) + digest[:_HASH]
         replicas, counters = version[::2], version[1::2]
         for writer in range(count):
             if replica == replicas[writer] and counter == counters[writer]:
@@ -104,8 +136,8 @@ class Records:
         else:
             return None
         wide = size >= _NARROWEST or max(counters) >= _NARROWEST
-        number = self._number(fields, (packed[1:_OWNERS_END], writer, replicas, packed[at:after], wide))
-        if number is None:
+        shape = _SHAPES[count].pack(writer, wide, count, *replicas)
+        if (number := self._numbers[packed[1:_OWNERS_END] + shape + packed[at:after]]) is None:
             return None
         return _form(wide, count).pack(number, seconds, ns, size, *counters) + digest[:_HASH]
 
@@ -138,25 +170,9 @@ class Records:
     def is_tombstone(self, record: bytes) -> bool:
         """Whether a record is that of a tombstone. It may be empty."""
         start = record[:2]
-        if start in self._tombstones:
+        if start in self._numbers.tombstones:
             return True
         return start in (_WHOLE, _SMALL) and self.kind_and_size(record)[0] is Kind.TOMBSTONE
-
-    def _number(self, fields: tuple[int, ...], key: _Key) -> int | None:
-        """The number of a common part, which is added if it is new; None if there are too many."""
-        number = self._numbers.get(key)
-        if number is None:
-            number = len(self._common)
-            if number >= _MOST_COMMON:
-                return None
-            self._numbers[key] = number
-            kind, mode, uid, gid = fields[1:5]
-            if kind == Kind.TOMBSTONE:
-                self._tombstones.add(_NUMBER.pack(number))
-            _, writer, replicas, author, wide = key
-            form = _form(wide, len(replicas))
-            self._common.append(_Common(Kind(kind), mode, uid, gid, writer, replicas, author.decode(), form))
-        return number
 
 
 def _long(head: bytes, rest: bytes) -> bytes:

@@ -6,19 +6,21 @@ BLAKE3 takes as long for zeros as for data. So a chunk longer than `PIECE` is na
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from functools import lru_cache
 
 from blake3 import blake3
 
 from l2sync.modtree.chunk_lengths import MOST_CHUNK, SHORTEST_CHUNK
 from l2sync.modtree.entry import Chunk
+from l2sync.native import hash_each
 
 PIECE = 1 << 20
 """The bytes that are hashed together. If one block is written into a hole, each node has to hash so many bytes."""
 _OF_PIECES = "l2sync chunk of several pieces"
 """The BLAKE3 context for hashes of pieces. Without it, a short chunk that contains these hashes had the same name."""
 _ZEROS = bytes(PIECE)
+_LONG = 24 << 10
 
 
 def chunk_hash(data: bytes | memoryview) -> bytes:
@@ -27,6 +29,12 @@ def chunk_hash(data: bytes | memoryview) -> bytes:
         return blake3(data).digest()
     view = memoryview(data)
     return of_pieces(blake3(view[at : at + PIECE]).digest() for at in range(0, len(view), PIECE))
+
+
+def chunk_hashes(chunks: Sequence[bytes | memoryview]) -> list[bytes]:
+    """The `chunk_hash` of each chunk. The library is faster for long ones, but releases the GIL for each."""
+    short = iter(hash_each([data for data in chunks if len(data) < _LONG]))
+    return [next(short) if len(data) < _LONG else chunk_hash(data) for data in chunks]
 
 
 def of_pieces(hashes: Iterable[bytes]) -> bytes:

@@ -6,6 +6,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import ClassVar, TypeAlias
 
+import msgspec
+
 from l2sync.base.wakeups import Urgency
 from l2sync.cluster import BanRecord
 from l2sync.consensus import Envelope
@@ -23,7 +25,7 @@ class Persist:
 
     duty: ClassVar = Duty.PERSIST
     tree: str
-    entries: tuple[Entry, ...]
+    entries: Sequence[Entry]
     counter: int
     silent: bool = False
 
@@ -64,7 +66,7 @@ class Prepare:
     duty: ClassVar = Duty.DISK
     tree: str
     key: BatchKey
-    entries: tuple[Entry, ...]
+    entries: Sequence[Entry]
     chunks: tuple[Chunk, ...]
     urgency: Urgency = Urgency.AT_ONCE
     """How soon the node needs the answer. With the next: a Commit follows at once."""
@@ -92,7 +94,7 @@ class Commit:
     duty: ClassVar = Duty.DISK
     tree: str
     key: BatchKey
-    targets: tuple[Target, ...]
+    targets: Sequence[Target]
     last: bool = True
     urgency: Urgency = Urgency.AT_ONCE
     """How soon the node needs the answer."""
@@ -109,8 +111,7 @@ class Discard:
     key: BatchKey
 
 
-@dataclass(frozen=True, slots=True)
-class ChunkRead:
+class ChunkRead(msgspec.Struct, frozen=True, gc=False):
     """One chunk to read: its index in the batch's table, and its place in a file. Offset and length are in bytes."""
 
     index: int

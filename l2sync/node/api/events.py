@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TypeAlias
 
@@ -65,7 +65,7 @@ class Committed:
 
     tree: str
     key: BatchKey
-    applied: tuple[Entry, ...]
+    applied: Sequence[Entry]
     changed: tuple[TreePath, ...]
     failed: Mapping[TreePath, str]
 

@@ -10,6 +10,8 @@ from l2sync.base.wakeups import Wake
 from l2sync.frames import Done, Kind, Stage
 from l2sync.modtree import Entry, Order, Target, TreePath, as_written, directories_above
 from l2sync.modtree.merge import kept_directories
+from l2sync.modtree.packed_entries import PackedEntries
+from l2sync.modtree.tree import unpacking_known
 from l2sync.node.api import Adopted, BatchKey, Commit, Committed, Discard, Persist, Rescan
 from l2sync.node.base.context import Context
 from l2sync.node.safety.local_undo import make_way
@@ -97,15 +99,15 @@ class BatchCommits:
                 return
             self._form_group(batch)
             adopt_standing(self.ctx, batch, now)
-            entries = [entry for entry in batch.relevant if entry.path not in batch.failed]
             # Another batch may have brought more meanwhile. No local change gives way to what was replaced since.
-            entries = [entry for entry in entries if is_news(shared.tree.get(entry.path), entry)]
-            entries, unconfirmed = inquiries.admit(batch, entries, now)
+            news = unpacking_known(shared.tree, batch.relevant.without(batch.failed))
+            news = news.filter_exceptions(lambda entry: is_news(shared.tree.get(entry.path), entry))
+            entries, unconfirmed = inquiries.admit(batch, news, now)
             release_orphans(shared, entries, now)
             entries = without_orphans(batch, without_early_pointers(self.ctx, batch, entries), now)
             entries = without_held_paths(batch, without_dangling_links(batch, entries))
             entries = self.opening_gate.admit(batch, entries, now)
-            entries += make_way(self.ctx, shared, entries, now)
+            entries = PackedEntries.of(entries) + make_way(self.ctx, shared, entries, now)
             set_obsolete_aside(self.ctx, shared, entries, now)
             plan = make_plan(shared.tree, entries, shared.receives_only, merge_rule(shared, self.ctx.day(now)))
             keep_closed(plan, batch.closed)
@@ -116,7 +118,7 @@ class BatchCommits:
             batch.advance(CommitState.COMMITTING)
             batch.rounds, batch.relied_on = CommitStages.of(plan), relied_on(self.ctx, batch, entries)
             self._receive_budget.forget(batch.key)
-            if any(batch.rounds.waiting):
+            if any(batch.rounds.waiting) or batch.rounds.created:
                 if batch.content is ContentState.IN_MEMORY:
                     # The disk has not been asked yet, since the batch was small: it now stages and commits in one go.
                     self._staging.prepare(batch, Wake.STAGING.urgency)
@@ -157,7 +159,7 @@ class BatchCommits:
         if event.applied:  # the origin has these entries, of the other peers that is not known
             shared.peers_in_sync &= set() if batch is None else {batch.peer}
         if batch is not None and batch.rounds is not None:
-            shared.offer([entry.path for entry in event.applied if entry.path in batch.rounds.gave_way], now)
+            shared.offer(filter(batch.rounds.gave_way.__contains__, PackedEntries.of(event.applied).paths), now)
             self.opening_gate.committed(batch, batch.rounds.doing, now)
             if batch.maybe_missed:
                 shared.unsent.pointers.relay(event.applied)
@@ -205,7 +207,8 @@ class BatchCommits:
         a restore may have written that to the index after the commit. A restore's own commit follows that write.
         """
         taken, since = list[tuple[Entry, Entry | None]](), list[Entry]()
-        for entry in applied:
+        applied = unpacking_known(shared.tree, applied)
+        for entry in applied.exceptions:
             mine = shared.tree.get(entry.path)
             if mine is None or mine.version.compare(entry.version) in (Order.BEFORE, Order.EQUAL):
                 taken.append((entry, mine))
@@ -218,7 +221,7 @@ class BatchCommits:
         author = shared.author(self.ctx.name)
         if again := tuple(entry for entry, mine in taken if mine is not None and not (mine.version.dots or is_own)):
             self.ctx.emit(Persist(shared.name, again, shared.counter, silent=True))
-        if made := tuple(shared.delete_too(path, author) for path in shared.adopt(taken, now)):
+        if made := tuple(shared.delete_too(path, author) for path in shared.adopt(taken, now, applied.packed())):
             self.ctx.emit(Persist(shared.name, made, shared.counter, silent=True))
         shared.offer(own, now)
         if since:

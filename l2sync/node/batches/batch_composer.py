@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import TypeAlias
@@ -18,6 +18,7 @@ from l2sync.modtree import (
     pack_entry,
 )
 from l2sync.modtree.order import paths_in_order
+from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.node.api import ScanParts
 from l2sync.node.base.context import Context
 from l2sync.node.base.per_tree import PerTree
@@ -45,7 +46,7 @@ LEAST_OF_MANY = 200
 class NextBatch:
     """The entries of a new batch. ``packed`` has them as they are sent, and then their `closed_ancestors`."""
 
-    entries: tuple[Entry, ...]
+    entries: PackedEntries
     packed: list[bytes]
     lock_paths: list[bytes]
     fresh: bool
@@ -79,6 +80,7 @@ class BatchComposer:
     def compose(self, shared: SharedTree, now: int) -> NextBatch | None:
         """Take the next batch out of ``shared.unsent``; None if none is due."""
         self._name_changes(shared)
+        chosen: Sequence[Entry]
         while (lane := self._next_lane(shared, now)) is not None:
             if lane is Lane.POINTERS:
                 settings = self.ctx.settings
@@ -92,32 +94,40 @@ class BatchComposer:
                 if over is not None and over.key in self._awaited_locks(shared):
                     self._put_behind(shared, over, chosen, fresh)
                     continue
+            entries = PackedEntries.of(chosen)
             if shared.first_merge is not None:
-                chosen = [entry for entry in chosen if not shared.withholds(entry.path)]
+                entries = entries.select([not shared.withholds(path) for path in entries.paths])
             # Patches go out for new changes only: a peer that lacks an entry may lack its earlier version too.
-            some, left_out = tellable(chosen, partial(self._pack, shared) if fresh else pack_entry)
+            some, left_out = tellable(entries.exceptions, partial(self._pack, shared) if fresh else pack_entry)
             for path, reason in left_out.items():
                 shared.path_failures.cannot_tell(path, reason, now)
-            if some:
-                return self._batch_of(shared, some, over, fresh, lane)
+            if entries := entries.without(left_out):
+                told = {entry.path: one for entry, one in some}
+                packed = [item if isinstance(item, bytes) else told[item.path] for item in entries.items]
+                return self._batch_of(shared, entries, packed, over, fresh, lane)
         return None
 
     def _batch_of(
-        self, shared: SharedTree, some: list[tuple[Entry, bytes]], over: LockEntry | None, fresh: bool, lane: Lane
+        self,
+        shared: SharedTree,
+        entries: PackedEntries,
+        packed: list[bytes],
+        over: LockEntry | None,
+        fresh: bool,
+        lane: Lane,
     ) -> NextBatch:
-        entries, pointers = tuple(entry for entry, _ in some), shared.unsent.pointers
-        for entry in entries if shared.path_failures.unreadable else ():
-            shared.path_failures.told(entry.path)
-        size = sum(entry.size for entry in entries if entry.kind is Kind.FILE)
-        paths = lock_paths(entries, exact=size > self._pacing.carries(_BRIEF))
+        pointers = shared.unsent.pointers
+        for path in entries.paths if shared.path_failures.unreadable else ():
+            shared.path_failures.told(path)
+        paths = lock_paths(entries, exact=sum(entries.sizes) > self._pacing.carries(_BRIEF))
         if over is not None and not over.covers(paths):
             paths = list(over.paths)
         before = len(pointers.blockers)
         if lane is Lane.POINTERS:
             pointers.sent(entries)
         elif before:
-            pointers.blockers.difference_update(entry.path for entry in entries)
-        packed = [one for _, one in some + tellable(closed_ancestors(shared, entries))[0]]
+            pointers.blockers.difference_update(entries.paths)
+        packed += [one for _, one in tellable(closed_ancestors(shared, entries))[0]]
         return NextBatch(entries, packed, paths, fresh, lane, len(pointers.blockers) < before)
 
     def _next_lane(self, shared: SharedTree, now: int) -> Lane | None:
@@ -138,11 +148,14 @@ class BatchComposer:
 
     # --- ordinary and small changes ---------------------------------------------------------------
 
-    def _choose_ordinary(self, shared: SharedTree) -> tuple[list[Entry], bool]:
+    def _choose_ordinary(self, shared: SharedTree) -> tuple[Sequence[Entry], bool]:
         for path in self._under_way(shared):
             shared.unsent.named.pop(path, None)
         chosen, fresh = choose(shared, self._most_entries(shared), self.ctx.settings.batch_bytes)
-        return [entry for entry in chosen if not shared.unsent.pointers.intercept(entry, fresh)], fresh
+        pointers = shared.unsent.pointers
+        if pointers.pending:
+            chosen = chosen.unpacking(list(map(pointers.has, chosen.paths)))
+        return chosen.filter_exceptions(lambda entry: not pointers.intercept(entry, fresh)), fresh
 
     def _would_wait(self, shared: SharedTree, flying: list[OutgoingBatch]) -> bool:
         """Whether the urgent changes would wait for large ones in the ordinary lane."""
@@ -164,7 +177,7 @@ class BatchComposer:
         unsent.urgent.clear()
         above = directories_above(paths)
         batches = (batch for batch in self._batches.values() if batch.shared is shared)
-        paths.update(entry.path for batch in batches for entry in batch.entries if entry.path in above)
+        paths.update(*(above.intersection(batch.entries.paths) for batch in batches))
         paths.update(path for path in above if path in unsent.named or unsent.walk)
         entries = [entry for path in sorted(paths) if (entry := shared.tree.get(path)) is not None]
         entries = [
@@ -236,7 +249,7 @@ class BatchComposer:
         held_up = self.ctx.cluster.lock_manager.held_up
         return {lock.key for batch in self._uncommitted(shared) if (lock := held_up(batch.number)) is not None}
 
-    def _put_behind(self, shared: SharedTree, lock: LockEntry, entries: list[Entry], fresh: bool) -> None:
+    def _put_behind(self, shared: SharedTree, lock: LockEntry, entries: Sequence[Entry], fresh: bool) -> None:
         behind = self._behind_locks[shared].setdefault(lock.key, {})
         for entry in entries:
             (behind if lock.covers((entry.path,)) else shared.unsent.named)[entry.path] = fresh
@@ -280,6 +293,7 @@ class BatchComposer:
         return {
             entry.path
             for batch in self._uncommitted(shared)
+            if not named.keys().isdisjoint(batch.entries.paths)
             for entry in batch.entries
             if entry.path in named and shared.tree.get(entry.path) == entry
         }
@@ -317,7 +331,7 @@ class BatchComposer:
             return most
         return min(max(-(-left // 2), LEAST_OF_MANY), most)
 
-    def _without_contested(self, shared: SharedTree, entries: list[Entry], lane: Lane) -> list[Entry]:
+    def _without_contested(self, shared: SharedTree, entries: Sequence[Entry], lane: Lane) -> Sequence[Entry]:
         """Put back the files that a peer is sending, each for one transfer: small changes must not wait with them."""
         sent = self.ctx.cluster.lock_manager.sent_by_peers(shared.name_tag) if len(entries) <= MAX_URGENT else {}
         if not ((unsent := shared.unsent).put_back or sent):
@@ -333,8 +347,8 @@ class BatchComposer:
         return [one for one in entries if one.path not in later]
 
     def _split_by_lock(
-        self, shared: SharedTree, entries: list[Entry], fresh: bool
-    ) -> tuple[list[Entry], LockEntry | None]:
+        self, shared: SharedTree, entries: Sequence[Entry], fresh: bool
+    ) -> tuple[Sequence[Entry], LockEntry | None]:
         """Keep only entries under one user's lock, and return them with that lock; or else those under no lock.
 
         The others stay unsent. In one batch, entries that wait for a lock would hold up all others, and with
@@ -367,7 +381,7 @@ class BatchComposer:
         if self._refused_paths.has(shared, path):
             return True
         flying = (batch for batch in self._batches.values() if batch.shared is shared and batch.lacking())
-        return any(entry.path == path for batch in flying for entry in batch.entries)
+        return any(path in batch.entries.paths for batch in flying)
 
 
 def _lock_over(users: Iterable[LockEntry], entry: Entry) -> LockEntry | None:

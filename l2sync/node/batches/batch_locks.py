@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterable
+from itertools import chain
 
 from l2sync.modtree import (
-    ROOT,
     Entry,
     Kind,
-    parent,
+    TreePath,
 )
+from l2sync.modtree.packed_entries import PackedEntries
+from l2sync.modtree.paths import parents
 
 _MAX_LOCK_PATHS = 100
 _MAX_EXACT_PATHS = 1000
@@ -24,9 +27,12 @@ def lock_paths(entries: Iterable[Entry], exact: bool = False) -> list[bytes]:
     two versions of a directory merge without a loser. A batch of directories only locks no path.
     ``exact``: lock the paths themselves, as far as peers take them.
     """
-    paths = {e.path for e in entries if e.deleted or e.kind is not Kind.DIR}
+    entries = PackedEntries.of(entries)
+    levels = defaultdict[int, set[TreePath]](set)
+    for path in entries.filter_exceptions(lambda entry: entry.kind is not Kind.DIR).paths:
+        levels[path.count(b"/")].add(path)
     max_paths, max_bytes = (_MAX_EXACT_PATHS, 2 * _MAX_LOCK_BYTES) if exact else (_MAX_LOCK_PATHS, _MAX_LOCK_BYTES)
-    while len(paths) > max_paths or sum(map(len, paths)) > max_bytes:
-        deepest = max(path.count(b"/") for path in paths)
-        paths = {parent(path) if path != ROOT and path.count(b"/") == deepest else path for path in paths}
-    return sorted(paths)
+    while sum(map(len, levels.values())) > max_paths or sum(map(len, chain(*levels.values()))) > max_bytes:
+        deepest = max(levels)
+        levels[deepest - 1] |= parents(levels.pop(deepest))
+    return sorted(chain(*levels.values()))

@@ -39,6 +39,7 @@ from l2sync.modtree.opened_directory import (
     owner_only,
     root_only,
 )
+from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.modtree.replaced_directory import is_provisional, kept_closed
 from l2sync.modtree.replicas import lineage
 from l2sync.node.base.context import Context
@@ -48,7 +49,7 @@ from l2sync.node.tree.shared_tree import SharedTree
 from .incoming_batch import IncomingBatch
 from .merge_plan import MergePlan, is_news
 
-_DIR, _TOMBSTONE = Kind.DIR, Kind.TOMBSTONE
+_DIR = Kind.DIR
 
 
 def closed_ancestors(shared: SharedTree, entries: Sequence[Entry]) -> list[Entry]:
@@ -56,8 +57,9 @@ def closed_ancestors(shared: SharedTree, entries: Sequence[Entry]) -> list[Entry
 
     One that a joining tree withholds goes without its version, so that it replaces nothing.
     """
-    above = directories_above({entry.path for entry in entries if entry.kind is not _TOMBSTONE})
-    found = map(shared.tree.get, sorted(above.difference(entry.path for entry in entries if entry.kind is _DIR)))
+    entries = PackedEntries.of(entries)
+    above = directories_above(entries.alive_paths())
+    found = map(shared.tree.get, sorted(above.difference(one.path for one in entries.exceptions if one.kind is _DIR)))
     closed = (one for one in found if one is not None and is_closed(one) and one.version.dots)
     return [replace(one, version=VersionVector(), dot=(0, 0)) if shared.withholds(one.path) else one for one in closed]
 
@@ -65,7 +67,8 @@ def closed_ancestors(shared: SharedTree, entries: Sequence[Entry]) -> list[Entry
 def relied_on(ctx: Context, batch: IncomingBatch, merged: Iterable[Entry]) -> frozenset[TreePath] | None:
     """See `Commit.relied_on`. It is unknown for 0.2.0, and if directories of other batches are merged, too."""
     peer = ctx.cluster.cluster_state.sessions.get(batch.key[0])
-    others = {one for one in merged if one.kind is _DIR} - {one for one in batch.relevant if one.kind is _DIR}
+    others = {one for one in PackedEntries.of(merged).exceptions if one.kind is _DIR}
+    others -= {one for one in batch.relevant.exceptions if one.kind is _DIR}
     if others or peer is None or not ctx.supports(peer, CLOSED_ANCESTORS):
         return None
     get = batch.shared.tree.get
@@ -118,7 +121,9 @@ def protect_survivors(
     ``unconfirmed``: the files that an absent opener may have removed, or that no user has opened.
     """
     opened = {one.path: one for one in closed if _is_opened(plan, one)}
-    for theirs in merged:
+    if opened:
+        plan.unpack()
+    for theirs in merged if opened else PackedEntries.of(merged).exceptions:
         if theirs.kind not in FILES:
             continue
         mine, target = plan.standing(theirs.path), plan.targets.get(theirs.path)

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 
 from l2sync.base.time_units import SECOND
-from l2sync.modtree import ROOT, Entry, Kind, parent
+from l2sync.modtree import Entry, Kind
+from l2sync.modtree.paths import parents
 from l2sync.node.api import BatchKey
 from l2sync.node.tree.shared_tree import SharedTree
 
@@ -74,11 +75,11 @@ class CommitQueue:
         """Whether this batch needs directories that an earlier, uncommitted batch of the same node brings."""
         if next(self._earlier(batch), None) is None:
             return False
-        above = {parent(entry.path) for entry in batch.relevant if entry.path != ROOT and not entry.deleted}
-        above.difference_update(entry.path for entry in batch.relevant if entry.kind is Kind.DIR)
+        above = parents(filter(None, batch.relevant.alive_paths()))
+        above.difference_update(entry.path for entry in batch.relevant.exceptions if entry.kind is Kind.DIR)
         lacking = {path for path in above if not _is_directory(batch.shared.tree.get(path))}
-        coming = (entry for other in self._earlier(batch) for entry in (*other.relevant, *other.standing))
-        return bool(lacking) and any(entry.path in lacking and not entry.deleted for entry in coming)
+        coming = ((other.relevant + other.standing).alive_paths() for other in self._earlier(batch))
+        return bool(lacking) and not all(map(lacking.isdisjoint, coming))
 
     def _earlier(self, batch: IncomingBatch) -> Iterator[IncomingBatch]:
         own = (other for other in self._batches.values() if other.shared is batch.shared)

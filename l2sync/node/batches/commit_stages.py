@@ -13,6 +13,7 @@ from functools import cache
 from l2sync.modtree import Kind, Target, TreePath, ancestors
 from l2sync.modtree.opened_directory import opens, relies_on
 from l2sync.modtree.order import must_follow
+from l2sync.modtree.packed_entries import NO_ENTRIES, PackedEntries, PackedTargets
 from l2sync.node.api import Committed
 
 from .merge_plan import MergePlan
@@ -38,15 +39,20 @@ class CommitStages:
     lacking: set[TreePath] = field(default_factory=set)
     """Targets of earlier stages that are not in place."""
     applied: int = 0
-    doing: tuple[Target, ...] = ()
+    doing: PackedTargets = field(default_factory=lambda: PackedTargets(()))
+    created: PackedEntries = NO_ENTRIES
+    """As in `MergePlan`. There are some only if there is one stage."""
 
     @classmethod
     def of(cls, plan: MergePlan) -> CommitStages:
         """Divide a plan into stages. Mostly there is only one."""
         targets = plan.as_targets()
+        if plan.created and (plan.conflict_copies or any(opens(one.entry, one.expected) for one in targets)):
+            plan.unpack()
+            targets = plan.as_targets()
         closing = _closed_first(plan, targets)
         if not (plan.conflict_copies or closing):
-            return cls([targets], {}, plan.gave_way)
+            return cls([targets], {}, plan.gave_way, created=plan.created)
         by_path = {target.entry.path: target for target in targets}
         copies_of = {
             path: frozenset(copies & by_path.keys()) for path, copies in plan.conflict_copies.items() if path in by_path
@@ -68,7 +74,7 @@ class CommitStages:
             rounds[height(path) if path in early else last].append(target)
         return cls(rounds, copies_of, plan.gave_way, closing)
 
-    def next(self) -> tuple[Target, ...]:
+    def next(self) -> PackedTargets:
         """The targets of the next stage, without those whose conflict copies are missing."""
         doing = list[Target]()
         for target in self.waiting.pop(0):
@@ -80,7 +86,7 @@ class CommitStages:
                 self.failed[path] = f"its conflict copy cannot be made: {why}"
             else:
                 doing.append(target)
-        self.doing = tuple(doing)
+        self.doing = PackedTargets(doing, self.created)
         return self.doing
 
     def take_stranded(self) -> list[Target]:
@@ -101,9 +107,9 @@ class CommitStages:
 
     def done(self, event: Committed) -> None:
         """Record the result of a stage."""
-        made = {entry.path for entry in event.applied}
+        made = set(PackedEntries.of(event.applied).paths)
         self.applied += len(made)
-        self.lacking.update(target.entry.path for target in self.doing if target.entry.path not in made)
+        self.lacking.update(set(self.doing.paths()) - made)
         self.changed.update(event.changed)
         self.failed.update(event.failed)
 

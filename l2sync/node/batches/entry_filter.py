@@ -2,8 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from functools import partial
+
 from l2sync.modtree import Entry, Kind, Order, ancestors, directories_above, looks_new
 from l2sync.modtree.opened_directory import FILES, is_closed, opens
+from l2sync.modtree.packed_entries import PackedEntries
+from l2sync.modtree.tree import unpacking_known
 from l2sync.node.api import Persist
 from l2sync.node.base.context import Context
 from l2sync.node.safety.rollback import check_incoming
@@ -30,22 +35,25 @@ def choose_relevant(ctx: Context, batch: IncomingBatch, now: int) -> None:
     if batch.passed_over:
         shared.caught_up.missed(now)
         return
-    batch.closed = tuple(entry for entry in batch.entries if entry.kind is Kind.DIR and is_closed(entry))
-    news = [entry for entry in batch.entries if _news(shared, entry)]
+    entries = unpacking_known(shared.tree, batch.entries)
+    if shared.stale_rejoin is not None or shared.receives_only:
+        entries = entries.unpacking()
+    entries = entries.unpacking_at(shared.path_failures.failing)
+    batch.closed = tuple(entry for entry in entries.exceptions if entry.kind is Kind.DIR and is_closed(entry))
+    news = entries.filter_exceptions(partial(_news, shared))
     if shared.first_merge is not None:
-        shared.first_merge.listed(batch.entries, news)
+        shared.first_merge.listed(entries.exceptions, news.exceptions)
     if shared.receives_only:
         batch.standing = tuple(entry for entry in news if _is_standing(shared, entry))
-        standing = {entry.path for entry in batch.standing}
-        news = [entry for entry in news if entry.path not in standing]
+        news = news.without({entry.path for entry in batch.standing})
     if shared.sends_only:
-        _decline(shared, news, now)
+        _decline(shared, news := news.unpacking(), now)
     release_orphans(shared, news, now)
-    held = [entry.path for entry in news if _held_back(shared, entry, now)] if shared.path_failures.failing else []
+    held = [entry.path for entry in news.exceptions if _held_back(shared, entry, now)]
     batch.put_off = {path: shared.path_failures.failing[path].reason for path in held}
-    news = [entry for entry in news if entry.path not in batch.put_off]
-    batch.has_pointers = any(entry.is_pointer for entry in news)
-    batch.relevant = tuple(without_early_pointers(ctx, batch, news))
+    news = news.without(batch.put_off)
+    batch.has_pointers = any(entry.is_pointer for entry in news.exceptions)
+    batch.relevant = PackedEntries.of(without_early_pointers(ctx, batch, news))
 
 
 def adopt_standing(ctx: Context, batch: IncomingBatch, now: int) -> None:
@@ -61,7 +69,7 @@ def adopt_standing(ctx: Context, batch: IncomingBatch, now: int) -> None:
         shared.caught_up.skip(changed, now)
 
 
-def without_held_paths(batch: IncomingBatch, entries: list[Entry]) -> list[Entry]:
+def without_held_paths(batch: IncomingBatch, entries: Sequence[Entry]) -> Sequence[Entry]:
     """Put off the entries to which a held change must not give way.
 
     To merge an entry, the held change gets a version. If that opens a directory, it shows the files whose deletions are
@@ -96,7 +104,7 @@ def _is_standing(shared: SharedTree, entry: Entry) -> bool:
     return shared.local_only.equals(entry) and (mine is None or mine.version.compare(entry.version) is Order.BEFORE)
 
 
-def _decline(shared: SharedTree, news: list[Entry], now: int) -> None:
+def _decline(shared: SharedTree, news: Sequence[Entry], now: int) -> None:
     """Refuse entries that would change a send-only tree: each counts as a failure of its path."""
     for entry in news:
         mine = shared.tree.get(entry.path)

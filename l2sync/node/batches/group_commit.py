@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from l2sync.modtree import Entry, Kind, Order, TreePath
+from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.transfer import chunk_table
 
 from .incoming_batch import IncomingBatch
@@ -25,7 +26,7 @@ def group_of(first: IncomingBatch, ready: Sequence[IncomingBatch]) -> list[Incom
             break
         if any(closed.get(one.path, one) != one for one in batch.closed):
             break
-        older = ((files[one.path], one) for one in batch.relevant if one.path in files)
+        older = ((files[one.path], one) for one in batch.relevant.unpacking_at(files).exceptions if one.path in files)
         if any(old != new and old.version.compare(new.version) is not Order.BEFORE for old, new in older):
             break
         if batch.content is ContentState.IN_MEMORY:
@@ -39,7 +40,7 @@ def _has_only_files(batch: IncomingBatch) -> bool:
     """Whether a batch has only ordinary files, whose order doesn't matter, and none of them is left out."""
     if batch.failed or batch.put_off or batch.standing or batch.has_pointers or batch.was_paused:
         return False
-    return all(entry.kind is Kind.FILE and not entry.link_group for entry in batch.relevant)
+    return all(entry.kind is Kind.FILE and not entry.link_group for entry in batch.relevant.exceptions)
 
 
 def absorb(first: IncomingBatch, others: Sequence[IncomingBatch]) -> None:
@@ -47,7 +48,7 @@ def absorb(first: IncomingBatch, others: Sequence[IncomingBatch]) -> None:
     group = first, *others
     content = {batch.chunks[index]: data for batch in group for index, data in batch.unstored}
     first.group = {batch.number: frozenset(one.path for one in batch.relevant) for batch in group}
-    first.relevant = tuple({one.path: one for batch in group for one in batch.relevant}.values())
+    first.relevant = PackedEntries.of({one.path: one for batch in group for one in batch.relevant}.values())
     first.closed = tuple({one.path: one for batch in group for one in batch.closed}.values())
     first.maybe_missed = any(batch.maybe_missed for batch in group)
     first.table = chunk_table(first.relevant)

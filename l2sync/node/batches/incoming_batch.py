@@ -20,6 +20,7 @@ from l2sync.modtree import (
     is_zeros,
     unpack_entry,
 )
+from l2sync.modtree.packed_entries import NO_ENTRIES, PackedEntries
 from l2sync.native import Buffer
 from l2sync.node.api import BatchKey
 from l2sync.node.tree.shared_tree import SharedTree
@@ -55,8 +56,9 @@ class IncomingBatch:
     shared: SharedTree
     content: ContentState = ContentState.LISTING
     commit: CommitState = CommitState.LOCKED
-    entries: list[Entry] = field(default_factory=list)
-    relevant: tuple[Entry, ...] = ()
+    entries: PackedEntries = field(default_factory=lambda: PackedEntries.of(()))
+    relevant: PackedEntries = NO_ENTRIES
+    """Those that are packed were unknown here when they came."""
     standing: tuple[Entry, ...] = ()
     """The new entries that equal a local change of a receive-only tree. They need no content, and are not relevant."""
     closed: tuple[Entry, ...] = ()
@@ -148,22 +150,23 @@ class IncomingBatch:
         in_place = self.content is ContentState.LISTING and first == len(self.entries)
         if not in_place or first + len(packed) > _MOST_ENTRIES:
             raise MalformedEntry("entries out of place in their batch")
-        for told in packed:
-            blob = told
-            self.entry_bytes += _ENTRY
-            if is_patch(told):
-                path, digest = base_of(told)
-                base = self.shared.tree.get(path)
-                if base is None or digest_of(base.chunks) != digest:
-                    self.baseless.append(path)
-                    self.entries.append(_UNKNOWN)
-                    continue
-                blob = apply_patch(told, base.chunks)
+        self.entry_bytes += _ENTRY * len(packed) + sum(map(len, packed))
+        self.entries.extend(PackedEntries.of(packed, self._unpack))
+
+    def _unpack(self, blob: bytes) -> Entry:
+        if is_patch(blob):
+            path, digest = base_of(blob)
+            base = self.shared.tree.get(path)
+            if base is None or digest_of(base.chunks) != digest:
+                self.baseless.append(path)
+                return _UNKNOWN
+            self.entry_bytes -= len(blob)
+            blob = apply_patch(blob, base.chunks)
             self.entry_bytes += len(blob)
-            entry, end = unpack_entry(blob)
-            if end != len(blob):
-                raise MalformedEntry("bytes after an entry")
-            self.entries.append(entry)
+        entry, end = unpack_entry(blob)
+        if end != len(blob):
+            raise MalformedEntry("bytes after an entry")
+        return entry
 
     def tabulate(self, schedule: FeedbackSchedule, small_bytes: int = 0) -> None:
         """Number the batch's chunks as its origin does. From now on its data can be taken.
@@ -172,10 +175,10 @@ class IncomingBatch:
         """
         self.backoff_ns = schedule.want_wait()
         table = self.table = chunk_table(self.entries)
-        if sum(bool(one.chunks) for one in self.relevant) == sum(bool(one.chunks) for one in self.entries):
+        if sum(map(bool, self.relevant.chunks)) == sum(map(bool, self.entries.chunks)):
             needed = set(range(len(table.chunks)))
         else:
-            needed = {table.index[chunk.hash] for entry in self.relevant for chunk, _ in entry.chunk_runs()}
+            needed = {table.index[digest] for digest in chunk_table(self.relevant).index}
         size = sum(table.chunks[index].length for index in needed)
         self.is_small = len(self.relevant) <= FEW_ENTRIES and size <= small_bytes
         self.batch_receiver = BatchReceiver(self.number, table, needed, schedule)

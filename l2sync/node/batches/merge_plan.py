@@ -24,6 +24,9 @@ from l2sync.modtree import (
     parent,
 )
 from l2sync.modtree.merge import supersedes
+from l2sync.modtree.packed_entries import NO_ENTRIES, PackedEntries
+from l2sync.modtree.paths import parents
+from l2sync.modtree.tree import unpacking_known
 
 _DIR = Kind.DIR
 
@@ -57,6 +60,8 @@ class MergePlan:
     """For each path, the conflict copies of what its target replaces, or of a version that loses to it."""
     gave_way: set[TreePath] = field(default_factory=set)
     """Targets that other nodes may not know: files that gave way to a directory, their copies, and restricted files."""
+    created: PackedEntries = NO_ENTRIES
+    """New plain files in living directories. They depend on no other target, and are not among ``targets``."""
 
     _standing: dict[TreePath, Entry | None] = field(default_factory=dict)
 
@@ -95,6 +100,23 @@ class MergePlan:
             if copies:
                 self.conflict_copies.setdefault(theirs.path, set()).update(copy.path for copy in copies)
                 waiting += copies
+
+    def create(self, files: PackedEntries) -> None:
+        """Merge packed entries, after all others. The tree must have nothing at their paths, nor below."""
+        unusual = {path for path in parents(files.paths) if not _is_living_directory(self.view(path))}
+        mask = [parent(path) in unusual for path in files.paths] if unusual else []
+        files = files.unpacking(mask).unpacking_at(self.below)
+        for entry in files.exceptions:
+            self.take(entry)
+        self.created = files.packed()
+        if not self.below.keys().isdisjoint(self.created.paths):
+            self.unpack()
+
+    def unpack(self) -> None:
+        """Move the ``created`` files to the ``targets``, for a rule that has to see them all."""
+        created, self.created = self.created, NO_ENTRIES
+        for entry in created:
+            self._set_target(entry)
 
     def _counts(self, mine: Entry) -> bool:
         """Whether our entry can win, or leave a conflict copy."""
@@ -195,7 +217,13 @@ def make_plan(
 ) -> MergePlan:
     """Plan the merge of a batch's entries into this node's tree. ``yields`` and ``rule``: see `MergePlan`."""
     plan = MergePlan(tree, yields, rule)
-    for entry in entries:
+    batch = unpacking_known(tree, entries)
+    for entry in batch.exceptions:
         plan.take(entry)
+    plan.create(batch.packed())
     plan.settle()
     return plan
+
+
+def _is_living_directory(entry: Entry | None) -> bool:
+    return entry is not None and entry.kind is _DIR and not entry.lingers

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable
 from l2sync.modtree import Entry, Kind, Resolution, TreePath, as_written
 from l2sync.modtree.generations import writes
 from l2sync.modtree.opened_directory import mark_of, root_mark_of
+from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.node.api import SetAside
 from l2sync.node.base.context import Context
 from l2sync.node.tree.first_merge import is_obsolete, merge_deferring
@@ -23,7 +24,8 @@ def set_obsolete_aside(ctx: Context, shared: SharedTree, entries: Iterable[Entry
         return
     gone = list[TreePath]()
     is_new = shared.first_merge is not None or _has_lost_state(shared)
-    for theirs in entries if is_new else (one for one in entries if as_written(one).deleted):
+    known = PackedEntries.of(entries).exceptions  # this tree has nothing at the paths of the others
+    for theirs in known if is_new else (one for one in known if as_written(one).deleted):
         mine = shared.tree.get(theirs.path)
         if mine is not None and _goes_aside(shared, mine, theirs):
             gone += shared.tree.paths(mine.path)

@@ -5,7 +5,7 @@ A node may have an opening, but neither a file nor its removal, which came first
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 
 from l2sync.base.time_units import SECOND
@@ -97,7 +97,7 @@ class OpenerInquiries:
         """Whether a batch needs an inquiry."""
         return bool(_doubt_about(self.ctx, batch).files)
 
-    def admit(self, batch: IncomingBatch, entries: list[Entry], now: int) -> tuple[list[Entry], set[TreePath]]:
+    def admit(self, batch: IncomingBatch, entries: Sequence[Entry], now: int) -> tuple[Sequence[Entry], set[TreePath]]:
         """End a batch's inquiry. Returns the entries to commit, and the files among them that must be restricted.
 
         What is left out is added to ``batch.put_off``.

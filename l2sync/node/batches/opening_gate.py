@@ -14,6 +14,7 @@ from l2sync.modtree import Entry, Kind, Target, TreePath, ancestors, as_written,
 from l2sync.modtree.generations import is_deliberate
 from l2sync.modtree.merge import supersedes
 from l2sync.modtree.opened_directory import FILES, opens, relies_on
+from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.modtree.replicas import lineage
 from l2sync.node.api import DiskEvent, Observed
 from l2sync.node.base.component import Component
@@ -64,7 +65,9 @@ class OpeningGate(Component):
     def _cover(self, batch: IncomingBatch, entries: Iterable[Entry], now: int) -> dict[TreePath, Entry]:
         """Have a check for each opening among these entries. Returns the openings."""
         shared, checks = batch.shared, self._checks_of(batch.shared)
-        by_path = {entry.path: entry for entry in entries if entry.kind in _DIRECTORY_OR_GONE}
+        by_path = {
+            entry.path: entry for entry in PackedEntries.of(entries).exceptions if entry.kind in _DIRECTORY_OR_GONE
+        }
         found = {path: by_path[path] for path in shared.tree.with_children(by_path) if _opens(shared, by_path[path])}
         unchecked = dict(found)
         for check in checks:
@@ -92,7 +95,7 @@ class OpeningGate(Component):
         probe = Probe(batch.key[0], next(self._numbers), [])
         return OpeningCheck(shared, probe, openings, now, sends_only, is_relayed, lost)
 
-    def admit(self, batch: IncomingBatch, entries: list[Entry], now: int) -> list[Entry]:
+    def admit(self, batch: IncomingBatch, entries: Sequence[Entry], now: int) -> Sequence[Entry]:
         """The entries to commit: without the openings that must wait, and with the deferred ones that need no longer.
 
         What is left out is added to ``batch.put_off``.
@@ -116,7 +119,7 @@ class OpeningGate(Component):
             for check in checks:
                 check.note_conflicts(admitted, plan)
                 admitted = _without_blocked(check, batch, admitted, plan, now)
-            admitted = without_early_pointers(self.ctx, batch, admitted)
+            admitted = list(without_early_pointers(self.ctx, batch, admitted))
         paths = {entry.path for entry in admitted}
         withheld = [one for one in entries if one.path not in paths and any(one.path in c.withheld for c in checks)]
         for check in checks:

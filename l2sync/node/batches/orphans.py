@@ -8,7 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from l2sync.modtree import ROOT, Entry, Kind, TreePath, parent
+from l2sync.modtree import ROOT, Entry, TreePath, parent
+from l2sync.modtree.packed_entries import PackedEntries
+from l2sync.modtree.paths import parents
 from l2sync.node.tree.shared_tree import SharedTree
 
 from .incoming_batch import IncomingBatch
@@ -18,14 +20,15 @@ NO_DIRECTORY = "the directory above it has not arrived yet"
 """The reason for which an orphan is skipped. The origin does not log it."""
 
 
-def without_orphans(batch: IncomingBatch, entries: list[Entry], now: int) -> list[Entry]:
+def without_orphans(batch: IncomingBatch, entries: Sequence[Entry], now: int) -> Sequence[Entry]:
     """The entries without the orphans. Those are added to ``batch.put_off`` and to the tree's failures.
 
     An entry whose directory has failed here is no orphan: the disk reports its failure.
     """
     shared, failures = batch.shared, batch.shared.path_failures
-    above = {TreePath(entry.path.rpartition(b"/")[0]) for entry in entries if entry.kind is not Kind.TOMBSTONE}
-    above.difference_update((ROOT,), [entry.path for entry in entries], batch.failed)
+    entries = PackedEntries.of(entries)
+    above = parents(entries.alive_paths())
+    above.difference_update((ROOT,), entries.paths, batch.failed)
     absent = {path for path in above if shared.tree.get(path) is None and not _has_failed(shared, path)}
     if not absent:
         return entries

@@ -8,7 +8,8 @@ from enum import Enum, auto
 
 from l2sync.base.transitions import Transitions
 from l2sync.frames import Stage
-from l2sync.modtree import Entry, TreePath
+from l2sync.modtree import TreePath
+from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.node.api import BatchKey, ChunkRead
 from l2sync.node.tree.shared_tree import SharedTree
 from l2sync.transfer import BatchSender, ChunkTable
@@ -99,7 +100,7 @@ class OutgoingBatch:
 
     key: BatchKey
     shared: SharedTree
-    entries: tuple[Entry, ...]
+    entries: PackedEntries
     table: ChunkTable
     batch_sender: BatchSender
     audience: dict[int, Progress]
@@ -340,9 +341,6 @@ class OutgoingBatch:
 
     def reads(self, limit: int) -> tuple[ChunkRead, ...]:
         """The next chunks to read from this host's files, about ``limit`` bytes of them."""
-        found = []
-        for index in self.batch_sender.needed(limit):
-            entry, offset = self.table.places[index]
-            chunk = self.table.chunks[index]
-            found.append(ChunkRead(index, self.entries[entry].path, offset, chunk.length, chunk.hash))
-        return tuple(found)
+        places, chunks, paths = self.table.places, self.table.chunks, self.entries.paths
+        wanted = [(index, *places[index], *chunks[index]) for index in self.batch_sender.needed(limit)]
+        return tuple([ChunkRead(index, paths[at], start, size, digest) for index, at, start, digest, size in wanted])

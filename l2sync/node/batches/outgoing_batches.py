@@ -131,7 +131,7 @@ class OutgoingBatches(Component):
         for batch in [batch for batch in self.batches.values() if batch.was_reissued]:
             batch.shared.peers_in_sync.difference_update(batch.lacking())
             self._withdraw(batch, now)
-            batch.shared.offer([entry.path for entry in batch.entries], now)
+            batch.shared.offer(batch.entries.paths, now)
 
     def _start(self, shared: SharedTree, new: NextBatch, audience: dict[int, Progress], now: int) -> None:
         """Request the lock of a new batch, and send its entries, and its content if that is small."""
@@ -280,7 +280,7 @@ class OutgoingBatches(Component):
             return
         # Only once for each path: else a file that can never be sent would hold up pointers for ever.
         reorder = hold_pointers(batch, self.refused_paths.note_withdrawn(batch.shared, lost), now)
-        others = [entry.path for entry in batch.entries if entry.path not in batch.withdrawn]
+        others = [path for path in batch.entries.paths if path not in batch.withdrawn]
         understood = receivers_can_do_without(self.ctx, batch)
         if understood and not reorder:
             # Also if nothing is left: receivers would count the batch as missed, and defer all pointers.
@@ -316,7 +316,7 @@ class OutgoingBatches(Component):
             self._unlocked(batch)
             if batch.maybe_missed and batch.lane is not Lane.POINTERS:
                 pointers = batch.shared.unsent.pointers
-                pointers.maybe_missed.update(entry.path for entry in batch.entries if not entry.deleted)
+                pointers.maybe_missed.update(batch.entries.alive_paths())
                 pointers.regroup()
             batch.enter(OfferState.RELEASED)
             batch.released_at = self.released_at[batch.shared.name] = now

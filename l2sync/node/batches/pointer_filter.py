@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from l2sync.base.display_path import display_path
 from l2sync.frames import Feature
 from l2sync.modtree import Entry, Kind, TreePath, ancestors, link_targets
 from l2sync.modtree.opened_directory import opens
 from l2sync.modtree.order import must_follow
+from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.node.base.context import Context
 
 from .incoming_batch import IncomingBatch
@@ -16,7 +19,7 @@ CATCHING_UP = "it follows older changes, which this host is fetching"
 _MAX_DIRECTORIES = 10_000
 
 
-def without_early_pointers(ctx: Context, batch: IncomingBatch, entries: list[Entry]) -> list[Entry]:
+def without_early_pointers(ctx: Context, batch: IncomingBatch, entries: Sequence[Entry]) -> Sequence[Entry]:
     """The entries without the pointers and deletions that have come too early. Those are added to ``batch.put_off``.
 
     A deletion may remove the target of a link whose new version this node has missed.
@@ -27,8 +30,9 @@ def without_early_pointers(ctx: Context, batch: IncomingBatch, entries: list[Ent
         return entries
     if peer.pinged and not ctx.supports(peer, Feature.CATCH_UP):
         return entries
-    has_pointers = any(entry.is_pointer for entry in entries)
-    if not (has_pointers or peer.session in state.deferred or any(_removes(batch, entry) for entry in entries)):
+    exceptions = PackedEntries.of(entries).exceptions
+    has_pointers = any(entry.is_pointer for entry in exceptions)
+    if not (has_pointers or peer.session in state.deferred or any(_removes(batch, entry) for entry in exceptions)):
         return entries
     directories, known = state.directories, len(state.directories)
     added = list[TreePath]()
@@ -56,7 +60,7 @@ def _precedes_content(batch: IncomingBatch, entry: Entry) -> bool:
     return mine is None or mine.kind is not Kind.DIR or opens(entry, mine)
 
 
-def without_dangling_links(batch: IncomingBatch, entries: list[Entry]) -> list[Entry]:
+def without_dangling_links(batch: IncomingBatch, entries: Sequence[Entry]) -> Sequence[Entry]:
     """The entries without links to places where new files could not be put. Those are added to ``batch.put_off``."""
     shared = batch.shared
     if not batch.has_pointers or not (batch.failed or shared.path_failures.failing):

@@ -42,11 +42,11 @@ class RefusedPaths:
     def note(self, peer: int, batch: OutgoingBatch, message: Done) -> None:
         """A peer has staged or committed a batch, but for the paths that its message names."""
         known = self._by_peer.setdefault(peer, {})
-        if message.stage is Stage.COMMITTED:
-            for entry in batch.entries:
-                known.pop((batch.shared.name, entry.path), None)
-                if self._withdrawn and entry.path not in batch.withdrawn:
-                    self._withdrawn.pop((batch.shared.name, entry.path), None)
+        if message.stage is Stage.COMMITTED and (known or self._withdrawn):
+            for path in batch.entries.paths:
+                known.pop((batch.shared.name, path), None)
+                if path not in batch.withdrawn:
+                    self._withdrawn.pop((batch.shared.name, path), None)
         sent = {bytes(entry.path): entry for entry in batch.entries} if message.failed else {}
         for raw, reason in message.failed:
             if (one := sent.get(raw)) is not None and len(known) < _MOST_REFUSED:

@@ -88,7 +88,7 @@ def do_without(batch: IncomingBatch, paths: Collection[bytes]) -> None:
     withdrawn = {one.path: one for one in batch.relevant if one.path in paths and _hashes([one]) & missing}
     if not withdrawn:
         return
-    batch.relevant = tuple(entry for entry in batch.relevant if entry.path not in withdrawn)
+    batch.relevant = batch.relevant.without(withdrawn)
     for digest in _hashes(withdrawn.values()) - _hashes(batch.relevant):
         batch.batch_receiver.cancel(batch.table.index[digest])
 

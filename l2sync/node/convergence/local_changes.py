@@ -10,6 +10,8 @@ from l2sync.base.deadlines import earliest
 from l2sync.base.time_units import SECOND
 from l2sync.modtree import ROOT, Entry, Observation, TreePath, finder, looks_new
 from l2sync.modtree.opened_directory import is_marked
+from l2sync.modtree.packed_entries import NO_ENTRIES, PackedEntries
+from l2sync.modtree.tree import known_paths
 from l2sync.node.api import ContinueScan, DiskEvent, JoinMark, Observed, Persist, Rescan, ScanParts
 from l2sync.node.api.scan_parts import SCAN_PARTS
 from l2sync.node.base.component import Component
@@ -121,11 +123,11 @@ class LocalChanges(Component):
         elif not (shared.found or event.unreadable):
             unread.clear()
 
-    def _observe(self, shared: SharedTree, some: list[Observation], author: str, now: int) -> list[Entry]:
+    def _observe(self, shared: SharedTree, some: list[Observation], author: str, now: int) -> PackedEntries:
         unread, day = self._authors[shared].unread, self.ctx.day(now)
         if not unread:
             return shared.observe(some, author, now, day)
-        made = list[Entry]()
+        made = NO_ENTRIES
         for is_found, run in groupby(some, lambda one: one.path in unread and one.path not in shared.tree):
             made += shared.observe(list(run), finder(author) if is_found else author, now, day)
         unread.difference_update(one.path for one in some)
@@ -193,11 +195,12 @@ class LocalChanges(Component):
         if shared.receives_only:
             shared.local_only.note(shared.tree, some)
         else:
-            known = {one.path: shared.tree.get(one.path) for one in some} if shared.first else {}
+            paths = known_paths(shared.tree, [one.path for one in some]) if shared.first else ()
+            known = {path: shared.tree.get(path) for path in paths}
             if made := self._observe(shared, some, author, now):
                 # A file may be changed while the first scan goes on. Its whole portion is told then.
-                changed = any((old := known.get(one.path)) is not None and looks_new(old, one) for one in made)
-                self.ctx.emit(Persist(shared.name, tuple(made), shared.counter, silent=shared.first and not changed))
+                changed = any((old := known.get(one.path)) and looks_new(old, one) for one in made.exceptions)
+                self.ctx.emit(Persist(shared.name, made, shared.counter, silent=shared.first and not changed))
                 self._scan_restricted(shared, made)
         if shared.found:
             return
@@ -210,7 +213,7 @@ class LocalChanges(Component):
             shared.scan_parts = SCAN_PARTS.enter(shared.scan_parts, ScanParts.SCANNING)
             self.ctx.emit(ContinueScan(shared.name))
 
-    def _scan_restricted(self, shared: SharedTree, made: list[Entry]) -> None:
+    def _scan_restricted(self, shared: SharedTree, made: Sequence[Entry]) -> None:
         """Scan the restricted files of unreadable directories by name. Those that fail are retried like any other."""
         unreadable = shared.path_failures.unreadable
         if unreadable and (paths := tuple(one.path for one in made if one.path not in unreadable and is_marked(one))):

@@ -12,6 +12,7 @@ from l2sync.cluster import Event, Peer, PeerOffline, PeerPinged
 from l2sync.frames import TreeState
 from l2sync.frames.ping_extensions import POSITIONS, epoch_in
 from l2sync.frames.updtree import Claim, Positions
+from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.node.api import AcceptRoot, DiskEvent, Effect, Persist, SetAside, TakenUp
 from l2sync.node.api.effects import StorePositions
 from l2sync.node.api.events import PositionsStored
@@ -292,7 +293,11 @@ def _loser(effect: Effect) -> str | None:
     Whatever component causes a loss, it has to tell the disk by one of these.
     """
     if isinstance(effect, Persist):
-        return effect.tree if any(not entry.version.dots for entry in effect.entries) else None
+        return (
+            effect.tree
+            if any(not entry.version.dots for entry in PackedEntries.of(effect.entries).exceptions)
+            else None
+        )
     return effect.tree if isinstance(effect, SetAside | AcceptRoot) else None
 
 

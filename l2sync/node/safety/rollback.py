@@ -10,7 +10,9 @@ from collections.abc import Iterable
 
 from l2sync.cluster import Event, Outworn, Peer, PeerOffline
 from l2sync.modtree import Entry
+from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.modtree.replicas import lineage
+from l2sync.native import highest_counters
 from l2sync.node.api import Persist, ReplaceReplicaId
 from l2sync.node.api.effects import RecordLastFinal
 from l2sync.node.base.component import Component
@@ -52,12 +54,19 @@ def note_reply(ctx: Context, shared: SharedTree, peer: Peer, last_write: int, wi
 def check_incoming(ctx: Context, shared: SharedTree, entries: Iterable[Entry]) -> None:
     """Make sure that a peer's entries are compared with no version whose dot may name another write."""
     counter, rolled_back, own = shared.write_counter, False, lineage(shared.write_counter.replica)
-    for entry in entries:
-        counter.pass_version(entry.version)
-        for replica, count in entry.version.dots:
+    entries = PackedEntries.of(entries)
+
+    def check(dots: Iterable[tuple[int, int]]) -> None:
+        nonlocal rolled_back
+        for replica, count in dots:
             rolled_back = rolled_back or (lineage(replica) == own and counter.was_rolled_back(replica, count))
             if replica == counter.replica and count > counter.final and not counter.retired:
                 reissue(ctx, shared)
+
+    for entry in entries.exceptions:  # only these can have long vectors
+        counter.pass_version(entry.version)
+        check(entry.version.dots)
+    check(highest_counters(entries.items).items())
     # A running copy of this host writes in the same lineage. `DuplicateIdentities` reports that.
     if rolled_back and not shared.rollback_logged and ctx.acquainted() and not _has_twin(ctx, shared):
         shared.rollback_logged = True

@@ -24,6 +24,7 @@ from l2sync.modtree import (
 from l2sync.modtree.entry import lingering, tombstone_mode
 from l2sync.modtree.opened_directory import opens
 from l2sync.modtree.renames import Moves
+from l2sync.modtree.tree import known_paths
 
 from .deletion_window import WINDOW, LossWindow
 from .repacks import Repacks
@@ -198,9 +199,11 @@ def losses(
     Nor is a deleted path whose directory is ``renamed``: each deployment may move the same files to the same old name.
     """
     gone, older, fresh = dict[TreePath, Entry](), dict[TreePath, Observation](), list[Observation]()
+    seen, tombstone = list(seen), Kind.TOMBSTONE
+    known = known_paths(tree, [one.path for one in seen])
     for one in seen:
-        old = tree.get(one.path)
-        if one.deleted:
+        old = tree.get(one.path) if one.path in known else None
+        if one.kind is tombstone:
             if old is not None and not old.deleted:
                 gone[one.path] = old
         elif old is None or (old.deleted and one.path in renamed and parent(one.path) in renamed):

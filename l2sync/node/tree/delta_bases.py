@@ -19,6 +19,10 @@ class DeltaBases:
         self._chunks: set[bytes] = set()
         """Hashes of the chunks of replaced content."""
 
+    def __bool__(self) -> bool:
+        """Whether `came_from` may find anything."""
+        return bool(self._paths)
+
     def has(self, chunk: bytes) -> bool:
         """Whether all receivers have a chunk with this hash."""
         return chunk in self._chunks

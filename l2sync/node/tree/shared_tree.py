@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass, field, replace
 from enum import Enum, auto
+from itertools import groupby
 
 import msgspec
 
@@ -27,15 +28,19 @@ from l2sync.modtree import (
     merge,
     to_entry,
 )
+from l2sync.modtree.codec import pack_new_files
 from l2sync.modtree.generations import with_generation
 from l2sync.modtree.opened_directory import NOT_OWNER, admits_owner, can_be_restricted, lifted, opens, while_unreadable
 from l2sync.modtree.order import follows_pointer
+from l2sync.modtree.packed_entries import NO_ENTRIES, Item, PackedEntries
+from l2sync.modtree.paths import parents
 from l2sync.modtree.renames import moved_content
 from l2sync.modtree.repeats import as_repeat
+from l2sync.modtree.tree import known_paths, put_packed
 from l2sync.node.api import NodeSettings, ScanParts, TreeSetup
 
 from .caught_up import CaughtUp
-from .change_history import Listener
+from .change_history import Listener, PackedPairs
 from .conflict_copies import MANY_COPIES, CrowdedPaths
 from .deletion_guard import DeletionGuard
 from .delta_bases import DeltaBases
@@ -48,7 +53,7 @@ from .stale_rejoin import StaleRejoin
 from .unsent_changes import UnsentChanges, UnsentWalk
 from .write_counter import Draw, WriteCounter
 
-_TOMBSTONE = Kind.TOMBSTONE
+_TOMBSTONE, _FILE = Kind.TOMBSTONE, Kind.FILE
 _FEW = 64
 """Changes can be small only if a scan has found no more than this."""
 
@@ -237,57 +242,97 @@ class SharedTree:
 
     def observe(
         self, observations: Sequence[Observation], author: str, now: int, wall: int | None = None
-    ) -> list[Entry]:
+    ) -> PackedEntries:
         """Make new versions of what a scan found. Returns the new entries. ``wall``: seconds since 1970."""
-        made = list[Entry]()
-        born = list[TreePath]()
-        before = list[Entry | None]()
+        items, before = list[Item](), list[Entry | None]()
         moved = moved_content(self.tree, observations)
+        is_new_file = self._new_files_among(observations, moved)
         self.write_counter.end_scan()
-        for seen in observations:
-            old = self.tree.get(seen.path)
-            rewritten = seen.path in self.rewritten and not seen.deleted
-            is_unchanged = _says_nothing_new(seen, old)
-            if is_unchanged and not rewritten:
+        for are_new_files, places in groupby(range(len(observations)), is_new_file.__getitem__):
+            run = [observations[at] for at in places]
+            if are_new_files and not self._follow_pointers(paths := [seen.path for seen in run]):
+                items += self._write_new_files(run, paths, author)
+                before += [None] * len(run)
                 continue
-            if seen.kind is _TOMBSTONE and wall is not None:
-                seen = msgspec.structs.replace(seen, size=wall | seen.size & MOVED)
-            entry = None if old is None else lifted(old, seen)
-            if entry is None or rewritten:
-                repeats = is_unchanged or entry is not None
-                by = finder(author) if repeats and old is not None and old.found else author
-                is_renamed = seen.path in self.renamed or (bool(moved) and seen.chunks in moved)
-                is_pointer = is_renamed or (not self.first and follows_pointer(seen, self.unsent.pointers))
-                replica, count = self.write_counter.next_dot(seen.path, old, is_pointer)
-                entry = to_entry(seen, self.write_counter.without_unsent_dot(old), replica, count, by)
-                entry = as_repeat(entry) if repeats and not entry.found else entry
-            if (overtaken := self.local_only.overtaken.pop(seen.path, None)) is not None:
-                entry = msgspec.structs.replace(entry, version=entry.version.join(overtaken.version))
-            if entry.kind is Kind.DIR:
-                entry = with_generation(entry, old)
-            if old is not None:
-                self.delta_bases.note(old)
-            self._written(entry)
-            made.append(entry)
-            before.append(old)
-            if entry.kind is not _TOMBSTONE and (old is None or old.deleted):
-                born.append(entry.path)
+            for seen in run:
+                old = self.tree.get(seen.path)
+                if (entry := self._write(seen, old, author, moved, wall)) is not None:
+                    items.append(entry)
+                    before.append(old)
         self.write_counter.end_scan()
+        made = PackedEntries.of(items)
+        pairs = PackedPairs(made, before)
         if made:
             if self.replication_log is not None:
                 self.replication_log.append(made)
             self.changed_at = now
             if len(made) <= _FEW and self.stale_rejoin is None and self.scanned:
-                small = (new.path for new, old in zip(made, before, strict=True) if self._is_small(new, old))
+                small = (new.path for new, old in pairs if self._is_small(new, old))
                 self.unsent.hurry([path for path in small if not self.withholds(path)])
             if self.on_change is not None and not self.first:
                 # The first scan of an unknown tree finds old files. Nobody has changed them, so they are not logged.
-                self.on_change(list(zip(made, before, strict=True)), True)
-        self.deletion_guard.born(born, now)
+                self.on_change(pairs, True)
+        self.deletion_guard.born(_born(pairs), now)
         if self.path_failures.unreadable:
-            opened = {new.path: (old, new) for new, old in zip(made, before, strict=True) if old and opens(old, new)}
-            made += self._restrict_unreadable(opened)
+            made += self._restrict_unreadable({new.path: (old, new) for new, old in pairs if old and opens(old, new)})
         return made
+
+    def _new_files_among(self, observations: Sequence[Observation], moved: Set[bytes]) -> list[bool]:
+        """Which observations are of files that were just made, at paths of which nothing else is known."""
+        paths = [seen.path for seen in observations]
+        if len(distinct := set(paths)) < len(paths):
+            return [False] * len(paths)
+        special = known_paths(self.tree, paths) | distinct & self.renamed | distinct & self.rewritten
+        special.update(self.local_only.overtaken.keys() & distinct)
+        return [
+            seen.kind is _FILE and not (seen.xattrs or seen.link_group or seen.path in special or seen.chunks in moved)
+            for seen in observations
+        ]
+
+    def _follow_pointers(self, paths: list[TreePath]) -> bool:
+        """Whether `follows_pointer` holds for a file at any of these paths."""
+        pointers = self.unsent.pointers
+        return pointers.pending and (any(map(pointers.has, paths)) or any(map(pointers.covers, parents(paths))))
+
+    def _write_new_files(self, files: list[Observation], paths: list[TreePath], author: str) -> list[bytes]:
+        """As `_write` for new files that are no pointers. Returns their packed entries."""
+        counters = [self.write_counter.next_dot(path, None)[1] for path in paths]
+        packed = pack_new_files(files, self.replica, counters, author)
+        put_packed(self.tree, packed)
+        if self.first_merge is not None:
+            self.first_merge.changed(paths)
+            paths = [path for path in paths if not self.first_merge.withholds(path)]
+        if self.stale_rejoin is None:
+            self.unsent.add_all_own(paths)
+        return packed
+
+    def _write(
+        self, seen: Observation, old: Entry | None, author: str, moved: Set[bytes], wall: int | None
+    ) -> Entry | None:
+        """Make the version of an observation, unless it says nothing new. ``moved``: see `moved_content`."""
+        rewritten = seen.path in self.rewritten and not seen.deleted
+        is_unchanged = _says_nothing_new(seen, old)
+        if is_unchanged and not rewritten:
+            return None
+        if seen.kind is _TOMBSTONE and wall is not None:
+            seen = msgspec.structs.replace(seen, size=wall | seen.size & MOVED)
+        entry = None if old is None else lifted(old, seen)
+        if entry is None or rewritten:
+            repeats = is_unchanged or entry is not None
+            by = finder(author) if repeats and old is not None and old.found else author
+            is_renamed = seen.path in self.renamed or (bool(moved) and seen.chunks in moved)
+            is_pointer = is_renamed or (not self.first and follows_pointer(seen, self.unsent.pointers))
+            replica, count = self.write_counter.next_dot(seen.path, old, is_pointer)
+            entry = to_entry(seen, self.write_counter.without_unsent_dot(old), replica, count, by)
+            entry = as_repeat(entry) if repeats and not entry.found else entry
+        if (overtaken := self.local_only.overtaken.pop(seen.path, None)) is not None:
+            entry = msgspec.structs.replace(entry, version=entry.version.join(overtaken.version))
+        if entry.kind is Kind.DIR:
+            entry = with_generation(entry, old)
+        if old is not None:
+            self.delta_bases.note(old)
+        self._written(entry)
+        return entry
 
     def _restrict_unreadable(self, opened: dict[TreePath, tuple[Entry, Entry]]) -> list[Entry]:
         """Restrict the files at and below unreadable paths in opened directories. Returns the new entries.
@@ -358,7 +403,7 @@ class SharedTree:
 
     def _written(self, entry: Entry) -> None:
         """Take over an entry with a new write of this node, and queue it for sending."""
-        self.unsent.cache.put(self.tree, entry)
+        self.tree.put(entry)
         if self.first_merge is not None:
             self.first_merge.changed((entry.path,))
         if self.stale_rejoin is None and not self.withholds(entry.path):  # else a comparison tells what may be sent
@@ -419,28 +464,34 @@ class SharedTree:
             return True
         return entry is not None and entry.kind is Kind.FILE and path in self.local_only.known
 
-    def adopt(self, entries: Iterable[tuple[Entry, Entry | None]], now: int) -> list[TreePath]:
+    def adopt(
+        self, entries: Iterable[tuple[Entry, Entry | None]], now: int, created: PackedEntries = NO_ENTRIES
+    ) -> list[TreePath]:
         """Take over entries that the disk has put in place, each with the entry that its path had before.
 
-        Returns the paths whose deletion was held here, and that another node has deleted as well.
+        ``created``: packed entries at other paths, which had none. Returns the paths whose deletion was held here, and
+        that another node has deleted as well.
         """
-        born, twice = list[TreePath](), list[TreePath]()
-        entries = list(entries)
-        if self.on_change is not None and entries:
-            self.on_change(entries, False)
+        twice, entries = list[TreePath](), list(entries)
+        taken = PackedEntries.of([entry for entry, _ in entries]) + created
+        pairs = PackedPairs(taken, [old for _, old in entries] + [None] * len(created))
+        if self.on_change is not None and taken:
+            self.on_change(pairs, False)
         if self.replication_log is not None:
-            self.replication_log.append([entry for entry, _ in entries])
-        self.path_failures.applied((entry.path for entry, _ in entries), now)
+            self.replication_log.append(taken)
+        self.path_failures.applied(taken.paths, now)
         for entry, old in entries:
-            if entry.kind is not _TOMBSTONE and (old is None or old.deleted):
-                born.append(entry.path)
             self.tree.put(entry)
             if entry.path in self.local_only.known and (old is None or not old.same_state(entry)):
                 standing = self.local_only.known.pop(entry.path)
                 if standing.kind is Kind.TOMBSTONE and as_written(entry).deleted:
                     twice.append(entry.path)
+        put_packed(self.tree, created.as_bytes())
+        for path in created.paths if self.local_only.known else ():
+            self.local_only.known.pop(path, None)
+        if taken:
             self.changed_at = now
-        self.deletion_guard.born(born, now)
+        self.deletion_guard.born(_born(pairs), now)
         return [] if self.receives_only else twice
 
     def crowded(self, now: int) -> Mapping[TreePath, list[TreePath]]:
@@ -455,6 +506,15 @@ class SharedTree:
             self.tree.remove(path)
             self.unsent.discard(path)
         return digests
+
+
+def _born(pairs: PackedPairs) -> list[TreePath]:
+    """The paths that exist by these entries, and did not before."""
+    return [
+        path
+        for path, new, old in zip(pairs.entries.paths, pairs.entries.items, pairs.before, strict=True)
+        if isinstance(new, bytes) or (new.kind is not _TOMBSTONE and (old is None or old.deleted))
+    ]
 
 
 def _says_nothing_new(seen: Observation, old: Entry | None) -> bool:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from l2sync.modtree import CHUNK_RECORD, ROOT, Entry, ModTree, TreePath, paths_after, steps
+from l2sync.modtree import ROOT, ModTree, TreePath, paths_after, steps
 from l2sync.modtree.replicas import lineage
 
 from .pointer_queue import PointerQueue
@@ -14,31 +14,6 @@ MOST_NAMED = 50_000
 SWEPT_AT_ONCE = 5000
 MAX_URGENT = 256
 """More small changes than this are bulk work, and overtake nothing."""
-MAX_CACHED = 4000
-
-
-class WriteCache:
-    """The entries of this node's latest writes, so that a batch needn't rebuild them from the tree and pack them again.
-
-    Invariant: it is used only while nothing else has changed the tree.
-    """
-
-    def __init__(self) -> None:
-        self.entries: dict[TreePath, Entry] = {}
-        self._changes = 0
-
-    def put(self, tree: ModTree, entry: Entry) -> None:
-        """Put an entry into the tree, and remember it."""
-        if tree.changes != self._changes or entry.path in self.entries:
-            self.entries = {}
-        tree.put(entry)
-        self._changes = tree.changes
-        if len(self.entries) < MAX_CACHED and len(entry.chunks) <= CHUNK_RECORD:
-            self.entries[entry.path] = entry
-
-    def valid(self, tree: ModTree) -> dict[TreePath, Entry]:
-        """The entries, from which the caller may remove those that it sends."""
-        return self.entries if tree.changes == self._changes else {}
 
 
 @dataclass(slots=True)
@@ -102,7 +77,6 @@ class UnsentChanges:
     put_back: dict[TreePath, tuple[int, int]] = field(default_factory=dict)
     """Files that were left out of a batch, each with the key of the peer's lock that it would have waited for."""
     pointers: PointerQueue = field(default_factory=PointerQueue)
-    cache: WriteCache = field(default_factory=WriteCache)
     ripe_at: int = 0
     """When entries that peers lack are sent (ns): they are collected for a moment, to go in one batch."""
 
@@ -120,6 +94,14 @@ class UnsentChanges:
             self.named[path] = True
         else:
             self.walk.miss(path)
+
+    def add_all_own(self, paths: list[TreePath]) -> None:
+        """As `add_own` for each of these paths, which are no pointers."""
+        if self.pointers.pending or self.walk or len(self.named) + len(paths) > MOST_NAMED:
+            for path in paths:
+                self.add_own(path)
+        else:
+            self.named.update(dict.fromkeys(paths, True))
 
     def hurry(self, paths: list[TreePath]) -> None:
         """Let these small changes, which `add_own` has got, overtake all others."""
@@ -149,5 +131,4 @@ class UnsentChanges:
         self.urgent.clear()
         self.put_back.clear()
         self.pointers.clear()
-        self.cache.entries.clear()
         self.walk.end(counter)

@@ -6,7 +6,7 @@ Each file is the old one or the new one at any time, and no user's change is los
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from functools import partial
 
 from l2sync.base.display_path import display_path
@@ -15,13 +15,13 @@ from l2sync.modtree import (
     Entry,
     Kind,
     Order,
-    Target,
     TreePath,
     covers,
     directories_above,
     name,
     parent,
 )
+from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.store.fs.access import Access
 from l2sync.store.fs.file_handle import FileHandle
 from l2sync.store.fs.in_use import InUse, has_writer
@@ -32,11 +32,12 @@ from l2sync.store.history.exposure import lets_more_through
 from l2sync.store.history.versions import Keeping
 from l2sync.store.ignore.matcher import IgnoreMatcher
 from l2sync.store.index.index import Index, Row
+from l2sync.store.index.index_rows import SignedEntries
 from l2sync.store.scan.scan_session import ScanSession
 from l2sync.store.staging.checked_directories import indexed_access
 from l2sync.store.staging.deferred_free import DeferredFree
 from l2sync.store.staging.staging import StagedBatch
-from l2sync.store.staging.swap import Keep, Raced, put, put_if_free, take
+from l2sync.store.staging.swap import Keep, Raced, put, take
 from l2sync.store.watch.watcher import OwnArrivals
 
 from .content_sources import ContentSources, is_already
@@ -127,10 +128,9 @@ class Applier:
             self._beneath, self._directories, self._links, self._sources, self._ignore, self._special
         )
 
-    def run(self, targets: Iterable[Target]) -> tuple[CommitResult, list[tuple[Entry, bytes]]]:
-        """Put the targets in place. Returns the result, and the entries with their signatures for the index."""
+    def run(self, entries: PackedEntries) -> tuple[CommitResult, SignedEntries]:
+        """Put the entries in place. Returns the result, and the entries with their signatures for the index."""
         with self._directories:
-            entries = [target.entry for target in targets]
             self._make_jobs(entries)
             self._plan()
             # Directories are checked before anything is put into them, because that changes their signatures.
@@ -154,17 +154,16 @@ class Applier:
             self._written.sync()
             # Signatures are read after the sync: the index names only what is durable (decision 32).
             records, unusual = self._new_files.records(self._directories)
-            self._result.applied += [entry for entry, _ in records]
-            self._records += records
             signatures = signatures_of(self._ended, self._directories) if self._beneath.plain else {}
             for job in unusual + self._ended:
                 if (sig := signatures.get(job.path)) is None:
                     self.record(job)
                 else:
-                    self._result.applied.append(job.entry)
                     self._records.append((job.entry, sig))
             self._refresh()
-        return self._result, self._records
+        signed = SignedEntries.of([*self._records, *records])
+        self._result.applied = signed.entries
+        return self._result, signed
 
     def _change_names(self) -> None:
         """Make, replace and remove all names."""
@@ -199,28 +198,28 @@ class Applier:
                 self._hidden.drop(job.path)
             elif job.entry.deleted:
                 self.outcomes.each([job], self._remove)
-            elif left := self._place_new([job]):
-                self.outcomes.each(left, self._follow)
+            else:
+                self.outcomes.each([job], self._follow)
 
     def _place_all(self, jobs: list[Job]) -> None:
         """Put these jobs' targets in place, and the new files that need no job."""
         taken = self._new_files.place(self._written.enter)
         self._jobs.update((job.path, job) for job in taken)
-        if left := taken + self._place_new(jobs):
+        if left := taken + jobs:
             with contextlib.closing(self._forwarding.ahead_of(left)) as ready:
                 self.outcomes.each(ready, self.place)
 
     # --- beginning --------------------------------------------------------------------------------
 
-    def _make_jobs(self, entries: list[Entry]) -> None:
-        paths = {entry.path for entry in entries}
+    def _make_jobs(self, entries: PackedEntries) -> None:
+        paths = set(entries.paths)
         rows = self._index.rows(paths)
         self.known.update(rows)
         self.known.update(self._index.rows(directories_above(paths) - paths))
         # The node gives a reported path a version. If a user has removed it since, a scan must report that first.
         reported = (path for path in self._reported.keys() & paths if not self._reported[path][1].deleted)
         gone = set(filter(self._directories.is_gone, reported))
-        self._order = StepPlan(entries)
+        self._order = StepPlan(entries.exceptions)
         if self._order.needed:  # the deletion of an old name is a pointer
             self._kept_names = KeptNames(self._unplaced, entries, self._result.failed)
         ordered = {entry.path for entry in entries if self._order.concerns(entry)} if self._order.needed else set()
@@ -245,12 +244,12 @@ class Applier:
                 is_write = entry.dot != before.dot and entry.kind is not Kind.DIR
                 if is_write and not self._receive and not self._passes(job, self._verdict):
                     continue
-                self._result.applied.append(entry)
                 self._records.append((entry, row.signature))
             else:
                 self._jobs[entry.path] = job
         done = {entry.path for entry, _ in self._records}  # files rely on any other directory, even one without a job
-        self._wanted_directories |= {one.path: one for one in entries if one.kind is Kind.DIR and one.path not in done}
+        directories = (one for one in entries.exceptions if one.kind is Kind.DIR)
+        self._wanted_directories |= {one.path: one for one in directories if one.path not in done}
 
     def _passes(self, job: Job, check: Callable[[Job], object]) -> bool:
         """Whether a job that is not open yet passes a check. Else it is ended here."""
@@ -360,22 +359,6 @@ class Applier:
                 self._directories.forget(job.path)
         self._ended.append(job)
 
-    def _place_new(self, jobs: Iterable[Job]) -> list[Job]:
-        """Put new files in place without checking the path first, since mostly nothing stands there (decision 43).
-
-        Returns the jobs that are left: they go the way that checks first.
-        """
-        left = []
-        for job in jobs:
-            path = job.entry.path
-            if job.staged is not None and job.before is None and path in self._jobs and not self._links.follows(job):
-                with contextlib.suppress(OSError):  # the way that checks first meets the same error, and reports it
-                    put_if_free(job.staged, self._batch.fd, name(path), self._written.enter_for(path))
-                    self._ended.append(job)
-                    continue
-            left.append(job)
-        return left
-
     def _follow(self, job: Job) -> None:
         """Link a name to its leader's inode. If the leader has failed, the file gets its content like any other."""
         if not self._links.follows(job):
@@ -479,7 +462,6 @@ class Applier:
                 status = self._directories.stat(job.path)
                 if status is not None and self._judge.is_so(job, status):
                     sig = signature(status)
-        self._result.applied.append(job.entry)
         self._records.append((job.entry, sig))
 
     def _refresh(self) -> None:

@@ -1,4 +1,4 @@
-"""Puts the new files of a large commit in place, a directory at a time (decision 43).
+"""Puts the new files of a commit in place, a directory at a time (decisions 43 and 144).
 
 The system calls, and their order for each file, are those of a `Job`. A file that meets anything unusual becomes one.
 """
@@ -7,12 +7,14 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable, Container, Iterator
+from itertools import islice
 
 from l2sync.modtree import Entry, Kind, TreePath, has_copy_name, split_path
-from l2sync.native import read_signatures, rename_files
+from l2sync.modtree.packed_entries import Item, PackedEntries, as_entry
+from l2sync.native import by_directory, read_signatures, rename_files
 from l2sync.store.fs import selinux
 from l2sync.store.fs.open_directories import Directories
-from l2sync.store.fs.stat import is_signature_of
+from l2sync.store.fs.stat import has_attributes, is_signature_of
 from l2sync.store.staging.checked_directories import Checked
 from l2sync.store.staging.staging import StagedBatch, StagedFile
 from l2sync.store.watch.watcher import OwnArrivals
@@ -20,7 +22,7 @@ from l2sync.store.watch.watcher import OwnArrivals
 from .job import Job
 
 MIN_ENTRIES = 16
-"""A commit of fewer entries gains nothing by this."""
+"""In a commit of fewer entries, it is cheaper to scan what the watcher reports than to read its queue."""
 
 
 class NewFiles:
@@ -28,81 +30,87 @@ class NewFiles:
 
     def __init__(self, batch: StagedBatch, arrivals: OwnArrivals) -> None:
         self._batch, self._arrivals = batch, arrivals
-        self._waiting: dict[TreePath, dict[bytes, StagedFile]] = {}
-        self._placed: dict[TreePath, dict[bytes, StagedFile]] = {}
-        """Both by directory and name."""
+        self._paths: list[TreePath] = []
+        self._waiting: dict[TreePath, dict[bytes, tuple[Item, StagedFile]]] = {}
+        self._placed: dict[TreePath, dict[bytes, tuple[Item, StagedFile]]] = {}
+        """Both by directory and name: the entry, and its file."""
 
-    def take(self, entries: list[Entry], known: Container[TreePath]) -> list[Entry]:
+    def take(self, entries: PackedEntries, known: Container[TreePath]) -> list[Entry]:
         """Take the new files among a commit's entries, and return the others. ``known``: paths to leave."""
-        if len(entries) < MIN_ENTRIES or not self._batch.beneath.plain:
-            return entries
-        others, files, area = [], self._batch.files, self._batch.fd
-        aside = self._batch.beneath.copies_aside
-        for entry in entries:
-            file = files.get(entry.path)
-            staged = file is not None and file.entry is entry and file.area == area and not file.left
-            unusual = entry.link_group or entry.xattrs or (aside and has_copy_name(entry.path))
-            if file is None or not staged or entry.path in known or unusual:
-                others.append(entry)
-                continue
-            above, child = split_path(entry.path)
-            if above in self._waiting:
-                self._waiting[above][child] = file
+        if not self._batch.beneath.plain:
+            return list(entries)
+        others, taken, files, area = list[Entry](), list[tuple[Item, StagedFile]](), self._batch.files, self._batch.fd
+        for item, path in zip(entries.items, entries.paths, strict=True):
+            file = files.get(path)
+            is_staged = file is not None and not file.left and file.area == area and path not in known
+            if file is not None and is_staged and self._is_usual(item, file):
+                taken.append((item, file))
+                self._paths.append(path)
             else:
-                self._waiting[above] = {child: file}
+                others.append(as_entry(item))
+        each = iter(taken)
+        for above, names in by_directory(self._paths):
+            self._waiting.setdefault(TreePath(above), {}).update(zip(names, islice(each, len(names)), strict=True))
         return others
+
+    def _is_usual(self, item: Item, file: StagedFile) -> bool:
+        if isinstance(item, bytes):
+            return file.item == item or file.entry == as_entry(item)
+        is_aside = self._batch.beneath.copies_aside and has_copy_name(item.path)
+        return file.entry == item and not (item.link_group or item.xattrs or is_aside)
 
     def place(self, enter: Callable[[TreePath], Checked]) -> list[Job]:
         """Move the files to their names where these are free. Returns jobs for the others.
 
         ``enter`` checks a directory, and opens it for writing in it.
         """
-        left, paths = [], [file.entry.path for files in self._waiting.values() for file in files.values()]
+        left = list[Job]()
         # With a long tick, a signature doesn't show whether a user has changed the file.
-        with self._arrivals.expecting({} if self._batch.beneath.long_tick else self._waiting, paths):
+        drops_events = len(self._paths) >= MIN_ENTRIES and not self._batch.beneath.long_tick
+        with self._arrivals.expecting(self._waiting if drops_events else {}, self._paths):
             for above, files in self._waiting.items():
                 moved = [False] * len(files)
                 with contextlib.suppress(OSError):  # each job meets the same error, and reports it
-                    names = [(file.name, child) for child, file in files.items()]
+                    names = [(file.name, child) for child, (_, file) in files.items()]
                     directory = enter(above)
                     for staged, child in names if selinux.policy is not None else ():
                         selinux.label_staged(staged, self._batch.fd, child, directory)
                     moved = rename_files(self._batch.fd, directory, names)
                 if not all(moved):
-                    left += [_job(files.pop(child)) for child, done in zip(list(files), moved, strict=True) if not done]
+                    left += [_job(*files.pop(one)) for one, done in zip(list(files), moved, strict=True) if not done]
                 self._placed[above] = files
         return left
 
     def paths(self) -> Iterator[TreePath]:
         """The paths of the files that are in place."""
-        return (file.entry.path for files in self._placed.values() for file in files.values())
+        return (file.path for files in self._placed.values() for _, file in files.values())
 
-    def records(self, directories: Directories) -> tuple[list[tuple[Entry, bytes]], list[Job]]:
+    def records(self, directories: Directories) -> tuple[list[tuple[Item, bytes]], list[Job]]:
         """The entries of the files in place with their signatures; and jobs for those that don't look as expected."""
         records, left = [], []
         for above, files in self._placed.items():
             signatures = [b""] * len(files)
             with contextlib.suppress(OSError):
                 signatures = read_signatures(directories.get(above), list(files))
-            for file, sig in zip(files.values(), signatures, strict=True):
-                if is_signature_of(sig, file.entry, file.inode):
-                    records.append((file.entry, sig))
+            for (item, file), sig in zip(files.values(), signatures, strict=True):
+                if has_attributes(sig, file.inode, file.size, file.attributes):
+                    records.append((item, sig))
                 else:
-                    left.append(_job(file))
+                    left.append(_job(item, file))
         return records, left
 
 
 def signatures_of(jobs: list[Job], directories: Directories) -> dict[TreePath, bytes]:
     """The signatures of those of a large commit's finished jobs whose new plain files look exactly as expected."""
-    by_directory: dict[TreePath, dict[bytes, Job]] = {}
+    in_directory: dict[TreePath, dict[bytes, Job]] = {}
     for job in jobs if len(jobs) >= MIN_ENTRIES else ():
         entry = job.entry
         plain = entry.kind is Kind.FILE and not entry.xattrs and not has_copy_name(job.path)
         if plain and job.staged is not None and job.inode:
             above, child = split_path(job.path)
-            by_directory.setdefault(above, {})[child] = job
+            in_directory.setdefault(above, {})[child] = job
     found = {}
-    for above, some in by_directory.items():
+    for above, some in in_directory.items():
         with contextlib.suppress(OSError):
             for job, sig in zip(some.values(), read_signatures(directories.get(above), list(some)), strict=True):
                 if is_signature_of(sig, job.entry, job.inode):
@@ -110,5 +118,5 @@ def signatures_of(jobs: list[Job], directories: Directories) -> dict[TreePath, b
     return found
 
 
-def _job(file: StagedFile) -> Job:
-    return Job(file.entry, None, None, staged=file.name, inode=file.inode)
+def _job(item: Item, file: StagedFile) -> Job:
+    return Job(as_entry(item), None, None, staged=file.name, inode=file.inode)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import sqlite3
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
@@ -30,7 +30,7 @@ class CommitResult:
     paths that could not be put in place, with the reason.
     """
 
-    applied: list[Entry] = field(default_factory=list)
+    applied: Sequence[Entry] = field(default_factory=list)
     changed: list[TreePath] = field(default_factory=list)
     failed: dict[TreePath, str] = field(default_factory=dict)
 

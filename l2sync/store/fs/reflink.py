@@ -3,11 +3,16 @@
 from __future__ import annotations
 
 import fcntl
+import os
 import struct
 from collections.abc import Iterable
+from contextlib import suppress
 from itertools import accumulate, groupby
 from typing import NamedTuple
 
+from .descriptor import opened
+
+_UNNAMED = os.O_TMPFILE | os.O_RDWR | os.O_CLOEXEC
 _FICLONERANGE = 0x4020940D
 _RANGE = struct.Struct("=qQQQ")
 _BLOCK = 4096
@@ -39,6 +44,18 @@ def share(source: int, target: int, run: list[CloneRange]) -> None:
     """Share a run of blocks of ``source`` with ``target``. Raises OSError if the file system can't."""
     length = run[-1].offset + run[-1].length - run[0].offset
     fcntl.ioctl(target, _FICLONERANGE, _RANGE.pack(source, run[0].offset, length, run[0].target))
+
+
+def shares_blocks(directory: int) -> bool:
+    """Whether new files in an open directory can share blocks. It is tested on files without a name."""
+    with (
+        suppress(OSError),
+        opened(os.open(b".", _UNNAMED, 0o600, dir_fd=directory)) as source,
+        opened(os.open(b".", _UNNAMED, 0o600, dir_fd=directory)) as target,
+    ):
+        fcntl.ioctl(target, _FICLONERANGE, _RANGE.pack(source, 0, 0, 0))
+        return True
+    return False
 
 
 def _fits(piece: CloneRange, ends: tuple[int, int]) -> bool:

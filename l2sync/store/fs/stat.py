@@ -89,8 +89,13 @@ def as_racy(signed: bytes) -> bytes:
 
 def is_signature_of(signed: bytes, entry: Entry, inode: int) -> bool:
     """Whether a signature is that of this inode, as a regular file with exactly the entry's size and attributes."""
-    seconds, ns = divmod(entry.mtime_ns, SECOND)
-    wanted = (inode, entry.size, seconds, ns, stat.S_IFREG | entry.mode, entry.uid, entry.gid)
+    return has_attributes(signed, inode, entry.size, (entry.mode, entry.uid, entry.gid, entry.mtime_ns))
+
+
+def has_attributes(signed: bytes, inode: int, size: int, attributes: tuple[int, int, int, int]) -> bool:
+    """Whether a signature is that of a regular file with this inode and size; mode, user, group and mtime (ns)."""
+    mode, uid, gid, mtime_ns = attributes
+    wanted = (inode, size, mtime_ns // SECOND, mtime_ns % SECOND, stat.S_IFREG | mode, uid, gid)
     return bool(signed) and _WITHOUT_CTIME.unpack(signed) == wanted
 
 

@@ -51,6 +51,11 @@ def wait_for_the_tick(status: os.stat_result) -> None:
         time.sleep((_TICK_NS - age) / 1e9)
 
 
+def start_of_tick() -> int:
+    """The ctime (ns since 1970) from which on `wait_for_the_tick` may have to wait."""
+    return time.time_ns() - _TICK_NS
+
+
 def may_be_coarse(status: os.stat_result) -> bool:
     """Whether a file's ctime could be that of a file system with a long tick."""
     return status.st_ctime_ns % _TICK_NS == 0

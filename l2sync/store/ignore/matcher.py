@@ -104,6 +104,10 @@ class IgnoreMatcher:
         rules = self._rules(path)
         return bool(rules.patterns) and rules.ignores(path, directory)
 
+    def has_rules_for(self, path: TreePath) -> bool:
+        """Whether any pattern applies to this path, and so to the others in its directory."""
+        return bool(self._rules(path).patterns)
+
     def why(self, path: TreePath, directory: bool) -> str | None:
         """The pattern that ignores a path or a directory above it, and where it is written; None if none does."""
         parts = path.split(b"/")

@@ -26,7 +26,7 @@ from l2sync.modtree import (
 from l2sync.store.owners.owner_map import OwnerMap
 
 from .database import Database
-from .index_rows import Change, chunk_rows, short_hash
+from .index_rows import Change, SignedEntries, chunk_rows, short_hash
 from .journal import Journal, Noted, unpack_all
 from .outbox import Outbox
 
@@ -312,11 +312,11 @@ class Index(Database):
 
     def put(
         self,
-        records: list[tuple[Entry, bytes]],
+        records: SignedEntries | list[tuple[Entry, bytes]],
         counter: int | None = None,
         batch: str | None = None,
         known: Mapping[TreePath, Row] | None = None,
-        noted: Mapping[TreePath, Noted] | None = None,
+        noted: Mapping[TreePath, Noted | bytes] | None = None,
         silent: bool = False,
     ) -> None:
         """Write entries with their signatures, and the counter, durably, in one transaction. It also closes the journal
@@ -326,11 +326,13 @@ class Index(Database):
         of them. An entry that could not be unpacked again is left out, so that it harms nothing else. ``silent``: these
         entries are no change, so the outbox doesn't get them.
         """
-        old = known if known is not None else self.rows(entry.path for entry, _ in records)
+        signed = records if isinstance(records, SignedEntries) else SignedEntries.of(records)
+        old = known if known is not None else self.rows(signed.entries.paths)
+        signed = signed._replace(entries=signed.entries.unpacking_at(old))
         change, changed = Change(), list[TreePath]()
-        for entry, sig in records:
+        for entry, sig in signed.exceptions():
             row, journaled = old.get(entry.path), noted.get(entry.path) if noted else None
-            if journaled is not None and journaled.entry is entry:
+            if isinstance(journaled, Noted) and journaled.entry is entry:
                 packed = journaled.packed  # the journal has checked it
             elif fault(portable := self.owners.portable(entry)) is None:
                 packed = pack_entry(portable)
@@ -345,6 +347,9 @@ class Index(Database):
             if not silent and looks_new(before, entry):
                 changed.append(entry.path)
             change.rows.append((number, entry.path, int(entry.kind), compact(packed), sig))
+        if signed.entries.has_packed:
+            self._next_id += change.add_packed(self._next_id, signed)
+            changed += [] if silent else signed.entries.packed().paths
         with self.transaction():
             if change.gone:
                 self._db.executemany("DELETE FROM chunk WHERE hash=? AND entry=? AND offset=?", change.gone)
@@ -361,8 +366,8 @@ class Index(Database):
         if told is not None:
             self.outbox.committed(told)
         if self.blind:
-            seen = (entry.path for entry, sig in records if sig or entry.kind is not Kind.FILE)
-            self.set_blind(self.blind.difference(seen))
+            others = (entry.path for entry in signed.entries.exceptions if entry.kind is not Kind.FILE)
+            self.set_blind(self.blind.difference(signed.signed_paths(), others))
 
     def changed(self, digests: Mapping[TreePath, bytes]) -> set[TreePath]:
         """The paths whose entries have other digests than these. That of a path without an entry is all zeros."""

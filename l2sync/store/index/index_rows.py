@@ -3,12 +3,36 @@
 from __future__ import annotations
 
 import struct
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
+from itertools import chain, compress, repeat
+from typing import NamedTuple
 
-from l2sync.modtree import CHUNK_RECORD, Entry, TreePath
+from l2sync.modtree import CHUNK_RECORD, Entry, Kind, TreePath
+from l2sync.modtree.packed_entries import Item, PackedEntries
 
 _SHORT_HASH = struct.Struct(">q").unpack_from
+_SHORT_HASHES = struct.Struct(f">q{CHUNK_RECORD - 8}x").iter_unpack
+
+
+class SignedEntries(NamedTuple):
+    """Entries, and the signature of each. That is empty if the file must be read to compare it."""
+
+    entries: PackedEntries
+    signatures: Sequence[bytes]
+
+    @classmethod
+    def of(cls, records: Sequence[tuple[Item, bytes]]) -> SignedEntries:
+        return cls(PackedEntries.of([item for item, _ in records]), [sig for _, sig in records])
+
+    def exceptions(self) -> list[tuple[Entry, bytes]]:
+        """The entries that are not packed, with their signatures."""
+        records = zip(self.entries.items, self.signatures, strict=True) if self.entries.exceptions else ()
+        return [(item, sig) for item, sig in records if not isinstance(item, bytes)]
+
+    def signed_paths(self) -> Iterator[TreePath]:
+        """The paths that have a signature."""
+        return compress(self.entries.paths, self.signatures)
 
 
 @dataclass(slots=True)
@@ -36,6 +60,16 @@ class Change:
         if before.chunks != entry.chunks:
             self.gone += chunk_rows(number, before)
             self._make(number, entry)
+
+    def add_packed(self, first: int, records: SignedEntries) -> int:
+        """Add all rows of the packed entries, which replace none, from the number ``first`` on. Returns their count."""
+        files = records.entries.packed()
+        signatures = compress(records.signatures, [isinstance(item, bytes) for item in records.entries.items])
+        numbers = range(first, first + len(files))
+        self.rows += zip(numbers, files.paths, repeat(int(Kind.FILE)), files.as_bytes(), signatures, strict=False)
+        hashes = chain.from_iterable(_SHORT_HASHES(b"".join(files.chunks)))
+        self.made += zip(hashes, compress(numbers, files.chunks), repeat(0), strict=False)
+        return len(files)
 
     def _make(self, number: int, entry: Entry) -> None:
         if len(entry.chunks) == CHUNK_RECORD:

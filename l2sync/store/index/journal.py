@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterable, Iterator
 import msgspec
 
 from l2sync.modtree import Entry, TreePath, compact, expand, fault, pack_entry, unpack_entry
+from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.store.owners.owner_map import OwnerMap
 
 from .database import Database
@@ -29,16 +30,20 @@ class Journal:
         self._owners = owners
         self._database = database
 
-    def write(self, batch: str, entries: Iterable[Entry]) -> dict[TreePath, Noted]:
+    def write(self, batch: str, entries: Iterable[Entry]) -> dict[TreePath, Noted | bytes]:
         """Write the entries that a batch will bring to the journal.
 
         The journal survives the end of the process. A power failure may lose it: then the next scan makes new versions
-        of what the batch had put in place.
+        of what the batch had put in place. Returns what it has of each path: packed entries as they are.
         """
-        entries = list(entries)
-        forms = zip(entries, self._owners.all_portable(entries), strict=True)
-        noted = {entry.path: Noted(entry, pack_entry(portable)) for entry, portable in forms if fault(portable) is None}
-        packed = b"".join([one.packed for one in noted.values()])
+        listed = PackedEntries.of(entries)
+        forms = zip(listed.exceptions, self._owners.all_portable(listed.exceptions), strict=True)
+        files = listed.packed()
+        noted: dict[TreePath, Noted | bytes] = {
+            entry.path: Noted(entry, pack_entry(portable)) for entry, portable in forms if fault(portable) is None
+        }
+        noted.update(zip(files.paths, files.as_bytes(), strict=True))
+        packed = b"".join([one if isinstance(one, bytes) else one.packed for one in noted.values()])
         self._database.lazily("INSERT INTO journal VALUES(?, ?)", [(batch, compact(packed))] if packed else [])
         return noted
 

@@ -7,7 +7,7 @@ the store has the *local* form, with this host's ids. So every check of rights i
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from itertools import islice
 from typing import TypeVar
 
@@ -62,7 +62,7 @@ class OwnerMap:
         """The portable form of an entry that `local` has returned."""
         return entry
 
-    def all_portable(self, entries: list[Entry]) -> list[Entry]:
+    def all_portable(self, entries: Sequence[Entry]) -> Sequence[Entry]:
         """`portable` for many entries."""
         return entries
 
@@ -138,7 +138,7 @@ class NamedOwners(OwnerMap):
     def portable(self, entry: Entry) -> Entry:
         return entry.__dict__.get(_PORTABLE) or self._named(entry)
 
-    def all_portable(self, entries: list[Entry]) -> list[Entry]:
+    def all_portable(self, entries: Sequence[Entry]) -> Sequence[Entry]:
         return [self.portable(entry) for entry in entries]
 
     def own(self, entries: Iterable[Entry]) -> Iterable[Entry]:

@@ -11,6 +11,8 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from l2sync.modtree import ROOT, Entry, TreePath, borrowed_group, refusal
+from l2sync.modtree.codec import packed_attributes
+from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.index.damage import is_damage
 from l2sync.store.index.database_format import read_only
@@ -84,12 +86,12 @@ class Privileges:
 
     def refused(self, entries: Iterable[Entry], beneath: Beneath) -> dict[TreePath, str]:
         """The entries of other hosts that are refused here, with the reason. Raises OSError."""
-        found = dict[TreePath, str]()
-        if self.withheld:
-            entries = list(entries)
-            found = {one.path: _OWN_FILE for one in entries if one.path in self.withheld}
+        batch = PackedEntries.of(entries)
+        found = {path: _OWN_FILE for path in batch.paths if path in self.withheld} if self.withheld else {}
+        if not self.privileged:  # only its owner can get a plain file refused
+            batch = batch.unpacking([isinstance(one, bytes) and packed_attributes(one)[1] == 0 for one in batch.items])
         # In a privileged tree, few entries have to be checked at all.
-        entries = [one for one in entries if not self.privileged or not one.path or one.mode & stat.S_ISGID]
+        entries = [one for one in batch.exceptions if not self.privileged or not one.path or one.mode & stat.S_ISGID]
         rows = self._index.rows(entry.path for entry in entries) if entries else {}
         for entry in entries:
             row = rows.get(entry.path)

@@ -21,7 +21,6 @@ from .open_files import LOG
 from .rewrite_limit import being_copied
 from .scan_options import ScanOptions
 from .scan_result import Deferral, Delay, ScanResult, met_logs
-from .small_files import SmallFiles
 
 MOST_LISTS = 256 << 20
 """Bytes of chunk lists that one scan may collect: those of 1 TB of files.
@@ -52,7 +51,6 @@ class ChangedPaths:
         self._reader = FileReader(beneath, index, options.hasher)
         if options.hasher is not None:
             options.hasher.opened = conclusions.opened
-        self._small_files = SmallFiles(beneath, options)
         self._links = LinkedNames(index, beneath)
         self.skipped: set[TreePath] = set()
         """Other names that are ignored or no files any more. They are left to the scans of their own changes."""
@@ -64,8 +62,6 @@ class ChangedPaths:
 
         ``directory``: descriptor of its directory, if open. ``row``: the path's row in the index.
         """
-        if row is None and kind is Kind.FILE and self._read_small(path, status, directory):
-            return
         before = row.entry() if row is not None and row.alive else None
         if kind is Kind.FILE and (reason := excess_of_size(status.st_size)) is not None:
             self._conclusions.leave_out(path, reason)
@@ -123,20 +119,6 @@ class ChangedPaths:
         """Note if what can't be reported is a directory that other hosts have with more rights."""
         if seen.path in self._conclusions.found.unreadable and opens(seen, before):
             self._conclusions.closed_unreadable.add(seen.path)
-
-    def _read_small(self, path: TreePath, status: os.stat_result, directory: int) -> bool:
-        """Read and conclude a new file the short way. Returns False if it has to go the general one."""
-        if path in self._options.told or path in self._options.ahead or path in self._options.deferred:
-            return False
-        try:
-            seen = self._small_files.read(path, status, directory)
-        except Exception:  # the general way meets the same error, and reports it (decision 52)
-            return False
-        if seen is None or unfit(seen) is not None:
-            return False
-        self._list_bytes += len(seen.chunks)
-        self._conclusions.conclude_new(seen, signature(status))
-        return True
 
     def _told(
         self, path: TreePath, kind: Kind, status: os.stat_result, row: Row | None

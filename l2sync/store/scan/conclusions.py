@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import errno
+from collections.abc import Mapping
 from itertools import chain
+from operator import attrgetter
 
 from l2sync.modtree import Kind, Observation, TreePath, ancestors
 from l2sync.modtree.opened_directory import is_marked
@@ -61,7 +63,7 @@ class Conclusions:
         elif same and not self.reported_otherwise(seen.path):
             self.found.refreshed.append((seen.path, sig))
             return
-        self.conclude_new(seen, sig)
+        self.conclude_new({seen.path: (sig, seen)})
 
     def _is_rename_target(self, sighting: Sighting) -> bool:
         # A hard link shares its inode with a deleted path without any rename.
@@ -69,11 +71,11 @@ class Conclusions:
             return False
         return self._identities.is_target(sighting.signature, self._beneath)
 
-    def conclude_new(self, seen: Observation, sig: bytes) -> None:
-        """Report what stands at a path that the index lacks."""
-        self.concluded.add(seen.path)
-        self.found.observations.append(seen)
-        self.found.signatures[seen.path] = (sig, seen)
+    def conclude_new(self, signed: Mapping[TreePath, tuple[bytes, Observation]]) -> None:
+        """Report these observations, which the index lacks, with their signatures."""
+        self.concluded.update(signed)
+        self.found.observations += [seen for _, seen in signed.values()]
+        self.found.signatures.update(signed)
 
     def reported_otherwise(self, path: TreePath) -> bool:
         """Whether an earlier scan reported something else at this path than the index has. Then even an unchanged path
@@ -156,7 +158,7 @@ class Conclusions:
         if opened := {path for path in opened if path not in self._overdue}:
             self.found.withhold(opened)
         self.found.opened = frozenset(self.opened)
-        self.found.observations.sort(key=lambda seen: seen.path)
+        self.found.observations.sort(key=attrgetter("path"))
         return self.found
 
     def take_portion(self) -> ScanResult:

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from l2sync.modtree import Entry, TreePath, ancestors, name
+from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.store.fs.chunker import Keep, May, Read, Unsettled, hash_file
 from l2sync.store.fs.stat import owner_of, same_signature
 from l2sync.store.fs.tree_root import System
@@ -67,7 +68,8 @@ class FileHasher:
 
     def _being_sent(self, path: TreePath) -> Iterator[bytes]:
         """The chunk lists of a path's uncommitted versions. It is lazy, because few files need them."""
-        return (entry.chunks for batch in self._request.being_sent for entry in batch if entry.path == path)
+        batches = (batch for batch in map(PackedEntries.of, self._request.being_sent) if path in batch.paths)
+        return (batch.chunks[batch.paths.index(path)] for batch in batches)
 
     def tracks(self, path: TreePath) -> bool:
         """Whether a file is busy, or is being read in the background. Then only `hash` may read it."""

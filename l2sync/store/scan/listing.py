@@ -5,11 +5,13 @@ from __future__ import annotations
 import contextlib
 import os
 import stat
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from itertools import chain
 from typing import TypeAlias
 
 from l2sync.modtree import (
+    COPY_MARK,
+    MAX_NAME,
     PRIVATE,
     TOO_LONG,
     TreePath,
@@ -21,6 +23,7 @@ from l2sync.modtree import (
     leads_to_private,
     split_path,
 )
+from l2sync.native import read_directory
 from l2sync.store.fs.copy_area import has_child, holder_of_copy, open_folder
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.openat import DIRECTORY, Swapped
@@ -107,6 +110,21 @@ class Listing:
             return directory
         return holder
 
+    def ordinary_files(self, path: TreePath, names: Iterable[tuple[bytes, bool]]) -> dict[TreePath, bytes]:
+        """The paths and names of a directory's children that are no directories, and that no rule on names concerns."""
+        prefix = path + b"/" if path else b""
+        if not self._beneath.plain or is_too_long(prefix + b"_"):
+            return {}
+        files = {
+            TreePath(prefix + name): name
+            for name, directory in names
+            if not directory and len(name) <= MAX_NAME and name.find(COPY_MARK) < 0
+        }
+        if files and (not prefix or self._ignore.has_rules_for(next(iter(files)))):
+            kept = (child for child in files if not (self._ignore(child, False) or leads_to_private(child)))
+            return {child: files[child] for child in kept}
+        return files
+
     def children(self, path: TreePath, fd: int, names: Names) -> Iterator[tuple[TreePath, os.stat_result]]:
         """The children of an open directory that have these names, with their status. Raises OSError."""
         prefix = path + b"/" if path else b""
@@ -143,9 +161,12 @@ class Listing:
 
 def names_in(fd: int) -> Names:
     """The names in an open directory. Raises OSError."""
-    with os.scandir(fd) as listing:
-        for item in listing:
-            yield os.fsencode(item.name), item.is_dir(follow_symlinks=False)
+    with opened(os.dup(fd)) as own:  # the caller may close its descriptor before this generator ends
+        try:
+            while some := read_directory(own):
+                yield from some
+        finally:
+            os.lseek(own, 0, os.SEEK_SET)
 
 
 def _lstat(name: bytes, directory: int) -> os.stat_result:

@@ -11,13 +11,14 @@ from collections import deque
 from collections.abc import Iterable, Mapping, Set
 from typing import NamedTuple
 
-from l2sync.modtree import Entry, Kind, TreePath, name, parent
-from l2sync.native import lstat_signatures
+from l2sync.modtree import Kind, TreePath, name, parent
+from l2sync.native import by_directory, lstat_signatures
 from l2sync.store.fs.copy_area import open_folder
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.stat import signature
 from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.index.index import Row
+from l2sync.store.index.index_rows import SignedEntries
 
 from .stat_sweep import signatures_in
 
@@ -48,24 +49,21 @@ class RecentCommits:
     def __len__(self) -> int:
         return len(self._signatures)
 
-    def note(self, records: Iterable[tuple[Entry, bytes]], known: Mapping[TreePath, Row]) -> None:
+    def note(self, records: SignedEntries, known: Mapping[TreePath, Row]) -> None:
         """Add a commit's entries with their signatures. ``known``: what the index had before."""
-        records = list(records)
-        self.forget([entry.path for entry, _ in records])
-        directory, tombstone, paths = Kind.DIR, Kind.TOMBSTONE, list[TreePath]()
-        for path in [entry.path for entry, _ in records if entry.kind is directory]:
+        entries = records.entries
+        self.forget(entries.paths)
+        for path in [entry.path for entry in entries.exceptions if entry.kind is Kind.DIR]:
             self._folders.add(path)
             if path and ((row := known.get(path)) is None or not row.alive):
                 self._names[path] = set()
-        for entry, sig in records:
-            siblings = self._names.get(TreePath(entry.path.rpartition(b"/")[0]))
-            if entry.kind is not tombstone:
-                self._signatures[entry.path] = sig
-                paths.append(entry.path)
-                if siblings is not None:
-                    siblings.add(entry.path)
-            elif siblings is not None:
-                siblings.discard(entry.path)
+        self._signatures.update(zip(entries.paths, records.signatures, strict=True))
+        for path in [entry.path for entry in entries.exceptions if entry.deleted]:
+            self._signatures.pop(path, None)
+            self._names.get(parent(path), set()).discard(path)
+        paths, at = entries.alive_paths(), 0
+        for above, names in by_directory(paths):
+            self._names.get(TreePath(above), set()).update(paths[at : (at := at + len(names))])
         self._commits.append(paths)
         self._held += len(paths)
         while self._held > _MOST:
@@ -83,7 +81,7 @@ class RecentCommits:
 
     def looked_at(self, paths: Iterable[TreePath]) -> None:
         """Forget the names in these directories, since a scan may find other ones there."""
-        for path in paths:
+        for path in paths if self._names else ():
             self._names.pop(path, None)
             if path:
                 self._names.pop(parent(path), None)
@@ -98,10 +96,10 @@ class RecentCommits:
         with Directories(beneath) as directories:
             for path in self._names.keys() & paths - attributes_only:
                 tops.update(self._check_inside(path, beneath.system(path), directories, found), [parent(path)])
-            by_directory: dict[TreePath, list[TreePath]] = {}
+            in_directory: dict[TreePath, list[TreePath]] = {}
             for path in self._signatures.keys() & paths - found.paths - self._folders:
-                by_directory.setdefault(parent(path), []).append(path)
-            for above, some in by_directory.items():
+                in_directory.setdefault(parent(path), []).append(path)
+            for above, some in in_directory.items():
                 if same := self._same_in(above, some, directories):
                     found.paths.update(same)
                     tops.add(above)  # a change in the directory changes its signature
@@ -140,7 +138,7 @@ class RecentCommits:
 
     def forget(self, paths: Iterable[TreePath]) -> None:
         """Call it when the index gets other entries for these paths."""
-        for path in self._signatures.keys() & paths:
+        for path in self._signatures.keys() & paths if self._signatures else ():
             del self._signatures[path]
             self._names.pop(path, None)
             self._folders.discard(path)

@@ -12,6 +12,7 @@ from .file_hasher import FileHasher
 from .file_identities import FileIdentities
 from .open_files import OpenFiles
 from .scan_result import Deferral, Logs
+from .scanned_content import ScannedContent
 
 Told: TypeAlias = Mapping[TreePath, tuple[bytes, Observation]]
 """What earlier scans have reported, each with its signature."""
@@ -43,3 +44,5 @@ class ScanOptions:
     """Decides which files wait until they are closed; None: none do."""
     identities: FileIdentities | None = None
     """Recognises renames onto files of equal state; None: they are not reported."""
+    content: ScannedContent | None = None
+    """Keeps what is read of small files; None: no peer is likely to ask for it soon."""

@@ -10,6 +10,8 @@ from dataclasses import replace
 
 from l2sync.base.display_path import display_path
 from l2sync.modtree import Entry, Kind, Observation, TreePath, ancestors, link_targets, name
+from l2sync.modtree.codec import packed_attributes
+from l2sync.modtree.packed_entries import Item, PackedEntries, as_entry
 from l2sync.store.fs.fsync import make_durable
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.stat import signed_inode
@@ -20,6 +22,7 @@ from l2sync.store.history.quarantine import clear_transit
 from l2sync.store.history.versions import Versions
 from l2sync.store.ignore.matcher import IgnoredDirectories, IgnoreMatcher
 from l2sync.store.index.index import Index, Row
+from l2sync.store.index.index_rows import SignedEntries
 from l2sync.store.root.mounts import Mounts
 from l2sync.store.root.root_guard import RootGuard
 
@@ -35,8 +38,10 @@ from .recent_commits import RecentCommits
 from .scan_options import ScanOptions
 from .scan_request import ScanReport, ScanRequest
 from .scan_result import ScanResult, deferrals
+from .scanned_content import ScannedContent
 from .scanner import Scanner
 
+_FILE = Kind.FILE
 _TARGET = "its target lacks "
 _LINKED = "its deletion waits for the link "
 
@@ -69,6 +74,8 @@ class ScanSession:
         """Tells which open files wait."""
         self.hashing = Hashing()
         """Busy files, and readings in the background."""
+        self.content = ScannedContent()
+        """What was read of small files, until it is sent."""
         self._index = index
         self._guard = guard
         self._mounts = mounts
@@ -198,31 +205,33 @@ class ScanSession:
         self._fresh = not self._index.populated()
 
     @contextlib.contextmanager
-    def recording(self, entries: Iterable[Entry]) -> Iterator[list[tuple[Entry, bytes]]]:
-        """The entries, each with the signature that the last scan read, as the index is to record them.
+    def recording(self, entries: Iterable[Entry]) -> Iterator[tuple[SignedEntries, dict[TreePath, Row]]]:
+        """The entries, each with the signature that the last scan read, as the index is to record them; and its rows.
 
         The signature is empty if the file must be read to compare it. If the block fails, `seen` keeps the paths.
         """
-        written = {entry.path: entry for entry in entries}
+        batch = PackedEntries.of(entries)
+        if len(written := dict(zip(batch.paths, batch.items, strict=True))) < len(batch):
+            batch = PackedEntries.of(written.values())
         self.placed.forget(written)
         self.placed.looked_at(written)
         rows = self._index.rows(written)
-        records, kept = [], set()
-        for path, entry in written.items():
+        signatures, kept = [], set()
+        for path, item, chunks in zip(batch.paths, batch.items, batch.chunks, strict=True):
             sig, seen = self.seen.get(path, (b"", None))
-            row = rows.get(path)
-            if seen is None or not (entry.same_state(seen) or (entry.deleted and seen.deleted)):
+            if seen is None or not _is_made_of(item, chunks, seen):
                 if seen is not None and not self.receive:
                     kept.add(path)  # a later report may be on its way: scans must still compare with it
-                sig = row.signature if row is not None and row.alive and row.entry().same_state(entry) else b""
-            records.append((entry, sig))
-        yield records
+                row = rows.get(path)
+                sig = row.signature if row is not None and row.alive and row.entry().same_state(as_entry(item)) else b""
+            signatures.append(sig)
+        yield SignedEntries(batch, signatures), rows
         for path in written.keys() - kept:
             self.seen.pop(path, None)
 
-    def committed(self, records: list[tuple[Entry, bytes]], known: Mapping[TreePath, Row]) -> None:
+    def committed(self, records: SignedEntries, known: Mapping[TreePath, Row]) -> None:
         """Drop the reports that a commit has outdated. One that only gave a path a new version outdates none."""
-        for entry in [entry for entry, _ in records if entry.path in self.seen] if self.seen else ():
+        for entry in records.entries.select([path in self.seen for path in records.entries.paths]) if self.seen else ():
             if self.receive or not ((row := known.get(entry.path)) and row.alive and row.entry().same_state(entry)):
                 self.seen.pop(entry.path, None)
         self.placed.note(records, known)
@@ -253,6 +262,7 @@ class ScanSession:
             settle_ns=0 if request.at_once else settle_ns or 0,
             open_files=None if self.receive else self.open_files,
             identities=None if self.receive else self._identities,
+            content=None if self.receive or request.paths is None else self.content,
         )
 
     def _note_errors(self, paths: Set[TreePath], found: ScanResult) -> None:
@@ -387,3 +397,12 @@ class ScanSession:
 
     def _update_carried(self, beneath: Beneath) -> None:
         self.carried = sorted({one for system in beneath.systems for one in system.xattrs.lacking})
+
+
+def _is_made_of(item: Item, chunks: bytes, seen: Observation) -> bool:
+    """Whether an entry with this chunk list shows what was observed."""
+    if not isinstance(item, bytes):
+        return item.same_state(seen) or (item.deleted and seen.deleted)
+    is_plain = seen.kind is _FILE and not (seen.xattrs or seen.link_group)
+    attributes = seen.mode, seen.uid, seen.gid, seen.mtime_ns
+    return is_plain and seen.chunks == chunks and packed_attributes(item) == attributes

@@ -6,6 +6,7 @@ import errno
 import os
 import stat
 from collections.abc import Callable, Container, Iterable, Iterator
+from contextlib import suppress
 from itertools import islice
 from typing import NamedTuple
 
@@ -18,6 +19,7 @@ from l2sync.modtree import (
     has_copy_name,
     parent,
 )
+from l2sync.native import by_directory, lstat_signatures
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import Swapped
 from l2sync.store.fs.stat import SPECIAL, Owned, kind_of, owned, signature, signed_inode
@@ -29,6 +31,7 @@ from .changed_paths import ChangedPaths
 from .conclusions import Conclusions
 from .listing import Listing, Names
 from .missing_set import MissingSet
+from .new_files import NewFileReader
 from .scan_options import ScanOptions
 from .scan_result import ScanResult
 
@@ -73,6 +76,7 @@ class Scanner:
         self._conclusions = Conclusions(beneath, index, options)
         self._listing = Listing(beneath, ignore, self._conclusions)
         self._changes = ChangedPaths(beneath, index, options, self._conclusions)
+        self._new_files = NewFileReader(beneath, options, self._conclusions)
         self._known: dict[TreePath, bytes] = {}
         """Signatures in the index of the paths that are being compared."""
         self._whole_tree_lookup: Callable[[list[TreePath]], dict[TreePath, bytes]] | None = None
@@ -125,6 +129,9 @@ class Scanner:
         tops = {path for path in wanted if path == ROOT or parent(path) not in listed}
         self._known = self._signatures(tops | directories_above(tops))
         ordered = sorted(wanted)
+        siblings: dict[TreePath, list[bytes]] = {}
+        for above, names in by_directory(path for path in ordered if path in tops and path not in self._known):
+            siblings.setdefault(TreePath(above), []).extend(filter(None, names))
         for at, path in enumerate(ordered):
             if at % _MOST_ROWS == 0:
                 self._ahead, self._rows = tops.intersection(ordered[at : at + _MOST_ROWS]), None
@@ -134,6 +141,9 @@ class Scanner:
                 if path not in tops:  # its directory was listed without it: it is gone, or the directory is
                     self._know(path)
                 self._scan_named(path, directories)
+                if (above := parent(path)) in self._reached and len(names := siblings.pop(above, [])) > 1:
+                    with suppress(OSError):  # each of them meets the same error, and reports it
+                        self._compare_files(above, directories.get(above), [(name, False) for name in names])
             elif self._is_unlisted(path):
                 self._look_into(path, path in self._known, self._directories[path])
         self._search_opened()
@@ -335,8 +345,8 @@ class Scanner:
             self._conclusions.found.too_little = True
         self._index_empty_here = self._nothing_known_in(path)
         names = self._listing.names(path, fd) if directory.names is None else directory.names
-        listing = self._listing.children(path, fd, names)
-        while some := self._next(listing):
+        while listed := self._next(names):
+            some = list(self._listing.children(path, fd, iter(self._compare_files(path, fd, listed))))
             self._read_ahead([child for child, _ in some])
             for child, status in some:
                 if child not in self._visited:
@@ -347,14 +357,34 @@ class Scanner:
                     continue
                 if into is None or into(child, owned(status)):
                     waiting.append(_Unlisted(child, owned(status)))
-            if len(some) == AT_ONCE and self._portion_is_full():
+            if len(listed) == AT_ONCE and self._portion_is_full():
                 waiting.append(directory._replace(names=directory.names or iter(list(names))))
                 return
+
+    def _compare_files(self, path: TreePath, fd: int, names: list[tuple[bytes, bool]]) -> list[tuple[bytes, bool]]:
+        """Compare the unchanged and the new small files among an open directory's children. Returns all others."""
+        options, files = self._options, self._listing.ordinary_files(path, names)
+        for special in filter(None, (self._visited, options.told, options.ahead, options.deferred)):
+            files = {child: name for child, name in files.items() if child not in special}
+        done, new = list[TreePath](), files
+        if files and not self._index_empty_here:
+            signatures = zip(files, lstat_signatures(fd, list(files.values())), strict=True)
+            present = {child: sig for child, sig in signatures if signed_inode(sig)}
+            known = self._known if self._whole_tree_lookup is None else self._whole_tree_lookup(list(present))
+            done = [child for child, sig in present.items() if known.get(child) == sig]
+            unknown = [child for child in present if child not in known]
+            rows = self._index.rows(unknown)
+            new = {child: files[child] for child in unknown if child not in rows}
+        done += self._new_files.read(fd, new)
+        if self._whole_tree_lookup is None:
+            self._visited.update(done)
+        compared = {files[child] for child in done}
+        return [one for one in names if one[0] not in compared]
 
     def _read_ahead(self, paths: list[TreePath]) -> None:
         """Prepare the comparison of a directory's next children with the index."""
         if self._whole_tree_lookup is not None:
-            self._known = self._whole_tree_lookup(paths)
+            self._known = self._whole_tree_lookup(paths) if paths and not self._index_empty_here else {}
         if len(paths) >= _MANY and not self._index_empty_here:
             self._ahead, self._rows = {path for path in paths if path not in self._known}, None
 
@@ -371,10 +401,10 @@ class Scanner:
             return True
         return directory in self._conclusions.found.unreadable and directory not in self._known and directory != ROOT
 
-    def _next(self, listing: Iterator[tuple[TreePath, os.stat_result]]) -> list[tuple[TreePath, os.stat_result]]:
+    def _next(self, names: Names) -> list[tuple[bytes, bool]]:
         if (renew := self._beneath.renew) is not None:
             renew()  # a file system that was mounted since must not be read (decision 50)
-        return list(islice(listing, AT_ONCE))
+        return list(islice(names, AT_ONCE))
 
     def _nothing_known_in(self, directory: TreePath) -> bool:
         """Whether the index is known to have nothing below a directory, tombstones included."""

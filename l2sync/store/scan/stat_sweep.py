@@ -13,11 +13,12 @@ from l2sync.store.fs.stat import signature, signed_inode
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.index.index import Index
 
+from .listing import names_in
+
 
 def signatures_in(directory: TreePath, fd: int) -> dict[TreePath, bytes]:
     """The signatures of an open directory's children; empty for one that can't be reached. Raises OSError."""
-    listed = os.fsencode("/".join(os.listdir(fd)))  # one call encodes all names
-    names, prefix = listed.split(b"/") if listed else [], directory and directory + b"/"
+    names, prefix = [name for name, _ in names_in(fd)], directory and directory + b"/"
     return dict(zip([TreePath(prefix + name) for name in names], lstat_signatures(fd, names), strict=True))
 
 

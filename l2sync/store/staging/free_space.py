@@ -14,6 +14,7 @@ from typing import NamedTuple, Protocol
 from weakref import WeakValueDictionary
 
 from l2sync.modtree import Entry, Kind, TreePath, is_zeros
+from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.schema.wording import amount
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.fs.usable_space import usable_space
@@ -97,7 +98,7 @@ class Reservations:
 
         Raises OSError.
         """
-        total = sum([entry.size for entry in entries]) + FILE_OVERHEAD * len(entries)
+        total = sum(PackedEntries.of(entries).sizes) + FILE_OVERHEAD * len(entries)
         with _lock:
             room = _room(area, exact=False)
             if total <= room.available - room.margin and len(entries) <= room.inodes - room.inode_margin:

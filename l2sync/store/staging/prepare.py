@@ -9,20 +9,23 @@ from dataclasses import dataclass, field
 from itertools import accumulate, groupby
 from typing import TypeVar
 
-from l2sync.modtree import Chunk, Entry, Kind, TreePath, chunk_hash, is_zeros, name
+from l2sync.modtree import SHORTEST_CHUNK, Chunk, Entry, Kind, TreePath, chunk_hash, is_zeros, name, pack_chunks
 from l2sync.modtree.merge import has_replaced
+from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.store.fs.chunker import READ
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.open_directories import Directories
+from l2sync.store.fs.reflink import shares_blocks
+from l2sync.store.fs.small_files import read_small_files
 from l2sync.store.fs.stat import same_content
-from l2sync.store.index.index import Index
+from l2sync.store.index.index import Index, Place
 from l2sync.store.root.root_guard import pausing
 
 from .free_space import Reservations
 from .local_copy import LocalCopier
 from .reusable_staging import ReusableStaging
 from .spare_files import SpareFiles
-from .staging import StagedBatch
+from .staging import MIN_CHUNKS, StagedBatch
 
 STEP = 16 << 20
 """Bytes of local files that are read in one step of a preparation."""
@@ -58,7 +61,7 @@ class Preparation:
         self._failed: dict[TreePath, str] = {}
 
     def steps(
-        self, entries: list[Entry], chunks: list[Chunk], others: Callable[[], Iterable[StagedBatch]]
+        self, entries: PackedEntries, chunks: list[Chunk], others: Callable[[], Iterable[StagedBatch]]
     ) -> Generator[None, None, StagingResult]:
         """Stage the batch. Raises OSError if the whole tree has a problem (full, read-only).
 
@@ -68,9 +71,8 @@ class Preparation:
         numbers = self._batch.numbers = {chunk.hash: number for number, chunk in enumerate(chunks)}
         needing = self._needing_content(entries)
         self._failed.update(self._reserve(needing))
-        for entry in needing:
-            if entry.path in self._failed:
-                continue
+        needing = needing.without(self._failed)
+        for entry in (*needing.exceptions, *self._batch.expect_packed(needing.packed(), numbers)):
             try:
                 if entry.size:
                     self._batch.expect(entry, numbers)
@@ -84,7 +86,7 @@ class Preparation:
                 self._failed[entry.path] = self._reason(error, entry)
         self._batch.listed = True
         self._spares.check_access(entries)
-        yield from self._recycle([entry for entry in needing if self._spares.has(entry.path)])
+        yield from self._recycle([entry for entry in needing.exceptions if self._spares.has(entry.path)])
         for number in self._batch.parts:
             if is_zeros(chunks[number]):
                 self._batch.write(number, None)
@@ -123,7 +125,7 @@ class Preparation:
         except OSError:
             return True
 
-    def _reserve(self, entries: list[Entry]) -> dict[TreePath, str]:
+    def _reserve(self, entries: PackedEntries) -> dict[TreePath, str]:
         """Reserve space. Returns the files that don't fit, or whose file system can't be used, with the reason."""
         if entries and self._batch.beneath.plain:
             return self._reservations.reserve(self._batch, self._batch.fd, entries)
@@ -137,11 +139,12 @@ class Preparation:
             found.update(self._reservations.reserve(self._batch, area, some))
         return found
 
-    def _needing_content(self, entries: list[Entry]) -> list[Entry]:
+    def _needing_content(self, entries: PackedEntries) -> PackedEntries:
         """The files to stage: their content is needed, and neither at their path nor in a file that the batch frees."""
-        rows = self._index.rows(entry.path for entry in entries)
+        rows = self._index.rows(entries.paths)
+        entries = entries.unpacking_at(rows)
         leaving, staying, replaced, file = set[bytes](), set[TreePath](), set[TreePath](), Kind.FILE
-        for entry in entries if rows else ():
+        for entry in entries.exceptions if rows else ():
             if (row := rows.get(entry.path)) is None or file not in (row.kind, entry.kind):
                 continue
             before = row.entry()
@@ -150,8 +153,9 @@ class Preparation:
                     (staying if is_same else replaced).add(entry.path)
             elif row.kind is file and before.size and self._directories.unchanged(entry.path, row.signature):
                 leaving.add(before.chunks)
-        staying |= replaced | self._linked([one for one in entries if one.path not in replaced])
-        return [one for one in entries if one.kind is file and one.path not in staying and one.chunks not in leaving]
+        staying |= replaced | self._linked([one for one in entries.exceptions if one.path not in replaced])
+        files = entries.filter_exceptions(lambda one: one.kind is file).without(staying)
+        return files.select([chunks not in leaving for chunks in files.chunks])
 
     def _linked(self, entries: list[Entry]) -> set[TreePath]:
         """The paths that become hard links to a file that stands already, or to another one of the batch."""
@@ -176,8 +180,11 @@ class Preparation:
         """
         missing = self._batch.missing
         found = self._index.find_chunks(chunks[number].hash for number in missing)
-        reads = [(place, number) for number in missing if found for place in found.get(chunks[number].hash, ())]
         taking = LocalCopier(self._batch)
+        if found:
+            yield from self._copy_small(chunks, {one: found.get(chunks[one].hash, []) for one in missing})
+            missing = self._batch.missing
+        reads = [(place, number) for number in missing if found for place in found.get(chunks[number].hash, ())]
         for path, group in groupby(sorted(reads), lambda read: read[0].path):
             wanted = [(place.offset, number) for place, number in group if self._batch.awaits(number)]
             for step, some in enumerate(_in_steps(wanted, lambda piece: chunks[piece[1]].length)):
@@ -188,6 +195,22 @@ class Preparation:
                 except OSError:
                     break
                 self._copy_from(fd, some, chunks, taking)
+
+    def _copy_small(self, chunks: list[Chunk], places: dict[int, list[Place]]) -> Iterator[None]:
+        """Copy the small chunks with which local files begin, a directory at a time, unless blocks can be shared."""
+        wanted = sorted(
+            (found[0].path, number)
+            for number, found in places.items()
+            if found and not found[0].offset and chunks[number].length < SHORTEST_CHUNK
+        )
+        if len(wanted) < MIN_CHUNKS or shares_blocks(self._batch.fd):
+            return
+        for step, some in enumerate(_in_steps(wanted, lambda one: chunks[one[1]].length)):
+            if step:
+                yield
+            small = [(path, pack_chunks([chunks[number]])) for path, number in some]
+            read = zip(some, read_small_files(self._directories, small), strict=True)
+            self._batch.write_many([(number, data) for (_, number), data in read if data is not None])
 
     def _copy_staged(self, other: StagedBatch, chunks: list[Chunk]) -> None:
         """Copy the chunks that another batch under way has staged."""

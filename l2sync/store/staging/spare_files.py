@@ -16,6 +16,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from l2sync.modtree import Entry, Kind, TreePath, ancestors
+from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.store.fs.descriptor import close_in_background, opened
 from l2sync.store.fs.file_handle import seize
 from l2sync.store.fs.openat import DIRECTORY
@@ -79,7 +80,8 @@ class SpareFiles:
         """
         if self._placed:
             watched = {path for placed in self._placed.values() for path in placed.access}
-            now = {entry.path: _rights(entry) for entry in entries if entry.path in watched}
+            known = PackedEntries.of(entries).unpacking_at(watched).exceptions
+            now = {entry.path: _rights(entry) for entry in known if entry.path in watched}
             self._forget([path for path, one in self._placed.items() if one.access | now != now | one.access])
 
     def adopt(self, child: bytes, directory: int, status: os.stat_result) -> bool:

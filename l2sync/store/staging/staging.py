@@ -6,15 +6,16 @@ import contextlib
 import errno
 import os
 import secrets
+from binascii import hexlify
 from collections import OrderedDict
 from collections.abc import Callable, Sequence
 from itertools import takewhile
 from typing import NamedTuple, TypeAlias
 
-from blake3 import blake3
-
 from l2sync.modtree import CHUNK_RECORD, SHORTEST_CHUNK, Entry, TreePath
-from l2sync.native import write_files
+from l2sync.modtree.codec import packed_attributes
+from l2sync.modtree.packed_entries import Item, PackedEntries, as_entry
+from l2sync.native import hash_each, write_files
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.file_handle import give_open, set_time
 from l2sync.store.fs.openat import DIRECTORY, rewound, start_writeback, sync_file_system
@@ -43,10 +44,13 @@ _Reserve: TypeAlias = Callable[["StagedBatch", int, Sequence[Entry]], dict[TreeP
 class StagedFile:
     """A file in the staging area. ``left`` is the number of chunks that are still missing."""
 
-    __slots__ = ("area", "entry", "inode", "left", "made", "name")
+    __slots__ = ("_entry", "area", "attributes", "chunks", "inode", "item", "left", "made", "name", "path", "size")
 
-    def __init__(self, entry: Entry, name: bytes, left: int, area: int) -> None:
-        self.entry = entry
+    def __init__(self, item: Item, path: TreePath, size: int, chunks: bytes, name: bytes, left: int, area: int) -> None:
+        self.item, self.path, self.size, self.chunks = item, path, size, chunks
+        self._entry: Entry | None = None
+        self.attributes = packed_attributes(item) if isinstance(item, bytes) else _attributes(item)
+        """Mode, user, group and modification time (ns)."""
         self.area = area
         """Descriptor of its directory, which is on the file system of the file's path."""
         self.name = name
@@ -54,6 +58,16 @@ class StagedFile:
         self.made = False
         self.inode = 0
         """Inode of the complete file. It identifies the file after it got its name."""
+
+    @classmethod
+    def of(cls, entry: Entry, name: bytes, left: int, area: int) -> StagedFile:
+        return cls(entry, entry.path, entry.size, entry.chunks, name, left, area)
+
+    @property
+    def entry(self) -> Entry:
+        if self._entry is None:
+            self._entry = as_entry(self.item)
+        return self._entry
 
 
 class _Birth(NamedTuple):
@@ -91,7 +105,7 @@ class StagedBatch:
         self.by_content: dict[bytes, list[StagedFile]] = {}
         self.targeted: set[bytes] = set()
         """The chunk lists of the entries that commits were asked for, and that met no user's change."""
-        self.journaled: dict[TreePath, Noted] = {}
+        self.journaled: dict[TreePath, Noted | bytes] = {}
         self.broken: dict[TreePath, str] = {}
         """Files that could not be written, with the reason. The other files go on."""
         self.ran_out: OSError | None = None
@@ -145,7 +159,7 @@ class StagedBatch:
         """Register a file. ``numbers``: the number in the batch of each chunk, by hash. Raises OSError, KeyError."""
         if (only := entry.only_hash) is not None:
             number = numbers[only]
-            file = StagedFile(entry, staged_name(entry.path), 1, self.at(entry.path))
+            file = StagedFile.of(entry, staged_name(entry.path), 1, self.at(entry.path))
             self.lengths[number] = entry.size
             self._places.setdefault(number, []).append((file, 0))
         else:
@@ -153,10 +167,23 @@ class StagedBatch:
         self.files[entry.path] = file
         self.by_content.setdefault(entry.chunks, []).append(file)
 
+    def expect_packed(self, files: PackedEntries, numbers: dict[bytes, int]) -> PackedEntries:
+        """As `expect` for packed entries. Returns those that it leaves to that: empty ones, and those that may fail."""
+        chunk_numbers = [numbers.get(chunks[:-4]) for chunks in files.chunks] if self.beneath.plain else []
+        names, area = staged_names(files.paths), self.fd
+        rows = zip(files.items, files.paths, files.sizes, files.chunks, names, chunk_numbers, strict=False)
+        for item, path, size, chunks, name, number in rows:
+            if number is not None:
+                file = self.files[path] = StagedFile(item, path, size, chunks, name, 1, area)
+                self.lengths[number] = size
+                self._places.setdefault(number, []).append((file, 0))
+                self.by_content.setdefault(chunks, []).append(file)
+        return files.select([number is None for number in chunk_numbers])
+
     def _expect_many(self, entry: Entry, numbers: dict[bytes, int]) -> StagedFile:
         chunks = entry.chunk_list()
         places = [numbers[chunk.hash] for chunk in chunks]
-        file = StagedFile(entry, staged_name(entry.path), len(chunks), self.at(entry.path))
+        file = StagedFile.of(entry, staged_name(entry.path), len(chunks), self.at(entry.path))
         offset = 0
         for number, chunk in zip(places, chunks, strict=True):
             self.lengths[number] = chunk.length
@@ -225,13 +252,11 @@ class StagedBatch:
         """The chunk of a file that fails here stays missing: `write` meets the error again, and handles it."""
         whole, arguments = list[tuple[int, StagedFile]](), []
         for number, data in chunks:
-            places = self._places.get(number, ())
-            if len(places) == 1:
-                file = places[0][0]
-                entry = file.entry
-                if file.left == 1 and not file.made and file.area == self.fd and _is_plain(entry, len(data)):
+            for file, _ in self._places.get(number, ()):
+                is_whole = file.left == 1 and not file.made and file.area == self.fd and file.size == len(data)
+                if is_whole and (isinstance(file.item, bytes) or _is_plain(file.item)):
                     whole.append((number, file))
-                    arguments.append((file.name, entry.mode, entry.uid, entry.gid, entry.mtime_ns, data))
+                    arguments.append((file.name, *file.attributes, data))
         try:
             if not whole or not self._born(whole[0][1]).bare:
                 return
@@ -241,7 +266,10 @@ class StagedBatch:
             if inode is not None:
                 file.inode, file.made, file.left = inode, True, 0
                 self._unsynced.append((file.area, file.name))
-                del self._places[number]
+                if len(places := self._places[number]) == 1:
+                    del self._places[number]
+                else:
+                    places.remove((file, 0))
 
     def only_place(self, number: int) -> tuple[StagedFile, int] | None:
         """The file and the offset of a missing chunk; None if it has several places."""
@@ -270,14 +298,14 @@ class StagedBatch:
 
     def make_empty(self, entry: Entry) -> StagedFile:
         """Stage a file without content. Raises OSError."""
-        file = StagedFile(entry, self.fresh_name(), 1, self.at(entry.path))
+        file = StagedFile.of(entry, self.fresh_name(), 1, self.at(entry.path))
         self._write_whole(file, b"")
         self.files[entry.path] = file
         return file
 
     def copy_open(self, entry: Entry, source: int, size: int) -> StagedFile:
         """Stage a copy of an open file, which shares its blocks if the file system can. Raises OSError, EOFError."""
-        file = StagedFile(entry, self.fresh_name(), 0, self.at(entry.path))
+        file = StagedFile.of(entry, self.fresh_name(), 0, self.at(entry.path))
         if self._reserve_space is not None and (refused := self._reserve_space(self, file.area, [entry])):
             raise OSError(errno.EFBIG, refused[entry.path])  # ENOSPC would make the tree count as full
         with opened(os.open(file.name, _CREATE, 0o600, dir_fd=file.area)) as fd:
@@ -395,7 +423,7 @@ class StagedBatch:
         fd = os.open(name, _CREATE, 0o777, dir_fd=file.area)
         try:
             status = os.fstat(fd)
-            bare = not self.beneath.system(file.entry.path).xattrs.read(fd)
+            bare = not self.beneath.system(file.path).xattrs.read(fd)
             return _Birth(bare, status.st_mode & 0o777, (status.st_uid, status.st_gid))
         finally:
             os.close(fd)
@@ -426,10 +454,14 @@ class StagedBatch:
         self._unsynced.append((file.area, file.name))
 
 
-def _is_plain(entry: Entry, size: int) -> bool:
-    """Whether a file has this size, and only attributes that `write_files` can set."""
+def _attributes(entry: Entry) -> tuple[int, int, int, int]:
+    return entry.mode, entry.uid, entry.gid, entry.mtime_ns
+
+
+def _is_plain(entry: Entry) -> bool:
+    """Whether a file has only attributes that `write_files` can set."""
     owned = entry.uid < _NO_OWNER and entry.gid < _NO_OWNER
-    return entry.size == size and not entry.xattrs and entry.mode <= 0o777 and owned and 0 <= entry.mtime_ns < 1 << 63
+    return not entry.xattrs and entry.mode <= 0o777 and owned and 0 <= entry.mtime_ns < 1 << 63
 
 
 def _of_one_file(places: list[tuple[StagedFile, int]]) -> int:
@@ -443,7 +475,12 @@ def staged_name(path: TreePath) -> bytes:
 
     It follows from the path, so the journal identifies the files after a crash.
     """
-    return blake3(path).hexdigest(16).encode()
+    return staged_names([path])[0]
+
+
+def staged_names(paths: Sequence[TreePath]) -> list[bytes]:
+    """The `staged_name` of each path."""
+    return [hexlify(digest[:16]) for digest in hash_each(paths)]
 
 
 def _area(system: System, label: bytes) -> int:

@@ -171,13 +171,6 @@ def _replace(
     return True
 
 
-def put_if_free(staged: bytes, area: int, child: bytes, directory: Checked) -> None:
-    """Move a staged file to a free name. Raises OSError."""
-    if selinux.policy is not None:
-        selinux.label_staged(staged, area, child, directory)
-    rename_beneath(staged, area, child, directory, RENAME_NOREPLACE)
-
-
 def take(
     child: bytes,
     directory: int,

@@ -340,7 +340,7 @@ async def test_a_held_file_is_not_read_again(tmp_path: Path, monkeypatch: pytest
         never_settle(t)
         read, examine = list[bytes](), FileReader.examine
         monkeypatch.setattr(FileReader, "examine", lambda *given: read.append(given[1]) or examine(*given))
-        (t.root / "x.tmp").write_text("x")
+        (t.root / "x.tmp").write_bytes(bytes(200_000))
         (t.root / "x.tmp").rename(t.root / "x")
         await t.watch.scan([TreePath(b"")])
         assert renamed(t) == {"x"} and read.count(b"x") == 1

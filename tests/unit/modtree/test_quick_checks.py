@@ -86,17 +86,6 @@ def test_a_small_file_has_the_faults_that_the_full_checks_find(entry: Entry) -> 
         codec._check_version(entry)  # noqa: SLF001 - the full check
 
 
-def test_a_small_file_is_unpacked_as_any_entry_whichever_byte_is_changed() -> None:
-    packed = pack_entry(written(file(b"d/f", b"text")))
-    changed = [
-        packed[:at] + bytes((byte,)) + packed[at + 1 :] for at in range(len(packed)) for byte in b"\0\1\2./\x80\xff"
-    ]
-    changed += [packed[:end] for end in range(len(packed))] + [packed + b"x"]
-    quick = [unpacked(data) for data in changed]
-    with patch.object(codec, "_unpack_small_file", lambda data: None):
-        assert [unpacked(data) for data in changed] == quick
-
-
 @pytest.mark.system
 @settings(max_examples=300)
 @given(nearly_valid())

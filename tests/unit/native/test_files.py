@@ -8,6 +8,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
+from blake3 import blake3
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -160,3 +161,89 @@ def test_a_closed_directory_fails_each_file(native):
     assert native.rename_files(-1, -1, [(b"a", b"b")]) == [False]
     assert native.read_signatures(-1, [b"f"]) == [b""]
     assert native.read_signatures(-1, []) == []
+
+
+NEVER = (1 << 63) - 1
+
+
+def scan(native, directory, *names, young=NEVER, recent=NEVER, leases=True, label=b""):
+    return native.scan_files(directory, names, young, recent, leases, label)
+
+
+def chunk(data):
+    return blake3(data).digest() + len(data).to_bytes(4)
+
+
+def test_a_directory_is_read_to_its_end(native, tmp_path, directory):
+    expected = {(b"%0200d" % number, number % 3 == 0) for number in range(400)}
+    for name, is_directory in expected:
+        (Path.mkdir if is_directory else Path.touch)(tmp_path / name.decode())
+    (tmp_path / "link").symlink_to(".")
+    found = [one for some in iter(lambda: native.read_directory(directory), []) for one in some]
+    assert sorted(found) == sorted({*expected, (b"link", False)})
+    with pytest.raises(OSError, match="descriptor"):
+        native.read_directory(-1)
+
+
+@pytest.mark.parametrize("size", [0, 1, 5000, 128 << 10])
+def test_a_small_file_is_scanned(native, tmp_path, directory, size):
+    (path := tmp_path / "f").write_bytes(data := os.urandom(size))
+    path.chmod(0o2640)
+    now = path.lstat()
+    expected = signature(now), 0o2640, *OWNER, now.st_mtime_ns, size, chunk(data) if size else b"", data
+    assert scan(native, directory, b"f") == [expected]
+
+
+def test_anything_else_is_handed_back(native, tmp_path, directory):
+    for name in ("linked", "old", "labelled", "target"):
+        (tmp_path / name).write_text("x")
+    (tmp_path / "large").write_bytes(bytes((128 << 10) + 1))
+    (tmp_path / "second").hardlink_to(tmp_path / "linked")
+    (tmp_path / "link").symlink_to("target")
+    (tmp_path / "directory").mkdir()
+    os.mkfifo(tmp_path / "fifo")
+    os.utime(tmp_path / "old", ns=(0, -1))
+    os.setxattr(tmp_path / "labelled", b"user.label", b"")
+    names = b"linked old labelled large link directory fifo missing".split()
+    assert scan(native, directory, *names) == [None] * len(names)
+    assert scan(native, directory, b"labelled", label=b"user.label") != [None]
+    os.setxattr(tmp_path / "labelled", b"user.other", b"")
+    assert scan(native, directory, b"labelled", label=b"user.label") == [None]
+
+
+def test_a_recent_file_is_read_only_without_a_writer(native, tmp_path, directory):
+    with open(tmp_path / "f", "wb"):
+        mtime = (tmp_path / "f").stat().st_mtime_ns
+        assert scan(native, directory, b"f", recent=mtime) == [None]
+        assert scan(native, directory, b"f", recent=mtime + 1) != [None]
+    assert scan(native, directory, b"f", recent=mtime) != [None]
+    assert scan(native, directory, b"f", recent=mtime, leases=False) == [None]
+
+
+def test_a_young_file_is_handed_back(native, tmp_path, directory):
+    (tmp_path / "f").touch()
+    ctime = (tmp_path / "f").stat().st_ctime_ns
+    assert scan(native, directory, b"f", young=ctime) == [None] != scan(native, directory, b"f", young=ctime + 1)
+
+
+def test_content_is_returned_only_with_the_right_hash(native, tmp_path, directory):
+    (tmp_path / "f").write_text("text")
+    (tmp_path / "link").symlink_to("f")
+    os.mkfifo(tmp_path / "fifo")
+    wanted = [(b"f", chunk(data)) for data in (b"text", b"te", b"next", b"texts")]
+    wanted += [(name, chunk(b"text")) for name in (b"link", b"fifo", b"missing")]
+    assert native.read_files(directory, wanted) == [b"text", b"te", None, None, None, None, None]
+
+
+@pytest.mark.parametrize("name", BAD_NAMES)
+def test_nothing_is_read_outside_of_the_directory(native, directory, name):
+    with pytest.raises(ValueError, match=r"child|null"):
+        scan(native, directory, name)
+    with pytest.raises(ValueError, match=r"child|null"):
+        native.read_files(directory, [(name, chunk(b"x"))])
+
+
+@pytest.mark.parametrize("record", [b"", bytes(35), bytes(32) + ((128 << 10) + 1).to_bytes(4)])
+def test_only_small_chunks_are_read(native, directory, record):
+    with pytest.raises(ValueError, match="small chunk"):
+        native.read_files(directory, [(b"f", record)])

@@ -13,6 +13,7 @@ from typing import Any, cast
 import pytest
 
 from l2sync.modtree import Entry, Kind, ModTree, Observation, TreePath
+from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.node.api import Commit, Committed, NodeSettings, TreeSetup
 from l2sync.node.batches.batch_commits import BatchCommits
 from l2sync.node.batches.incoming_batch import IncomingBatch
@@ -82,7 +83,8 @@ class Node:
 
     def commit(self, entry: Entry) -> None:
         """A batch with this entry is committed. It was news when it arrived."""
-        batch = IncomingBatch((99, 1), 9, self.shared, ContentState.IN_MEMORY, CommitState.RELEASED, relevant=(entry,))
+        batch = IncomingBatch((99, 1), 9, self.shared, ContentState.IN_MEMORY, CommitState.RELEASED)
+        batch.relevant = PackedEntries.of([entry])
         self._batches[batch.key] = batch
         self._commits.queue(batch, 0)
         self._work()

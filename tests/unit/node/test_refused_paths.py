@@ -6,6 +6,7 @@ from random import Random
 
 from l2sync.frames import Done, Stage
 from l2sync.modtree import Entry, Kind, ModTree, TreePath
+from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.node.api import NodeSettings, TreeSetup
 from l2sync.node.batches.outgoing_batch import OutgoingBatch
 from l2sync.node.batches.refused_paths import RefusedPaths
@@ -17,7 +18,7 @@ TREE = SharedTree(TreeSetup("www", "/www", 1, 0, ModTree()), NodeSettings(), Ran
 
 def batch(*paths: bytes) -> OutgoingBatch:
     table = chunk_table([])
-    entries = tuple(Entry(path=TreePath(path), kind=Kind.FILE) for path in paths)
+    entries = PackedEntries.of(Entry(path=TreePath(path), kind=Kind.FILE) for path in paths)
     return OutgoingBatch((7, 1), TREE, entries, table, BatchSender(1, table, 1000), {}, 0)
 
 

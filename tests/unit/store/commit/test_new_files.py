@@ -74,7 +74,7 @@ def test_both_ways_leave_the_same(
         result = one.commit(*stage(one, a, entries))
         assert not result.failed and not result.changed and len(result.applied) == len(entries)
         assert differences(a, one) == []
-        monkeypatch.setattr(new_files, "MIN_ENTRIES", 1 << 30)
+        monkeypatch.setattr(new_files.NewFiles, "take", lambda self, entries, known: list(entries))
         monkeypatch.setattr(staging, "MIN_CHUNKS", 1 << 30)
     assert state(short) == state(general)
 

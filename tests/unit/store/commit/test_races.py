@@ -266,6 +266,7 @@ def test_a_file_made_where_another_is_being_removed_takes_nothing_from_it(
 def test_a_file_made_at_the_last_moment_is_kept(synced: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
     a, b = synced
     (a.root / "n").write_text("theirs")
+    os.link(a.root / "n", a.root / "o")  # so that it has a job; test_new_files has the other way
     quicker(monkeypatch, b"n", lambda: (b.root / "n").write_text("mine") and None)
     assert path("n") in b.mirror(a).changed
     assert (b.root / "n").read_text() == "mine"

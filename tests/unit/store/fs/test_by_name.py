@@ -117,7 +117,7 @@ def test_every_file_enters_a_tree_through_one_check() -> None:
     # These leave a file in the directory that has it, or undo a move out of it.
     assert calling("same_place") == {"checked_directories", "swap", "unshare", "copy_placement"}
     assert calling("put_back") == {"swap", "quarantine", "resolve_conflict", "adopt"}
-    for function in (swap.put, swap.move, swap.put_link, swap.put_if_free):
+    for function in (swap.put, swap.move, swap.put_link):
         assert function.__annotations__["directory"] == "Checked"
 
 

@@ -11,6 +11,7 @@ import pytest
 
 from l2sync.modtree import MAX_DEPTH, MAX_NAME, TOO_LONG, TreePath
 from l2sync.store.commit import applier
+from l2sync.store.scan import listing
 from l2sync.store.watch.inotify import InotifyWatcher
 from tests.rig.replica import Replica
 
@@ -102,8 +103,9 @@ def test_a_longer_name_than_others_have_is_named(two: tuple[Replica, Replica], m
     (a.root / "long").write_text("long")
     (a.root / "short").write_text("short")
     long = "ä" * 200
-    real = os.fsencode
-    monkeypatch.setattr(os, "fsencode", lambda name: real(long if name == "long" else name))
+    real = listing.read_directory
+    renamed = {(b"long", False): (long.encode(), False)}
+    monkeypatch.setattr(listing, "read_directory", lambda fd: [renamed.get(one, one) for one in real(fd)])
     made = a.scan()
     monkeypatch.undo()
     assert len(long.encode()) > MAX_NAME
@@ -117,8 +119,10 @@ def test_whatever_one_path_brings_about_the_others_go_on(
     pair: tuple[Replica, Replica], monkeypatch: pytest.MonkeyPatch, fault: Exception
 ) -> None:
     a, b = pair
-    for name in ("alice", "bob"):
-        (a.root / name).write_text(name)
+    for text in ("first", ""):
+        b.mirror(a)
+        for name in ("alice", "bob"):
+            (a.root / name).write_text(text or name)
     place = applier.Applier.supply
 
     def supply(self: applier.Applier, job: applier.Job) -> None:

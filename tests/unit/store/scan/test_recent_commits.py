@@ -15,6 +15,7 @@ from l2sync.modtree import Entry, Kind, TreePath
 from l2sync.store.fs.stat import signature
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.index.index import Index
+from l2sync.store.index.index_rows import SignedEntries
 from l2sync.store.scan.recent_commits import RecentCommits
 from tests.rig.replica import Replica
 
@@ -169,7 +170,8 @@ def test_a_directory_is_listed_though_it_looks_the_same(tmp_path: Path) -> None:
     entries = [Entry(path=path, kind=Kind.DIR) for path in paths]
 
     def note() -> None:
-        held.note([(one, signature(os.stat(tmp_path / os.fsdecode(one.path)))) for one in entries], {})
+        records = [(one, signature(os.stat(tmp_path / os.fsdecode(one.path)))) for one in entries]
+        held.note(SignedEntries.of(records), {})
 
     note()
     assert held.unchanged(paths, beneath).paths == paths
@@ -183,7 +185,7 @@ def test_only_the_last_commits_are_held() -> None:
     held = RecentCommits()
     for commit in range(30):
         paths = [TreePath(b"d%d/%d" % (commit, number)) for number in range(1000)]
-        held.note([(Entry(path=path, kind=Kind.FILE), b"sig") for path in paths], {})
+        held.note(SignedEntries.of([(Entry(path=path, kind=Kind.FILE), b"sig") for path in paths]), {})
     assert 9000 <= len(held) <= 10_000
 
 

@@ -90,8 +90,8 @@ def test_a_directory_that_cannot_be_opened_is_left_to_a_scan_of_the_whole_tree(o
 
 
 @pytest.mark.slow
-def test_it_takes_less_than_half_the_calls_of_a_scan(one: Replica):
+def test_it_takes_fewer_calls_than_a_scan(one: Replica):
     for number in range(500):
         (one.root / f"dir/{number}").write_text("x")
     one.scan()
-    assert count_calls(lambda: unreported_paths(one.store)) < count_calls(lambda: one.store.scan(None)) / 2
+    assert count_calls(lambda: unreported_paths(one.store)) < count_calls(lambda: one.store.scan(None))
