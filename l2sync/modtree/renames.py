@@ -114,7 +114,7 @@ class Moves:
     def came(self, seen: Collection[Observation]) -> list[TreePath]:
         """These observations are new paths. Returns the paths that they were moved from, as far as those are known."""
         taken = self._gone.take(seen)
-        self._come.add(one for one in seen if one.path not in taken)
+        self._come.add([one for one in seen if one.path not in taken])
         return list(taken.values())
 
     def went(self, *gone: Mapping[TreePath, Observation]) -> Collection[TreePath]:

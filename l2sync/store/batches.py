@@ -292,7 +292,7 @@ class Batches:
 
 def _not_noted(entries: PackedEntries, noted: Mapping[TreePath, Noted | bytes]) -> PackedEntries:
     """The entries of a commit that the batch's journal lacks."""
-    known = (one.entry if isinstance(one, Noted) else one for one in map(noted.get, entries.paths))
+    known = [one.entry if isinstance(one, Noted) else one for one in map(noted.get, entries.paths)]
     return entries.select([one != item for one, item in zip(known, entries.items, strict=True)])
 
 

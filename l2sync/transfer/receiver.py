@@ -162,7 +162,7 @@ class BatchReceiver:
         return max(0, self._lacking - self.held)
 
     def _bytes_missing(self) -> int:
-        return sum(self._table.chunks[index].length for index in self._missing)
+        return sum([self._table.chunks[index].length for index in self._missing])
 
     def missing_ranges(self) -> list[tuple[int, int]]:
         """The needed chunks that have not arrived, as ranges (first, last), both included."""

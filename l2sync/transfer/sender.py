@@ -282,7 +282,7 @@ class BatchSender:
         content = pack_records(records, self._compress, self.room, doubtful=self._incompressible % _RETRY_EVERY != 0)
         self._incompressible = 0 if is_compressed(content) else self._incompressible + 1
         k = source_count(len(content), self.room)
-        generation = Generation(self.next_generation, content, k, frozenset(index for index, _, _ in records))
+        generation = Generation(self.next_generation, content, k, frozenset([index for index, _, _ in records]))
         self.next_generation += 1
         self._open[generation.number] = generation
         for index in generation.chunks:

@@ -10,8 +10,10 @@ import contextlib
 import os
 import threading
 import time
+from bisect import bisect_left
 from collections import OrderedDict, deque
 from collections.abc import Callable, Collection, Iterable, Iterator
+from itertools import accumulate
 from pathlib import Path
 
 import msgspec
@@ -48,22 +50,30 @@ class _Some:
 
     def __init__(self) -> None:
         self.records: deque[ChangeRecord] = deque()
+        self._sizes: deque[int] = deque()
         self.bytes = 0
 
     def add(self, record: ChangeRecord) -> None:
-        self.records.append(record)
-        self.bytes += _size(record)
+        self.extend([record], [_size(record)])
 
-    def extend(self, records: list[ChangeRecord], size: int) -> None:
-        """Add changes that have this size together."""
+    def extend(self, records: list[ChangeRecord], sizes: list[int]) -> None:
+        """Add changes that have these sizes."""
         self.records += records
-        self.bytes += size
+        self._sizes += sizes
+        self.bytes += sum(sizes)
 
     def take(self) -> ChangeRecord:
         """Remove the first change, and return it."""
-        record = self.records.popleft()
-        self.bytes -= _size(record)
-        return record
+        self.bytes -= self._sizes.popleft()
+        return self.records.popleft()
+
+    def shrink(self, limit: int) -> int | None:
+        """Remove the first changes until so many bytes are left at most. Returns the number of the last one removed."""
+        last = None
+        while self.bytes > limit:
+            self.bytes -= self._sizes.popleft()
+            last = self.records.popleft().number
+        return last
 
 
 class _Folded:
@@ -97,7 +107,11 @@ class _Folded:
 
 
 def _size(record: ChangeRecord) -> int:
-    return _RECORD + len(record.path) + len(record.source or b"")
+    return _sizes([record])[0]
+
+
+def _sizes(records: list[ChangeRecord]) -> list[int]:
+    return [_RECORD + len(record.path) + len(record.source or b"") for record in records]
 
 
 def _concerns(record: ChangeRecord, path: TreePath) -> bool:
@@ -131,18 +145,20 @@ class ChangeLog:
         at = round(self._clock() * 1000)
         found = changes(pairs)
         with self._guard:
-            records, size, room = list[ChangeRecord](), 0, MOST_WAITING - self.waiting.bytes
-            for number, (path, what, author, source) in enumerate(found, max(self._number + 1, at * 1000)):
-                if size >= room:
-                    break
-                records.append(record := ChangeRecord(number, at, tree, path, what, author, here, source))
-                self._number = number
-                size += _size(record)
-            self._missed += len(found) - len(records)
-            self.waiting.extend(records, size)
-            self.recent.extend(records, size)
-            while self.recent.bytes > MOST_RECENT:
-                self._floor = self.recent.take().number
+            numbered = enumerate(found, max(self._number + 1, at * 1000))
+            records = [
+                ChangeRecord(number, at, tree, path, what, author, here, source)
+                for number, (path, what, author, source) in numbered
+            ]
+            sizes = _sizes(records)
+            before = list(accumulate(sizes, initial=0))
+            count = min(len(records), bisect_left(before, MOST_WAITING - self.waiting.bytes))
+            self._missed += len(records) - count
+            if count:
+                self._number = records[count - 1].number
+                self.waiting.extend(records[:count], sizes[:count])
+                self.recent.extend(records[:count], sizes[:count])
+                self._floor = self.recent.shrink(MOST_RECENT) or self._floor
 
     @property
     def due(self) -> bool:

@@ -249,7 +249,7 @@ class TreeExecutor:
         self._stage(_Step(work, fail), effect.urgency)
 
     def _store(self, effect: api.Store) -> None:
-        stored = api.Stored(self.name, effect.key, sum(len(data) for _, data in effect.chunks))
+        stored = api.Stored(self.name, effect.key, sum([len(data) for _, data in effect.chunks]))
 
         def work() -> api.DiskEvent:
             self.store.store(effect.key, effect.chunks)

@@ -42,8 +42,11 @@ class HeldResults:
         """Hold a result as far as its order matters; returns the rest. ``changes``: its observations."""
         rest = None
         if event.more:
-            waits = [self._must_take(change) or change.seen.path in opened for change in changes]
-            free = tuple(change.seen for change, wait in zip(changes, waits, strict=True) if not wait)
+            waits = [
+                (self._must_take(change) if self.changes else change.moment is not None) or change.seen.path in opened
+                for change in changes
+            ]
+            free = tuple([change.seen for change, wait in zip(changes, waits, strict=True) if not wait])
             changes = [change for change, wait in zip(changes, waits, strict=True) if wait]
             rest = replace(event, observations=free)
         elif (

@@ -6,11 +6,12 @@ from collections.abc import Iterable, Mapping
 
 from l2sync.modtree import ROOT, Kind, Observation, TreePath, ancestors, parent
 from l2sync.modtree.order import Change, Moment
+from l2sync.native import by_directory
 from l2sync.store import Naming, ScanResult
 
 from .records import NameEvent, Record
 
-_LINK, _DIR, _TOMBSTONE = Kind.LINK, Kind.DIR, Kind.TOMBSTONE
+_FILE, _LINK, _DIR, _TOMBSTONE = Kind.FILE, Kind.LINK, Kind.DIR, Kind.TOMBSTONE
 
 
 def classify(
@@ -20,7 +21,18 @@ def classify(
 
     ``epoch``: the wall-clock time at which the monotonic clock was 0 (ns).
     """
-    return list(map(_Classifier(records, found, now, epoch).change, observations))
+    classifier, observations = _Classifier(records, found, now, epoch), list(observations)
+    paths, changes = [seen.path for seen in observations], list[Change]()
+    named = {path for path in paths if path in records or path in found.moved}
+    for directory, names in by_directory(paths):
+        in_place = classifier.last_rename(TreePath(directory)) is None
+        changes += [
+            tuple.__new__(Change, (seen, None, False, 0))
+            if in_place and seen.kind is _FILE and seen.path not in named
+            else classifier.change(seen)
+            for seen in observations[len(changes) : len(changes) + len(names)]
+        ]
+    return changes
 
 
 class _Classifier:
@@ -33,7 +45,7 @@ class _Classifier:
         path = seen.path
         if seen.kind is _TOMBSTONE:
             return Change(seen, self._deletion(path), rank=2)
-        above = self._last_rename(parent(path)) if path else None
+        above = self.last_rename(parent(path)) if path else None
         own = self._renamed_at(path) if path in self._records or path in self._found.moved else None
         renamed = own is not None or above is not None
         if own is None and seen.kind is _LINK:
@@ -48,7 +60,7 @@ class _Classifier:
     def _event(self, path: TreePath) -> NameEvent | None:
         return None if (record := self._records.get(path)) is None else record.name_event
 
-    def _last_rename(self, directory: TreePath) -> Moment | None:
+    def last_rename(self, directory: TreePath) -> Moment | None:
         unknown = []
         while directory not in self._renames:
             unknown.append(directory)

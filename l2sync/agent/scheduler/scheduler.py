@@ -411,7 +411,7 @@ class Scheduler:
         elif (rest := self.held.sort_in(event, changes, found.opened)) is not None:
             self._effects.append(rest)
         if self.held:
-            scan.held.update(seen.path for seen in event.observations if seen.path in self.held.changes)
+            scan.held.update(self.held.changes.keys() & [seen.path for seen in event.observations])
 
     def _precede_all(self, scan: _Scan, links: list[Change]) -> bool:
         """Whether links from the end of a scan in parts have nothing to wait for. Then they need not be kept."""

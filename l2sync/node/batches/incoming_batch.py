@@ -179,12 +179,12 @@ class IncomingBatch:
             needed = set(range(len(table.chunks)))
         else:
             needed = {table.index[digest] for digest in chunk_table(self.relevant).index}
-        size = sum(table.chunks[index].length for index in needed)
+        size = sum([table.chunks[index].length for index in needed])
         self.is_small = len(self.relevant) <= FEW_ENTRIES and size <= small_bytes
         self.batch_receiver = BatchReceiver(self.number, table, needed, schedule)
         self.chunks = tuple(table.chunks)
         self.entry_bytes += _CHUNK * len(self.chunks)
-        self.largest = max((c.length for c in self.chunks if c.length <= _SOME or not is_zeros(c)), default=0)
+        self.largest = max([c.length for c in self.chunks if c.length <= _SOME or not is_zeros(c)], default=0)
 
     def prepared(self, missing: tuple[int, ...], failed: Mapping[TreePath, str]) -> None:
         """The disk has staged what it had. The ``missing`` chunks must come from the origin."""

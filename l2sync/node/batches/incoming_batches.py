@@ -161,7 +161,7 @@ class IncomingBatches(Component):
             return
         if chunks := batch.feed(spans, now):
             batch.progress_at = now
-            size = sum(len(data) for _, data in chunks)
+            size = sum([len(data) for _, data in chunks])
             self.received[batch.shared.name] += size
             self.receive_budget.finished(batch, size, now)
             self._store(batch, chunks, now)

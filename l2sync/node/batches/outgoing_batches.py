@@ -148,7 +148,7 @@ class OutgoingBatches(Component):
         batch.last_write = shared.write_counter.begin_batch()
         batch.provisional = shared.write_counter.final < shared.counter
         batch.far.update(peer.id for peer in self.ctx.online() if peer.far and peer.id in audience)
-        size = sum(chunk.length for chunk in table.chunks)
+        size = sum([chunk.length for chunk in table.chunks])
         if self.pacing.needs_two_passes(batch, sum(table.chunks[index].length for index in pushed) or size):
             batch.serve_near_first()
         batch.tiny = new.fresh and size <= self.ctx.settings.small_bytes

@@ -56,12 +56,12 @@ class StagingRequests:
 
     def add(self, batch: IncomingBatch, chunks: list[tuple[int, Buffer]]) -> None:
         """Keep complete chunks of a batch until `store` gives them to the disk."""
-        self.count(sum(len(data) for _, data in chunks))
+        self.count(sum([len(data) for _, data in chunks]))
         batch.unstored += chunks
 
     def store_if_many(self, batch: IncomingBatch) -> None:
         """Store the chunks that have arrived if they are many: each hand-over wakes the disk's thread and this one."""
-        if sum(len(data) for _, data in batch.unstored) >= _STORED_AT_ONCE:
+        if sum([len(data) for _, data in batch.unstored]) >= _STORED_AT_ONCE:
             self.store(batch)
 
     def store(self, batch: IncomingBatch, urgency: Urgency = Wake.RESULT.urgency) -> None:

@@ -15,6 +15,7 @@ from collections.abc import Callable, Collection, Sequence
 from l2sync.base.deadlines import earliest
 from l2sync.base.time_units import SECOND
 from l2sync.modtree import MOVED, Entry, Kind, Observation, Target, TreePath, covers, only_time
+from l2sync.modtree.entry import TOMBSTONE
 from l2sync.modtree.opened_directory import opens
 from l2sync.modtree.order import links_to
 from l2sync.node.api import AwaitScans, Commit, Committed, KeptBack, Persist, RememberKept, ScanParts
@@ -92,7 +93,7 @@ class PendingDeletions:
         moves, known = shared.deletion_guard.moves, shared.local_only.known
         resting = shared.holds.deletions is not None and shared.holds.deletions.loss is None
         moves.look(now, shared.scan_parts is not ScanParts.NONE or resting)
-        moves.stand(one.path for one in seen if not one.deleted)
+        moves.stand([one.path for one in seen if one.kind is not TOMBSTONE])
         paths = moves.came(lost.fresh) if not shared.first else []
         return [_moved(path) for path in paths if known.pop(path, None) is not None]
 

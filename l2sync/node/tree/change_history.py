@@ -15,6 +15,8 @@ Pairs: TypeAlias = Sequence[tuple[Entry, Entry | None]]
 Listener: TypeAlias = Callable[[Pairs, bool], None]
 """Called with changes as they become known; the flag tells if they were made on this node. Must not wait or raise."""
 _TOMBSTONE = Kind.TOMBSTONE
+_new = tuple.__new__
+"""It saves the Python call in the constructor of a named tuple."""
 
 
 class PackedPairs(Sequence[tuple[Entry, Entry | None]]):
@@ -59,7 +61,7 @@ def changes(pairs: Pairs) -> list[Change]:
         lived = old is not None and not old.deleted
         if isinstance(entry, bytes) or (entry.kind is not _TOMBSTONE and not lived):
             host, source = hosts[author] if isinstance(entry, bytes) else entry.host, moved.get(path)
-            told.append(Change(path, "added" if source is None else "moved", host, source))
+            told.append(_new(Change, (path, "added" if source is None else "moved", host, source)))
         elif entry.kind is _TOMBSTONE:
             if lived and path not in sources:
                 told.append(Change(path, "deleted", entry.host))

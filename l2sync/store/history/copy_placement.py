@@ -34,7 +34,7 @@ def place_copies(beneath: Beneath, paths: Iterable[TreePath]) -> None:
     """Move the conflict copies among these paths to their place. What fails is tried again by `place_all_copies`."""
     if not _uses_area(beneath):
         return
-    copies = [path for path in paths if has_copy_name(path)]
+    copies = [path for path in paths if path.find(COPY_MARK) >= 0 and has_copy_name(path)]
     with Directories(beneath) as directories:
         for path in copies:
             with contextlib.suppress(OSError, Raced):

@@ -26,7 +26,7 @@ from l2sync.modtree import (
 from l2sync.store.owners.owner_map import OwnerMap
 
 from .database import Database
-from .index_rows import Change, SignedEntries, chunk_rows, short_hash
+from .index_rows import Change, SignedEntries, chunk_rows, short_hashes
 from .journal import Journal, Noted, unpack_all
 from .outbox import Outbox
 
@@ -259,7 +259,8 @@ class Index(Database):
 
     def find_chunks(self, hashes: Iterable[bytes]) -> dict[bytes, list[Place]]:
         """Local places of these chunks. They are found by 64 bits of the hash, so others may be among them."""
-        wanted = {short_hash(one): one for one in hashes}
+        hashes = list(hashes)
+        wanted = dict(zip(short_hashes(hashes), hashes, strict=True))
         if not wanted or self._db.execute("SELECT 1 FROM chunk LIMIT 1").fetchone() is None:
             return {}
         found: dict[bytes, list[Place]] = {}

@@ -84,6 +84,11 @@ def short_hash(digest: bytes) -> int:
     return short
 
 
+def short_hashes(digests: Sequence[bytes]) -> tuple[int, ...]:
+    """The `short_hash` of each."""
+    return struct.unpack(f">{len(digests)}q", b"".join([digest[:8] for digest in digests]))
+
+
 def chunk_rows(number: int, entry: Entry) -> Iterator[tuple[int, int, int]]:
     """An entry's rows in the table ``chunk``. Equal chunks in a row, such as those of a hole, have one row."""
     offset = length = 0

@@ -47,6 +47,9 @@ class BusyFiles:
     def __contains__(self, path: TreePath) -> bool:
         return path in self._files
 
+    def __len__(self) -> int:
+        return len(self._files)
+
     @property
     def kept_bytes(self) -> int:
         """The space that the kept chunks take."""

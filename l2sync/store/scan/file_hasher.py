@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import threading
-from collections.abc import Iterator, Set
+from collections.abc import Iterable, Iterator, Set
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -71,9 +71,11 @@ class FileHasher:
         batches = (batch for batch in map(PackedEntries.of, self._request.being_sent) if path in batch.paths)
         return (batch.chunks[batch.paths.index(path)] for batch in batches)
 
-    def tracks(self, path: TreePath) -> bool:
-        """Whether a file is busy, or is being read in the background. Then only `hash` may read it."""
-        return path in self._busy or path in self._background
+    def untracked(self, paths: Iterable[TreePath]) -> list[TreePath]:
+        """The paths of files that are neither busy nor being read in the background. Only `hash` may read those."""
+        if not (self._busy or self._background):
+            return list(paths)
+        return [path for path in paths if path not in self._busy and path not in self._background]
 
     def hash(
         self, path: TreePath, status: os.stat_result, directory: int, system: System, before: Entry | None, may: May

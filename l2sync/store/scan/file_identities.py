@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from l2sync.modtree import TreePath
+from l2sync.modtree.entry import TOMBSTONE
 from l2sync.modtree.renames import Identity, RenameTargets, renamed_by_inode
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.stat import signature, signed_inode, signed_mtime, signed_size
@@ -31,7 +32,7 @@ class FileIdentities:
 
     def scanned(self, found: ScanResult, complete: bool) -> set[TreePath]:
         """End a scan, and return its renamed paths. ``complete``: no path is left to a later scan."""
-        deleted = {seen.path for seen in found.observations if seen.deleted}
+        deleted = {seen.path for seen in found.observations if seen.kind is TOMBSTONE}
         signed = found.signatures
         standing = {_identity(sig): path for path, (sig, _) in signed.items() if deleted and signed_inode(sig)}
         rows = self._index.signatures(deleted) if standing or (deleted and not complete) else ()

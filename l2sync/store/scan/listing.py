@@ -6,6 +6,7 @@ import contextlib
 import os
 import stat
 from collections.abc import Iterable, Iterator
+from functools import partial
 from itertools import chain
 from typing import TypeAlias
 
@@ -161,10 +162,13 @@ class Listing:
 
 def names_in(fd: int) -> Names:
     """The names in an open directory. Raises OSError."""
+    return chain.from_iterable(_listings(fd))
+
+
+def _listings(fd: int) -> Iterator[list[tuple[bytes, bool]]]:
     with opened(os.dup(fd)) as own:  # the caller may close its descriptor before this generator ends
         try:
-            while some := read_directory(own):
-                yield from some
+            yield from iter(partial(read_directory, own), [])
         finally:
             os.lseek(own, 0, os.SEEK_SET)
 

@@ -33,7 +33,7 @@ class NewFileReader:
     def read(self, directory: int, files: dict[TreePath, bytes]) -> list[TreePath]:
         """Read and conclude files of which the index has no row, by path and name. Returns those that it has read."""
         hasher, content = self._options.hasher, self._options.content
-        paths = [path for path in files if hasher is None or not hasher.tracks(path)]
+        paths = list(files) if hasher is None else hasher.untracked(files)
         done = list[TreePath]()
         for at in range(0, len(paths), _AT_ONCE):
             some = paths[at : at + _AT_ONCE]

@@ -11,6 +11,7 @@ from dataclasses import replace
 from l2sync.base.display_path import display_path
 from l2sync.modtree import Entry, Kind, Observation, TreePath, ancestors, link_targets, name
 from l2sync.modtree.codec import packed_attributes
+from l2sync.modtree.entry import TOMBSTONE
 from l2sync.modtree.packed_entries import Item, PackedEntries, as_entry
 from l2sync.store.fs.fsync import make_durable
 from l2sync.store.fs.open_directories import Directories
@@ -370,7 +371,7 @@ class ScanSession:
             self._ignore.met = False
             self.ignored.changed()
         self._ignore.remember()
-        if any(seen.deleted for seen in found.observations):
+        if deleted := {seen.path for seen in found.observations if seen.kind is TOMBSTONE}:
             self._guard.check()  # raises Paused if the disk is gone: then nothing was deleted
         self.unreadable = {path: why for path, why in self.unreadable.items() if path not in self._closed_places}
         self._closed_places = dict(self._mounts.troubles)
@@ -390,7 +391,7 @@ class ScanSession:
         deferred = deferrals(found, request.deferred, time.monotonic_ns())
         waits = deferred or (paths is not None and request.deferred.keys() - paths)
         found.moved = self._identities.scanned(found, complete=not (self.unreadable or waits))
-        missing = {seen.path for seen in found.observations if seen.deleted} if beneath.copies_aside else set()
+        missing = deleted if beneath.copies_aside else set()
         unwitnessed = self._unwitnessed(found) | lost_with_area(beneath, self._index, missing)
         retracted = self._old_names.retracted
         return ScanReport(portable, more, deferred, dict(self.unreadable), unwitnessed, found, logs, retracted)

@@ -9,7 +9,18 @@ from dataclasses import dataclass, field
 from itertools import accumulate, groupby
 from typing import TypeVar
 
-from l2sync.modtree import SHORTEST_CHUNK, Chunk, Entry, Kind, TreePath, chunk_hash, is_zeros, name, pack_chunks
+from l2sync.modtree import (
+    CHUNK_RECORD,
+    SHORTEST_CHUNK,
+    Chunk,
+    Entry,
+    Kind,
+    TreePath,
+    chunk_hash,
+    is_zeros,
+    name,
+    pack_chunks,
+)
 from l2sync.modtree.merge import has_replaced
 from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.store.fs.chunker import READ
@@ -179,7 +190,7 @@ class Preparation:
         Each is checked by its hash, since a file may have changed unnoticed.
         """
         missing = self._batch.missing
-        found = self._index.find_chunks(chunks[number].hash for number in missing)
+        found = self._index.find_chunks([chunks[number].hash for number in missing])
         taking = LocalCopier(self._batch)
         if found:
             yield from self._copy_small(chunks, {one: found.get(chunks[one].hash, []) for one in missing})
@@ -219,6 +230,8 @@ class Preparation:
         common = {one for one in common if not other.awaits(theirs[one])}
         taking = LocalCopier(self._batch)
         for file in other.files.values() if common else ():
+            if len(file.chunks) == CHUNK_RECORD and file.chunks[:-4] not in common:
+                continue
             wanted, offset = [], 0
             for chunk, times in file.entry.chunk_runs():
                 if chunk.hash in common and self._batch.awaits(ours[chunk.hash]):
