@@ -6,7 +6,7 @@ from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from itertools import chain, compress
 from typing import TypeAlias, cast, overload
 
-from l2sync.native import inspect_entries
+from l2sync.native.batch_loops import inspect_entries
 
 from .codec import pack_entry, unpack_entry
 from .entry import FILE, Entry

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator
 from functools import lru_cache
 from typing import NewType
 
-from l2sync.native import by_directory
+from l2sync.native.batch_loops import by_directory
 
 TreePath = NewType("TreePath", bytes)
 """A path below a tree's root: relative, and without an empty, ``.`` or ``..`` component. ``b""`` is the root itself."""

@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from blake3 import blake3
 
-from l2sync.native import by_directory
+from l2sync.native.batch_loops import by_directory
 
 from .codec import pack_entry
 from .compact.block import Children, Row, each_bucket, name_hash

@@ -41,22 +41,12 @@ else:
 
 DATA_PATH = "compiled" if SLOW_REASON is None else "python"
 
-bucket_digests = _chosen.bucket_digests
-by_directory = _chosen.by_directory
-expand_records = _chosen.expand_records
-hash_each = _chosen.hash_each
-highest_counters = _chosen.highest_counters
-inspect_entries = _chosen.inspect_entries
 interpolate = _chosen.interpolate
 lstat_signatures = _chosen.lstat_signatures
-make_records = _chosen.make_records
 open_symbols = _chosen.open_symbols
-read_directory = _chosen.read_directory
-read_files = _chosen.read_files
 read_signatures = _chosen.read_signatures
 receive_frames = _chosen.receive_frames
 rename_files = _chosen.rename_files
-scan_files = _chosen.scan_files
 seal_symbols = _chosen.seal_symbols
 send_frames = _chosen.send_frames
 write_files = _chosen.write_files
@@ -66,23 +56,13 @@ __all__ = [
     "SLOW_REASON",
     "Buffer",
     "FrameRun",
-    "bucket_digests",
-    "by_directory",
-    "expand_records",
     "gather",
-    "hash_each",
-    "highest_counters",
-    "inspect_entries",
     "interpolate",
     "lstat_signatures",
-    "make_records",
     "open_symbols",
-    "read_directory",
-    "read_files",
     "read_signatures",
     "receive_frames",
     "rename_files",
-    "scan_files",
     "seal_symbols",
     "send_frames",
     "write_files",

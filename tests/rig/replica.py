@@ -11,7 +11,7 @@ import msgspec
 
 from l2sync.modtree import Chunk, Entry, ModTree, Observation, Target, TreePath, fault, pack_entry, to_entry
 from l2sync.modtree.packed_entries import PackedEntries, PackedTargets
-from l2sync.native import inspect_entries
+from l2sync.native.batch_loops import inspect_entries
 from l2sync.store import CommitResult, TreeOptions, TreeStore
 
 _numbers = itertools.count(1)

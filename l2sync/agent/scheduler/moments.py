@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 
 from l2sync.modtree import ROOT, Kind, Observation, TreePath, ancestors, parent
 from l2sync.modtree.order import Change, Moment
-from l2sync.native import by_directory
+from l2sync.native.batch_loops import by_directory
 from l2sync.store import Naming, ScanResult
 
 from .records import NameEvent, Record

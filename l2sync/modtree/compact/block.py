@@ -11,7 +11,7 @@ from typing import TypeAlias, cast
 
 from blake3 import blake3
 
-from l2sync.native import bucket_digests
+from l2sync.native.batch_loops import bucket_digests
 
 from .sorted_block import DIGEST, NO_ENTRY, SortedBlock
 
@@ -41,7 +41,7 @@ def name_hash(child: bytes) -> bytes:
 
 
 def each_bucket(buckets: bytes) -> dict[int, bytes]:
-    """The digests in a result of `native.bucket_digests`, by the buckets' numbers."""
+    """The digests in a result of `entries_twin.bucket_digests`, by the buckets' numbers."""
     return dict(struct.iter_unpack(f"B{DIGEST}s", buckets))
 
 
@@ -100,7 +100,7 @@ class Block:
         self.records += records
 
     def bucket_digests(self, deeper: Iterable[bytes], subtree_digest: Callable[[bytes], bytes]) -> bytes:
-        """See `native.bucket_digests`. ``deeper``: the children of this block that have something below them."""
+        """See `entries_twin.bucket_digests`. ``deeper``: the children of this block that have something below them."""
         digests = self._digests.copy()
         for name in deeper:
             at = self.find(name) * DIGEST
@@ -264,7 +264,7 @@ class Children:
         return chain.from_iterable(block.rows() for block in self._blocks())
 
     def buckets(self, subtree_digest: Callable[[bytes], bytes]) -> bytes:
-        """The buckets of the directory, as `native.bucket_digests` returns them.
+        """The buckets of the directory, as `entries_twin.bucket_digests` returns them.
 
         ``subtree_digest`` gives the digest of a child in `deeper`.
         """

@@ -17,7 +17,7 @@ from l2sync.modtree.entry import CHUNK_RECORD, CONTENT_NAME, DELETED_NAME, TOMBS
 from l2sync.modtree.packed_entries import Item
 from l2sync.modtree.paths import TreePath
 from l2sync.modtree.version import VersionVector
-from l2sync.native import expand_records, make_records
+from l2sync.native.batch_loops import expand_records, make_records
 from l2sync.native.entries_twin import Run
 
 from .packed import compact, expand
@@ -95,7 +95,7 @@ class Records:
         self._common = self._numbers.common
 
     def make_plain(self, packed: Iterable[bytes]) -> tuple[list[Run], int, list[bytes]]:
-        """See `native.make_records`."""
+        """See `entries_twin.make_records`."""
         return make_records(packed, self._numbers)
 
     def items(self, paths: list[TreePath], records: list[bytes]) -> list[Item]:

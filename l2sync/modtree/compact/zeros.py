@@ -13,7 +13,7 @@ from blake3 import blake3
 
 from l2sync.modtree.chunk_lengths import MOST_CHUNK, SHORTEST_CHUNK
 from l2sync.modtree.entry import Chunk
-from l2sync.native import hash_each
+from l2sync.native.batch_loops import hash_each
 
 PIECE = 1 << 20
 """The bytes that are hashed together. If one block is written into a hole, each node has to hash so many bytes."""

@@ -12,7 +12,7 @@ from l2sync.cluster import Event, Outworn, Peer, PeerOffline
 from l2sync.modtree import Entry
 from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.modtree.replicas import lineage
-from l2sync.native import highest_counters
+from l2sync.native.batch_loops import highest_counters
 from l2sync.node.api import Persist, ReplaceReplicaId
 from l2sync.node.api.effects import RecordLastFinal
 from l2sync.node.base.component import Component

@@ -8,7 +8,7 @@ from typing import Any, NamedTuple, TypeAlias
 from l2sync.modtree import Entry, Kind, TreePath, only_time
 from l2sync.modtree.entry import host_of
 from l2sync.modtree.packed_entries import PackedEntries
-from l2sync.native import inspect_entries
+from l2sync.native.batch_loops import inspect_entries
 
 Pairs: TypeAlias = Sequence[tuple[Entry, Entry | None]]
 """New entries, each with the entry that its path had before."""

@@ -11,7 +11,8 @@ from itertools import islice
 
 from l2sync.modtree import Entry, Kind, TreePath, has_copy_name, split_path
 from l2sync.modtree.packed_entries import Item, PackedEntries, as_entry
-from l2sync.native import by_directory, read_signatures, rename_files
+from l2sync.native import read_signatures, rename_files
+from l2sync.native.batch_loops import by_directory
 from l2sync.store.fs import selinux
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.stat import has_attributes, is_signature_of

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from itertools import islice
 
 from l2sync.modtree import TreePath
-from l2sync.native import by_directory, read_files
+from l2sync.native.batch_loops import by_directory, read_files
 
 from .open_directories import Directories
 

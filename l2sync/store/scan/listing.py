@@ -24,7 +24,7 @@ from l2sync.modtree import (
     leads_to_private,
     split_path,
 )
-from l2sync.native import read_directory
+from l2sync.native.batch_loops import read_directory
 from l2sync.store.fs.copy_area import has_child, holder_of_copy, open_folder
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.openat import DIRECTORY, Swapped

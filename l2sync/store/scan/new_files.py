@@ -9,7 +9,7 @@ from __future__ import annotations
 import time
 
 from l2sync.modtree import Kind, Observation, TreePath
-from l2sync.native import scan_files
+from l2sync.native.batch_loops import scan_files
 from l2sync.store.fs.timestamp_granularity import start_of_tick
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.fs.writers import current_test

@@ -12,7 +12,8 @@ from collections.abc import Iterable, Mapping, Set
 from typing import NamedTuple
 
 from l2sync.modtree import Kind, TreePath, name, parent
-from l2sync.native import by_directory, lstat_signatures
+from l2sync.native import lstat_signatures
+from l2sync.native.batch_loops import by_directory
 from l2sync.store.fs.copy_area import open_folder
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.stat import signature

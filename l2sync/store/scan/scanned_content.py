@@ -7,7 +7,7 @@ from collections import deque
 from collections.abc import Mapping
 
 MAX_BYTES = 64 << 20
-_LIFETIME = 5_000_000_000
+LIFETIME = 5_000_000_000
 """After so long (ns) without a scan or a request, no peer is taking the content."""
 _EACH = 200
 """Bytes of memory that a file takes besides its content."""
@@ -41,5 +41,5 @@ class ScannedContent:
 
     def expire(self) -> None:
         """Free everything if none of it has been used for a while."""
-        if not 0 <= time.monotonic_ns() - self._used_at < _LIFETIME:
+        if not 0 <= time.monotonic_ns() - self._used_at < LIFETIME:
             self._content, self._added, self._size = {}, deque(), 0

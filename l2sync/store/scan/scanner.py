@@ -19,7 +19,8 @@ from l2sync.modtree import (
     has_copy_name,
     parent,
 )
-from l2sync.native import by_directory, lstat_signatures
+from l2sync.native import lstat_signatures
+from l2sync.native.batch_loops import by_directory
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import Swapped
 from l2sync.store.fs.stat import SPECIAL, Owned, kind_of, owned, signature, signed_inode

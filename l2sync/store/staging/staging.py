@@ -15,7 +15,8 @@ from typing import NamedTuple, TypeAlias
 from l2sync.modtree import CHUNK_RECORD, SHORTEST_CHUNK, Entry, TreePath
 from l2sync.modtree.codec import packed_attributes
 from l2sync.modtree.packed_entries import Item, PackedEntries, as_entry
-from l2sync.native import hash_each, write_files
+from l2sync.native import write_files
+from l2sync.native.batch_loops import hash_each
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.file_handle import give_open, set_time
 from l2sync.store.fs.openat import DIRECTORY, rewound, start_writeback, sync_file_system

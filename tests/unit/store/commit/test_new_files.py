@@ -9,11 +9,12 @@ from pathlib import Path
 
 import pytest
 
-from l2sync.modtree import TreePath
+from l2sync.modtree import TreePath, packed_entries
+from l2sync.modtree.packed_entries import PackedTargets
 from l2sync.store.commit import applier, new_files
 from l2sync.store.fs.stat import signature
 from l2sync.store.staging import staging
-from tests.rig.replica import Replica, chunk_table, differences
+from tests.rig.replica import Replica, as_on_the_wire, chunk_table, differences
 from tests.unit.store.exchanges import amid_the_commit, exchange
 
 Pair = tuple[Replica, Replica]
@@ -131,3 +132,16 @@ def test_a_file_that_is_replaced_before_it_is_recorded_gets_no_signature(
     b.commit(*stage(b, a, a.scan()))
     assert b.store.index.row(TreePath(b"d/f3")).signature == b""
     assert TreePath(b"d/f3") in [seen.path for seen in b.store.look_at([TreePath(b"d")])[0]]
+
+
+def test_packed_files_are_never_unpacked(pair: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
+    a, b = pair
+    fill(a.root / "d")
+    entries = a.scan()
+    key, _ = stage(b, a, entries)
+    batch = as_on_the_wire(entries)
+    targets = PackedTargets(map(b.target, batch.exceptions), batch.packed())
+    monkeypatch.setattr(packed_entries, "unpack_entry", None)
+    result = b.store.commit(key, targets)
+    assert len(result.applied) == len(entries) and len(targets.created) == MANY
+    assert differences(a, b) == []

@@ -162,11 +162,11 @@ def test_a_crash_in_a_directory_that_stat_does_not_know_costs_no_index(
     os.utime(a.root / "d", ns=(before, before))
     key, entries = b.stage(a, a.scan())
 
-    def die(self: applier.Applier) -> None:
+    def die(*_: object) -> None:
         raise KeyboardInterrupt
 
     with monkeypatch.context() as patch, pytest.raises(KeyboardInterrupt):
-        patch.setattr(applier.Applier, "_refresh", die)
+        patch.setattr(applier, "signatures_of", die)
         b.commit(key, entries)
     b.reopen()
     assert TreePath(b"d/f") in b.entries and os.stat(b.root / "d").st_mtime_ns == before

@@ -47,12 +47,13 @@ def test_a_file_waits_for_its_close(a: Replica) -> None:
 def test_a_file_that_changes_meanwhile_is_read_again(a: Replica, monkeypatch: pytest.MonkeyPatch) -> None:
     (a.root / "f").write_bytes(b"old")
 
-    def rewrite(fd: int) -> list[str]:
-        (a.root / "f").write_bytes(b"longer")
+    def rewrite(file: int | bytes) -> list[str]:
+        if os.path.samestat(os.stat(file), (a.root / "f").stat()) and (a.root / "f").read_bytes() == b"old":
+            (a.root / "f").write_bytes(b"longer")
         return []
 
     monkeypatch.setattr(new_files, "scan_files", files_twin.scan_files)
-    monkeypatch.setattr(files_twin, "_xattr_names", rewrite)
+    monkeypatch.setattr(os, "listxattr", rewrite)
     entry = files(a.scan())[b"f"]
     assert (entry.size, entry.only_hash) == (6, chunk_hash(b"longer"))
 
@@ -83,6 +84,6 @@ def test_content_that_nobody_asks_for_is_freed(a: Replica, monkeypatch: pytest.M
     wanted = scan_and_remove(a, 2)
     a.store.health()
     assert a.store.read_chunks(wanted[:1]) == [(0, b"%1000d" % 0)]
-    monkeypatch.setattr(scanned_content, "_LIFETIME", 0)
+    monkeypatch.setattr(scanned_content, "LIFETIME", 0)
     a.store.health()
     assert a.store.read_chunks(wanted[1:]) == [(1, None)]

@@ -1,0 +1,19 @@
+"""The loops over batches of entries and files (decision 144): compiled, or their twins, as the package has chosen."""
+
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from . import twin as _chosen
+else:
+    from . import _chosen
+
+bucket_digests = _chosen.bucket_digests
+by_directory = _chosen.by_directory
+expand_records = _chosen.expand_records
+hash_each = _chosen.hash_each
+highest_counters = _chosen.highest_counters
+inspect_entries = _chosen.inspect_entries
+make_records = _chosen.make_records
+read_directory = _chosen.read_directory
+read_files = _chosen.read_files
+scan_files = _chosen.scan_files
