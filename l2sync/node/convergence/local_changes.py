@@ -25,8 +25,6 @@ from .digest_announcer import DigestAnnouncer
 from .tree_join import TreeJoin
 
 _VERSIONS_AT_ONCE = 1000
-_MAX_PAUSE = SECOND
-"""ns for which a scan in parts waits for its changes to be sent. A stalled receiver must not stall it."""
 _PATIENCE = 5 * SECOND
 """ns for which a first scan waits to learn which other nodes have the tree."""
 
@@ -62,8 +60,6 @@ class LocalChanges(Component):
         self._digest_announcer = digest_announcer
         self._tree_join = tree_join
         self._authors = PerTree(lambda _: _Author())
-        self._paced_until: dict[str, int] = {}
-        """By tree: when the scan that waits goes on at the latest (ns)."""
 
     def busy(self, shared: SharedTree) -> bool:
         """Whether a local change has no version yet, or was not sent."""
@@ -71,7 +67,6 @@ class LocalChanges(Component):
 
     def handle_timer(self, now: int) -> None:
         """Make versions of the next changes, and have unreadable files scanned again."""
-        self.settle(now)
         for shared in self.ctx.trees.values():
             if shared.found:
                 self.go_on(shared, now)
@@ -81,7 +76,7 @@ class LocalChanges(Component):
 
     def next_deadline(self) -> int | None:
         """When to go on (ns); None if all changes have versions and all files can be read."""
-        times: list[int | None] = [*self._paced_until.values()]
+        times: list[int | None] = []
         for shared in self.ctx.trees.values():
             if shared.found:
                 author = self._authors[shared]
@@ -214,22 +209,7 @@ class LocalChanges(Component):
             shared.rewritten = {path for path in shared.rewritten if path in shared.local_only.known}
         if shared.initial_scan is InitialScan.REPORTED:
             shared.initial_scan = INITIAL_SCAN.enter(shared.initial_scan, InitialScan.DONE)
-        self._continue_scan(shared, now)
-
-    def settle(self, now: int) -> None:
-        """Go on with the scans that have waited for batches to leave."""
-        for name in list(self._paced_until):
-            self._continue_scan(self.ctx.trees[name], now)
-
-    def _continue_scan(self, shared: SharedTree, now: int) -> None:
-        """Ask for a scan's next part, once most of the last one is sent: the disk keeps only so much content."""
-        is_due = shared.scan_parts is ScanParts.REPORTED and not shared.found
-        is_ahead = is_due and shared.scanned and len(shared.unsent.named) > self.ctx.settings.batch_entries
-        is_ahead = is_ahead and any(self.ctx.sharing(shared))
-        if is_ahead and now < self._paced_until.setdefault(shared.name, now + _MAX_PAUSE):
-            return
-        self._paced_until.pop(shared.name, None)
-        if is_due:
+        if shared.scan_parts is ScanParts.REPORTED:
             shared.scan_parts = SCAN_PARTS.enter(shared.scan_parts, ScanParts.SCANNING)
             self.ctx.emit(ContinueScan(shared.name))
 
