@@ -175,10 +175,13 @@ static int stat_child(const struct call *call, struct item *file) {
     return !fstatat(call->directory, file->name, &file->status, AT_SYMLINK_NOFOLLOW);
 }
 
+static int open_beneath(const struct call *call, const struct item *file, int flags) {
+    struct open_how how = {.flags = flags, .resolve = RESOLVE_BENEATH | RESOLVE_NO_SYMLINKS | RESOLVE_NO_XDEV};
+    return syscall(SYS_openat2, call->directory, file->name, &how, sizeof how);
+}
+
 static int stat_beneath(const struct call *call, struct item *file) {
-    struct open_how how = {.flags = O_PATH | O_NOFOLLOW | O_CLOEXEC,
-                           .resolve = RESOLVE_BENEATH | RESOLVE_NO_SYMLINKS | RESOLVE_NO_XDEV};
-    int fd = syscall(SYS_openat2, call->directory, file->name, &how, sizeof how);
+    int fd = open_beneath(call, file, O_PATH | O_NOFOLLOW | O_CLOEXEC);
     if (fd < 0) return 0;
     int done = !fstat(fd, &file->status);
     close(fd);
@@ -289,7 +292,7 @@ static int scan_file(const struct call *call, struct item *file) {
         status->st_size > MAX_SMALL_FILE || status->st_mtim.tv_sec < 0 || status->st_mtim.tv_sec >= MAX_SECONDS ||
         is_since(status->st_ctim, call->young_ns))
         return 0;
-    int fd = openat(call->directory, file->name, READ | O_NOATIME);
+    int fd = open_beneath(call, file, READ | O_NOATIME);
     if (fd < 0) return 0;
     int done = is_unchanged(fd, status) &&
                (!is_since(status->st_mtim, call->recent_ns) || (call->leases && gets_lease(fd))) &&

@@ -37,9 +37,6 @@ _CREATE = os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
 _RENAME_NOREPLACE = 1
 _OPENAT2 = 437
 _RESOLVE_NO_XDEV, _RESOLVE_NO_SYMLINKS, _RESOLVE_BENEATH = 0x01, 0x04, 0x08
-_HOW = struct.pack(
-    "=QQQ", os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC, 0, _RESOLVE_NO_XDEV | _RESOLVE_NO_SYMLINKS | _RESOLVE_BENEATH
-)
 _SIGNATURE = struct.Struct(">QQqIqIIII")
 _SECOND = 1_000_000_000
 
@@ -140,10 +137,16 @@ def lstat_signatures(directory: int, names: Sequence[bytes]) -> list[bytes]:
     return [_read_signature(directory, name, crossing=True) for name in names]
 
 
-def _stat_beneath(directory: int, name: bytes) -> os.stat_result:
-    fd = _libc.syscall(_OPENAT2, directory, name, _HOW, len(_HOW))
+def _open_beneath(directory: int, name: bytes, flags: int) -> int:
+    how = struct.pack("=QQQ", flags, 0, _RESOLVE_NO_XDEV | _RESOLVE_NO_SYMLINKS | _RESOLVE_BENEATH)
+    fd: int = _libc.syscall(_OPENAT2, directory, name, how, len(how))
     if fd < 0:
         raise OSError
+    return fd
+
+
+def _stat_beneath(directory: int, name: bytes) -> os.stat_result:
+    fd = _open_beneath(directory, name, os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC)
     try:
         return os.fstat(fd)
     finally:
@@ -188,8 +191,10 @@ def scan_files(
 ) -> list[ScannedFile | None]:
     """Read and hash small regular files with one name. None for any other, and for one that changes meanwhile.
 
-    None also for a file whose ctime is ``young_ns`` or later, or that has any extended attribute but ``label``. One
-    whose mtime is ``recent_ns`` or later is read only if ``leases`` is set, and a lease shows that it has no writer.
+    None also for a mounted file, one whose ctime is ``young_ns`` or later, or one with any extended attribute but
+    ``label``.
+
+    One whose mtime is ``recent_ns`` or later is read only if ``leases`` is set, and a lease shows no writer.
     """
     for name in names:
         _check_name(name)
@@ -208,7 +213,7 @@ def scan_files(
 
 
 def _scan_file(directory: int, name: bytes, status: os.stat_result, lease: bool, label: bytes) -> ScannedFile | None:
-    fd, signed, size = os.open(name, _READ | os.O_NOATIME, dir_fd=directory), _signature(status), status.st_size
+    fd, signed, size = _open_beneath(directory, name, _READ | os.O_NOATIME), _signature(status), status.st_size
     try:
         if (opened := os.fstat(fd)).st_dev != status.st_dev or _signature(opened) != signed:
             return None

@@ -19,7 +19,7 @@ from l2sync.modtree import (
     has_copy_name,
     parent,
 )
-from l2sync.native import lstat_signatures
+from l2sync.native import lstat_signatures, read_signatures
 from l2sync.native.batch_loops import by_directory
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import Swapped
@@ -144,7 +144,8 @@ class Scanner:
                 self._scan_named(path, directories)
                 if (above := parent(path)) in self._reached and len(names := siblings.pop(above, [])) > 1:
                     with suppress(OSError):  # each of them meets the same error, and reports it
-                        self._compare_files(above, directories.get(above), [(name, False) for name in names])
+                        files = [(name, False) for name in names]
+                        self._compare_files(above, directories.get(above), files, read_signatures)
             elif self._is_unlisted(path):
                 self._look_into(path, path in self._known, self._directories[path])
         self._search_opened()
@@ -347,7 +348,7 @@ class Scanner:
         self._index_empty_here = self._nothing_known_in(path)
         names = self._listing.names(path, fd) if directory.names is None else directory.names
         while listed := self._next(names):
-            some = list(self._listing.children(path, fd, iter(self._compare_files(path, fd, listed))))
+            some = list(self._listing.children(path, fd, iter(self._compare_files(path, fd, listed, lstat_signatures))))
             self._read_ahead([child for child, _ in some])
             for child, status in some:
                 if child not in self._visited:
@@ -362,14 +363,19 @@ class Scanner:
                 waiting.append(directory._replace(names=directory.names or iter(list(names))))
                 return
 
-    def _compare_files(self, path: TreePath, fd: int, names: list[tuple[bytes, bool]]) -> list[tuple[bytes, bool]]:
-        """Compare the unchanged and the new small files among an open directory's children. Returns all others."""
+    def _compare_files(
+        self, path: TreePath, fd: int, names: list[tuple[bytes, bool]], sign: Callable[[int, list[bytes]], list[bytes]]
+    ) -> list[tuple[bytes, bool]]:
+        """Compare the unchanged and the new small files among an open directory's children. Returns all others.
+
+        ``sign`` reads signatures. It may ask mounted file systems only if the mounts have just been read.
+        """
         options, files = self._options, self._listing.ordinary_files(path, names)
         for special in filter(None, (self._visited, options.told, options.ahead, options.deferred)):
             files = {child: name for child, name in files.items() if child not in special}
         done, new = list[TreePath](), files
         if files and not self._index_empty_here:
-            signatures = zip(files, lstat_signatures(fd, list(files.values())), strict=True)
+            signatures = zip(files, sign(fd, list(files.values())), strict=True)
             present = {child: sig for child, sig in signatures if signed_inode(sig)}
             known = self._known if self._whole_tree_lookup is None else self._whole_tree_lookup(list(present))
             done = [child for child, sig in present.items() if known.get(child) == sig]
