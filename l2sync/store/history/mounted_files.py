@@ -74,6 +74,8 @@ class MountedFiles:
         self._index = index
         self._linked: dict[tuple[int, int], TreePath] = {}
         """The replaced files that may have other names in the tree: the path that was mounted, by inode."""
+        self._unscanned: set[tuple[int, int]] = set()
+        """The inodes of `unreported`. They are checked until the index has them as they are."""
         self._mounted: dict[int, _Mounted] = {}
         """By the mount's id."""
         self._table: tuple[BindMount, ...] | None = None
@@ -105,14 +107,15 @@ class MountedFiles:
         """Set `notices`, and remove replaced files that are no longer mounted, and unchanged. Never raises OSError."""
         self._refresh(beneath, directories_too=True)
         notices = {_notice(one) for one in self._mounted.values() if one.is_replaced or not one.is_directory}
-        before = self._linked
+        before = self._linked.keys() | self._unscanned
         self._linked = {one.inode: one.path for one in self._mounted.values() if one.inode and one.is_replaced}
         for system in beneath.systems:
             if self._has_holders.get(system, True):
                 with contextlib.suppress(OSError):
                     notices.update(self._check_holders(beneath, system))
-        names = (one for inode in before | self._linked for one in self._names_in_tree(beneath, inode).items())
-        self.unreported = frozenset(path for path, is_changed in names if is_changed)
+        names = {inode: self._names_in_tree(beneath, inode) for inode in before | self._linked.keys()}
+        self._unscanned = {inode for inode, changed in names.items() if any(changed.values())}
+        self.unreported = frozenset(path for changed in names.values() for path in changed if changed[path])
         self.notices = tuple(sorted(notices, key=lambda one: (not one.is_fault, one)))
 
     def _names_in_tree(self, beneath: Beneath, inode: tuple[int, int]) -> dict[TreePath, bool]:

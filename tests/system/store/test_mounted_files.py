@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from l2sync.base.time_units import DAY
+from l2sync.store.scan import scanner
 from l2sync.store.tree_store import mount_notices, written_through_mounts
 
 pytestmark = pytest.mark.root
@@ -146,8 +147,11 @@ def test_a_write_that_reaches_the_remaining_name_is_scanned(pair, linked, tmp_pa
         if not ends:
             notices(b)
             assert written_through_mounts(b.store) == {linked.encode()}
-    assert notices(b) == [] and not any((b.root / ".l2sync/aside").iterdir())
-    assert written_through_mounts(b.store) == {linked.encode()}
+    for _ in range(4):
+        assert notices(b) == [] and not any((b.root / ".l2sync/aside").iterdir())
+        assert written_through_mounts(b.store) == {linked.encode()}
+    b.scan()
+    assert notices(b) == [] and written_through_mounts(b.store) == set()
 
 
 def test_the_remaining_name_is_replaced_later(pair, linked, tmp_path):
@@ -163,3 +167,21 @@ def test_the_remaining_name_is_replaced_later(pair, linked, tmp_path):
     ((fault, _),) = notices(b)
     assert (b.root / fault.rpartition("merge and remove ")[2]).read_text() == "of the container"
     assert {(b.root / one.place.decode()).read_text() for one in b.store.history.versions()} <= {"first"}
+
+
+def test_a_file_that_is_mounted_during_a_scan_is_not_read(replica, tmp_path, monkeypatch):
+    a, real = replica("a"), scanner.Scanner.compare
+    a.scan()
+    for path in (a.root / "x", a.root / "y", tmp_path / "outside"):
+        path.write_text(path.name)
+
+    def compare(self, path, *more):
+        if path == b"x":
+            subprocess.run(["mount", "--bind", tmp_path / "outside", a.root / "y"], check=True)
+        real(self, path, *more)
+
+    monkeypatch.setattr(scanner.Scanner, "compare", compare)
+    try:
+        assert [entry.path for entry in a.scan(b"x", b"y")] == [b"", b"x"]
+    finally:
+        subprocess.run(["umount", a.root / "y"], check=True)
