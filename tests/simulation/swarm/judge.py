@@ -137,8 +137,12 @@ def _replaced_as_the_clusters(world: World, path: TreePath, thing: Thing) -> boo
     found = [one for one in equal if one.dot not in replaced]
     if not found:  # a held deletion is made when its hold ends, and includes what was merged meanwhile
         merged = [one for one in log.indexed.get(path, ()) if one.dot in replaced]
-        unjoined = (one for one in equal if one.dot in world.ledger.unjoined)
-        return any(other.dot != one.dot and _saw(other, one) for one in unjoined for other in merged)
+        found = [one for one in equal if one.dot in world.ledger.unjoined]
+        return bool(found) and all(
+            any(other.dot != one.dot and _saw(other, one) for other in merged)
+            and any(other.deleted and _saw(other, one) for other in versions)
+            for one in found
+        )
     return all(
         one.dot in world.ledger.unjoined
         and any(merged.dot in replaced and _saw(merged, one) for merged in log.indexed[path])

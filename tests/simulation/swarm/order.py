@@ -101,7 +101,8 @@ def _closes_first(host: Host, event: api.Committed, pointer: Entry) -> bool:
     if stages is None:
         return False
     copies = frozenset().union(*stages.conflict_copies.values())
-    content = (one.path for one in batch.relevant if not one.deleted and not one.is_pointer)
+    also_gives = pointer.mode & ~before.mode or (pointer.uid, pointer.gid) != (before.uid, before.gid)
+    content = (one.path for one in batch.relevant if also_gives and not one.deleted and not one.is_pointer)
     return any(pointer.path in ancestors(path) for path in (*copies, *content))
 
 

@@ -379,16 +379,17 @@ class _Schedule:
         ]
 
     def _destroyed_its_replacement(self, path: str) -> bool:
-        """Whether he has exchanged a file with one that the commit replaces, and then destroyed the new version.
+        """Whether he has exchanged a file with one that the commit replaces, back again, and then destroyed it.
 
-        That stood in its place until the agent could undo the exchange. Without the agent, he had destroyed the file.
+        What he got back was the new version. Without the agent, he had destroyed the file itself.
         """
         done = [act for act in self.result.acts if not act.error]
         for other, new in self.change.shall.items():
             texts = (f"exchanges {path} with {other}", f"exchanges {other} with {path}")
-            exchanged = min((act.after for act in done if act.text in texts), default=None)
-            is_new = new.head and other in self.was and new.head != self.was[other].head
-            if is_new and exchanged is not None and any(a.spoiled == new.head and a.after > exchanged for a in done):
+            back = [act.after for act in done if act.text.removesuffix(" again") in texts][1:]
+            spoils = [act for act in done if new.head and act.spoiled == new.head and path in act.text.split()]
+            is_new = other in self.was and new.head != self.was[other].head
+            if is_new and any(moved <= act.after for moved in back for act in spoils):
                 return True
         return False
 
