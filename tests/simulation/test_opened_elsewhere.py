@@ -63,12 +63,16 @@ def remove(secret, how):
 @pytest.fixture
 def missed(monkeypatch):
     """Names of which no node takes the opener's later versions, as if they were still in its queue."""
-    names, news = set(), entry_filter.is_news
+    names, news, unpack = set(), entry_filter.is_news, entry_filter.unpacking_known
 
     def is_missed(entry):
         is_secret = entry.size == len(SECRET) + 1 and entry.mode == 0o644 and not entry.deleted
         return entry.path.rpartition(b"/")[2] in names and not is_secret
 
+    def unpack_missed(tree, entries):  # a packed entry is news without a call
+        return unpack(tree, entries).unpacking([is_missed(entry) for entry in entries])
+
+    monkeypatch.setattr(entry_filter, "unpacking_known", unpack_missed)
     monkeypatch.setattr(entry_filter, "is_news", lambda mine, entry: not is_missed(entry) and news(mine, entry))
     return names
 
@@ -161,8 +165,8 @@ def test_an_overtaken_chmod_that_another_host_relays_is_not_undone(world, monkey
 
     def relayed_first(ctx, batch, now):
         choose(ctx, batch, now)
-        others = tuple(entry for entry in batch.relevant if entry.path != b"closed/report")
-        if others != batch.relevant and batch.closed:
+        others = batch.relevant.without({b"closed/report"})
+        if len(others) < len(batch.relevant) and batch.closed:
             relayed.append(batch)
         else:
             batch.relevant = others
