@@ -98,7 +98,8 @@ class CommitDirectories:
         If it becomes root's, the owner changes now, since the old owner could change the mode. So does the group,
         unless that gives its members a right.
         """
-        status, entry = job.status, self._beneath.system(job.path).xattrs.shown(job.entry)
+        xattrs = self._beneath.system(job.path).xattrs
+        status, entry = job.status, xattrs.shown(job.entry)
         assert status is not None, "what is judged to stand was seen"
         mode, uid, gid = owner_of(status)
         kept = narrowed(mode, entry.mode, (uid, gid) != (entry.uid, entry.gid))
@@ -119,6 +120,9 @@ class CommitDirectories:
         if owner_of(os.fstat(directory)) != owner_of(status):
             raise Raced
         restrict(directory, now.mode, None if (now.uid, now.gid) == (uid, gid) else (now.uid, now.gid))
+        if now.uid != uid:  # until now, the old owner could change the mode and the list
+            is_final = Access.read(directory, xattrs).acl == dict(xattrs.kept(entry.xattrs)).get(ACCESS_ACL, b"")
+            os.chmod(directory, now.mode if is_final else now.mode & ~stat.S_IRWXG)
         job.narrowed = os.fstat(directory)
 
     def finish(self, job: Job, check: Callable[[], None]) -> bool:

@@ -97,9 +97,9 @@ def give(directory, uid, gid, mode, acl=None):
         subprocess.run(["setfacl", "-m", acl, directory], check=True)
 
 
-def reads(root, user, groups=()):
-    """Whether the kernel lets a user read D/S/f."""
-    command = ["/bin/cat", "D/S/f"]
+def reads(root, user, groups=(), path="D/S/f"):
+    """Whether the kernel lets a user read a file."""
+    command = ["/bin/cat", path]
     return not subprocess.run(
         command, cwd=root, user=user, group=user, extra_groups=groups, capture_output=True, check=False
     ).returncode
@@ -370,3 +370,26 @@ def test_a_file_that_was_only_staged_prevents_no_undo(pair, monkeypatch):
         b.commit(key, [one for one in entries if one.path == b"D"])
     b.reopen()
     assert not b.scan()
+
+
+@pytest.mark.parametrize(("mode", "acl"), [(0o777, None), (0o750, f"u:{FORMER}:rx")])
+def test_the_former_owner_cannot_reopen_a_directory_that_becomes_roots(pair, monkeypatch, mode, acl):
+    a, b = with_permissions(pair, (FORMER, 0, 0o755), (0, 0, 0o755))
+    give(a.root / "D", 0, 0, 0o750)
+    (a.root / "D/new").write_text("secret")
+    directory, chown, finish, exposed = b.root / "D", os.chown, CommitDirectories.finish, []
+
+    def reopened_first(file, *owner, **options):
+        if isinstance(file, int) and os.path.samestat(os.fstat(file), directory.stat()):
+            give(directory, FORMER, 0, mode, acl)
+        chown(file, *owner, **options)
+
+    def watched(self, job, check):
+        exposed.append(reads(b.root, FORMER, path="D/new"))
+        return finish(self, job, check)
+
+    monkeypatch.setattr(os, "chown", reopened_first)
+    monkeypatch.setattr(CommitDirectories, "finish", watched)
+    result = b.mirror(a)
+    assert exposed and not any(exposed)
+    assert not result.failed and not result.changed and not differences(a, b)
