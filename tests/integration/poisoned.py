@@ -10,18 +10,29 @@ from typing import Any
 from l2sync.cli.main import main
 from l2sync.modtree import Entry, Observation
 from l2sync.node.tree.shared_tree import SharedTree
+from l2sync.store.scan import new_files
 from l2sync.store.scan.scanner import Scanner
 
-_compare, _observe = Scanner.compare, SharedTree.observe
+_compare, _scan_files, _observe = Scanner.compare, new_files.scan_files, SharedTree.observe
 
 
-def compare(self: Scanner, path: bytes, *arguments: Any) -> None:
+def fail_at(path: bytes) -> None:
     """Scanning fails at one file, and ends the process at another."""
     if path.endswith(b"kills"):
         os.kill(os.getpid(), signal.SIGKILL)
     if path.endswith(b"raises"):
         raise OverflowError("int too big to convert")
+
+
+def compare(self: Scanner, path: bytes, *arguments: Any) -> None:
+    fail_at(path)
     _compare(self, path, *arguments)
+
+
+def scan_files(directory: int, names: list[bytes], *arguments: Any) -> Any:
+    for name in names:
+        fail_at(name)
+    return _scan_files(directory, names, *arguments)
 
 
 def observe(self: SharedTree, observations: Iterable[Observation], *arguments: Any) -> list[Entry]:
@@ -34,5 +45,5 @@ def observe(self: SharedTree, observations: Iterable[Observation], *arguments: A
 
 
 if __name__ == "__main__":
-    Scanner.compare, SharedTree.observe = compare, observe
+    Scanner.compare, new_files.scan_files, SharedTree.observe = compare, scan_files, observe
     main()

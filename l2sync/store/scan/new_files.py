@@ -37,7 +37,10 @@ class NewFileReader:
         done = list[TreePath]()
         for at in range(0, len(paths), _AT_ONCE):
             some = paths[at : at + _AT_ONCE]
-            found = scan_files(directory, [files[path] for path in some], *self._conditions())
+            try:
+                found = scan_files(directory, [files[path] for path in some], *self._conditions())
+            except Exception:  # reading them one by one confines the error to its path, and reports it (decision 52)
+                continue
             read = [(path, one) for path, one in zip(some, found, strict=True) if one is not None]
             signed = {
                 path: (sig, Observation(path, _FILE, mode, uid, gid, mtime_ns, size, b"", 0, (), b"", chunks))
