@@ -12,6 +12,8 @@ from pathlib import Path
 import pytest
 
 from l2sync.modtree import TreePath
+from l2sync.native import files_twin
+from l2sync.store.fs import small_files
 from l2sync.store.staging import swap
 from tests.rig.replica import Replica
 
@@ -66,6 +68,8 @@ def test_a_known_file_that_cannot_be_read_any_more(pair: Pair, monkeypatch: pyte
     made = {entry.path: entry for entry in a.scan()}
     chunks = [(TreePath(path), made[TreePath(path)].chunk_list()[0]) for path in (b"bad", b"good")]
     wanted = [(number, path, 0, chunk.length, chunk.hash) for number, (path, chunk) in enumerate(chunks)]
+    a.reopen()  # or the content that the scan has kept would be sent
+    monkeypatch.setattr(small_files, "read_files", files_twin.read_files)  # the compiled loop doesn't call os.pread
     bad = (a.root / "bad").stat().st_ino
     monkeypatch.setattr(os, "pread", failing(errno.EIO, os.pread, lambda fd, *_: os.fstat(fd).st_ino == bad))
     assert a.store.read_chunks(wanted) == [(0, None), (1, b"good on a")]

@@ -26,7 +26,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.system]
 def sanitized(tmp_path_factory):
     """Runs Python in a copy of the project whose module is instrumented."""
     place = tmp_path_factory.mktemp("sanitized")
-    for name in ("l2sync", "tests/rig", "tests/unit/native"):
+    for name in ("l2sync", "tests/rig", "tests/unit/modtree", "tests/unit/native"):
         shutil.copytree(ROOT / name, place / name, ignore=shutil.ignore_patterns("*.so"))
     for name in ("setup.py", "setup.cfg", "pyproject.toml", "README.md"):
         shutil.copy(ROOT / name, place / name)
