@@ -122,7 +122,7 @@ class CommitDirectories:
         restrict(directory, now.mode, None if (now.uid, now.gid) == (uid, gid) else (now.uid, now.gid))
         if now.uid != uid:  # until now, the old owner could change the mode and the list
             is_final = Access.read(directory, xattrs).acl == dict(xattrs.kept(entry.xattrs)).get(ACCESS_ACL, b"")
-            os.chmod(directory, now.mode if is_final else now.mode & ~stat.S_IRWXG)
+            restrict(directory, now.mode if is_final else now.mode & ~stat.S_IRWXG, None)
         job.narrowed = os.fstat(directory)
 
     def finish(self, job: Job, check: Callable[[], None]) -> bool:
