@@ -102,8 +102,8 @@ class BatchComposer:
             for path, reason in left_out.items():
                 shared.path_failures.cannot_tell(path, reason, now)
             if entries := entries.without(left_out):
-                told = {entry.path: one for entry, one in some}
-                packed = [item if isinstance(item, bytes) else told[item.path] for item in entries.items]
+                by_path = {entry.path: one for entry, one in some}
+                packed = [item if isinstance(item, bytes) else by_path[item.path] for item in entries.items]
                 return self._batch_of(shared, entries, packed, over, fresh, lane)
         return None
 

@@ -56,18 +56,18 @@ def changes(pairs: Pairs) -> list[Change]:
     moved = _moves(pairs) if any(entry.deleted for entry in entries.exceptions) else {}
     sources, authors = set(moved.values()), inspect_entries(entries.items)[3]
     hosts = {author: host_of(author) for author in set(authors) - {None}}
-    told = []
+    found = []
     for entry, path, author, old in zip(entries.items, entries.paths, authors, before, strict=True):
         lived = old is not None and not old.deleted
         if isinstance(entry, bytes) or (entry.kind is not _TOMBSTONE and not lived):
             host, source = hosts[author] if isinstance(entry, bytes) else entry.host, moved.get(path)
-            told.append(_new(Change, (path, "added" if source is None else "moved", host, source)))
+            found.append(_new(Change, (path, "added" if source is None else "moved", host, source)))
         elif entry.kind is _TOMBSTONE:
             if lived and path not in sources:
-                told.append(Change(path, "deleted", entry.host))
+                found.append(Change(path, "deleted", entry.host))
         elif old is not None and not only_time(old, entry):
-            told.append(Change(path, "changed", entry.host))
-    return told
+            found.append(Change(path, "changed", entry.host))
+    return found
 
 
 def _moves(pairs: Pairs) -> dict[TreePath, TreePath]:

@@ -6,8 +6,10 @@ import time
 from collections import deque
 from collections.abc import Mapping
 
+from l2sync.base.time_units import SECOND
+
 MAX_BYTES = 64 << 20
-LIFETIME = 5_000_000_000
+LIFETIME = 5 * SECOND
 """After so long (ns) without a scan or a request, no peer is taking the content."""
 _EACH = 200
 """Bytes of memory that a file takes besides its content."""
