@@ -25,7 +25,7 @@ from .group_commit import absorb, group_of
 from .incoming_batch import IncomingBatch
 from .incoming_state import ONCE_COMPLETE, CommitState, ContentState
 from .merge_plan import is_news, make_plan
-from .obsolete_entries import merge_rule, set_obsolete_aside
+from .obsolete_entries import merge_rule, set_obsolete_aside, without_early_old_names
 from .opening_gate import OpeningGate
 from .orphans import release_orphans, without_orphans
 from .pointer_filter import CATCHING_UP, without_dangling_links, without_early_pointers
@@ -106,7 +106,7 @@ class BatchCommits:
             release_orphans(shared, entries, now)
             entries = without_orphans(batch, without_early_pointers(self.ctx, batch, entries), now)
             entries = without_held_paths(batch, without_dangling_links(batch, entries))
-            entries = self.opening_gate.admit(batch, entries, now)
+            entries = self.opening_gate.admit(batch, without_early_old_names(batch, entries), now)
             entries = PackedEntries.of(entries) + make_way(self.ctx, shared, entries, now)
             set_obsolete_aside(self.ctx, shared, entries, now)
             plan = make_plan(shared.tree, entries, shared.receives_only, merge_rule(shared, self.ctx.day(now)))

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 
-from l2sync.modtree import Entry, Kind, Resolution, TreePath, as_written
+from l2sync.modtree import Entry, Kind, Resolution, as_written
 from l2sync.modtree.generations import writes
 from l2sync.modtree.opened_directory import mark_of, root_mark_of
 from l2sync.modtree.packed_entries import PackedEntries
@@ -14,21 +14,36 @@ from l2sync.node.tree.first_merge import is_obsolete, merge_deferring
 from l2sync.node.tree.late_deletions import is_revoked, merge_stamped, stamped
 from l2sync.node.tree.shared_tree import SharedTree
 
+from .incoming_batch import IncomingBatch
+from .pointer_filter import CATCHING_UP, missing_paths
+
+
+def without_early_old_names(batch: IncomingBatch, entries: Sequence[Entry]) -> Sequence[Entry]:
+    """The entries without those that would move a renamed file's old name aside while a new name may be missing.
+
+    Those are added to ``batch.put_off``. A commit removes old names last, but `set_obsolete_aside` precedes it.
+    """
+    shared = batch.shared
+    old_names = [theirs.path for theirs in _superseding(shared, entries) if theirs.moved]
+    if not old_names:
+        return entries
+    coming = (one for one in entries if not one.deleted and one.kind is not Kind.DIR and not _stands(shared, one))
+    if not (any(coming) or missing_paths(batch, entries)):
+        return entries
+    batch.put_off.update(dict.fromkeys(old_names, CATCHING_UP))
+    return [entry for entry in entries if entry.path not in batch.put_off]
+
+
+def _stands(shared: SharedTree, theirs: Entry) -> bool:
+    return (mine := shared.tree.get(theirs.path)) is not None and mine.same_content(theirs)
+
 
 def set_obsolete_aside(ctx: Context, shared: SharedTree, entries: Iterable[Entry], now: int) -> None:
     """Move to `.l2sync/aside` what these entries, which are about to be committed, make obsolete.
 
     The paths leave the index without a deletion, so the cluster's entries are taken as they are.
     """
-    if shared.receives_only:
-        return
-    gone = list[TreePath]()
-    is_new = shared.first_merge is not None or _has_lost_state(shared)
-    known = PackedEntries.of(entries).exceptions  # this tree has nothing at the paths of the others
-    for theirs in known if is_new else (one for one in known if as_written(one).deleted):
-        mine = shared.tree.get(theirs.path)
-        if mine is not None and _goes_aside(shared, mine, theirs):
-            gone += shared.tree.paths(mine.path)
+    gone = [path for theirs in _superseding(shared, entries) for path in shared.tree.paths(theirs.path)]
     if not gone:
         return
     digests = shared.remove(gone)
@@ -37,6 +52,17 @@ def set_obsolete_aside(ctx: Context, shared: SharedTree, entries: Iterable[Entry
     if shared.stale_rejoin is not None:
         shared.stale_rejoin.extras.difference_update(digests)
     shared.changed_at = now
+
+
+def _superseding(shared: SharedTree, entries: Iterable[Entry]) -> list[Entry]:
+    """Those of another node's entries for which what stands at their paths goes aside."""
+    if shared.receives_only:
+        return []
+    is_new = shared.first_merge is not None or _has_lost_state(shared)
+    known = PackedEntries.of(entries).exceptions  # this tree has nothing at the paths of the others
+    candidates = known if is_new else (one for one in known if as_written(one).deleted)
+    pairs = ((shared.tree.get(theirs.path), theirs) for theirs in candidates)
+    return [theirs for mine, theirs in pairs if mine is not None and _goes_aside(shared, mine, theirs)]
 
 
 def _has_lost_state(shared: SharedTree) -> bool:
