@@ -20,7 +20,7 @@ from .hard_links import LinkedNames, Sighting
 from .open_files import LOG
 from .rewrite_limit import being_copied
 from .scan_options import ScanOptions
-from .scan_result import Deferral, Delay, ScanResult, met_logs
+from .scan_result import Deferral, Delay, met_logs
 
 MOST_LISTS = 256 << 20
 """Bytes of chunk lists that one scan may collect: those of 1 TB of files.
@@ -54,8 +54,6 @@ class ChangedPaths:
         self._links = LinkedNames(index, beneath)
         self.skipped: set[TreePath] = set()
         """Other names that are ignored or no files any more. They are left to the scans of their own changes."""
-        self._list_bytes = 0
-        """Bytes of the chunk lists that were collected."""
 
     def read(self, path: TreePath, kind: Kind, status: os.stat_result, directory: int, row: Row | None) -> None:
         """Read a path, unless it has to wait. Errors at the path are concluded, too. Raises sqlite3.Error.
@@ -75,7 +73,8 @@ class ChangedPaths:
             elif wait is not None:
                 self._conclusions.defer(path, wait, replaces=before is not None)
                 return
-        if kind is Kind.FILE and self._list_bytes > MOST_LISTS and status.st_size > _LARGE and not is_overdue:
+        is_full = self._conclusions.list_bytes > MOST_LISTS
+        if kind is Kind.FILE and is_full and status.st_size > _LARGE and not is_overdue:
             self._conclusions.defer(path, Deferral(Delay.PACED))
             return
         try:
@@ -108,7 +107,7 @@ class ChangedPaths:
             return
         if self._options.hasher is not None and path in self._options.hasher.outdated:
             self._conclusions.found.unsettled.add(path)
-        self._list_bytes += len(seen.chunks)
+        self._conclusions.list_bytes += len(seen.chunks)
         sighting = Sighting(seen, sig, row if before is not None else None, before)
         if kind is not Kind.DIR and (status.st_nlink > 1 or (before is not None and before.link_group)):
             self._links.meet(path, sighting)
@@ -142,8 +141,3 @@ class ChangedPaths:
         for sighting in list(self._links.settle(self._conclusions.gone | self._conclusions.concluded | self.skipped)):
             self._conclusions.found.unmatched_links.add(signed_inode(sighting.signature))
             self._conclusions.conclude(sighting)
-
-    def take_portion(self) -> ScanResult:
-        """Return what was concluded since the last call. The index has it before the scan goes on."""
-        self._list_bytes = 0
-        return self._conclusions.take_portion()

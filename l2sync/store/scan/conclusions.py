@@ -40,6 +40,8 @@ class Conclusions:
         """Missing paths."""
         self.concluded: set[TreePath] = set()
         """Paths that were compared with the index."""
+        self.list_bytes = 0
+        """Bytes of the chunk lists that were read for this portion."""
         self.opened: set[TreePath] = set()
         """Opened directories: the index knows them, and they may let in more people than before."""
         self.closed_unreadable: set[TreePath] = set()
@@ -164,5 +166,6 @@ class Conclusions:
     def take_portion(self) -> ScanResult:
         """Return what was found since the last call. The index has it before the scan goes on."""
         found, self.found = self.reportable(), ScanResult()
+        self.list_bytes = 0
         self.concluded.clear()  # the index has no links to new files
         return found

@@ -77,7 +77,7 @@ class _Portioned(Scanner):
         for _ in self._walking(top, seen):
             if self._portion_is_full():
                 self._ahead = set()  # the index changes between portions
-                yield self._changes.take_portion()
+                yield self._conclusions.take_portion()
 
     def _nothing_known_in(self, directory: TreePath) -> bool:
         return not self._index.any_below(directory)
@@ -92,7 +92,7 @@ class _First(_Portioned):
         self._in_portions = True
         yield from self._walk_in_portions(ROOT, owned(root))
         self._done()
-        return self._changes.take_portion()
+        return self._conclusions.take_portion()
 
 
 class _Some(_Portioned):
@@ -114,7 +114,7 @@ class _Some(_Portioned):
             self._scan_paths(missed, directories)
             self._scan_linked_names(directories)
         self._done()
-        return self._changes.take_portion()
+        return self._conclusions.take_portion()
 
     def _covered(self, path: TreePath) -> bool:
         return any(above in self._later for above in ancestors(path)) if self._later else False

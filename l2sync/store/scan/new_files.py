@@ -47,6 +47,7 @@ class NewFileReader:
                 for path, (sig, mode, uid, gid, mtime_ns, size, chunks, _) in read
             }
             self._conclusions.conclude_new(signed)
+            self._conclusions.list_bytes += sum([len(one[-2]) for _, one in read])
             if content is not None:
                 content.add({one[-2]: one[-1] for _, one in read})
             done += signed

@@ -209,3 +209,14 @@ def test_a_look_finds_no_more_than_it_can_hold(roomy: tuple[Replica, Replica], m
     while a.store.unsettled:
         found.append(len(a.scan(*a.store.unsettled)))
     assert found == [1 + 6 + 2, 2, 2] and sum(path.startswith(b"huge") for path in a.entries) == 6
+
+
+def test_small_files_count_toward_the_chunk_lists_of_a_scan(roomy, monkeypatch):
+    monkeypatch.setattr(changed_paths, "MOST_LISTS", 100)
+    a, _ = roomy
+    for number in range(6):
+        (a.root / f"small{number}").write_text("small")
+    (a.root / "z").mkdir()
+    sparse(a.root / "z" / "huge", 32 << 20)
+    a.scan()
+    assert a.store.unsettled == {b"z/huge"}
