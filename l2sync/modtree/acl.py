@@ -39,3 +39,19 @@ def effective_entries(mode: int, acl: bytes) -> list[AclEntry]:
     mask = mode >> 3 & 0o7
     entries = (acl_entries(acl) if mask else []) or [(GROUP_OBJ, mask, 0)]
     return [(tag, bits & mask, number) for tag, bits, number in entries if tag in (USER, GROUP_OBJ, GROUP)]
+
+
+def keeping_denials(narrower: int, mode: int, acl: bytes) -> int:
+    """A narrower mode for an inode with this mode and list, by which no named user or group gains a right.
+
+    If the mask is empty, they count as others. So those keep only the rights that all of them have.
+    """
+    for tag, bits, _ in () if narrower & 0o070 else effective_entries(mode, acl):
+        if tag != GROUP_OBJ:
+            narrower &= ~0o007 | bits
+    return narrower
+
+
+def without_mask(narrower: int, mode: int, acl: bytes) -> int:
+    """As `keeping_denials`, with an empty mask: the list grants nothing."""
+    return keeping_denials(narrower & ~0o070, mode, acl)

@@ -12,7 +12,7 @@ import msgspec
 
 from l2sync.base.display_path import display_path
 from l2sync.modtree import Entry, Kind, TreePath, ancestors, name
-from l2sync.modtree.acl import ACCESS_ACL, for_owner_only
+from l2sync.modtree.acl import ACCESS_ACL, for_owner_only, without_mask
 from l2sync.modtree.generations import is_deliberate
 from l2sync.modtree.opened_directory import FILES, NOT_OWNER, admits_owner, is_marked, opens
 from l2sync.store.fs.access import Access
@@ -102,9 +102,10 @@ class CommitDirectories:
         status, entry = job.status, xattrs.shown(job.entry)
         assert status is not None, "what is judged to stand was seen"
         mode, uid, gid = owner_of(status)
-        kept = narrowed(mode, entry.mode, (uid, gid) != (entry.uid, entry.gid))
-        if job.before is not None and access_list(job.before) not in (None, access_list(entry)):
-            kept &= ~stat.S_IRWXG  # the mask of the list
+        acl = None if job.before is None else access_list(job.before)
+        kept = narrowed(mode, entry.mode, (uid, gid) != (entry.uid, entry.gid), acl)
+        if acl and acl != access_list(entry):
+            kept = without_mask(kept, mode, acl)
         former = Access.of(job.before or entry)._replace(mode=mode, uid=uid, gid=gid)
         now = former._replace(mode=kept)
         if entry.uid in (0, os.geteuid()):
@@ -121,8 +122,9 @@ class CommitDirectories:
             raise Raced
         restrict(directory, now.mode, None if (now.uid, now.gid) == (uid, gid) else (now.uid, now.gid))
         if now.uid != uid:  # until now, the old owner could change the mode and the list
-            is_final = Access.read(directory, xattrs).acl == dict(xattrs.kept(entry.xattrs)).get(ACCESS_ACL, b"")
-            restrict(directory, now.mode if is_final else now.mode & ~stat.S_IRWXG, None)
+            final = dict(xattrs.kept(entry.xattrs)).get(ACCESS_ACL, b"")
+            is_final = Access.read(directory, xattrs).acl == final
+            restrict(directory, now.mode if is_final else without_mask(now.mode, entry.mode, final), None)
         job.narrowed = os.fstat(directory)
 
     def finish(self, job: Job, check: Callable[[], None]) -> bool:

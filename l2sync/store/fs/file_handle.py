@@ -18,6 +18,7 @@ from typing import TypeVar
 import msgspec
 
 from l2sync.modtree import Entry, Kind
+from l2sync.modtree.acl import ACCESS_ACL, keeping_denials
 from l2sync.store.owners.owner_map import NO_OWNER
 from l2sync.store.private_area import is_exposed
 
@@ -213,9 +214,12 @@ def _put_back(entry: Entry, file: int | bytes, status: os.stat_result, there: At
         return
 
 
-def narrowed(mode: int, wanted: int, moves: bool) -> int:
-    """The mode between two others: it grants only what both grant. ``moves``: the owner changes, too."""
-    kept = mode & wanted & ~_STICKY | (mode | wanted) & _STICKY
+def narrowed(mode: int, wanted: int, moves: bool, acl: bytes | None) -> int:
+    """The mode between two others: it grants only what both grant.
+
+    ``moves``: the owner changes, too. ``acl``: the access list that goes with ``mode``, and stays in force.
+    """
+    kept = keeping_denials(mode & wanted & ~_STICKY | (mode | wanted) & _STICKY, mode, acl or b"")
     return kept & ~_SET_ID if moves else kept
 
 
@@ -234,7 +238,7 @@ def _set(entry: Entry, file: int | bytes, status: os.stat_result, there: Attribu
         raise OSError(errno.EINVAL, "its owner or its group does not exist on this host")
     mode, moves = stat.S_IMODE(status.st_mode), (status.st_uid, status.st_gid) != (entry.uid, entry.gid)
     if entry.kind is not Kind.LINK and (moves or mode != entry.mode):
-        kept = narrowed(mode, entry.mode, moves)
+        kept = narrowed(mode, entry.mode, moves, dict(there).get(ACCESS_ACL))
         if kept != mode:
             os.chmod(file, kept)
             mode = kept

@@ -115,7 +115,7 @@ class RestoreDirectories:
         record, depth = read_record(self._beneath, model.place), len(list(ancestors(path)))
         access = record[depth] if len(record) >= len(paths_above(model)) else None
         if last is not None and (Access.of(last)[1:] == access[1:] if access else self._first_deletion(path, model)):
-            mode = narrowed(access.mode, last.mode, False) if access else last.mode
+            mode = narrowed(last.mode, access.mode, False, Access.of(last).acl) if access else last.mode
             entry = _directory(path, Access.of(last)._replace(mode=mode), last.mtime_ns)
             entry = msgspec.structs.replace(entry, xattrs=last.xattrs)
         else:

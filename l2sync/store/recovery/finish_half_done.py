@@ -16,6 +16,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from functools import cached_property
 
 from l2sync.modtree import ROOT, Entry, Kind, Order, TreePath, ancestors, may_follow, name, parent
+from l2sync.modtree.acl import without_mask
 from l2sync.modtree.opened_directory import relies_on
 from l2sync.store.commit.in_place import InPlace
 from l2sync.store.commit.unshare import part
@@ -32,6 +33,7 @@ from l2sync.store.fs.stat import (
     without_ctime,
 )
 from l2sync.store.fs.tree_root import Beneath
+from l2sync.store.fs.xattrs import access_list
 from l2sync.store.history.exposure import grants_more, lets_more_through
 from l2sync.store.index.index import Index, Row
 from l2sync.store.staging.staging import StagedBatch
@@ -219,8 +221,11 @@ class Finishing:
         (mode, *owner), old, new = owner_of(status), self._own(before), self._own(entry)
         if (mode, *owner, status.st_mtime_ns) == (*old, before.mtime_ns):
             return False
-        less = narrowed(old[0], new[0], old[1:] != new[1:])
-        if mode not in (old[0], new[0], less, less & ~stat.S_IRWXG):
+        acl = access_list(before) or b""
+        less = narrowed(old[0], new[0], old[1:] != new[1:], acl)
+        unmasked = without_mask(less, old[0], acl)
+        handed_over = without_mask(unmasked, new[0], access_list(entry) or b"")
+        if mode not in (old[0], new[0], less, less & ~stat.S_IRWXG, unmasked, handed_over):
             return False
         return all(one in both for one, both in zip(owner, zip(old[1:], new[1:], strict=True), strict=True))
 

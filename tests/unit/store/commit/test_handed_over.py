@@ -393,3 +393,62 @@ def test_the_former_owner_cannot_reopen_a_directory_that_becomes_roots(pair, mon
     result = b.mirror(a)
     assert exposed and not any(exposed)
     assert not result.failed and not result.changed and not differences(a, b)
+
+
+@pytest.mark.parametrize("denial", [f"u:{THIRD}:-", f"g:{THIRD}:-"])
+@pytest.mark.parametrize("crashes", [False, True])
+def test_a_denial_holds_while_its_list_is_replaced(pair, monkeypatch, owner, denial, crashes):
+    """Linux ignores a list whose mask is empty, so a denied user would get the rights of others."""
+    a, b = with_permissions(pair, (owner, 0, 0o755, denial), (0, 0, 0o755))
+    give(a.root / "D", owner, 0, 0o755, "u:1004:rx")
+    (a.root / "D/new").touch()
+    entries, chmod, exposed = a.scan(), os.chmod, []
+
+    def watched(*arguments, **options):
+        chmod(*arguments, **options)
+        exposed.append(reads(b.root, THIRD))
+
+    monkeypatch.setattr(os, "chmod", watched)
+    if crashes:
+        crash(monkeypatch, a, b, entries)
+        b.reopen()
+        assert not b.scan()
+    assert not b.receive(a, entries).failed
+    assert exposed and not any(exposed) and not differences(a, b)
+
+
+def test_a_denial_holds_if_the_former_owner_edits_the_list(pair, monkeypatch):
+    a, b = with_permissions(pair, (FORMER, 0, 0o755, f"u:{THIRD}:-"), (0, 0, 0o755))
+    os.chown(a.root / "D", 0, 0)
+    (a.root / "D/new").write_text("secret")
+    directory, chown, finish, exposed = b.root / "D", os.chown, CommitDirectories.finish, []
+
+    def edited_first(file, *owner, **options):
+        if isinstance(file, int) and os.path.samestat(os.fstat(file), directory.stat()):
+            subprocess.run(["setfacl", "-m", f"u:{THIRD}:rx", directory], check=True)
+        chown(file, *owner, **options)
+
+    def watched(self, job, check):
+        exposed.append(reads(b.root, THIRD, path="D/new"))
+        return finish(self, job, check)
+
+    monkeypatch.setattr(os, "chown", edited_first)
+    monkeypatch.setattr(CommitDirectories, "finish", watched)
+    b.mirror(a)
+    assert exposed and not any(exposed)
+
+
+def test_a_denial_holds_between_two_masks_without_a_common_right(pair, monkeypatch):
+    a, b = with_permissions(pair, (0, 0, 0o755), (0, 0, 0o755))
+    give(a.root / "D/S/f", 0, 0, 0o644, f"u:{THIRD}:-")
+    b.mirror(a)
+    (a.root / "D/S/f").chmod(0o624)
+    entries, chmod, exposed = a.scan(), os.chmod, []
+
+    def watched(*arguments, **options):
+        chmod(*arguments, **options)
+        exposed.append(reads(b.root, THIRD))
+
+    monkeypatch.setattr(os, "chmod", watched)
+    assert not b.receive(a, entries).failed
+    assert exposed and not any(exposed) and not differences(a, b)
