@@ -80,6 +80,18 @@ def test_a_held_link_follows_its_directory_s_closing(runner):
     assert ["link secret" in one for one in done].index(True) > done.index("d = dir 750 0:0")
 
 
+@pytest.mark.slow
+def test_a_failing_file_holds_up_no_old_name_of_another(runner):
+    done = agents_work(runner, "another-file-fails-while-an-old-name-is-found", "h1")
+    assert done.index("d/f = nothing") < [one.startswith("u = ") for one in done].index(True)
+
+
+@pytest.mark.slow
+def test_a_directory_goes_aside_after_its_files_have_their_new_names(runner):
+    done = agents_work(runner, "link-replaces-a-renamed-directory-during-a-join", "h1")
+    assert [one.startswith("e/f = file") for one in done].index(True) < done.index("d/f = nothing")
+
+
 def assert_repeats(runner: Runner, seed: int) -> None:
     with started(measure=True) as other:
         for scenario in map(make, range(seed, seed + 3)):

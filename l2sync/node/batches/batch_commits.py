@@ -247,7 +247,7 @@ class BatchCommits:
         for path, reason in failed.items():
             # Another batch may have brought this version or a newer one meanwhile. Then the path did not fail.
             if (entry := by_path.get(path)) is not None and is_news(batch.shared.tree.get(path), entry):
-                batch.shared.path_failures.cannot_apply(path, reason, digest_in_pieces(entry), now, entry.deleted)
+                batch.shared.path_failures.cannot_place(entry, reason, digest_in_pieces(entry), now)
         if failed and batch.was_paused:
             batch.shared.path_failures.retry_now(now)
             batch.shared.caught_up.missed(now)

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 
-from l2sync.modtree import Entry, Kind, Resolution, as_written
+from l2sync.base.display_path import display_path
+from l2sync.modtree import Entry, Kind, Resolution, TreePath, as_written
 from l2sync.modtree.generations import writes
 from l2sync.modtree.opened_directory import mark_of, root_mark_of
 from l2sync.modtree.packed_entries import PackedEntries
+from l2sync.modtree.renames import likeness
 from l2sync.node.api import SetAside
 from l2sync.node.base.context import Context
 from l2sync.node.tree.first_merge import is_obsolete, merge_deferring
@@ -15,23 +17,37 @@ from l2sync.node.tree.late_deletions import is_revoked, merge_stamped, stamped
 from l2sync.node.tree.shared_tree import SharedTree
 
 from .incoming_batch import IncomingBatch
-from .pointer_filter import CATCHING_UP, missing_paths
+from .pointer_filter import CATCHING_UP
 
 
 def without_early_old_names(batch: IncomingBatch, entries: Sequence[Entry]) -> Sequence[Entry]:
-    """The entries without those that would move a renamed file's old name aside while a new name may be missing.
+    """The entries without those that would move a renamed file's old name aside before its new name is in place.
 
-    Those are added to ``batch.put_off``. A commit removes old names last, but `set_obsolete_aside` precedes it.
+    A commit removes old names last, but `set_obsolete_aside` precedes it. An entry is added to ``batch.put_off`` if
+    this commit may bring the new name, and to ``batch.failed`` if that has failed (decision 127).
     """
     shared = batch.shared
-    old_names = [theirs.path for theirs in _superseding(shared, entries) if theirs.moved]
-    if not old_names:
+    if not (superseding := _superseding(shared, entries)):
         return entries
-    coming = (one for one in entries if not one.deleted and one.kind is not Kind.DIR and not _stands(shared, one))
-    if not (any(coming) or missing_paths(batch, entries)):
-        return entries
-    batch.put_off.update(dict.fromkeys(old_names, CATCHING_UP))
-    return [entry for entry in entries if entry.path not in batch.put_off]
+    files = (one for one in entries if not one.deleted and one.kind is not Kind.DIR)
+    coming = {likeness(one): one.path for one in files if not _stands(shared, one)}
+    failed = _failed_by_likeness(batch, {entry.path for entry in entries})
+    for theirs in superseding:
+        old = {
+            likeness(one) for one in shared.tree.entries(theirs.path) if one.kind is not Kind.DIR and not one.deleted
+        }
+        if (theirs.moved and coming) or any(coming.get(one, theirs.path) != theirs.path for one in old):
+            batch.put_off[theirs.path] = CATCHING_UP
+        elif (new := min((failed[one] for one in old if one in failed), default=None)) is not None:
+            batch.failed[theirs.path] = f"its deletion waits for the new name {display_path(new)}"
+    return [entry for entry in entries if entry.path not in batch.put_off and entry.path not in batch.failed]
+
+
+def _failed_by_likeness(batch: IncomingBatch, retried: set[TreePath]) -> dict[int, TreePath]:
+    """The paths whose new content could not be put in place, by the `likeness` of that content."""
+    failures = batch.shared.path_failures.failing.items()
+    failed = {one: path for path, failure in failures if path not in retried for one in failure.likenesses}
+    return failed | {likeness(one): one.path for one in batch.relevant if one.path in batch.failed and not one.deleted}
 
 
 def _stands(shared: SharedTree, theirs: Entry) -> bool:

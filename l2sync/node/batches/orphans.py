@@ -35,7 +35,7 @@ def without_orphans(batch: IncomingBatch, entries: Sequence[Entry], now: int) ->
     for entry in sorted(entries, key=lambda entry: entry.path):
         if entry.path != ROOT and not entry.deleted and parent(entry.path) in absent:
             batch.put_off[entry.path] = NO_DIRECTORY
-            failures.cannot_apply(entry.path, NO_DIRECTORY, digest_in_pieces(entry), now)
+            failures.cannot_place(entry, NO_DIRECTORY, digest_in_pieces(entry), now)
             if shared.tree.get(entry.path) is None:
                 absent.add(entry.path)
     return [entry for entry in entries if entry.path not in batch.put_off]

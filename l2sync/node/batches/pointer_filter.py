@@ -65,16 +65,12 @@ def without_dangling_links(batch: IncomingBatch, entries: Sequence[Entry]) -> Se
     shared = batch.shared
     if not batch.has_pointers or not (batch.failed or shared.path_failures.failing):
         return entries
-    incomplete = {place: path for path in missing_paths(batch, entries) for place in (path, *ancestors(path)) if place}
+    coming = {entry.path for entry in entries}
+    failed = (path for path in (*batch.failed, *shared.path_failures.failing) if path not in coming)
+    missing = [path for path in failed if (mine := shared.tree.get(path)) is None or mine.deleted]
+    incomplete = {place: path for path in missing for place in (path, *ancestors(path)) if place}
     for entry in entries if incomplete else ():
         for target in link_targets(entry.path, entry.target) if entry.kind is Kind.LINK else ():
             if (path := incomplete.get(TreePath(target))) is not None and path != entry.path:
                 batch.put_off[entry.path] = f"its target lacks {display_path(path)}"
     return [entry for entry in entries if entry.path not in batch.put_off]
-
-
-def missing_paths(batch: IncomingBatch, entries: Sequence[Entry]) -> list[TreePath]:
-    """The paths at which nothing stands because it could not be put there, and that these entries don't fill."""
-    shared, coming = batch.shared, {entry.path for entry in entries}
-    failed = (path for path in (*batch.failed, *shared.path_failures.failing) if path not in coming)
-    return [path for path in failed if (mine := shared.tree.get(path)) is None or mine.deleted]

@@ -17,6 +17,7 @@ from l2sync.base.display_path import display_path
 from l2sync.base.in_use import IN_USE
 from l2sync.modtree import Entry, TreePath
 from l2sync.modtree.opened_directory import is_marked
+from l2sync.modtree.renames import likeness
 from l2sync.node.api import NodeSettings
 
 _UNTELLABLE = b"untellable"
@@ -40,6 +41,8 @@ class PathFailure:
     backoff: Backoff[int]
     retry_at: int
     deletion: bool = False
+    likenesses: tuple[int, ...] = ()
+    """The `likeness` of the first and of the last content that has failed: a file may be written after its move."""
 
     @property
     def in_use(self) -> bool:
@@ -112,6 +115,12 @@ class PathFailures:
         """A version could not be put in place. If it had failed before, the wait until the next try doubles."""
         self._note(self.failing, path, reason, version, now)
         self.failing[path].deletion = deletion
+
+    def cannot_place(self, entry: Entry, reason: str, version: bytes, now: int) -> None:
+        """As `cannot_apply`, for an entry that may be the new name of a moved file."""
+        before = self.failing[entry.path].likenesses if entry.path in self.failing else ()
+        self.cannot_apply(entry.path, reason, version, now, entry.deleted)
+        self.failing[entry.path].likenesses = () if entry.deleted else (*before[:1], likeness(entry))
 
     def applied(self, paths: Iterable[TreePath], now: int) -> None:
         """These paths are in place. If one had failed, it may be a new name that a failed deletion waits for."""
