@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from itertools import groupby
 
 from l2sync.base.deadlines import earliest
 from l2sync.base.time_units import SECOND
-from l2sync.modtree import ROOT, Entry, Kind, Observation, TreePath, finder, looks_new
+from l2sync.modtree import ROOT, Entry, Kind, Observation, TreePath, ancestors, finder, looks_new
 from l2sync.modtree.opened_directory import is_marked
 from l2sync.modtree.packed_entries import NO_ENTRIES, PackedEntries
 from l2sync.modtree.tree import known_paths
@@ -38,6 +38,10 @@ def _in_order(shared: SharedTree, seen: Sequence[Observation]) -> Sequence[Obser
     return [one for one in seen if one.path not in closed] + last
 
 
+def _was_unread(shared: SharedTree, path: TreePath) -> bool:
+    return not shared.unread.isdisjoint((path, *ancestors(path)))
+
+
 @dataclass(slots=True)
 class _Author:
     """Whose versions the first scan of an unknown tree makes. ``name`` is None until that is known."""
@@ -45,8 +49,6 @@ class _Author:
     name: str | None = None
     decide_by: int | None = None
     """When it is decided at the latest (ns)."""
-    unread: set[TreePath] = field(default_factory=set)
-    """The paths that could not be read while the tree was joining. They count as found when they can."""
 
 
 class LocalChanges(Component):
@@ -109,28 +111,29 @@ class LocalChanges(Component):
             shared.scan_parts = SCAN_PARTS.enter(shared.scan_parts, ScanParts.REPORTED)
         elif shared.scan_parts is ScanParts.SCANNING:
             shared.scan_parts = SCAN_PARTS.enter(shared.scan_parts, ScanParts.NONE)
-        self.go_on(shared, now)
         self._note_unread(shared, event)
-        shared.offer([path for path in healed if path in shared.tree], now)
+        self.go_on(shared, now)
+        if shared.stale_rejoin is None:  # else a comparison tells what may be sent
+            shared.offer([path for path in healed if path in shared.tree], now)
         if event.whole:
             shared.path_failures.retry_now(now)
             self._hold_manager.deletion_restore.try_again(shared, now)
 
     def _note_unread(self, shared: SharedTree, event: Observed) -> None:
-        unread = self._authors[shared].unread
-        if shared.joining and not shared.sends_only:
-            unread.update(path for path in event.unreadable if path not in shared.tree)
-        elif not (shared.found or event.unreadable):
-            unread.clear()
+        if not shared.sends_only and (shared.joining or shared.unread):
+            unknown = (path for path in event.unreadable if path not in shared.tree)
+            shared.unread.update(path for path in unknown if shared.joining or _was_unread(shared, path))
 
     def _observe(self, shared: SharedTree, some: list[Observation], author: str, now: int) -> PackedEntries:
-        unread, day = self._authors[shared].unread, self.ctx.day(now)
-        if not unread:
+        day = self.ctx.day(now)
+        if not shared.unread:
             return shared.observe(some, author, now, day)
         made = NO_ENTRIES
-        for is_found, run in groupby(some, lambda one: one.path in unread and one.path not in shared.tree):
-            made += shared.observe(list(run), finder(author) if is_found else author, now, day)
-        unread.difference_update(one.path for one in some)
+        for is_found, group in groupby(some, lambda one: _was_unread(shared, one.path) and one.path not in shared.tree):
+            run = list(group)
+            if is_found:
+                self._tree_join.found_late(shared, [one.path for one in run])
+            made += shared.observe(run, finder(author) if is_found else author, now, day)
         return made
 
     def _is_private(self, shared: SharedTree, event: Observed) -> bool:
@@ -209,6 +212,8 @@ class LocalChanges(Component):
             shared.rewritten = {path for path in shared.rewritten if path in shared.local_only.known}
         if shared.initial_scan is InitialScan.REPORTED:
             shared.initial_scan = INITIAL_SCAN.enter(shared.initial_scan, InitialScan.DONE)
+        if shared.unread and shared.scanned and shared.scan_parts is ScanParts.NONE:
+            shared.unread.intersection_update(shared.path_failures.unreadable)
         if shared.scan_parts is ScanParts.REPORTED:
             shared.scan_parts = SCAN_PARTS.enter(shared.scan_parts, ScanParts.SCANNING)
             self.ctx.emit(ContinueScan(shared.name))

@@ -111,6 +111,13 @@ class TreeJoin(Component):
                 shared.replication_log.append(entries)
             self.ctx.emit(Persist(shared.name, entries, shared.counter, silent=True))
 
+    def found_late(self, shared: SharedTree, paths: list[TreePath]) -> None:
+        """These paths are about to get their first versions. They could not be read when the others were compared."""
+        if (first_merge := shared.first_merge) is not None and first_merge.uncompared is not None:
+            first_merge.uncompared.update(paths)
+            if not shared.joining:
+                self._save(shared)
+
     def give_up(self, shared: SharedTree) -> bool:
         """A user says that no member will come. Returns whether the tree was waiting for one."""
         if not shared.awaits_members:
@@ -143,7 +150,7 @@ class TreeJoin(Component):
                 first_merge.uncompared = set()  # it takes nothing, so a comparison would change nothing
             else:
                 first_merge.begin(shared.tree)
-        if not first_merge.uncompared:
+        if not first_merge.uncompared and (shared.joining or not shared.unread):
             self._joined(shared, first_merge)
 
     def handle_timer(self, now: int) -> None:
@@ -208,10 +215,10 @@ class TreeJoin(Component):
             self._save(shared)
 
     def _joined(self, shared: SharedTree, first_merge: FirstMerge) -> None:
-        """All paths are compared, except for those that can't be updated here. They stay withheld."""
+        """All paths are compared, except for those that can't be read or updated here. They stay withheld."""
         if shared.joining:
             self.ctx.notify("tree_joined", tree=shared.name)
-        if first_merge.uncompared:
+        if first_merge.uncompared or shared.unread:
             first_merge.mark = None
             self._save(shared)
             self._digest_announcer.changed()
@@ -228,7 +235,7 @@ class TreeJoin(Component):
     def _save(self, shared: SharedTree) -> None:
         """Make the state of a tree's first merge durable."""
         first_merge = shared.first_merge
-        mark, record = (None, None) if first_merge is None else (first_merge.mark, first_merge.record())
+        mark, record = (None, None) if first_merge is None else (first_merge.mark, first_merge.record(shared.unread))
         shared.setup = replace(shared.setup, join=mark, join_record=record)
         self.ctx.emit(RememberJoin(shared.name, mark, shared.setup.last_in_sync_s, record))
 

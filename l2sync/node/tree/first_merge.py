@@ -22,7 +22,7 @@ class FirstMerge:
     """
 
     mark: JoinMark | None
-    """Why the tree is joining. None: it has joined, and only paths that can't be updated are left to compare."""
+    """Why the tree is joining. None: it has joined, and only unreadable and failing paths are left to compare."""
     inherited: Mapping[int, int]
     """The highest counter of each replica in the index before the join. It may be that of another cluster."""
     uncompared: set[TreePath] | None = None
@@ -42,9 +42,9 @@ class FirstMerge:
             return cls(setup.join or JoinMark.POSSIBLE, dict(record.inherited) if record else _writes_in(setup.known))
         return cls(None, dict(record.inherited), set(record.uncompared)) if record else None
 
-    def record(self) -> JoinRecord:
+    def record(self, unread: Iterable[TreePath]) -> JoinRecord:
         """What has to outlast a restart. While the tree is joining, all paths are compared again after one."""
-        left = sorted(self.uncompared or ()) if self.mark is None else ()
+        left = sorted({*(self.uncompared or ()), *unread}) if self.mark is None else ()
         return JoinRecord(tuple(self.inherited.items()), tuple(left))
 
     def withholds(self, path: TreePath) -> bool:

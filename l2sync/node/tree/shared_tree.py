@@ -94,6 +94,8 @@ class SharedTree:
     holds: Holds = field(init=False)
     stale_rejoin: StaleRejoin | None = None
     """Set while the tree may hold files that others have deleted and forgotten."""
+    unread: set[TreePath] = field(default_factory=set)
+    """Paths that could not be read while the tree was joining. What is there counts as found, and is compared first."""
     first_merge: FirstMerge | None = None
     """Set while the tree has entries that were never compared with the cluster's."""
     local_only: LocalOnly = field(default_factory=LocalOnly)
@@ -139,6 +141,8 @@ class SharedTree:
         self.tree = self.setup.known
         self.unknown = not self.tree.alive and not self.counter
         self.first_merge = FirstMerge.of(self.setup, self.unknown)
+        left = self.setup.join_record.uncompared if self.setup.join_record is not None else ()
+        self.unread = {path for path in left if path not in self.tree}
 
     @property
     def name(self) -> str:
