@@ -11,6 +11,7 @@ The header is the associated data of the cipher, so it cannot be forged, or comb
 import struct
 from collections import OrderedDict
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 
 from blake3 import blake3
 from cryptography.exceptions import InvalidTag
@@ -19,6 +20,7 @@ from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
 from l2sync.native import FrameRun, open_symbols, seal_symbols
+from l2sync.native.frame_run import BULK, LazyRun
 
 from .errors import LocalError, RemoteError
 from .header import (
@@ -169,15 +171,19 @@ class Keyring:
 
         Raises LocalError as `seal` does.
         """
+        run = self._seal_lazily(src, session, span, near_only)
+        try:
+            return FrameRun(run.buffer, run.stride, run.size, len(run))
+        except ValueError as error:
+            raise LocalError(f"no frame can hold this: {error}") from error
+
+    def _seal_lazily(self, src: int, session: int, span: SymbolSpan, near_only: bool) -> LazyRun:
         length, prefix = DATA_OVERHEAD + span.size, pack_data(span.batch, span.generation, span.k, span.first, b"")
         unsalted = pack_header(Kind.DATA, self.tag, self.active, src, NOID, session, _UNSALTED, span.serial, length)
         salt = self.draw(unsalted + prefix + span.symbols[:: max(1, len(span.symbols) // _SAMPLE)], SALT_SIZE)
         start = unsalted[: NONCE.start] + salt + unsalted[NONCE.start + SALT_SIZE :] + prefix
-        try:
-            frames = seal_symbols(self._own(session).key(salt), start, span.symbols, span.frames, near_only)
-        except ValueError as error:
-            raise LocalError(f"no frame can hold this: {error}") from error
-        return FrameRun(frames, OVERHEAD + length, OVERHEAD + length, span.frames)
+        seal = partial(seal_symbols, self._own(session).key(salt), start, span.symbols, span.frames, near_only)
+        return LazyRun(seal, OVERHEAD + length, span.frames)
 
     def opens_spans(self, header: Header) -> bool:
         """Whether `open_spans` takes data frames with this header. If not, they need `open`."""
@@ -293,6 +299,13 @@ class Keyring:
         self._sessions[place] = session
         if len(self._sessions) > _CACHED_SESSIONS:
             self._sessions.popitem(last=False)
+
+
+def seal_for_sending(keyring: Keyring, src: int, session: int, span: SymbolSpan, near_only: bool) -> FrameRun:
+    """As `Keyring.seal_span`, but a long span is encrypted by the thread that sends it. Its salt is drawn now."""
+    if len(span.symbols) < BULK:
+        return keyring.seal_span(src, session, span, near_only)
+    return keyring._seal_lazily(src, session, span, near_only)  # noqa: SLF001
 
 
 def key_check(key: bytes) -> bytes:

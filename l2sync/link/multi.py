@@ -15,6 +15,8 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import astuple
 from typing import NamedTuple, Protocol
 
+from l2sync.native.frame_run import LazyRun
+
 from .base import REFUSING_S, SENDS_NOTHING, FrameTooLong, Link, LinkDown, LinkStatistics, Received, ReceivedRun
 from .echo_check import EchoCheck
 from .ethernet.packet import PacketLink
@@ -152,7 +154,7 @@ class MultiLink:
             return 0
         live, now = self._live(), self._clock()
         if for_all := address is None or bool(address[0] & 1):
-            every = payloads[0][_KIND_AT] in self._everywhere
+            every = not isinstance(payloads, LazyRun) and payloads[0][_KIND_AT] in self._everywhere  # data never is
             places = range(len(self._members)) if every else self._selection.to_all(now)
             targets = [(self._members[place], address) for place in places]
         elif len(address) > _ADDRESS:  # see `Way.scoped`

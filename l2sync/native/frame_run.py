@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import TypeAlias, overload
 
 Buffer: TypeAlias = bytes | memoryview
@@ -11,6 +11,8 @@ SERIAL_AT = 27
 LENGTH = slice(33, 35)
 HEADER_SIZE = 35
 """Where a frame's header has serial and length, and its size (frames/header.py)."""
+BULK = 64 << 10
+"""From so many bytes on, a run is worth handing to another thread."""
 
 
 class FrameRun(Sequence[bytes]):
@@ -39,9 +41,27 @@ class FrameRun(Sequence[bytes]):
         chosen = range(self._count)[index]
         if isinstance(chosen, int):
             return bytes(self.buffer[chosen * self.stride : chosen * self.stride + self.size])
+        if len(chosen) == self._count and chosen.step == 1:
+            return self
         if not chosen or chosen.step != 1:
             return [self[one] for one in chosen]
         return FrameRun(memoryview(self.buffer)[chosen.start * self.stride :], self.stride, self.size, len(chosen))
+
+
+class LazyRun(FrameRun):
+    """A run whose buffer is made by the first thread that reads it. ``make`` must be a pure function."""
+
+    __slots__ = ("_make",)
+
+    def __init__(self, make: Callable[[], Buffer], size: int, count: int) -> None:
+        self._make, self.stride, self.size, self._count = make, size, size, count
+
+    def __getattr__(self, name: str) -> Buffer:
+        """Python calls it only while the slot is empty."""
+        if name != "buffer":
+            raise AttributeError(name)
+        self.buffer = self._make()
+        return self.buffer
 
 
 def gather(frames: Sequence[tuple[object, *tuple[object, ...]]], at: int) -> FrameRun:

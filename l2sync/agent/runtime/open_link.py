@@ -19,6 +19,7 @@ from l2sync.frames import (
     parse_header,
 )
 from l2sync.link import MultiLink, PacketLink, Port, ProvenPing
+from l2sync.link.ethernet.send_thread import ThreadedLink
 
 _PINGS = frozenset((int(Kind.PING), Kind.PING | HANDED_ON))
 EVERYWHERE = bytes(
@@ -42,7 +43,7 @@ def open_link(
     """
 
     def opener(interface: str) -> PacketLink:
-        return PacketLink(interface, ethertype, keyring.tag, group_address(keyring.tag), unhurried, FROM_ANYBODY)
+        return ThreadedLink(interface, ethertype, keyring.tag, group_address(keyring.tag), unhurried, FROM_ANYBODY)
 
     if len(interfaces) == 1 and gate is None:
         return opener(interfaces[0])

@@ -147,6 +147,13 @@ class PacketLink:
 
     def send_run(self, payloads: Sequence[bytes], address: bytes | None = None) -> int:
         """Send several payloads in order; returns how many were accepted. Raises LinkDown and FrameTooLong."""
+        taken, code = self._send_run(payloads, address)
+        if code:
+            self.queue_full = code == errno.ENOBUFS
+        return taken
+
+    def _send_run(self, payloads: Sequence[bytes], address: bytes | None) -> tuple[int, int]:
+        """As `send_run`. Also returns the errno of a refusal, or 0."""
         header = self._broadcast_header if address is None else address + self._broadcast_header[6:]
         raw, taken, size = self._live(), 0, 0
         try:
@@ -164,12 +171,12 @@ class PacketLink:
             if error.errno not in _FULL:
                 raise self._explain(error, len(payloads[taken])) from error
             # EAGAIN: the socket's buffer is full. ENOBUFS: the interface's queue dropped the frame. Both may pass.
-            self.queue_full = error.errno == errno.ENOBUFS
             self._refused += 1
+            return taken, error.errno
         finally:
             self._frames_out += taken
             self._bytes_out += size - taken * ETHERNET_HEADER
-        return taken
+        return taken, 0
 
     def receive(self, limit: int = 64) -> list[Received]:
         """Return at most `limit` waiting payloads. Call it until the list is empty. Raises LinkDown.

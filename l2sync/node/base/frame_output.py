@@ -8,6 +8,7 @@ from typing import TypeAlias
 from l2sync.base.wakeups import Urgency
 from l2sync.cluster import OutFrame
 from l2sync.frames import DATA_OVERHEAD, MORE_FOLLOWS, NOID, OVERHEAD, Keyring, Kind, SymbolSpan
+from l2sync.frames.crypto import seal_for_sending
 from l2sync.frames.segmentation import WHOLE as COMES_IN_PARTS
 from l2sync.frames.segmentation import cut
 from l2sync.node.api import Send, SendRun
@@ -47,9 +48,8 @@ class FrameSender:
         (address,) = cluster_state.to_all()
         if near_only:
             cluster_state.sent_to_all.keep_near(span.frames, span.body_bytes)
-        self._context.emit(
-            SendRun(self._keyring.seal_span(cluster.source_id, cluster.session, span, near_only), address)
-        )
+        frames = seal_for_sending(self._keyring, cluster.source_id, cluster.session, span, near_only)
+        self._context.emit(SendRun(frames, address))
         self._counters["bytes_out_data"] += span.body_bytes + OVERHEAD * span.frames
         self._counters["frames_out_data"] += span.frames
         cluster_state.sent(span.frames, span.body_bytes)
