@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from concurrent.futures import Future
 from contextlib import suppress
-from typing import TypeAlias
+from typing import Any, TypeAlias
 
 from l2sync.base.bounded_dict import BoundedDict
 from l2sync.modtree import Chunk, Entry, Target, TreePath
@@ -32,6 +33,7 @@ from .root.root_guard import Paused, RootGuard
 from .scan.scan_session import ScanSession
 from .staging.deferred_free import DeferredFree
 from .staging.free_space import Reservations
+from .staging.io_threads import IoThreads
 from .staging.prepare import Preparation, StagingResult
 from .staging.reusable_staging import ReusableStaging
 from .staging.spare_files import SpareFiles
@@ -81,6 +83,8 @@ class Batches:
         self.interrupted = InterruptedCommits(index, versions)
         """The commits that ended half-way."""
         self.arrivals = OwnArrivals()
+        self.threads: IoThreads | None = None
+        """If set, staging may go on after `prepare` and `store` have returned: see `pending`."""
 
     @property
     def any_staged(self) -> bool:
@@ -96,7 +100,7 @@ class Batches:
         """
         entries = PackedEntries.of(entries)
         self._end(key, keep=False)
-        batch = self._staged[key] = StagedBatch(beneath, _label(key), self.reservations.reserve)
+        batch = self._staged[key] = StagedBatch(beneath, _label(key), self.reservations.reserve, self.threads)
         refused = self._trust.refused(entries, beneath)
         self._note_failed(key, entries, refused)
         entries = entries.without(refused)
@@ -132,7 +136,11 @@ class Batches:
         batch.received = True
         self._check_room(batch)
         if batch.complete:
-            batch.sync()
+            batch.io.begin_sync()
+
+    def pending(self, key: BatchKey) -> list[Future[Any]]:
+        """The writes and syncs that a commit of this batch would have to wait for."""
+        return self._staged[key].io.running() if key in self._staged else []
 
     def commit(
         self, beneath: Beneath, key: BatchKey, targets: Iterable[Target], last: bool, special: bool
@@ -142,6 +150,9 @@ class Batches:
         ``special``: whether FIFOs and device nodes are kept in sync as well.
         """
         targets = PackedTargets.of(targets)
+        if (staged := self._of(key, beneath)) is not None:
+            staged.settle()
+            self._check_room(staged)
         # Before the journal is written, because recovery would adopt what the journal names (decision 61).
         entries = targets.entries()
         refused = self._trust.refused(entries, beneath)
@@ -153,7 +164,7 @@ class Batches:
         replacing = [target for target in targets.exceptions if target.entry.path not in refused]
         self._guard.before_commit(beneath)
         if (batch := self._of(key, beneath)) is None:
-            batch = self._staged[key] = StagedBatch(beneath, _label(key), self.reservations.reserve)
+            batch = self._staged[key] = StagedBatch(beneath, _label(key), self.reservations.reserve, self.threads)
         # Before the disk is changed: after a crash, recovery finishes the commit by the journal (decision 27).
         batch.journaled |= self._index.journal.write(batch.label, _not_noted(admitted, batch.journaled))
         note_openings(self._index, replacing)

@@ -6,9 +6,11 @@ import os
 import struct
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Set
+from concurrent.futures import Future
 from contextlib import AbstractContextManager, suppress
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 from l2sync.modtree import Chunk, Entry, Kind, ModTree, Observation, Target, TreePath, ancestors, covers, unpack_entry
 from l2sync.modtree.packed_entries import PackedEntries, PackedTargets
@@ -41,6 +43,7 @@ from .scan.scan_result import Deferral, Delay, ScanResult
 from .scan.scan_session import ScanSession
 from .scan.stat_sweep import differing
 from .staging.free_space import margin_of
+from .staging.io_threads import IoThreads
 from .staging.prepare import StagingResult
 from .tree_access import TreeAccess
 from .tree_history import TreeHistory
@@ -575,6 +578,12 @@ def run_scan(store: TreeStore, request: ScanRequest) -> ScanReport:
 
 def unclosed_directories(store: TreeStore) -> UnclosedDirectories:
     return store._batches.unclosed  # noqa: SLF001
+
+
+def stage_in_background(store: TreeStore) -> Callable[[BatchKey], list[Future[Any]]]:
+    """Let other threads write and sync staged files. Returns `Batches.pending`, which is for the tree's thread."""
+    store._batches.threads = IoThreads()  # noqa: SLF001
+    return store._batches.pending  # noqa: SLF001
 
 
 def has_room_again(store: TreeStore) -> bool:

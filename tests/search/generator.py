@@ -117,6 +117,7 @@ def make(seed: int) -> Scenario:
         approve=rng.random() < 0.5,
         mtu=rng.choice((1500, 9000)),
         hashing_ms=hashing_ms,
+        staging_ms=Random(f"staging {seed}").choice((0, 0, 0, 0, 1, 30)),
     )
     if (servers := Random(f"servers {seed}")).random() < _SERVERS:
         scenario = _on_a_server(scenario, servers)

@@ -31,6 +31,7 @@ from .runner import RELEASED
 from .scenario import Operation, Outcome, Scenario
 from .simulated_hashing import SimulatedHashing
 from .simulated_names import has_names
+from .simulated_staging import SimulatedStaging
 from .world import Trouble, World
 
 CONVERGENCE = 90 * SECOND
@@ -69,6 +70,7 @@ def _run(scenario: Scenario, finish: Callable[[Outcome], NoReturn], main: Callab
     world = World(scenario, _HOME, finish)
     if scenario.hashing_ms:
         SimulatedHashing(scenario.seed, scenario.hashing_ms, lambda: world.working).install()
+    SimulatedStaging(scenario.seed, scenario.staging_ms, lambda: world.working).install()
     if has_names(scenario):
         world.names.install()
     gc.disable()  # when it runs depends on what the process did before it forked

@@ -50,6 +50,8 @@ class Scenario(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_f
     """The share of disk jobs that take up to 100 ms, instead of less than one."""
     hashing_ms: int = 0
     """If set, files from `simulated_hashing.LARGE` on are hashed in the background, for up to so long."""
+    staging_ms: int = 0
+    """If set, a few files count as many, and other threads write and sync them, each job after up to so long."""
     standby: bool = False
     """Whether each host has a second interface. Faults concern the first."""
     versions_kib: int = 0

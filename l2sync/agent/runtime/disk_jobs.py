@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from concurrent.futures import Future
 from functools import partial
-from typing import TypeVar
+from typing import Any, TypeVar
 
 import outcome
 import structlog
@@ -13,6 +14,7 @@ from l2sync.base.error_text import reason_of
 from l2sync.base.wakeups import Urgency
 from l2sync.node import api
 from l2sync.store import Paused, TreeStore
+from l2sync.store.tree_store import stage_in_background
 
 from .crash_marker import CrashMarker, Work
 from .worker import Ending, Worker
@@ -36,6 +38,8 @@ class DiskJobs:
         self._held = False
         self.report: Report = lambda event: at_work.do(Work.TELL, partial(report, event))
         """Called with each event for the node."""
+        self.pending_io = stage_in_background(store)
+        """Returns the unfinished writes and syncs of a batch. In the tree's thread."""
         self._at_work = at_work
         self.log = structlog.get_logger().bind(tree=name)
 
@@ -99,6 +103,13 @@ class DiskJobs:
                 self.report(event)
 
         self.post(kind, job, finish, urgency)
+
+    def report_after(self, pending: Sequence[Future[Any]], event: api.DiskEvent) -> None:
+        """Report an event when this work of other threads has ended, whatever its results."""
+        if (running := next((one for one in pending if not one.done()), None)) is None:
+            self.report(event)
+        else:
+            running.add_done_callback(lambda _: self.worker.call_in_loop(partial(self.report_after, pending), event))
 
     def failed(self, what: str, error: Exception) -> str:
         """Log a failure, and pause the tree if the store asks for it; returns the reason in words."""

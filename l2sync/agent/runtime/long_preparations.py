@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from concurrent.futures import Future
+from typing import Any
 
 import outcome
 
@@ -34,7 +36,13 @@ class LongPreparations:
         if max(PackedEntries.of(effect.entries).sizes, default=0) < MIN_SIZE:
             return False
         self._waiting[effect.key] = []
-        step = self._jobs.store.prepare_in_steps(effect.key, effect.entries, list(effect.chunks))
+        prepare = self._jobs.store.prepare_in_steps(effect.key, effect.entries, list(effect.chunks))
+        pending = list[Future[Any]]()
+
+        def step() -> StagingResult | None:
+            if (staged := prepare()) is not None and not staged.missing:
+                pending.extend(self._jobs.pending_io(effect.key))
+            return staged
 
         def fail(reason: str) -> StagingResult:
             return StagingResult([], {entry.path: reason for entry in effect.entries})
@@ -48,7 +56,8 @@ class LongPreparations:
                 return
             for request in self._waiting.pop(effect.key, ()):
                 self._carry_out(request)
-            self._jobs.report(api.Prepared(self._jobs.name, effect.key, tuple(staged.missing), dict(staged.failed)))
+            prepared = api.Prepared(self._jobs.name, effect.key, tuple(staged.missing), dict(staged.failed))
+            self._jobs.report_after(pending, prepared)
 
         self._jobs.post(Work.STAGE, step, finish)
         return True

@@ -8,9 +8,10 @@ from __future__ import annotations
 import stat
 import time
 from collections.abc import Callable, Mapping
+from concurrent.futures import Future
 from functools import partial
 from itertools import islice
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import outcome
 import trio
@@ -246,7 +247,7 @@ class TreeExecutor:
         def fail(reason: str) -> api.DiskEvent:
             return api.Prepared(self.name, effect.key, (), {entry.path: reason for entry in effect.entries})
 
-        self._stage(_Step(work, fail), effect.urgency)
+        self._stage(effect.key, _Step(work, fail), effect.urgency)
 
     def _store(self, effect: api.Store) -> None:
         stored = api.Stored(self.name, effect.key, sum([len(data) for _, data in effect.chunks]))
@@ -256,13 +257,19 @@ class TreeExecutor:
             return stored
 
         # A failure is reported like a success: the commit will tell which files lack content.
-        self._stage(_Step(work, lambda _: stored), effect.urgency)
+        self._stage(effect.key, _Step(work, lambda _: stored), effect.urgency)
 
-    def _stage(self, step: _Step, urgency: Urgency) -> None:
+    def _stage(self, key: api.BatchKey, step: _Step, urgency: Urgency) -> None:
+        """Queue a step. Its event waits for the batch's writes and syncs, unless it names chunks to ask for."""
         if urgency is Urgency.WITH_NEXT:
             self._staging.append(step)
-        else:
-            self.jobs.do(step.work, lambda event: event, step.fail, urgency)
+            return
+
+        def work() -> tuple[list[Future[Any]], api.DiskEvent]:
+            event = step.work()
+            return [] if isinstance(event, api.Prepared) and event.missing else self.jobs.pending_io(key), event
+
+        self.jobs.do(work, lambda begun: self.jobs.report_after(*begun), step.fail, urgency)
 
     def _commit(self, effect: api.Commit) -> None:
         """Queue a commit, as one job with the staging that waits for it: the tree is then checked once."""

@@ -79,6 +79,13 @@ class BatchCommits:
             self.commit_queue.add(batch)
             self._next_commit(batch.shared, now)
 
+    def stored(self, key: BatchKey, now: int) -> None:
+        """The disk has answered a `Store`. After the last one of a complete batch, its content is durable."""
+        if (batch := self._batches.get(key)) is not None and batch.storing:
+            batch.storing -= 1
+            if not batch.storing and batch.commit is CommitState.QUEUED:
+                self._next_commit(batch.shared, now)
+
     def settle(self, now: int) -> None:
         """Go on with the commits of trees that are no longer paused, and report what is staged."""
         for key, batch in list(self._unreported.items()):

@@ -55,18 +55,21 @@ class CommitQueue:
         return [batch for batch in self._waiting(shared) if self._may_commit(batch)]
 
     def is_full_for(self, batch: IncomingBatch, now: int) -> bool:
-        """Whether the disk is committing, and so many batches wait for it that the origin should hold back another."""
+        """Whether the disk is busy, and so many batches wait for it that the origin should hold back another."""
         if batch.released or len(self._queues.get(batch.shared.name, ())) <= _LONG:
             return False
         if batch.is_small and now - self._advanced_at.get(batch.shared.name, 0) > _HANGING:
             return False
         waiting = self._waiting(batch.shared)
-        return len(waiting) > (_LONG_FOR_SMALL if batch.is_small else _LONG) and any(one.committing for one in waiting)
+        is_busy = any(one.committing or one.storing for one in waiting)
+        return len(waiting) > (_LONG_FOR_SMALL if batch.is_small else _LONG) and is_busy
 
     def _waiting(self, shared: SharedTree) -> list[IncomingBatch]:
         return [self._batches[key] for key in self._queues.get(shared.name, []) if key in self._batches]
 
     def _may_commit(self, batch: IncomingBatch) -> bool:
+        if batch.storing and not batch.committing:
+            return False  # its commit would wait for its content to be durable, and hold up all other batches
         # One that lacks directories may wait for this very batch. If it doesn't, their batch is followed as well.
         older = (self._batches[key] for key in batch.follows if key in self._batches)
         return all(map(self._lacks_directories, older)) and not self._lacks_directories(batch)

@@ -69,6 +69,8 @@ class IncomingBatch:
     early: list[SymbolSpan] = field(default_factory=list)
     unstored: list[tuple[int, Buffer]] = field(default_factory=list)
     """Complete chunks that wait to be written to the staging area together with others."""
+    storing: int = 0
+    """The number of `Store` requests that the disk has not answered."""
     failed: dict[TreePath, str] = field(default_factory=dict)
     put_off: dict[TreePath, str] = field(default_factory=dict)
     """Entries that are not tried yet, as after a failure a short while ago, with the reason. The origin is told."""

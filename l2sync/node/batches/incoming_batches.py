@@ -258,6 +258,7 @@ class IncomingBatches(Component):
         match event:
             case Stored():
                 self.staging.count(-event.size)
+                self.commits.stored(event.key, now)
             case Prepared():
                 self.prepared(event, now)
             case Committed():

@@ -69,6 +69,7 @@ class StagingRequests:
         if batch.unstored and batch.content in ASKED_DISK:
             self.ctx.emit(Store(batch.shared.name, batch.key, tuple(batch.unstored), urgency))
             batch.unstored.clear()
+            batch.storing += 1
 
     def discard(self, batch: IncomingBatch) -> None:
         """Drop the chunks that were not given to the disk."""

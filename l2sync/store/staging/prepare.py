@@ -106,7 +106,7 @@ class Preparation:
             self._copy_staged(other, chunks)
         self._copy_reusable(chunks)
         if self._batch.complete:
-            self._batch.sync()
+            self._batch.io.begin_sync()
         return StagingResult(self._batch.missing, self._failed | self._batch.broken)
 
     def _recycle(self, spared: list[Entry]) -> Iterator[None]:
@@ -229,6 +229,8 @@ class Preparation:
         common = {one for one in ours.keys() & theirs.keys() if self._batch.awaits(ours[one])}
         common = {one for one in common if not other.awaits(theirs[one])}
         taking = LocalCopier(self._batch)
+        if common:
+            other.io.wait_for_writes()
         for file in other.files.values() if common else ():
             if len(file.chunks) == CHUNK_RECORD and file.chunks[:-4] not in common:
                 continue

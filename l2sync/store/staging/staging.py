@@ -15,11 +15,10 @@ from typing import NamedTuple, TypeAlias
 from l2sync.modtree import CHUNK_RECORD, SHORTEST_CHUNK, Entry, TreePath
 from l2sync.modtree.codec import packed_attributes
 from l2sync.modtree.packed_entries import Item, PackedEntries, as_entry
-from l2sync.native import write_files
 from l2sync.native.batch_loops import hash_each
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.file_handle import give_open, set_time
-from l2sync.store.fs.openat import DIRECTORY, rewound, start_writeback, sync_file_system
+from l2sync.store.fs.openat import DIRECTORY, rewound, start_writeback
 from l2sync.store.fs.sparse import copy_all, has_holes, write_all
 from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.index.journal import Noted
@@ -27,11 +26,12 @@ from l2sync.store.private_area import _STAGING, STAGING_AREA
 from l2sync.store.root.marker import make_private
 from l2sync.store.root.root_guard import no_room, pausing
 
+from .io_threads import IoThreads
+from .pending_io import NewFile, PendingIo
+
 FILE_OVERHEAD = 8192
 """Bytes that a file may take besides its content: the rest of its last block, its name, and its inode."""
 _OPEN_FILES = 64
-_FEW = 16
-"""Up to this number, files are synced one by one. Above it, syncing the whole file system is faster."""
 MIN_CHUNKS = 16
 """Fewer chunks gain nothing by being written in one go."""
 _WRITEBACK = 16 << 20
@@ -88,8 +88,13 @@ class StagedBatch:
     A chunk is missing until it is written to all of its places. A file gets its attributes with its last chunk.
     """
 
-    def __init__(self, beneath: Beneath, label: str, reserve_space: _Reserve | None = None) -> None:
-        """``reserve_space``: `Reservations.reserve`, for copies. None: a user has asked for them."""
+    def __init__(
+        self, beneath: Beneath, label: str, reserve_space: _Reserve | None = None, threads: IoThreads | None = None
+    ) -> None:
+        """``reserve_space``: `Reservations.reserve`, for copies. None: a user has asked for them.
+
+        With ``threads``, a small file counts as complete before it is written: call `settle` before you use it.
+        """
         self._reserve_space = reserve_space
         self.label = f"{label}.{secrets.token_hex(8)}"
         """Name of the batch's directories and of its journal.
@@ -126,7 +131,8 @@ class StagedBatch:
         self.numbers: dict[bytes, int] = {}
         """The number of each chunk in the batch, by hash."""
         self._open: OrderedDict[bytes, int] = OrderedDict()
-        self._unsynced: list[tuple[int, bytes]] = []
+        self.io = PendingIo[tuple[int, StagedFile]](threads)
+        """A write's tag is the number of its chunk, and its file."""
         self._count = 0
         self._births: dict[int, _Birth] = {}
 
@@ -154,6 +160,8 @@ class StagedBatch:
             return size, files
         content = sum(self.lengths[number] * len(places) for number, places in self._places.copy().items())
         unmade = sum(not file.made for file in self.files.copy().values())
+        queued_bytes, queued_files = self.io.unwritten()
+        content, unmade = content + queued_bytes, unmade + queued_files
         return min(size, content + unmade * FILE_OVERHEAD), min(files, unmade)
 
     def expect(self, entry: Entry, numbers: dict[bytes, int]) -> None:
@@ -248,11 +256,26 @@ class StagedBatch:
         for number, data in chunks:
             if number in self._places:
                 self.write(number, data)
+        self.settle(block=False)
+
+    def settle(self, block: bool = True) -> None:
+        """Take the results of the writes of small files. ``block``: wait for all. Raises OSError.
+
+        The chunk of a file that has failed is missing again: `write` meets the same error, and handles it.
+        """
+        failed = dict[int, bytes | memoryview]()
+        for (number, file), written in self.io.take_written(block):
+            if isinstance(written, int):
+                file.inode = written
+            else:
+                file.made, file.left, failed[number] = False, 1, written
+                self._places.setdefault(number, []).append((file, 0))
+        for number, data in failed.items():
+            self.write(number, data)
 
     def _write_small_files(self, chunks: Sequence[tuple[int, bytes | memoryview]]) -> None:
-        """The chunk of a file that fails here stays missing: `write` meets the error again, and handles it."""
-        whole, arguments = list[tuple[int, StagedFile]](), []
-        for number, data in chunks:
+        whole, arguments = list[tuple[int, StagedFile]](), list[NewFile]()
+        for number, data in dict(chunks).items():
             for file, _ in self._places.get(number, ()):
                 is_whole = file.left == 1 and not file.made and file.area == self.fd and file.size == len(data)
                 if is_whole and (isinstance(file.item, bytes) or _is_plain(file.item)):
@@ -263,14 +286,13 @@ class StagedBatch:
                 return
         except OSError:
             return
-        for (number, file), inode in zip(whole, write_files(self.fd, arguments), strict=True):
-            if inode is not None:
-                file.inode, file.made, file.left = inode, True, 0
-                self._unsynced.append((file.area, file.name))
-                if len(places := self._places[number]) == 1:
-                    del self._places[number]
-                else:
-                    places.remove((file, 0))
+        self.io.write(self.fd, arguments, whole)
+        for number, file in whole:
+            file.made, file.left = True, 0
+            if len(places := self._places[number]) == 1:
+                del self._places[number]
+            else:
+                places.remove((file, 0))
 
     def only_place(self, number: int) -> tuple[StagedFile, int] | None:
         """The file and the offset of a missing chunk; None if it has several places."""
@@ -314,25 +336,17 @@ class StagedBatch:
             give_open(entry, fd, self.beneath.system(entry.path).xattrs)
             file.inode = os.fstat(fd).st_ino
         file.made = True
-        self._unsynced.append((file.area, file.name))
+        self.io.completed(file.area, file.name, file.size)
         return file
 
     def sync(self) -> None:
         """Make the files durable that were completed since the last call. Raises OSError."""
-        if len(self._unsynced) > _FEW:
-            for area in {area for area, _ in self._unsynced}:
-                sync_file_system(area)
-        else:
-            for area, staged in self._unsynced:
-                with (
-                    contextlib.suppress(FileNotFoundError),
-                    opened(os.open(staged, os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=area)) as fd,
-                ):
-                    os.fdatasync(fd)
-        self._unsynced.clear()
+        self.settle()
+        self.io.sync()
 
     def close(self, keep: bool = False) -> None:
         """Close the batch, and remove its files. ``keep``: leave the files on disk for another batch."""
+        self.io.wait()
         while self._open:
             os.close(self._open.popitem()[1])
         if not keep:
@@ -404,7 +418,7 @@ class StagedBatch:
             os.close(fd)
         file.made = True
         file.left = 0
-        self._unsynced.append((file.area, file.name))
+        self.io.completed(file.area, file.name, file.size)
 
     def _born_right(self, file: StagedFile) -> bool:
         """Whether a new file has its entry's owner, mode and extended attributes by default."""
@@ -452,7 +466,7 @@ class StagedBatch:
         give_open(file.entry, fd, self.beneath.system(file.entry.path).xattrs)
         file.inode = os.fstat(fd).st_ino
         os.close(self._open.pop(file.name))
-        self._unsynced.append((file.area, file.name))
+        self.io.completed(file.area, file.name, file.size)
 
 
 def _attributes(entry: Entry) -> tuple[int, int, int, int]:

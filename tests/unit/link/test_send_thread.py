@@ -78,7 +78,7 @@ def test_closing_sends_what_is_queued(packet_bench, link):
 
 def test_an_error_of_the_thread_reaches_the_caller_once(packet_bench, link):
     assert link.send_run(run_of(0, size=2000)) == COUNT
-    assert wait(lambda: not link._queue)
+    assert wait(lambda: not link._queue)  # noqa: SLF001
     with pytest.raises(FrameTooLong):
         link.send(payload(1))
     assert link.send(payload(2)) and numbers(packet_bench, 1) == [2]
@@ -90,5 +90,5 @@ def test_a_card_that_stops_holds_the_queue_for_a_limited_time(packet_bench, link
     subprocess.run(f"{where} tbf rate 8bit burst 3000 limit 10000000".split(), check=True)
     for _ in range(6):
         assert link.send_run(run_of(0)) == COUNT
-    assert wait(lambda: not link._queue)
+    assert wait(lambda: not link._queue)  # noqa: SLF001
     assert not link.send(payload(1)), "the caller sees the refusals, and reports the card"
