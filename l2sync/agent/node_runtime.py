@@ -348,6 +348,7 @@ def _connect(tree: _OpenTree, node: Node, driver: Driver, looker: Worker) -> Tre
             lambda: bool(node.trees[name].found),
             partial(_sending, node, name),
             partial(node.being_sent, name),
+            partial(driver.index_lags, name),
         ),
         partial(_watch, tree.section, store),
         tree.section.rescan_s,

@@ -33,6 +33,8 @@ _LULL = 20_000_000
 """If nothing has come in for this long (ns), a deadline that the node no longer names is dropped."""
 _STARVED = 100_000_000
 """After effects have followed each other for so long (ns), the node gets the time although more of them are due."""
+_MAX_LAG = 500_000_000
+"""If effects have waited so long (ns) for the disk, no further changes are scanned until they are done."""
 KEEP_ALIVE_S = 0.5
 """While effects wait for the disk, a ping and the acks that are owed are sent this often (s)."""
 CHANGES_PER_PING = 5000
@@ -81,6 +83,8 @@ class Driver:
         self._disk_wait = trio.CancelScope()
         """The scope in which `_keep_alive` sleeps. It has a deadline only while effects wait for the disk."""
         self._waits_for_disk = False
+        self._persisting: tuple[int, frozenset[str]] = 0, frozenset()
+        """While effects wait for the disk: since when (ns), and the trees whose indexes they write."""
         self._acting = False
         self._idle = trio.Event()
         self._waiters: dict[int, Callable[[api.Answer], None]] = {}
@@ -123,6 +127,11 @@ class Driver:
             return nullcontext()
         rounds = [self.node.keep_alive(self._clock()) for _ in range(min(count, _MAX_STANDBY_PINGS))]
         return standby_pings(rounds, self.effect_runner.carry_out_now)
+
+    def index_lags(self, tree: str) -> bool:
+        """Whether writes to a tree's index have held up all effects for long, though they succeed."""
+        since, trees = self._persisting
+        return tree in trees and self.effect_runner.stuck is None and self._clock() - since > _MAX_LAG
 
     def fail(self, error: Exception) -> None:
         """End `run` with this error, because something has failed that all trees need."""
@@ -285,8 +294,9 @@ class Driver:
     async def _carry_out_slow(self, effects: list[api.Effect]) -> None:
         """Carry out effects of which some wait for the disk."""
         self._waits_for_disk, self._disk_wait.deadline = True, trio.current_time() + KEEP_ALIVE_S
+        self._persisting = self._clock(), frozenset([one.tree for one in effects if isinstance(one, api.Persist)])
         await self.effect_runner.carry_out(effects)
-        self._waits_for_disk, self._disk_wait.deadline = False, math.inf
+        self._waits_for_disk, self._disk_wait.deadline, self._persisting = False, math.inf, (0, frozenset())
 
     async def _keep_alive(self) -> None:
         """Keep peers from taking this node offline while a write to an index waits, as behind a long scan.

@@ -57,6 +57,7 @@ class NodeView(NamedTuple):
     has_backlog: Callable[[], bool]
     sending: Callable[[], tuple[int, int]]
     being_sent: Callable[[], Sequence[Sequence[Entry]]]
+    index_lags: Callable[[], bool] = bool
 
 
 class TreeWatch:
@@ -73,7 +74,7 @@ class TreeWatch:
         clock: Callable[[], int] = time.monotonic_ns,
     ) -> None:
         view = TreeView(
-            lambda: jobs.paused_reason, lambda: self.blind, node.has_local_only, node.has_backlog, node.sending
+            lambda: jobs.paused_reason, lambda: self.blind, node.has_local_only, node.has_backlog, node.sending, node.index_lags
         )
         timers = Debouncer(jobs.store.options.settle_ns, jobs.store.options.settle_most_ns)
         self.scheduler = Scheduler(jobs.name, view, timers, int(rescan_s * SECOND))

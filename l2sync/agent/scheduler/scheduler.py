@@ -274,6 +274,8 @@ class Scheduler:
             return None
         if self._wants_whole(now):
             return now + _POLL if self._view.has_backlog() else now
+        if self._view.index_lags():
+            return now + _POLL
         flush, poll = self._flush_at if self._flushes else None, self._poll_at if self._logs else None
         return earliest([self.pending.timers.next_deadline(), self.pending.whole_at(), flush, poll])
 
@@ -334,7 +336,7 @@ class Scheduler:
             if any(one.pending for one in requests):
                 paths.update(self.pending.reported_by(now))
             self._begin(paths | unlisted, requests, now, any(one.at_once for one in requests))
-        elif not (whole or paused):
+        elif not (whole or paused or self._view.index_lags()):  # else a busy file would make the lag grow for ever
             self._begin_due(now)
 
     def _begin_due(self, now: int) -> None:
