@@ -98,7 +98,14 @@ class Disk:
         """All that `times` has ever held."""
         self.stamped: set[str] = set()
         """The files of the last view that had a new ctime."""
+        self.changed_while_staged: set[State] = set()
+        """What `chown -R` or `chmod -R` has made of files in the staging area."""
         self._known: dict[tuple[int, int], State] = {}
+
+    def note_change(self, place: Path) -> None:
+        """A user has changed the attributes of what stands there."""
+        if place.is_relative_to(self.root / PRIVATE / "staging") and place.is_file():
+            self.changed_while_staged.add(_state(str(place), place.lstat()))
 
     def view(self) -> View:
         root, view, self.inodes, self.stamped = str(self.root), View(), {}, set()

@@ -180,6 +180,7 @@ class User:
     def _each(self, places: Iterator[Path], change: Callable[[Path], None]) -> Steps:
         for place in places:
             change(place)
+            self._host.disk.note_change(place)
             yield
 
     def unpack(self, op: Operation) -> Steps:
