@@ -69,6 +69,8 @@ class OrderJudge:
             origin, files = self._older.get(pointer.dot, (host, ()))
             if origin is host or ".conflict-" in repr(pointer.path) or _closes_first(host, event, pointer):
                 continue
+            if _only_protects(host, event, pointer):
+                continue
             for file in files:
                 if self._undisturbed(origin, file) and self._is_missing(host, file.path) and self._takes(host, file):
                     raise Violation(f"too early: {host.name} shows {pointer.path!r} without the older {file.path!r}")
@@ -104,6 +106,16 @@ def _closes_first(host: Host, event: api.Committed, pointer: Entry) -> bool:
     also_gives = pointer.mode & ~before.mode or (pointer.uid, pointer.gid) != (before.uid, before.gid)
     content = (one.path for one in batch.relevant if also_gives and not one.deleted and not one.is_pointer)
     return any(pointer.path in ancestors(path) for path in (*copies, *content))
+
+
+def _only_protects(host: Host, event: api.Committed, pointer: Entry) -> bool:
+    """Whether a directory stood there with the same rights, and has come as the closed ancestor of a change."""
+    (shared,) = host.node.trees.values()
+    before, batch = shared.tree.get(pointer.path), host.node.incoming_batches.batches.get(event.key)
+    if before is None or batch is None or all(one.dot != pointer.dot for one in batch.closed):
+        return False
+    rights = {(one.kind, one.mode, one.uid, one.gid, one.xattrs) for one in (before, pointer)}
+    return len(rights) == 1 and any(pointer.path in ancestors(one.path) for one in batch.entries if not one.is_pointer)
 
 
 def _is_older(file: Entry, pointer: Entry) -> bool:
