@@ -74,7 +74,12 @@ class TreeWatch:
         clock: Callable[[], int] = time.monotonic_ns,
     ) -> None:
         view = TreeView(
-            lambda: jobs.paused_reason, lambda: self.blind, node.has_local_only, node.has_backlog, node.sending, node.index_lags
+            lambda: jobs.paused_reason,
+            lambda: self.blind,
+            node.has_local_only,
+            node.has_backlog,
+            node.sending,
+            node.index_lags,
         )
         timers = Debouncer(jobs.store.options.settle_ns, jobs.store.options.settle_most_ns)
         self.scheduler = Scheduler(jobs.name, view, timers, int(rescan_s * SECOND))

@@ -27,6 +27,7 @@ from l2sync.node.base.context import Context
 from l2sync.node.base.frame_output import SendData
 from l2sync.node.safety.rollback import note_reply, reissue, require_witness
 from l2sync.node.tree.shared_tree import SharedTree
+from l2sync.node.tree.unsent_changes import MAX_URGENT
 from l2sync.transfer import BatchSender, chunk_table
 
 from .batch_composer import BatchComposer, NextBatch
@@ -136,7 +137,9 @@ class OutgoingBatches(Component):
     def _start(self, shared: SharedTree, new: NextBatch, audience: dict[int, Progress], now: int) -> None:
         """Request the lock of a new batch, and send its entries, and its content if that is small."""
         table = chunk_table(new.entries)
-        pushed = pushable(shared, table, self.ctx.settings.push_bytes) if new.fresh else []
+        # Nobody waits for one file of many, and receivers may have them all, as when seeded trees meet.
+        is_pushed = new.fresh and len(new.entries) <= MAX_URGENT
+        pushed = pushable(shared, table, self.ctx.settings.push_bytes) if is_pushed else []
         told = pieces(new.packed)
         few = len(told) == 1 and len(new.entries) <= FEW_ENTRIES
         at_once = bool(pushed) and not any(b.batch_sender.unsent for b in self.batches.values())

@@ -154,7 +154,7 @@ class Applier:
             self._written.sync()
             # Signatures are read after the sync: the index names only what is durable (decision 32).
             records, unusual = self._new_files.records(self._directories)
-            signatures = signatures_of(self._ended, self._directories) if self._beneath.plain else {}
+            signatures = signatures_of(self._ended, self._directories)
             for job in unusual + self._ended:
                 if (sig := signatures.get(job.path)) is None:
                     self.record(job)
@@ -223,6 +223,7 @@ class Applier:
         if self._order.needed:  # the deletion of an old name is a pointer
             self._kept_names = KeptNames(self._unplaced, entries, self._result.failed)
         ordered = {entry.path for entry in entries if self._order.concerns(entry)} if self._order.needed else set()
+        rewritten = list[Job]()
         for entry in self._new_files.take(entries, rows.keys() | ordered | gone if ordered or gone else rows):
             row = rows.get(entry.path)
             known = None if row is None else row.entry()
@@ -239,17 +240,27 @@ class Applier:
             elif job.alike_by_name and not self._passes(job, self._judge.check_name):
                 continue  # it has failed, or a user has changed it
             elif row is not None and before is not None and before.same_state(entry):
-                # Only the version is new. If the user has changed the file, its signature still shows it. But that
-                # change would get a version that replaces this one, so it must be scanned before a new write is taken.
-                is_write = entry.dot != before.dot and entry.kind is not Kind.DIR
-                if is_write and not self._receive and not self._passes(job, self._verdict):
-                    continue
-                self._records.append((entry, row.signature))
+                if entry.dot != before.dot and entry.kind is not Kind.DIR and not self._receive:
+                    rewritten.append(job)
+                else:  # if the user has changed the file, its signature still shows it
+                    self._records.append((entry, row.signature))
             else:
                 self._jobs[entry.path] = job
+        self._take_rewritten(rewritten)
         done = {entry.path for entry, _ in self._records}  # files rely on any other directory, even one without a job
         directories = (one for one in entries.exceptions if one.kind is Kind.DIR)
         self._wanted_directories |= {one.path: one for one in directories if one.path not in done}
+
+    def _take_rewritten(self, jobs: list[Job]) -> None:
+        """Take new writes that equal the files here, unless a user has changed those.
+
+        His change would get a version that replaces the write, so it must be scanned first.
+        """
+        found = self._directories.signatures(job.path for job in jobs if job.path not in self._reported)
+        for job in jobs:
+            assert job.row is not None, "it equals the row's entry"
+            if found.get(job.path) == job.row.signature or self._passes(job, self._verdict):
+                self._records.append((job.entry, job.row.signature))
 
     def _passes(self, job: Job, check: Callable[[Job], object]) -> bool:
         """Whether a job that is not open yet passes a check. Else it is ended here."""

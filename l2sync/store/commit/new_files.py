@@ -9,7 +9,7 @@ import contextlib
 from collections.abc import Callable, Container, Iterator
 from itertools import islice
 
-from l2sync.modtree import Entry, Kind, TreePath, has_copy_name, split_path
+from l2sync.modtree import Entry, Kind, TreePath, has_copy_name
 from l2sync.modtree.packed_entries import Item, PackedEntries, as_entry
 from l2sync.native import read_signatures, rename_files
 from l2sync.native.batch_loops import by_directory
@@ -103,20 +103,10 @@ class NewFiles:
 
 def signatures_of(jobs: list[Job], directories: Directories) -> dict[TreePath, bytes]:
     """The signatures of those of a large commit's finished jobs whose new plain files look exactly as expected."""
-    in_directory: dict[TreePath, dict[bytes, Job]] = {}
-    for job in jobs if len(jobs) >= MIN_ENTRIES else ():
-        entry = job.entry
-        plain = entry.kind is Kind.FILE and not entry.xattrs and not has_copy_name(job.path)
-        if plain and job.staged is not None and job.inode:
-            above, child = split_path(job.path)
-            in_directory.setdefault(above, {})[child] = job
-    found = {}
-    for above, some in in_directory.items():
-        with contextlib.suppress(OSError):
-            for job, sig in zip(some.values(), read_signatures(directories.get(above), list(some)), strict=True):
-                if is_signature_of(sig, job.entry, job.inode):
-                    found[job.path] = sig
-    return found
+    staged = [job for job in jobs if job.staged is not None and job.inode] if len(jobs) >= MIN_ENTRIES else []
+    plain = {job.path: job for job in staged if job.entry.kind is Kind.FILE and not job.entry.xattrs}
+    found = directories.signatures(plain).items()
+    return {path: sig for path, sig in found if is_signature_of(sig, plain[path].entry, plain[path].inode)}
 
 
 def _job(item: Item, file: StagedFile) -> Job:

@@ -4,8 +4,12 @@ from __future__ import annotations
 
 import os
 from collections import OrderedDict
+from collections.abc import Iterable
+from contextlib import suppress
 
 from l2sync.modtree import ROOT, TreePath, has_copy_name, name, parent
+from l2sync.native import read_signatures
+from l2sync.native.batch_loops import by_directory
 
 from .copy_area import holder_of_copy
 from .descriptor import Descriptor
@@ -132,6 +136,16 @@ class Directories:
             return self.stat(path)
         except OSError:
             return None
+
+    def signatures(self, paths: Iterable[TreePath]) -> dict[TreePath, bytes]:
+        """The signatures of many paths, read a directory at a time. Any path may be left out: use `stat` for those."""
+        usual = sorted(path for path in paths if path and not has_copy_name(path)) if self._beneath.plain else []
+        found, at = dict[TreePath, bytes](), 0
+        for above, names in by_directory(usual):
+            some = usual[at : (at := at + len(names))]
+            with suppress(OSError):
+                found.update(zip(some, read_signatures(self.get(TreePath(above)), names), strict=True))
+        return {path: sig for path, sig in found.items() if sig}
 
     def is_gone(self, path: TreePath) -> bool:
         """Whether nothing stands at ``path``. False if it can't be read, as when a file system is mounted there."""

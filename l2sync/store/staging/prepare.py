@@ -155,15 +155,19 @@ class Preparation:
         rows = self._index.rows(entries.paths)
         entries = entries.unpacking_at(rows)
         leaving, staying, replaced, file = set[bytes](), set[TreePath](), set[TreePath](), Kind.FILE
+        superfluous = list[tuple[Entry, set[TreePath]]]()
         for entry in entries.exceptions if rows else ():
             if (row := rows.get(entry.path)) is None or file not in (row.kind, entry.kind):
                 continue
             before = row.entry()
             if (is_same := row.kind is file and same_content(entry, before)) or has_replaced(before, entry):
-                if before.deleted or self._directories.seen(entry.path) is not None:  # else its deletion is unsent
-                    (staying if is_same else replaced).add(entry.path)
+                superfluous.append((before, staying if is_same else replaced))
             elif row.kind is file and before.size and self._directories.unchanged(entry.path, row.signature):
                 leaving.add(before.chunks)
+        standing = self._directories.signatures(before.path for before, _ in superfluous)
+        for before, paths in superfluous:
+            if before.path in standing or before.deleted or self._directories.seen(before.path) is not None:
+                paths.add(before.path)  # else its deletion is unsent
         staying |= replaced | self._linked([one for one in entries.exceptions if one.path not in replaced])
         files = entries.filter_exceptions(lambda one: one.kind is file).without(staying)
         return files.select([chunks not in leaving for chunks in files.chunks])
