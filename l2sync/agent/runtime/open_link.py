@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable, Sequence
 from functools import partial
 
@@ -19,7 +20,7 @@ from l2sync.frames import (
     parse_header,
 )
 from l2sync.link import MultiLink, PacketLink, Port, ProvenPing
-from l2sync.link.ethernet.send_thread import ThreadedLink
+from l2sync.link.ethernet.send_thread import MIN_CPUS, ThreadedLink
 
 _PINGS = frozenset((int(Kind.PING), Kind.PING | HANDED_ON))
 EVERYWHERE = bytes(
@@ -42,8 +43,10 @@ def open_link(
     Raises LinkDown if none can be opened and there is no gate, and PermissionError without CAP_NET_RAW.
     """
 
+    kind = ThreadedLink if len(os.sched_getaffinity(0)) >= MIN_CPUS else PacketLink
+
     def opener(interface: str) -> PacketLink:
-        return ThreadedLink(interface, ethertype, keyring.tag, group_address(keyring.tag), unhurried, FROM_ANYBODY)
+        return kind(interface, ethertype, keyring.tag, group_address(keyring.tag), unhurried, FROM_ANYBODY)
 
     if len(interfaces) == 1 and gate is None:
         return opener(interfaces[0])

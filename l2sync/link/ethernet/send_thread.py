@@ -15,6 +15,8 @@ from l2sync.native.frame_run import BULK
 
 from .packet import PacketLink
 
+MIN_CPUS = 4
+"""With fewer, the thread competes with the event loop and the disk thread, and only adds wake-ups."""
 MIN_RATE = 25_000_000
 """Bytes per second. Below this, the caller has CPU time to spare, and a queue would only delay small changes."""
 MAX_QUEUED = 1 << 20
@@ -45,7 +47,8 @@ class ThreadedLink(PacketLink):
         self._queue = deque[_Run]()
         self._queued = 0
         self._changed = threading.Condition()
-        self._has_thread = self._is_fast = False
+        self._has_thread = False
+        self._rate = 0.0
         self._sample = time.monotonic(), 0
         """When the rate was last measured, and the bytes that the kernel had taken by then."""
         self._error: Exception | None = None
@@ -70,6 +73,11 @@ class ThreadedLink(PacketLink):
                     return len(payloads)
         return super().send_run(payloads, address)
 
+    @property
+    def drain_s(self) -> float:
+        """The time in which most of the queue is sent, about. Whoever was refused needn't try again before."""
+        return 0.6 * self._queued / max(self._rate, MIN_RATE, 1)
+
     def close(self) -> None:
         """Send what is queued, and close the link. Later calls raise LinkDown."""
         with self._changed:
@@ -80,9 +88,9 @@ class ThreadedLink(PacketLink):
     def _has_high_rate(self) -> bool:
         now, (since, sent) = time.monotonic(), self._sample
         if now - since >= _RATE_INTERVAL_S:
-            self._is_fast = self._bytes_out - sent >= MIN_RATE * (now - since)
+            self._rate = (self._bytes_out - sent) / max(now - since, 1e-9)
             self._sample = now, self._bytes_out
-        return self._is_fast
+        return self._rate >= MIN_RATE
 
     def _start(self) -> bool:
         try:
