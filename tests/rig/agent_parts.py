@@ -47,7 +47,7 @@ def watch_of(
     jobs: DiskJobs, open_watcher: Callable[[], Watcher], rescan_s: float = 3600, has_backlog: Callable[[], bool] = bool
 ) -> TreeWatch:
     """The watch and the executor of a tree whose node sends nothing."""
-    node = NodeView(bool, has_backlog, lambda: (0, 0), tuple)
+    node = NodeView(bool, has_backlog, lambda: (0, 0), tuple, bool)
     return TreeWatch(jobs, jobs.worker, node, open_watcher, rescan_s, CoalescedTimers())
 
 

@@ -57,7 +57,7 @@ class NodeView(NamedTuple):
     has_backlog: Callable[[], bool]
     sending: Callable[[], tuple[int, int]]
     being_sent: Callable[[], Sequence[Sequence[Entry]]]
-    index_lags: Callable[[], bool] = bool
+    index_lags: Callable[[], bool]
 
 
 class TreeWatch:

@@ -27,7 +27,7 @@ class TreeView(NamedTuple):
     """Whether results of scans wait for their versions, and so are not in the index yet."""
     sending: Callable[[], tuple[int, int]]
     """The number of changes that wait behind the node's uncommitted batches, and the number of its last batch."""
-    index_lags: Callable[[], bool] = bool
+    index_lags: Callable[[], bool]
     """Whether the disk is behind with making versions durable. Nothing is sent until it has caught up."""
 
 

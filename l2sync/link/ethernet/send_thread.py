@@ -23,7 +23,7 @@ MAX_QUEUED = 1 << 20
 """Bytes. A small change waits behind these: 8 ms at 1 Gbit/s."""
 MAX_STALL_S = 0.25
 """If the kernel takes no frame for so long, the queue is dropped, and the caller meets the refusals itself."""
-_RATE_INTERVAL_S = 0.05
+RATE_INTERVAL_S = 0.05
 _QUEUE_FULL_S = 0.0005
 _IDLE_S = 1.0
 
@@ -87,7 +87,7 @@ class ThreadedLink(PacketLink):
 
     def _has_high_rate(self) -> bool:
         now, (since, sent) = time.monotonic(), self._sample
-        if now - since >= _RATE_INTERVAL_S:
+        if now - since >= RATE_INTERVAL_S:
             self._rate = (self._bytes_out - sent) / max(now - since, 1e-9)
             self._sample = now, self._bytes_out
         return self._rate >= MIN_RATE

@@ -29,7 +29,7 @@ class Watch:
     looked_at_all = False
     owes: str | None = None
     blind = False
-    scheduler = Scheduler("t", TreeView(lambda: None, bool, bool, bool, lambda: (0, 0)), Debouncer(), 0)
+    scheduler = Scheduler("t", TreeView(lambda: None, bool, bool, bool, lambda: (0, 0), bool), Debouncer(), 0)
     way = "inotify"
     mount_faults = advice = ()
 

@@ -22,7 +22,7 @@ SIZE, COUNT = 1400, 100
 @pytest.fixture
 def link(packet_bench, monkeypatch):
     monkeypatch.setattr(send_thread, "MIN_RATE", 0)
-    monkeypatch.setattr(send_thread, "_RATE_INTERVAL_S", 0)
+    monkeypatch.setattr(send_thread, "RATE_INTERVAL_S", 0)
     with packet_bench.lab.hosts[0].entered():
         made = ThreadedLink(INTERFACE, ETHERTYPE, TAG, GROUP, UNHURRIED, b"")
     yield made

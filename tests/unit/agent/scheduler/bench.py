@@ -16,7 +16,10 @@ class Bench:
     def __init__(self, settle=50 * MS):
         self.now = 100 * SECOND
         self.paused, self.blind, self.backlog, self.sending = None, False, False, (0, 0)
-        view = TreeView(lambda: self.paused, lambda: self.blind, bool, lambda: self.backlog, lambda: self.sending)
+        self.lags = False
+        view = TreeView(
+            lambda: self.paused, lambda: self.blind, bool, lambda: self.backlog, lambda: self.sending, lambda: self.lags
+        )
         self.scheduler = Scheduler("t", view, Debouncer(settle), 3600 * SECOND)
         self.disk, self.node = {}, {}
         """By path: the observation."""

@@ -18,7 +18,7 @@ from tests.rig.replica import Replica
 
 FILES = 250
 """Fewer than `POINTER_STRIDE`, so that none passes for a pointer."""
-VIEW = TreeView(lambda: None, lambda: False, lambda: False, lambda: False, lambda: (0, 0))
+VIEW = TreeView(lambda: None, lambda: False, lambda: False, lambda: False, lambda: (0, 0), bool)
 
 
 @pytest.mark.slow

@@ -387,3 +387,14 @@ def test_a_held_deletion_is_dropped_if_its_new_name_fails_after_a_long_read():
     bench.retracted = frozenset([b"old"])
     bench.run(3 * SECOND)
     assert bench.order() == [] and bench.summary() is None
+
+
+def test_changes_are_not_scanned_while_the_index_lags():
+    bench = Bench()
+    bench.lags = True
+    bench.write(b"f")
+    bench.run(SECOND)
+    assert not bench.scans
+    bench.lags = False
+    bench.run(SECOND)
+    assert list(bench.node) == [b"f"]

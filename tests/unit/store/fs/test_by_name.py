@@ -45,7 +45,8 @@ NAMES_IN = {
     "hidden_directories": {"rename_beneath", "rmtree"},  # in our own area, under a name that no exchange has used
     "lease_probe": {"unlink"},  # a random name that it has just made
     # The rest is in the private directory, where nobody else has names.
-    "staging": {"mkdir", "unlink", "rmdir", "write_files"},
+    "staging": {"mkdir", "unlink", "rmdir"},
+    "pending_io": {"write_files"},
     "copy_placement": {"rename_beneath", "rmdir"},
     "spare_files": {"rename", "unlink"},
     "transits": {"unlink"},
