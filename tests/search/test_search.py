@@ -92,6 +92,12 @@ def test_a_directory_goes_aside_after_its_files_have_their_new_names(runner):
     assert [one.startswith("e/f = file") for one in done].index(True) < done.index("d/f = nothing")
 
 
+@pytest.mark.slow
+def test_renames_onto_one_file_count_as_a_mass_deletion(runner):
+    done = agents_work(runner, "many-files-are-renamed-onto-one", "h1")
+    assert 0 < sum(one.endswith(" = nothing") for one in done) <= 20
+
+
 def assert_repeats(runner: Runner, seed: int) -> None:
     with started(measure=True) as other:
         for scenario in map(make, range(seed, seed + 3)):

@@ -188,7 +188,7 @@ class Losses:
     vanished: dict[TreePath, Entry]
     older: dict[TreePath, Observation]
     fresh: list[Observation]
-    """Paths that exist now and did not before, or that a file was renamed onto."""
+    """Paths that exist now and did not before."""
 
 
 def losses(
@@ -211,8 +211,6 @@ def losses(
         elif fell_back(one, old) and one.path not in restored:
             older[one.path] = one
         elif old.deleted:
-            fresh.append(one)
-        if old is not None and not old.deleted and one.kind is Kind.FILE and one.path in renamed:
             fresh.append(one)
     return Losses(gone, older, fresh)
 

@@ -77,10 +77,12 @@ class KeptNames:
 
     def reason(self, job: Job) -> str | None:
         """Why a job must not remove what stands at its path; None if it may."""
-        if job.path in self._above or job.before is None or not job.entry.moved:
+        # The source of a rename onto another file is no move, since something is lost. But it is ordered as one.
+        if job.path in self._above or job.before is None or not (job.entry.deleted and job.entry.is_pointer):
             return self._above.get(job.path)
         self._catch_up()
-        by_name = () if job.before.kind is Kind.DIR else self._candidates.get(name(job.path), ())
+        has_name = job.entry.moved and job.before.kind is not Kind.DIR
+        by_name = self._candidates.get(name(job.path), ()) if has_name else ()
         for new in chain(self._candidates.get(likeness(job.before), ()), by_name):
             is_coming = new in self._entries and new not in self._failed
             if not is_coming and (failure := self._unplaced.lacking(new)) is not None:
