@@ -19,6 +19,8 @@ from l2sync.node.tree.shared_tree import SharedTree
 from .incoming_batch import IncomingBatch
 from .pointer_filter import CATCHING_UP
 
+_WAITS = "its deletion waits for the new name"
+
 
 def without_early_old_names(batch: IncomingBatch, entries: Sequence[Entry]) -> Sequence[Entry]:
     """The entries without those that would move a renamed file's old name aside before its new name is in place.
@@ -29,23 +31,24 @@ def without_early_old_names(batch: IncomingBatch, entries: Sequence[Entry]) -> S
     shared = batch.shared
     if not (superseding := _superseding(shared, entries)):
         return entries
-    files = (one for one in entries if not one.deleted and one.kind is not Kind.DIR)
-    coming = {likeness(one): one.path for one in files if not _stands(shared, one)}
+    waiting = {one.path for one in superseding}  # they don't wait for each other, since that may be a cycle
+    files = (one for one in entries if not one.deleted and one.kind is not Kind.DIR and one.path not in waiting)
+    coming = {likeness(one) for one in files if not _stands(shared, one)}
     failed = _failed_by_likeness(batch, {entry.path for entry in entries})
     for theirs in superseding:
         old = {
             likeness(one) for one in shared.tree.entries(theirs.path) if one.kind is not Kind.DIR and not one.deleted
         }
-        if (theirs.moved and coming) or any(coming.get(one, theirs.path) != theirs.path for one in old):
+        if (theirs.moved and coming) or not coming.isdisjoint(old):
             batch.put_off[theirs.path] = CATCHING_UP
         elif (new := min((failed[one] for one in old if one in failed), default=None)) is not None:
-            batch.failed[theirs.path] = f"its deletion waits for the new name {display_path(new)}"
+            batch.failed[theirs.path] = f"{_WAITS} {display_path(new)}"
     return [entry for entry in entries if entry.path not in batch.put_off and entry.path not in batch.failed]
 
 
 def _failed_by_likeness(batch: IncomingBatch, retried: set[TreePath]) -> dict[int, TreePath]:
     """The paths whose new content could not be put in place, by the `likeness` of that content."""
-    failures = batch.shared.path_failures.failing.items()
+    failures = [one for one in batch.shared.path_failures.failing.items() if not one[1].reason.startswith(_WAITS)]
     failed = {one: path for path, failure in failures if path not in retried for one in failure.likenesses}
     return failed | {likeness(one): one.path for one in batch.relevant if one.path in batch.failed and not one.deleted}
 
