@@ -150,6 +150,8 @@ class TreeJoin(Component):
                 first_merge.uncompared = set()  # it takes nothing, so a comparison would change nothing
             else:
                 first_merge.begin(shared.tree)
+        if first_merge.uncompared and not shared.joining and any(state.digest == shared.digest for state in ready):
+            first_merge.uncompared = set()
         if not first_merge.uncompared and (shared.joining or not shared.unread):
             self._joined(shared, first_merge)
 

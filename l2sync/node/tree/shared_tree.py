@@ -141,8 +141,8 @@ class SharedTree:
         self.tree = self.setup.known
         self.unknown = not self.tree.alive and not self.counter
         self.first_merge = FirstMerge.of(self.setup, self.unknown)
-        left = self.setup.join_record.uncompared if self.setup.join_record is not None else ()
-        self.unread = {path for path in left if path not in self.tree}
+        if self.setup.join_record is not None:
+            self.unread = set(self.setup.join_record.uncompared)  # the first scan tells which are still unreadable
 
     @property
     def name(self) -> str:
