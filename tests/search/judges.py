@@ -226,7 +226,7 @@ class Outcome(Judge):
                 doubts.append("unsent in a snapshot")
             if self._was_changed_while_kept(path, state):
                 doubts.append("chown -R or chmod -R has changed a kept version (decision 49)")
-            if any(state in host.disk.changed_while_staged for host in self.world.hosts):
+            if not acts and any(state in host.disk.changed_while_staged for host in self.world.hosts):
                 doubts.append("chown -R or chmod -R has reached the file just before it got its name")
             replaced = f", which {replacers[-1][0]} has replaced" if acts and replacers[-1] else ", which nobody made"
             self.check(not all(replacers), f"{path or '.'} is {state}{replaced}", next(filter(None, doubts), None))
