@@ -254,7 +254,7 @@ class Applier:
     def _take_rewritten(self, jobs: list[Job]) -> None:
         """Take new writes that equal the files here, unless a user has changed those.
 
-        His change would get a version that replaces the write, so it must be scanned first.
+        That change would get a version that replaces the write, so it must be scanned first.
         """
         found = self._directories.signatures(job.path for job in jobs if job.path not in self._reported)
         for job in jobs:
