@@ -155,7 +155,9 @@ def test_congestion_is_not_taken_for_a_filter(seed: int) -> None:
     copied(world, 1_500_000)
     world.segment.set_port(world.hosts[3].port, rate=5_000_000)
     copied(world, 1_000_001)
-    assert all(way(host) == "broadcast" and not suspects(host) for host in world.hosts)
+    assert all(way(host) == "broadcast" for host in world.hosts)
+    # At this loss, one host may really miss several pings of another in a row.
+    assert all("does not hear" in one for host in world.hosts for one in suspects(host))
 
 
 @pytest.mark.system
