@@ -7,7 +7,6 @@ import math
 import trio
 
 from l2sync.link import LinkDown
-from l2sync.link.ethernet.send_thread import ThreadedLink
 
 from .interfaces import SocketLink
 
@@ -45,7 +44,7 @@ class Backpressure:
             if self.refused_for >= _MAX_QUEUE_WAIT_S:
                 self._no_retry_until = now + _NO_RETRY_S
             if now >= self._no_retry_until:
-                await trio.sleep(max(_QUEUE_FULL_S, self._link.drain_s if isinstance(self._link, ThreadedLink) else 0))
+                await trio.sleep(_QUEUE_FULL_S)
                 return True
         elif self.refused_for < _MAX_WAIT_S:
             try:

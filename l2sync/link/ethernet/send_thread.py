@@ -73,11 +73,6 @@ class ThreadedLink(PacketLink):
                     return len(payloads)
         return super().send_run(payloads, address)
 
-    @property
-    def drain_s(self) -> float:
-        """The time in which most of the queue is sent, about. Whoever was refused needn't try again before."""
-        return 0.6 * self._queued / max(self._rate, MIN_RATE, 1)
-
     def close(self) -> None:
         """Send what is queued, and close the link. Later calls raise LinkDown."""
         with self._changed:
