@@ -372,24 +372,30 @@ def test_a_file_that_was_only_staged_prevents_no_undo(pair, monkeypatch):
     assert not b.scan()
 
 
+def race_with_chown(monkeypatch, b, change, user):
+    """Change D just before its chown. Returns a list of whether the user reads D/new before each directory's end."""
+    directory, chown, finish, exposed = b.root / "D", os.chown, CommitDirectories.finish, []
+
+    def changed_first(file, *owner, **options):
+        if isinstance(file, int) and os.path.samestat(os.fstat(file), directory.stat()):
+            change(directory)
+        chown(file, *owner, **options)
+
+    def watched(self, job, check):
+        exposed.append(reads(b.root, user, path="D/new"))
+        return finish(self, job, check)
+
+    monkeypatch.setattr(os, "chown", changed_first)
+    monkeypatch.setattr(CommitDirectories, "finish", watched)
+    return exposed
+
+
 @pytest.mark.parametrize(("mode", "acl"), [(0o777, None), (0o750, f"u:{FORMER}:rx")])
 def test_the_former_owner_cannot_reopen_a_directory_that_becomes_roots(pair, monkeypatch, mode, acl):
     a, b = with_permissions(pair, (FORMER, 0, 0o755), (0, 0, 0o755))
     give(a.root / "D", 0, 0, 0o750)
     (a.root / "D/new").write_text("secret")
-    directory, chown, finish, exposed = b.root / "D", os.chown, CommitDirectories.finish, []
-
-    def reopened_first(file, *owner, **options):
-        if isinstance(file, int) and os.path.samestat(os.fstat(file), directory.stat()):
-            give(directory, FORMER, 0, mode, acl)
-        chown(file, *owner, **options)
-
-    def watched(self, job, check):
-        exposed.append(reads(b.root, FORMER, path="D/new"))
-        return finish(self, job, check)
-
-    monkeypatch.setattr(os, "chown", reopened_first)
-    monkeypatch.setattr(CommitDirectories, "finish", watched)
+    exposed = race_with_chown(monkeypatch, b, lambda directory: give(directory, FORMER, 0, mode, acl), FORMER)
     result = b.mirror(a)
     assert exposed and not any(exposed)
     assert not result.failed and not result.changed and not differences(a, b)
@@ -421,19 +427,8 @@ def test_a_denial_holds_if_the_former_owner_edits_the_list(pair, monkeypatch):
     a, b = with_permissions(pair, (FORMER, 0, 0o755, f"u:{THIRD}:-"), (0, 0, 0o755))
     os.chown(a.root / "D", 0, 0)
     (a.root / "D/new").write_text("secret")
-    directory, chown, finish, exposed = b.root / "D", os.chown, CommitDirectories.finish, []
-
-    def edited_first(file, *owner, **options):
-        if isinstance(file, int) and os.path.samestat(os.fstat(file), directory.stat()):
-            subprocess.run(["setfacl", "-m", f"u:{THIRD}:rx", directory], check=True)
-        chown(file, *owner, **options)
-
-    def watched(self, job, check):
-        exposed.append(reads(b.root, THIRD, path="D/new"))
-        return finish(self, job, check)
-
-    monkeypatch.setattr(os, "chown", edited_first)
-    monkeypatch.setattr(CommitDirectories, "finish", watched)
+    edit = ["setfacl", "-m", f"u:{THIRD}:rx"]
+    exposed = race_with_chown(monkeypatch, b, lambda directory: subprocess.run([*edit, directory], check=True), THIRD)
     b.mirror(a)
     assert exposed and not any(exposed)
 
