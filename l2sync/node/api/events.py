@@ -48,7 +48,7 @@ class Prepared:
 
 @dataclass(frozen=True, slots=True)
 class Stored:
-    """Answer to `Store`: ``size`` bytes were written and are no longer held in memory."""
+    """Answer to `Store`: ``size`` bytes were written and are no longer held in memory. The commit waits for it."""
 
     tree: str
     key: BatchKey

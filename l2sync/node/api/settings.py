@@ -110,7 +110,7 @@ class NodeSettings:
     batch_bytes: int = 64 << 20
     batches_in_flight: int = 2
     push_bytes: int = 1 << 20
-    """New content up to this size is sent along with its entries, before any receiver asks for it."""
+    """New content up to this size is sent along with its entries, before any receiver asks, unless they are many."""
     small_bytes: int = 64 << 10
     """A batch with few entries, and no more content than this, is staged and committed in one wake-up."""
     read_ahead: int = 8 << 20
