@@ -225,6 +225,8 @@ class Host:
         """By path: when a file was last known to be open, as one of them was closed (ns)."""
         self.commands = 0
         """The number of commands under way that change the tree."""
+        self.restored_at: int | None = None
+        """When an administrator last ran `l2sync restore TREE` on it (ns)."""
         self.joining = False
         """Whether it is new, and has not been in sync yet."""
         self.joined_at: int | None = None

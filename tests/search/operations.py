@@ -131,6 +131,7 @@ class Commands:
                 world.record.may_count_as_new(host.number, world.now, world.unsettled(host), "approved as it is")
         began = world.now
         if not op.n:
+            self._host.restored_at = began
             self._note_undone(began)
         reply = None
         with trio.move_on_after(30, shield=True):

@@ -15,7 +15,7 @@ from l2sync.modtree import Account
 from l2sync.store.owners import accounts, name_service
 from l2sync.store.owners.name_service import Answer, Question
 
-from .disk import ancestors, is_copy
+from .disk import PRIVATE, ancestors, is_copy
 from .judges import USERS, Judge
 from .kernel import MS, SECOND
 from .record import Act, Change, same_content
@@ -31,6 +31,8 @@ FAILS, DENIES, HANGS, IS_SLOW, IS_SLOW_FOR_ONE = range(5)
 _SLOW = 3 * SECOND
 HEALING = 12 * SECOND
 """How soon after an outage all has arrived: a slow look-up, a health check, and a comparison of trees."""
+_RESTORING = SECOND
+"""How long after `l2sync restore TREE` a file that goes aside is taken for that command's work."""
 _SHARE = 0.05
 """The share of scenarios with an outage."""
 
@@ -121,6 +123,9 @@ class Moves(Judge):
 
     def agent_changed(self, host: Host, changes: list[Change], arrived: list[Act]) -> None:
         removed = {path: before for path, before, after in changes if after is None}
+        if host.in_doubt and host.restored_at is not None and self.world.now - host.restored_at < _RESTORING:
+            aside = [after for path, _, after in changes if path.startswith(f"{PRIVATE}/aside/")]
+            removed = {path: file for path, file in removed.items() if not any(same_content(file, x) for x in aside)}
         for old in arrived:
             if (new := self._new_names.get(old)) and same_content(removed.get(old.path), old.before):
                 is_there = not self.record.is_behind(host.number, new) or self.record.disks[host.number].holds(new)
