@@ -53,7 +53,8 @@ class RealDisk:
     def _told(self, found: list[Observation], whole: bool, more: bool) -> api.Observed:
         told = api.Observed(_NAME, tuple(found), whole, dict(self.store.unreadable), more)
         rewritten = frozenset(rewritten_paths(self.store.take_scan_result()))
-        return replace(told, unwitnessed=self.store.unwitnessed, rewritten=rewritten)
+        deferred = frozenset(self.store.unsettled)
+        return replace(told, unwitnessed=self.store.unwitnessed, rewritten=rewritten, deferred=deferred)
 
     def handle(self, request: object) -> object | None:
         """Carry out one request; returns the event that answers it."""

@@ -162,7 +162,8 @@ class TreeExecutor:
 
     def _rescanned(self, number: int, result: int | Exception) -> None:
         if not isinstance(result, Exception) and self.jobs.paused_reason is None:
-            self.jobs.report(api.Observed(self.name, (), unreadable=self._scheduler.unreadable, number=number))
+            unreadable, deferred = self._scheduler.unreadable, self._scheduler.deferred
+            self.jobs.report(api.Observed(self.name, (), unreadable=unreadable, number=number, deferred=deferred))
 
     def _await_scans(self, answer: api.ScansDone) -> None:
         """Answer when the node has all changes made up to now. It is ignored while an earlier request is open."""

@@ -141,6 +141,8 @@ class Scheduler:
         """The last times at which `reported_until` was called."""
         self.unreadable: dict[TreePath, str] = {}
         """The unreadable paths and their reasons, as last reported to the node."""
+        self.deferred: frozenset[TreePath] = frozenset()
+        """The paths that are deferred or held, likewise."""
 
     # --- inputs -----------------------------------------------------------------------------------
 
@@ -394,7 +396,7 @@ class Scheduler:
         """Report a result as far as its order doesn't matter, and hold the rest. The node waits for each part."""
         in_parts, found = report.more or scan.parts > 1, report.details
         news = report.observations or scan.paths is None or in_parts or report.unreadable != self.unreadable
-        if not (news or self._view.has_local_only()):
+        if not (news or self.deferred - self._awaited(scan) or self._view.has_local_only()):
             return
         self.unreadable = dict(report.unreadable)
         event = Observed(
@@ -409,11 +411,22 @@ class Scheduler:
         )
         changes = classify(event.observations, found, self.pending.records, now, self.held.epoch)
         if report.more and found.only_links and self._precede_all(scan, changes):
-            self._effects.append(event)
+            self._pass_on(event, scan)
         elif (rest := self.held.sort_in(event, changes, found.opened)) is not None:
-            self._effects.append(rest)
+            self._pass_on(rest, scan)
         if self.held:
             scan.held.update(self.held.changes.keys() & [seen.path for seen in event.observations])
+
+    def _awaited(self, reported: _Scan | None) -> frozenset[TreePath]:
+        """The paths that are deferred or held. ``reported``: a scan whose outcomes its records don't have yet."""
+        deferred = set(self.pending.deferrals())
+        if reported is not None:
+            deferred = deferred.difference(reported.records).union(reported.deferred)
+        return frozenset(deferred.union(self.held.changes))
+
+    def _pass_on(self, event: Observed, reported: _Scan | None) -> None:
+        self.deferred = self._awaited(reported)
+        self._effects.append(replace(event, deferred=self.deferred))
 
     def _precede_all(self, scan: _Scan, links: list[Change]) -> bool:
         """Whether links from the end of a scan in parts have nothing to wait for. Then they need not be kept."""
@@ -471,7 +484,7 @@ class Scheduler:
             record = self.pending.records[path]
             record.since = max(record.since, held.began)
         self.pending.again(late, since)
-        self._effects.append(held.merged(late))
+        self._pass_on(held.merged(late), None)
 
     def _reply(self) -> None:
         if self.held:

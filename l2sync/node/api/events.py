@@ -34,6 +34,8 @@ class Observed:
     """The observed paths that got their name by a rename within the tree, and those below a renamed directory."""
     rewritten: frozenset[TreePath] = frozenset()
     """The observed paths that get a new version even if their state is unchanged: a file was renamed onto each."""
+    deferred: frozenset[TreePath] = frozenset()
+    """All paths that a scan has met, and whose results are yet to come. They are not known to be readable."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -101,7 +101,7 @@ def _readiness(shared: SharedTree) -> int:
     flags = TreeFlag.RECEIVES * shared.receives_only | TreeFlag.SENDS * shared.sends_only
     flags |= TreeFlag.APART * bool(shared.local_only.known)
     flags |= TreeFlag.KEEPS * (shared.holds.deletions is not None and shared.holds.deletions.loss is not None)
-    flags |= TreeFlag.LOST * (shared.stale_rejoin is not None and shared.stale_rejoin.lost)
+    flags |= TreeFlag.LOST * shared.has_lost_state
     return _stand(shared) | flags
 
 

@@ -120,9 +120,13 @@ class LocalChanges(Component):
             self._hold_manager.deletion_restore.try_again(shared, now)
 
     def _note_unread(self, shared: SharedTree, event: Observed) -> None:
-        if not shared.sends_only and (shared.joining or shared.unread):
-            unknown = (path for path in event.unreadable if path not in shared.tree)
-            shared.unread.update(path for path in unknown if shared.joining or _was_unread(shared, path))
+        is_new = shared.joining or shared.has_lost_state
+        if not shared.sends_only and (is_new or shared.unread):
+            deferred = [path for path in event.deferred if _was_unread(shared, path)]
+            failing = [path for path in event.unreadable if is_new or _was_unread(shared, path)]
+            known = ((path, shared.tree.get(path)) for path in (*failing, *deferred))
+            shared.still_unread = {path for path, entry in known if entry is None or entry.kind is Kind.DIR}
+            shared.unread |= shared.still_unread
 
     def _observe(self, shared: SharedTree, some: list[Observation], author: str, now: int) -> PackedEntries:
         day = self.ctx.day(now)
@@ -213,7 +217,7 @@ class LocalChanges(Component):
         if shared.initial_scan is InitialScan.REPORTED:
             shared.initial_scan = INITIAL_SCAN.enter(shared.initial_scan, InitialScan.DONE)
         if shared.unread and shared.scanned and shared.scan_parts is ScanParts.NONE:
-            shared.unread.intersection_update(shared.path_failures.unreadable)
+            shared.unread &= shared.still_unread
         if shared.scan_parts is ScanParts.REPORTED:
             shared.scan_parts = SCAN_PARTS.enter(shared.scan_parts, ScanParts.SCANNING)
             self.ctx.emit(ContinueScan(shared.name))

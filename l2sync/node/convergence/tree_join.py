@@ -59,7 +59,7 @@ class TreeJoin(Component):
 
         They are written only if nothing suggests that the cluster has the tree already.
         """
-        if shared.stale_rejoin is not None and shared.stale_rejoin.lost:
+        if shared.has_lost_state:
             self._end(shared)  # a user decides on what only this node has (decision 18)
             return True
         states = [state for _, state in self._members(shared)] + self._excluded(shared)

@@ -105,6 +105,8 @@ class TombstoneGc(Component):
         """The tree is the same on every other node that is ready: a stale rejoin ends, and the time is recorded."""
         if shared.joining:
             return  # the others may be joining as well
+        if shared.has_lost_state and shared.unread:
+            return  # equal digests say nothing of what can't be read
         memory, wall = self._memories[shared], self.ctx.wall
         if shared.stale_rejoin is not None:
             shared.stale_rejoin = None

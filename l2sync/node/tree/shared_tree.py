@@ -95,7 +95,10 @@ class SharedTree:
     stale_rejoin: StaleRejoin | None = None
     """Set while the tree may hold files that others have deleted and forgotten."""
     unread: set[TreePath] = field(default_factory=set)
-    """Paths that could not be read while the tree was joining. What is there counts as found, and is compared first."""
+    """Paths that could not be read while the tree was joining, or `has_lost_state`. What is there counts as found,
+    and is compared first."""
+    still_unread: set[TreePath] = field(default_factory=set)
+    """Those of them for which the last scan had no result. The others are dropped when its results have versions."""
     first_merge: FirstMerge | None = None
     """Set while the tree has entries that were never compared with the cluster's."""
     local_only: LocalOnly = field(default_factory=LocalOnly)
@@ -183,6 +186,11 @@ class SharedTree:
         """Whether the tree is joining, and no node is ready to merge with it."""
         return self.first_merge is not None and self.joining and self.scanned and self.first_merge.waiting
 
+    @property
+    def has_lost_state(self) -> bool:
+        """Whether the tree's index was lost, and its stale rejoin is not over."""
+        return self.stale_rejoin is not None and self.stale_rejoin.lost
+
     def withholds(self, path: TreePath) -> bool:
         """Whether the path's entry must be compared with the cluster's before it is sent."""
         return self.first_merge is not None and self.first_merge.withholds(path)
@@ -209,7 +217,7 @@ class SharedTree:
         """What a user has to decide while the tree goes on, in words; None if nothing."""
         if (held := self.holds.question) is not None:
             return held
-        if (reason := self.stale_rejoin.reason if self.stale_rejoin is not None else None) is None:
+        if self.stale_rejoin is None or (reason := self.stale_rejoin.reason(self.unread)) is None:
             return None
         restore = f"`l2sync restore {self.name}` moves them to .l2sync/aside"
         return f"{reason}; `l2sync approve {self.name}` sends them to all nodes, {restore}"

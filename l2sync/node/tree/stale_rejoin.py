@@ -7,7 +7,7 @@ user decides whether it goes to all nodes (approve) or is set aside (restore).
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Set
 from dataclasses import dataclass, field
 
 from l2sync.base.display_path import display_path
@@ -39,16 +39,13 @@ class StaleRejoin:
     deleted: set[TreePath] = field(default_factory=set)
     """Paths that other nodes have deleted, and that are kept here until a user decides."""
 
-    @property
-    def reason(self) -> str | None:
-        """What a user has to decide, in words; None if nothing."""
+    def reason(self, unread: Set[TreePath]) -> str | None:
+        """What a user has to decide, in words; None if nothing. An approval also covers the ``unread`` paths."""
         if not self.extras:
             return None
-        count = len(self.extras)
-        told = ", ".join(display_path(path) for path in sorted(self.extras)[:_NAMED])
-        more = f" and {count - _NAMED:,} more" if count > _NAMED else ""
-        what = "1 entry here" if count == 1 else f"{count:,} entries here"
-        return f"{self.why}; {what} may have been deleted on other nodes meanwhile: {told}{more}"
+        what = "1 entry here" if len(self.extras) == 1 else f"{len(self.extras):,} entries here"
+        also = f"; so may what can't be read yet: {_listed(unread)}" if unread else ""
+        return f"{self.why}; {what} may have been deleted on other nodes meanwhile: {_listed(self.extras)}{also}"
 
     def sift(
         self, tree: ModTree, paths: Iterable[TreePath], lacking: set[TreePath], replica: int, first: bool = False
@@ -101,6 +98,11 @@ class StaleRejoin:
         self.deleted.add(mine.path)
         self.missed.discard(mine.path)
         return True
+
+
+def _listed(paths: Set[TreePath]) -> str:
+    more = f" and {len(paths) - _NAMED:,} more" if len(paths) > _NAMED else ""
+    return ", ".join(display_path(path) for path in sorted(paths)[:_NAMED]) + more
 
 
 def _own_alone(entry: Entry, replica: int) -> bool:

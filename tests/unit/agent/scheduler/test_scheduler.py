@@ -398,3 +398,20 @@ def test_changes_are_not_scanned_while_the_index_lags():
     bench.lags = False
     bench.run(SECOND)
     assert list(bench.node) == [b"f"]
+
+
+@pytest.mark.parametrize("is_gone", [False, True])
+def test_the_node_is_told_which_results_are_yet_to_come(is_gone):
+    bench = Bench()
+    bench.delays[b"large"] = Delay.HASHING
+    bench.write(b"large")
+    bench.link(b"link")
+    bench.run()
+    bench.write(b"small")
+    bench.run()
+    assert bench.order() == [b"small"] and bench.events[-1].deferred == {b"large", b"link"}
+    bench.delays.clear()
+    if is_gone:
+        del bench.disk[b"large"]
+    bench.run(10 * SECOND)
+    assert b"link" in bench.node and not bench.events[-1].deferred
