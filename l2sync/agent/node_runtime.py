@@ -39,6 +39,7 @@ from l2sync.store import (
 )
 from l2sync.store.index.index import was_written_by_earlier_release
 from l2sync.store.index.positions import read_positions
+from l2sync.store.index.suspect_paths import read_suspect_paths
 
 from .config.errors import ConfigError, Fault
 from .config.file import Config, TreeSection
@@ -424,6 +425,7 @@ def _setup(tree: TreeSection, store: TreeStore, suspicion: str | None) -> TreeSe
         options=shared_options(tree),
         positions=read_positions(store.index),
         last_final=_last_final(store, tree.name),
+        suspect=read_suspect_paths(store.index),
     )
 
 

@@ -93,6 +93,14 @@ def test_a_directory_goes_aside_after_its_files_have_their_new_names(runner):
 
 
 @pytest.mark.slow
+def test_a_log_that_only_a_host_without_state_has_waits_for_a_decision(runner):
+    scenario = Scenario.load(CASES[0].with_name("open-file-on-a-host-without-state.json"))
+    history = runner.run(scenario, history=True).history
+    held = next(at for at, line in enumerate(history) if "on other nodes meanwhile: d/own" in line)
+    assert not any("h0      the agent: d/own" in line for line in history[:held])
+
+
+@pytest.mark.slow
 def test_renames_onto_one_file_count_as_a_mass_deletion(runner):
     done = agents_work(runner, "many-files-are-renamed-onto-one", "h1")
     assert 0 < sum(one.endswith(" = nothing") for one in done) <= 20

@@ -9,6 +9,7 @@ from l2sync.modtree import ModTree, Observation, TreePath
 from l2sync.node import api
 from l2sync.node.api.effects import RecordLastFinal
 from l2sync.store import TreeOptions, TreeStore
+from l2sync.store.index.suspect_paths import read_suspect_paths, write_suspect_paths
 from l2sync.store.scan.scan_result import rewritten_paths
 
 _NAME = "www"
@@ -35,7 +36,8 @@ class RealDisk:
         """What the node starts from."""
         store = self.store
         known = ModTree(store.load())
-        return api.TreeSetup(_NAME, str(self.root), store.replica, store.counter, known, last_final=self.last_final)
+        setup = api.TreeSetup(_NAME, str(self.root), store.replica, store.counter, known, last_final=self.last_final)
+        return replace(setup, suspect=read_suspect_paths(store.index))
 
     def scan(self, paths: tuple[TreePath, ...] | None) -> api.Observed:
         """Whatever differs from the index."""
@@ -66,7 +68,8 @@ class RealDisk:
                 self.last_final = dot
             case api.ReplaceReplicaId(_, replica, counter):
                 store.new_replica(replica, counter)
-            case api.RecordInSync(_, wall):
+            case api.RecordInSync(_, wall, suspect):
+                write_suspect_paths(store.index, suspect)
                 store.note_together(wall)
             case api.Forget(_, digests):
                 store.forget(digests)

@@ -1,4 +1,4 @@
-"""A seeded host joins while one of its directories can't be listed."""
+"""A seeded host joins while a part of its tree can't be read."""
 
 import os
 import shutil
@@ -7,6 +7,8 @@ from dataclasses import replace
 import pytest
 
 from l2sync.node import api
+from l2sync.store.fs.chunker import Unsettled
+from l2sync.store.scan import file_hasher
 from tests.rig.world import SECOND
 
 from .real_world import RealDiskWorld
@@ -33,6 +35,41 @@ def join_marks(monkeypatch):
     monkeypatch.setattr(RealDisk, "setup", with_mark)
     monkeypatch.setattr(RealDisk, "handle", storing)
     return stored
+
+
+@pytest.fixture
+def changing(monkeypatch):
+    """The large files that seem to change whenever they are read, so that scans defer them."""
+    files, hash_file = set(), file_hasher.hash_file
+
+    def deferring(child, directory, *args, **more):
+        if any(os.path.samestat(os.stat(child, dir_fd=directory), file.stat()) for file in files):
+            raise Unsettled
+        return hash_file(child, directory, *args, **more)
+
+    monkeypatch.setattr(file_hasher, "hash_file", deferring)
+    return files
+
+
+@pytest.mark.slow
+def test_what_the_first_scan_defers_is_found_too(tmp_path, join_marks, changing):
+    world = RealDiskWorld(tmp_path, 2)
+    (member, newcomer), (a, b) = world.hosts, (disk.root for disk in world.disks)
+    for root in a, b:
+        (root / "kept").write_text("kept")
+        (root / "deleted").write_bytes(bytes(2_000_000))
+        os.utime(root / "deleted", (1000, 1000))
+    world.start(member)
+    world.run(10 * SECOND)
+    (a / "deleted").unlink()
+    world.report(member, world.disks[0].scan(None))
+    changing.add(b / "deleted")
+    join_marks[world.disks[1]] = api.JoinMark.EXPECTED, None
+    world.start(newcomer)
+    world.run(10 * SECOND)
+    changing.clear()
+    world.converge()
+    assert not (a / "deleted").exists()
 
 
 @pytest.mark.slow

@@ -10,13 +10,23 @@ from l2sync.frames import Verdict
 from l2sync.store import TreeOptions, TreeStore
 from tests.rig.world import SECOND
 
+from .mass_deletions import decide
 from .real_world import RealDiskWorld
 from .realdisk import RealDisk
 from .test_opened_unreadable import broken, unlistable
-from .test_tombstone_gc import decide
+from .test_unreadable_join import changing
 
-__all__ = ["broken", "unlistable"]
+__all__ = ["broken", "changing", "unlistable"]
 pytestmark = pytest.mark.slow
+
+
+def lose_state(world, number):
+    host, disk = world.hosts[number], world.disks[number]
+    world.kill(host)
+    disk.close()
+    shutil.rmtree(state := world.base / f"{host.name}-state")
+    disk.store = TreeStore.open("www", disk.root, state, TreeOptions(), host.name)
+    assert disk.store.lost
 
 
 @pytest.fixture
@@ -30,27 +40,30 @@ def rejoining(tmp_path, monkeypatch):
     (a / "d/kept").write_text("kept")
     world.start()
     world.converge()
-    host, disk = world.hosts[1], world.disks[1]
-    world.kill(host)
-    disk.close()
-    shutil.rmtree(state := tmp_path / f"{host.name}-state")
-    disk.store = TreeStore.open("www", b, state, TreeOptions(), host.name)
-    assert disk.store.lost
+    lose_state(world, 1)
     (b / "d/deleted").write_bytes(bytes(2_000_000))  # `broken` fails only what is hashed on its own
     yield world
     world.close()
 
 
+def restart(world, host):
+    world.kill(host)
+    world.start(host)
+    world.run(10 * SECOND)
+
+
 def scan(world, number):
     world.report(world.hosts[number], world.disks[number].scan(None))
-    world.run(30 * SECOND)
+    world.run(10 * SECOND)
 
 
 @pytest.mark.sampled
-@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize("restarts", ["never", "before", "after"])
 @pytest.mark.parametrize("tombstone", ["forgotten", "remembered"])
-@pytest.mark.parametrize("what", ["file", "directory"])
-def test_the_file_waits_for_a_decision_once_it_is_read(rejoining, broken, unlistable, what, tombstone, restarts):
+@pytest.mark.parametrize("what", ["file", "directory", "changing"])
+def test_the_file_waits_for_a_decision_once_it_is_read(
+    rejoining, broken, unlistable, changing, what, tombstone, restarts
+):
     world, host = rejoining, rejoining.hosts[1]
     a, b = (disk.root for disk in world.disks)
     if tombstone == "remembered":
@@ -58,37 +71,68 @@ def test_the_file_waits_for_a_decision_once_it_is_read(rejoining, broken, unlist
         scan(world, 0)
         (a / "d/deleted").unlink()
         scan(world, 0)
-    broken.add(b / "d/deleted") if what == "file" else unlistable.add(b / "d")
+    faults = {"file": broken, "directory": unlistable, "changing": changing}[what]
+    faults.add(b / "d" if what == "directory" else b / "d/deleted")
     world.start(host)
-    world.run(30 * SECOND)
-    if restarts:
-        world.kill(host)
-        world.start(host)
-        world.run(30 * SECOND)
-    broken.clear()
-    unlistable.clear()
+    world.run(10 * SECOND)
+    if restarts == "before":
+        restart(world, host)
+    faults.clear()
     scan(world, 1)
+    if restarts == "after":
+        restart(world, host)
 
     assert os.listdir(a / "d") == ["kept"]
     assert "may have been deleted on other nodes meanwhile: d/deleted" in host.node.trees["www"].question
     assert decide(world, host, Verdict.RESTORE).ok
     world.converge()
     assert os.listdir(b / "d") == ["kept"] and host.node.trees["www"].stale_rejoin is None
+    assert not world.disks[1].setup().suspect
 
 
-def test_an_approval_names_what_is_still_unreadable(rejoining, broken):
+def test_other_files_do_not_wait_for_it(rejoining, broken):
     world, host = rejoining, rejoining.hosts[1]
     a, b = (disk.root for disk in world.disks)
     broken.add(b / "d/deleted")
     world.start(host)
-    world.run(30 * SECOND)
-    (b / "d/kept").write_text("edited")
-    (b / "new").write_text("new")
+    world.run(10 * SECOND)
+    (b / "before").write_text("new")
     scan(world, 1)
+    assert (a / "before").exists() and host.node.trees["www"].question is None
+    broken.clear()
+    scan(world, 1)
+    (b / "after").write_text("new")
+    scan(world, 1)
+    assert (a / "after").exists() and "meanwhile: d/deleted;" in host.node.trees["www"].question
+    assert decide(world, host, Verdict.APPROVE).ok
+    world.converge()
+    assert (a / "d/deleted").exists()
 
-    assert (a / "d/kept").read_text() == "edited"
-    assert "meanwhile: new; so may what can't be read yet: d/deleted;" in host.node.trees["www"].question
+
+def test_an_approval_does_not_cover_what_is_unread(rejoining, broken):
+    world, host = rejoining, rejoining.hosts[1]
+    a, b = (disk.root for disk in world.disks)
+    broken.add(b / "d/deleted")
+    (b / "own").write_text("own")
+    world.start(host)
+    world.run(10 * SECOND)
     assert decide(world, host, Verdict.APPROVE).ok
     broken.clear()
     scan(world, 1)
-    assert world.at_peace() and (a / "d/deleted").exists()
+    assert (a / "own").exists() and not (a / "d/deleted").exists()
+    assert "meanwhile: d/deleted;" in host.node.trees["www"].question
+
+
+def test_the_host_still_knows_deletions_when_another_loses_its_state(rejoining, broken):
+    world = rejoining
+    a, b = (disk.root for disk in world.disks)
+    broken.add(b / "d/deleted")
+    world.start(world.hosts[1])
+    world.run(10 * SECOND)
+    lose_state(world, 0)
+    (b / "d/kept").unlink()
+    scan(world, 1)
+    (a / "forgotten").write_text("deleted long ago")
+    world.start(world.hosts[0])
+    world.run(30 * SECOND)
+    assert not (b / "d/kept").exists() and not (b / "forgotten").exists()

@@ -27,6 +27,7 @@ from l2sync.node.api.events import PositionsStored
 from l2sync.store import Seen, TreeOptions, TreeStore
 from l2sync.store.history.restore import RestoreResult
 from l2sync.store.index.positions import read_positions, write_positions
+from l2sync.store.index.suspect_paths import write_suspect_paths
 from l2sync.store.tree_store import mount_notices, own_arrivals, unclosed_directories
 
 from .crash_marker import Work
@@ -135,8 +136,8 @@ class TreeExecutor:
                 self.jobs.attempt("accept", self.store.accept)
             case api.Forget():
                 self.jobs.attempt("forget", partial(self.forget, effect.digests))
-            case api.RecordInSync(_, wall):
-                self.jobs.attempt("note_together", lambda: self.store.note_together(wall))
+            case api.RecordInSync():
+                self.jobs.attempt("note_together", partial(self._record_in_sync, effect))
             case api.RememberKept(_, kept):
                 self.jobs.attempt("note_kept", lambda: self.store.note_kept(kept))
             case RecordLastFinal(_, dot):
@@ -226,6 +227,10 @@ class TreeExecutor:
             self.in_use.set()
 
         self.jobs.post(Work.READ_INDEX, read, finish)
+
+    def _record_in_sync(self, effect: api.RecordInSync) -> None:
+        write_suspect_paths(self.store.index, effect.suspect)
+        self.store.note_together(effect.wall)
 
     def _store_positions(self, effect: StorePositions) -> None:
         """Write the positions, and begin a new generation: an older copy of the tree must not pass for them."""

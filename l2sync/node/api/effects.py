@@ -329,6 +329,8 @@ class RecordInSync:
     duty: ClassVar = Duty.DISK
     tree: str
     wall: int | None
+    suspect: frozenset[TreePath] = frozenset()
+    """`TreeSetup.suspect`. It is stored first."""
 
 
 @dataclass(frozen=True, slots=True)

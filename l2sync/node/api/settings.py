@@ -100,6 +100,8 @@ class TreeSetup:
     """The dot of the last `RecordLastFinal`."""
     max_conflicts: int | None = None
     """How many conflict copies of one owner a path keeps; None: all."""
+    suspect: frozenset[TreePath] = frozenset()
+    """Paths that were unread when the rejoin after a loss of state ended. It resumes for what is found there."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -122,7 +122,7 @@ class LocalChanges(Component):
     def _note_unread(self, shared: SharedTree, event: Observed) -> None:
         is_new = shared.joining or shared.has_lost_state
         if not shared.sends_only and (is_new or shared.unread):
-            deferred = [path for path in event.deferred if _was_unread(shared, path)]
+            deferred = [path for path in event.deferred if (is_new and not shared.scanned) or _was_unread(shared, path)]
             failing = [path for path in event.unreadable if is_new or _was_unread(shared, path)]
             known = ((path, shared.tree.get(path)) for path in (*failing, *deferred))
             shared.still_unread = {path for path, entry in known if entry is None or entry.kind is Kind.DIR}
@@ -137,6 +137,7 @@ class LocalChanges(Component):
             run = list(group)
             if is_found:
                 self._tree_join.found_late(shared, [one.path for one in run])
+                shared.resume_rejoin()
             made += shared.observe(run, finder(author) if is_found else author, now, day)
         return made
 

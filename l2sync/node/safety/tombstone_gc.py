@@ -6,7 +6,7 @@ The time of day is in seconds since 1970.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from l2sync.base.time_units import DAY_S
 from l2sync.frames import Verdict
@@ -17,7 +17,7 @@ from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context, TreeFlag, TreeReadiness, readiness
 from l2sync.node.base.per_tree import PerTree
 from l2sync.node.tree.shared_tree import SharedTree
-from l2sync.node.tree.stale_rejoin import StaleRejoin
+from l2sync.node.tree.stale_rejoin import LOST, StaleRejoin
 
 _EVERY = 3600
 """Seconds between two records of the time when a tree was last in sync."""
@@ -56,8 +56,8 @@ class TombstoneGc(Component):
 
     def lost(self, shared: SharedTree) -> None:
         """The tree's index was lost: this node can't tell which of its files others have deleted."""
-        if shared.stale_rejoin is None:
-            shared.stale_rejoin = StaleRejoin("this node has lost its state", lost=True)
+        if not _rejoins_whole(shared):
+            shared.stale_rejoin = StaleRejoin(LOST, lost=True)
             self.ctx.notify("probation", "warning", tree=shared.name, reason=shared.stale_rejoin.why)
 
     def tell_wall(self, wall: int) -> None:
@@ -67,7 +67,7 @@ class TombstoneGc(Component):
             days, memory = shared.setup.tombstone_days, self._memories[shared]
             self._note_exchange(shared, memory, wall)
             last_in_sync = memory.last_in_sync_s
-            if shared.stale_rejoin is None and last_in_sync is not None and wall - last_in_sync > days * DAY_S:
+            if not _rejoins_whole(shared) and last_in_sync is not None and wall - last_in_sync > days * DAY_S:
                 gone = (wall - last_in_sync) // DAY_S
                 away = f"this node was away for {gone} days, and deletions are remembered for {days}"
                 shared.stale_rejoin = StaleRejoin(away, lost=False)
@@ -91,8 +91,7 @@ class TombstoneGc(Component):
         elif memory.last_in_sync_s is not None:
             since = wall - _EVERY
             if memory.exchanged_since <= since and since - memory.last_in_sync_s >= _EVERY:
-                memory.last_in_sync_s = since
-                self.ctx.emit(RecordInSync(shared.name, since))
+                self._record(shared, since)
 
     def _exchanges(self, shared: SharedTree) -> bool:
         """Whether another node that has this tree is online, and this one takes what it deletes."""
@@ -105,18 +104,24 @@ class TombstoneGc(Component):
         """The tree is the same on every other node that is ready: a stale rejoin ends, and the time is recorded."""
         if shared.joining:
             return  # the others may be joining as well
-        if shared.has_lost_state and shared.unread:
-            return  # equal digests say nothing of what can't be read
-        memory, wall = self._memories[shared], self.ctx.wall
+        last, wall = self._memories[shared].last_in_sync_s, self.ctx.wall
         if shared.stale_rejoin is not None:
-            shared.stale_rejoin = None
-            memory.last_in_sync_s = None
-            self.ctx.notify("probation_over", tree=shared.name, reason="this node has nothing that the others lack")
-            if wall is None:
-                self.ctx.emit(RecordInSync(shared.name, None))
-        if wall is not None and (memory.last_in_sync_s is None or wall - memory.last_in_sync_s >= _EVERY):
-            memory.last_in_sync_s = wall
-            self.ctx.emit(RecordInSync(shared.name, wall))
+            if _rejoins_whole(shared):
+                self.ctx.notify("probation_over", tree=shared.name, reason="this node has nothing that the others lack")
+            self._end_rejoin(shared)
+        elif wall is not None and (last is None or wall - last >= _EVERY):
+            self._record(shared, wall)
+
+    def _end_rejoin(self, shared: SharedTree) -> None:
+        """Neither equal digests nor a user's decision say anything of what is unread: that stays suspect."""
+        if shared.has_lost_state or shared.setup.suspect:
+            shared.setup = replace(shared.setup, suspect=frozenset(shared.unread))
+        shared.stale_rejoin = None
+        self._record(shared, self.ctx.wall)
+
+    def _record(self, shared: SharedTree, wall: int | None) -> None:
+        self._memories[shared].last_in_sync_s = wall
+        self.ctx.emit(RecordInSync(shared.name, wall, shared.setup.suspect))
 
     def offerable(self, shared: SharedTree, paths: Iterable[TreePath], lacking: set[TreePath]) -> list[TreePath]:
         """Those of the paths that may be sent to a peer which knows nothing of the ``lacking`` ones.
@@ -171,11 +176,14 @@ class TombstoneGc(Component):
             self.ctx.emit(SetAside(shared.name, shared.remove(gone)))
         else:
             extras = shared.stale_rejoin.extras
-            shared.stale_rejoin, self._memories[shared].last_in_sync_s = None, self.ctx.wall
-            self.ctx.emit(RecordInSync(shared.name, self.ctx.wall))
+            self._end_rejoin(shared)
             shared.offer(sorted(extras), now)
         shared.changed_at = now
         return True
+
+
+def _rejoins_whole(shared: SharedTree) -> bool:
+    return shared.stale_rejoin is not None and shared.stale_rejoin.scope is None
 
 
 def _removable(tree: ModTree, extras: set[TreePath]) -> list[TreePath]:

@@ -49,7 +49,7 @@ from .holds import Holds
 from .local_only import LocalOnly
 from .path_failures import PathFailures
 from .replication_log import ReplicationLog
-from .stale_rejoin import StaleRejoin
+from .stale_rejoin import LOST, StaleRejoin
 from .unsent_changes import UnsentChanges, UnsentWalk
 from .write_counter import Draw, WriteCounter
 
@@ -95,8 +95,7 @@ class SharedTree:
     stale_rejoin: StaleRejoin | None = None
     """Set while the tree may hold files that others have deleted and forgotten."""
     unread: set[TreePath] = field(default_factory=set)
-    """Paths that could not be read while the tree was joining, or `has_lost_state`. What is there counts as found,
-    and is compared first."""
+    """Paths without a scan's result from a join or `has_lost_state`. What is there is found, and compared first."""
     still_unread: set[TreePath] = field(default_factory=set)
     """Those of them for which the last scan had no result. The others are dropped when its results have versions."""
     first_merge: FirstMerge | None = None
@@ -146,6 +145,9 @@ class SharedTree:
         self.first_merge = FirstMerge.of(self.setup, self.unknown)
         if self.setup.join_record is not None:
             self.unread = set(self.setup.join_record.uncompared)  # the first scan tells which are still unreadable
+        self.unread |= self.setup.suspect
+        if any(path in self.tree for path in self.setup.suspect):
+            self.resume_rejoin()
 
     @property
     def name(self) -> str:
@@ -191,6 +193,11 @@ class SharedTree:
         """Whether the tree's index was lost, and its stale rejoin is not over."""
         return self.stale_rejoin is not None and self.stale_rejoin.lost
 
+    def resume_rejoin(self) -> None:
+        """The suspect paths may have entries now. Those that only this node has will wait for a decision."""
+        if self.stale_rejoin is None and self.setup.suspect:
+            self.stale_rejoin = StaleRejoin(LOST, lost=False, scope=self.setup.suspect)
+
     def withholds(self, path: TreePath) -> bool:
         """Whether the path's entry must be compared with the cluster's before it is sent."""
         return self.first_merge is not None and self.first_merge.withholds(path)
@@ -217,7 +224,7 @@ class SharedTree:
         """What a user has to decide while the tree goes on, in words; None if nothing."""
         if (held := self.holds.question) is not None:
             return held
-        if self.stale_rejoin is None or (reason := self.stale_rejoin.reason(self.unread)) is None:
+        if (reason := self.stale_rejoin.reason if self.stale_rejoin is not None else None) is None:
             return None
         restore = f"`l2sync restore {self.name}` moves them to .l2sync/aside"
         return f"{reason}; `l2sync approve {self.name}` sends them to all nodes, {restore}"

@@ -7,14 +7,15 @@ user decides whether it goes to all nodes (approve) or is set aside (restore).
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Set
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 from l2sync.base.display_path import display_path
-from l2sync.modtree import ROOT, Entry, ModTree, Order, TreePath
+from l2sync.modtree import ROOT, Entry, ModTree, Order, TreePath, ancestors
 from l2sync.modtree.generations import writes
 from l2sync.modtree.replicas import lineage
 
+LOST = "this node has lost its state"
 _NAMED = 5
 
 
@@ -27,6 +28,8 @@ class StaleRejoin:
 
     why: str
     lost: bool
+    scope: frozenset[TreePath] | None = None
+    """If set, only entries at and below these paths can be extras."""
     extras: set[TreePath] = field(default_factory=set)
     made: set[TreePath] = field(default_factory=set)
     """Conflict copies made since the rejoin. No node can have deleted them."""
@@ -39,13 +42,16 @@ class StaleRejoin:
     deleted: set[TreePath] = field(default_factory=set)
     """Paths that other nodes have deleted, and that are kept here until a user decides."""
 
-    def reason(self, unread: Set[TreePath]) -> str | None:
-        """What a user has to decide, in words; None if nothing. An approval also covers the ``unread`` paths."""
+    @property
+    def reason(self) -> str | None:
+        """What a user has to decide, in words; None if nothing."""
         if not self.extras:
             return None
-        what = "1 entry here" if len(self.extras) == 1 else f"{len(self.extras):,} entries here"
-        also = f"; so may what can't be read yet: {_listed(unread)}" if unread else ""
-        return f"{self.why}; {what} may have been deleted on other nodes meanwhile: {_listed(self.extras)}{also}"
+        count = len(self.extras)
+        told = ", ".join(display_path(path) for path in sorted(self.extras)[:_NAMED])
+        more = f" and {count - _NAMED:,} more" if count > _NAMED else ""
+        what = "1 entry here" if count == 1 else f"{count:,} entries here"
+        return f"{self.why}; {what} may have been deleted on other nodes meanwhile: {told}{more}"
 
     def sift(
         self, tree: ModTree, paths: Iterable[TreePath], lacking: set[TreePath], replica: int, first: bool = False
@@ -57,13 +63,17 @@ class StaleRejoin:
         free = []
         for path in paths:
             entry = tree.get(path)
-            if entry is None or entry.deleted or path == ROOT or path in self.made or path in self.missed:
+            if entry is None or entry.deleted or self._is_exempt(path):
                 free.append(path)
             elif path in lacking or (path in self.own_only and _own_alone(entry, replica)):
                 self.extras.add(path)
             elif (first and path not in self.extras) or not (self.lost and _own_alone(entry, replica)):
                 free.append(path)
         return free
+
+    def _is_exempt(self, path: TreePath) -> bool:
+        is_outside = self.scope is not None and self.scope.isdisjoint((path, *ancestors(path)))
+        return is_outside or path == ROOT or path in self.made or path in self.missed
 
     def free(self, paths: Iterable[TreePath]) -> list[TreePath]:
         """The paths that may be sent when no node knows more: all except those deleted since."""
@@ -98,11 +108,6 @@ class StaleRejoin:
         self.deleted.add(mine.path)
         self.missed.discard(mine.path)
         return True
-
-
-def _listed(paths: Set[TreePath]) -> str:
-    more = f" and {len(paths) - _NAMED:,} more" if len(paths) > _NAMED else ""
-    return ", ".join(display_path(path) for path in sorted(paths)[:_NAMED]) + more
 
 
 def _own_alone(entry: Entry, replica: int) -> bool:

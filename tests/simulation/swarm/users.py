@@ -32,7 +32,7 @@ def content(seed: int, size: int) -> bytes:
 def _asks(shared: SharedTree) -> bool:
     """Whether a user has to decide something."""
     held = shared.holds.whole_tree is not None or (shared.holds.deletions is not None and shared.holds.deletions.asks)
-    return held or (shared.stale_rejoin is not None and bool(shared.stale_rejoin.extras))
+    return held or (shared.stale_rejoin is not None and shared.stale_rejoin.reason is not None)
 
 
 class Users:

@@ -52,9 +52,9 @@ def test_what_stays_after_a_user_has_set_the_extras_aside_is_sent_again() -> Non
 def test_a_user_is_asked_about_what_peers_know_from_this_node_alone_until_another_has_it() -> None:
     tree, rejoin = ModTree([file(HERE)]), StaleRejoin("this node has lost its state", lost=True)
     rejoin.hear(file(HERE), file(HERE), HERE)
-    assert rejoin.sift(tree, [PATH], set(), HERE) == [] and rejoin.reason(set()) is not None
+    assert rejoin.sift(tree, [PATH], set(), HERE) == [] and rejoin.reason is not None
     rejoin.hear(file(HERE), file(THERE), HERE)
-    assert rejoin.reason(set()) is None
+    assert rejoin.reason is None
 
 
 def test_a_member_cannot_fill_the_memory_with_paths_that_are_not_here() -> None:
