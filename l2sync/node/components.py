@@ -97,7 +97,7 @@ class Components:
             self.tree_outages,
             tree_join,
             # Local changes get their versions before trees are compared, so that a comparison finds them.
-            LocalChanges(ctx, hold, self.digest_announcer, tree_join),
+            LocalChanges(ctx, hold, self.digest_announcer, tree_join, self.tombstone_gc),
             anti_entropy,
             catch_up,
             catch_up_responder,

@@ -84,8 +84,7 @@ class TreeOutages(Component):
         fresh = self._put(
             shared, replace(setup, last_in_sync_s=event.last_in_sync_s, lost=event.lost, kept=event.kept), now
         )
-        if event.lost:
-            self._tombstone_gc.lost(fresh)
+        self._tombstone_gc.take_up(fresh)
         self.ctx.notify("tree_taken_up", tree=shared.name)
 
     def submit(self, request: Request, now: int) -> None:

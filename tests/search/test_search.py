@@ -93,11 +93,11 @@ def test_a_directory_goes_aside_after_its_files_have_their_new_names(runner):
 
 
 @pytest.mark.slow
-def test_a_log_that_only_a_host_without_state_has_waits_for_a_decision(runner):
-    scenario = Scenario.load(CASES[0].with_name("open-file-on-a-host-without-state.json"))
-    history = runner.run(scenario, history=True).history
-    held = next(at for at, line in enumerate(history) if "on other nodes meanwhile: d/own" in line)
-    assert not any("h0      the agent: d/own" in line for line in history[:held])
+@pytest.mark.parametrize("case", ["open-log-on-a-host-without-state", "open-log-on-a-joining-host"])
+def test_a_log_that_is_written_after_the_first_scan_keeps_its_name(runner, case):
+    """No judge demands it: the log's content would be kept as a conflict copy."""
+    assert not any(one.startswith("d/log.conflict-h1") for one in agents_work(runner, case, "h0"))
+    assert sum(one.startswith("d/log = file") for one in agents_work(runner, case, "h0")) > 0
 
 
 @pytest.mark.slow

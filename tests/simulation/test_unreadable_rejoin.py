@@ -46,6 +46,14 @@ def rejoining(tmp_path, monkeypatch):
     world.close()
 
 
+def leave_tombstone(world):
+    file = world.disks[0].root / "d/deleted"
+    file.write_text("deleted")
+    scan(world, 0)
+    file.unlink()
+    scan(world, 0)
+
+
 def restart(world, host):
     world.kill(host)
     world.start(host)
@@ -67,10 +75,7 @@ def test_the_file_waits_for_a_decision_once_it_is_read(
     world, host = rejoining, rejoining.hosts[1]
     a, b = (disk.root for disk in world.disks)
     if tombstone == "remembered":
-        (a / "d/deleted").write_text("deleted")
-        scan(world, 0)
-        (a / "d/deleted").unlink()
-        scan(world, 0)
+        leave_tombstone(world)
     faults = {"file": broken, "directory": unlistable, "changing": changing}[what]
     faults.add(b / "d" if what == "directory" else b / "d/deleted")
     world.start(host)
@@ -109,9 +114,12 @@ def test_other_files_do_not_wait_for_it(rejoining, broken):
     assert (a / "d/deleted").exists()
 
 
-def test_an_approval_does_not_cover_what_is_unread(rejoining, broken):
+@pytest.mark.parametrize("tombstone", ["forgotten", "remembered"])
+def test_an_approval_does_not_cover_what_is_unread(rejoining, broken, tombstone):
     world, host = rejoining, rejoining.hosts[1]
     a, b = (disk.root for disk in world.disks)
+    if tombstone == "remembered":
+        leave_tombstone(world)
     broken.add(b / "d/deleted")
     (b / "own").write_text("own")
     world.start(host)
@@ -121,6 +129,45 @@ def test_an_approval_does_not_cover_what_is_unread(rejoining, broken):
     scan(world, 1)
     assert (a / "own").exists() and not (a / "d/deleted").exists()
     assert "meanwhile: d/deleted;" in host.node.trees["www"].question
+
+
+def test_a_send_only_tree_asks_too(rejoining, broken, monkeypatch):
+    world, host, setup = rejoining, rejoining.hosts[1], RealDisk.setup
+    monkeypatch.setattr(RealDisk, "setup", lambda self: replace(setup(self), direction="send"))
+    broken.add(world.disks[1].root / "d/deleted")
+    world.start(host)
+    world.run(30 * SECOND)
+    broken.clear()
+    scan(world, 1)
+    assert "meanwhile: d/deleted;" in host.node.trees["www"].question
+
+
+def test_nobody_is_asked_if_all_have_lost_their_state(rejoining, broken):
+    world = rejoining
+    a, b = (disk.root for disk in world.disks)
+    lose_state(world, 0)
+    broken.add(b / "d/deleted")
+    world.start()
+    world.run(30 * SECOND)
+    broken.clear()
+    scan(world, 1)
+    assert (a / "d/deleted").exists()
+
+
+def test_a_directory_with_nothing_new_ceases_to_be_suspect(rejoining, unlistable):
+    world, host = rejoining, rejoining.hosts[1]
+    a, b = (disk.root for disk in world.disks)
+    (b / "d/deleted").unlink()
+    unlistable.add(b / "d")
+    world.start(host)
+    world.run(10 * SECOND)
+    unlistable.clear()
+    scan(world, 1)
+    world.kill(host)
+    (b / "d/new").write_text("new")
+    world.start(host)
+    world.converge()
+    assert (a / "d/new").exists()
 
 
 def test_the_host_still_knows_deletions_when_another_loses_its_state(rejoining, broken):

@@ -142,7 +142,7 @@ class Scheduler:
         self.unreadable: dict[TreePath, str] = {}
         """The unreadable paths and their reasons, as last reported to the node."""
         self.deferred: frozenset[TreePath] = frozenset()
-        """The paths that are deferred or held, likewise."""
+        """The paths that are deferred or held, as last reported to the node."""
 
     # --- inputs -----------------------------------------------------------------------------------
 

@@ -85,7 +85,7 @@ def _superseding(shared: SharedTree, entries: Iterable[Entry]) -> list[Entry]:
 
 
 def _has_lost_state(shared: SharedTree) -> bool:
-    return shared.first_merge is None and shared.has_lost_state
+    return shared.first_merge is None and shared.stale_rejoin is not None and shared.stale_rejoin.lost
 
 
 def _goes_aside(shared: SharedTree, mine: Entry, theirs: Entry) -> bool:

@@ -17,8 +17,9 @@ from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context, TreeFlag, TreeReadiness, readiness
 from l2sync.node.base.per_tree import PerTree
 from l2sync.node.tree.shared_tree import SharedTree
-from l2sync.node.tree.stale_rejoin import LOST, StaleRejoin
+from l2sync.node.tree.stale_rejoin import StaleRejoin
 
+_LOST = "this node has lost its state"
 _EVERY = 3600
 """Seconds between two records of the time when a tree was last in sync."""
 _GAP = 600
@@ -46,8 +47,14 @@ class TombstoneGc(Component):
         self.ctx = context
         self._memories = PerTree(lambda shared: _Memory(shared.setup.last_in_sync_s))
         for shared in context.trees.values():
-            if shared.setup.lost:
-                self.lost(shared)
+            self.take_up(shared)
+
+    def take_up(self, shared: SharedTree) -> None:
+        """The tree's index was just read: go on with the stale rejoin that it records."""
+        if shared.setup.lost:
+            self.lost(shared)
+        elif any(path in shared.tree for path in shared.setup.suspect):
+            self.resume(shared)
 
     def disk_reported(self, shared: SharedTree, event: DiskEvent, now: int) -> None:
         """The disk can be used again, which may show that the index was lost."""
@@ -57,8 +64,16 @@ class TombstoneGc(Component):
     def lost(self, shared: SharedTree) -> None:
         """The tree's index was lost: this node can't tell which of its files others have deleted."""
         if not _rejoins_whole(shared):
-            shared.stale_rejoin = StaleRejoin(LOST, lost=True)
-            self.ctx.notify("probation", "warning", tree=shared.name, reason=shared.stale_rejoin.why)
+            self._begin(shared, StaleRejoin(_LOST, lost=True))
+
+    def resume(self, shared: SharedTree) -> None:
+        """Files were found at suspect paths, if there are any. Those that only this node has will be held."""
+        if shared.stale_rejoin is None and shared.setup.suspect:
+            self._begin(shared, StaleRejoin(_LOST, lost=True, scope=shared.setup.suspect))
+
+    def _begin(self, shared: SharedTree, rejoin: StaleRejoin) -> None:
+        shared.stale_rejoin = rejoin
+        self.ctx.notify("probation", "warning", tree=shared.name, reason=rejoin.why)
 
     def tell_wall(self, wall: int) -> None:
         """Set the time of day. Call this each minute or so."""
@@ -70,8 +85,7 @@ class TombstoneGc(Component):
             if not _rejoins_whole(shared) and last_in_sync is not None and wall - last_in_sync > days * DAY_S:
                 gone = (wall - last_in_sync) // DAY_S
                 away = f"this node was away for {gone} days, and deletions are remembered for {days}"
-                shared.stale_rejoin = StaleRejoin(away, lost=False)
-                self.ctx.notify("probation", "warning", tree=shared.name, reason=away)
+                self._begin(shared, StaleRejoin(away, lost=False))
             if shared.scanned and shared.paused is None and shared.stale_rejoin is None and wall >= memory.forget_at:
                 memory.forget_at = wall + DAY_S
                 old = [path for path, at in shared.tree.tombstones() if self._is_old(at, days, 0)]
@@ -106,15 +120,16 @@ class TombstoneGc(Component):
             return  # the others may be joining as well
         last, wall = self._memories[shared].last_in_sync_s, self.ctx.wall
         if shared.stale_rejoin is not None:
-            if _rejoins_whole(shared):
-                self.ctx.notify("probation_over", tree=shared.name, reason="this node has nothing that the others lack")
+            self.ctx.notify("probation_over", tree=shared.name, reason="this node has nothing that the others lack")
             self._end_rejoin(shared)
+        elif shared.setup.suspect and shared.setup.suspect != shared.unread:
+            self._end_rejoin(shared)  # paths were read, and had nothing new
         elif wall is not None and (last is None or wall - last >= _EVERY):
             self._record(shared, wall)
 
     def _end_rejoin(self, shared: SharedTree) -> None:
         """Neither equal digests nor a user's decision say anything of what is unread: that stays suspect."""
-        if shared.has_lost_state or shared.setup.suspect:
+        if shared.setup.suspect or (shared.has_lost_state and not self._all_lost(shared)):
             shared.setup = replace(shared.setup, suspect=frozenset(shared.unread))
         shared.stale_rejoin = None
         self._record(shared, self.ctx.wall)
@@ -140,7 +155,7 @@ class TombstoneGc(Component):
         if shared.receives_only:
             shared.offer_last_directories(lacking.intersection(free))
         if shared.stale_rejoin is not None:
-            if shared.stale_rejoin.lost and self._all_lost(shared, shared.stale_rejoin):
+            if self._all_lost(shared):
                 return shared.stale_rejoin.free(free)
             return shared.stale_rejoin.sift(shared.tree, free, lacking, shared.replica, self._goes_first(shared))
         return free
@@ -151,13 +166,15 @@ class TombstoneGc(Component):
         lost = {peer.session for peer, state in self.ctx.sharing(shared) if state.state & TreeFlag.LOST}
         return bool(joining) and all(peer.session in joining | lost for peer, _ in self.ctx.sharing(shared))
 
-    def _all_lost(self, shared: SharedTree, rejoin: StaleRejoin) -> bool:
+    def _all_lost(self, shared: SharedTree) -> bool:
         """Whether all nodes here have lost their state. Then nobody knows what was deleted, and they begin anew."""
+        if (rejoin := shared.stale_rejoin) is None or not shared.has_lost_state:
+            return False
         others = {peer.session: state.state for peer, state in self.ctx.sharing(shared)}
         rejoin.fellows.update(session for session, state in others.items() if state & TreeFlag.LOST)
         if self.ctx.left_out(shared):
             return False  # such a peer may know it
-        return others.keys() <= rejoin.fellows and all(peer.pinged for peer in self.ctx.online())
+        return bool(others) and others.keys() <= rejoin.fellows and all(peer.pinged for peer in self.ctx.online())
 
     def _is_old(self, at: int | None, days: int, slack: int) -> bool:
         return self.ctx.wall is not None and at is not None and at > 0 and self.ctx.wall - at > days * DAY_S - slack

@@ -49,7 +49,7 @@ from .holds import Holds
 from .local_only import LocalOnly
 from .path_failures import PathFailures
 from .replication_log import ReplicationLog
-from .stale_rejoin import LOST, StaleRejoin
+from .stale_rejoin import StaleRejoin
 from .unsent_changes import UnsentChanges, UnsentWalk
 from .write_counter import Draw, WriteCounter
 
@@ -95,7 +95,7 @@ class SharedTree:
     stale_rejoin: StaleRejoin | None = None
     """Set while the tree may hold files that others have deleted and forgotten."""
     unread: set[TreePath] = field(default_factory=set)
-    """Paths without a scan's result from a join or `has_lost_state`. What is there is found, and compared first."""
+    """Paths that were unreadable or deferred during a join, or after a loss of state. Their files count as found."""
     still_unread: set[TreePath] = field(default_factory=set)
     """Those of them for which the last scan had no result. The others are dropped when its results have versions."""
     first_merge: FirstMerge | None = None
@@ -146,8 +146,6 @@ class SharedTree:
         if self.setup.join_record is not None:
             self.unread = set(self.setup.join_record.uncompared)  # the first scan tells which are still unreadable
         self.unread |= self.setup.suspect
-        if any(path in self.tree for path in self.setup.suspect):
-            self.resume_rejoin()
 
     @property
     def name(self) -> str:
@@ -190,13 +188,12 @@ class SharedTree:
 
     @property
     def has_lost_state(self) -> bool:
-        """Whether the tree's index was lost, and its stale rejoin is not over."""
-        return self.stale_rejoin is not None and self.stale_rejoin.lost
+        """Whether the tree's index was lost, and its stale rejoin has not ended once."""
+        return self.stale_rejoin is not None and self.stale_rejoin.lost and self.stale_rejoin.scope is None
 
-    def resume_rejoin(self) -> None:
-        """The suspect paths may have entries now. Those that only this node has will wait for a decision."""
-        if self.stale_rejoin is None and self.setup.suspect:
-            self.stale_rejoin = StaleRejoin(LOST, lost=False, scope=self.setup.suspect)
+    def may_send(self, path: TreePath) -> bool:
+        """Whether a new version of the path is sent at once. Else a comparison tells whether it may be."""
+        return not (self.withholds(path) or (self.stale_rejoin is not None and self.stale_rejoin.covers(path)))
 
     def withholds(self, path: TreePath) -> bool:
         """Whether the path's entry must be compared with the cluster's before it is sent."""
@@ -285,9 +282,9 @@ class SharedTree:
             if self.replication_log is not None:
                 self.replication_log.append(made)
             self.changed_at = now
-            if len(made) <= _FEW and self.stale_rejoin is None and self.scanned:
+            if len(made) <= _FEW and self.scanned:
                 small = (new.path for new, old in pairs if self._is_small(new, old))
-                self.unsent.hurry([path for path in small if not self.withholds(path)])
+                self.unsent.hurry([path for path in small if self.may_send(path)])
             if self.on_change is not None and not self.first:
                 # The first scan of an unknown tree finds old files. Nobody has changed them, so they are not logged.
                 self.on_change(pairs, True)
@@ -320,9 +317,9 @@ class SharedTree:
         put_packed(self.tree, packed)
         if self.first_merge is not None:
             self.first_merge.changed(paths)
-            paths = [path for path in paths if not self.first_merge.withholds(path)]
-        if self.stale_rejoin is None:
-            self.unsent.add_all_own(paths)
+        if self.first_merge is not None or self.stale_rejoin is not None:
+            paths = list(filter(self.may_send, paths))
+        self.unsent.add_all_own(paths)
         return packed
 
     def _write(
@@ -425,7 +422,7 @@ class SharedTree:
         self.tree.put(entry)
         if self.first_merge is not None:
             self.first_merge.changed((entry.path,))
-        if self.stale_rejoin is None and not self.withholds(entry.path):  # else a comparison tells what may be sent
+        if self.may_send(entry.path):
             self.unsent.add_own(entry.path, entry.is_pointer)
 
     def reissue(self, now: int) -> list[Entry]:

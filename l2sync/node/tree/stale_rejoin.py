@@ -15,7 +15,6 @@ from l2sync.modtree import ROOT, Entry, ModTree, Order, TreePath, ancestors
 from l2sync.modtree.generations import writes
 from l2sync.modtree.replicas import lineage
 
-LOST = "this node has lost its state"
 _NAMED = 5
 
 
@@ -29,7 +28,7 @@ class StaleRejoin:
     why: str
     lost: bool
     scope: frozenset[TreePath] | None = None
-    """If set, only entries at and below these paths can be extras."""
+    """Set if the rejoin has resumed for these paths alone, and for what is below them."""
     extras: set[TreePath] = field(default_factory=set)
     made: set[TreePath] = field(default_factory=set)
     """Conflict copies made since the rejoin. No node can have deleted them."""
@@ -71,9 +70,12 @@ class StaleRejoin:
                 free.append(path)
         return free
 
+    def covers(self, path: TreePath) -> bool:
+        """Whether the path is in the rejoin's scope."""
+        return self.scope is None or not self.scope.isdisjoint((path, *ancestors(path)))
+
     def _is_exempt(self, path: TreePath) -> bool:
-        is_outside = self.scope is not None and self.scope.isdisjoint((path, *ancestors(path)))
-        return is_outside or path == ROOT or path in self.made or path in self.missed
+        return path == ROOT or path in self.made or path in self.missed or not self.covers(path)
 
     def free(self, paths: Iterable[TreePath]) -> list[TreePath]:
         """The paths that may be sent when no node knows more: all except those deleted since."""
@@ -100,7 +102,7 @@ class StaleRejoin:
 
     def beats(self, mine: Entry | None, theirs: Entry) -> bool:
         """Whether to refuse their deletion: only a user can tell if the file here is older or newer."""
-        if not self.lost or mine is None or mine.deleted or not theirs.deleted:
+        if not self.lost or mine is None or mine.deleted or not theirs.deleted or not self.covers(mine.path):
             return False
         if mine.version.compare(theirs.version) is not Order.CONCURRENT:
             return False
