@@ -60,6 +60,7 @@ def test_a_log_of_two_hosts_is_named_and_pushes_no_deleted_file_out(place):
             time.sleep(0.1)
             seen.update(copy.name for copy in (b.tree / ".l2sync/conflicts").glob("*/*"))
         assert len(seen) >= 25
+        made.settle()  # the last appends conflict too
         assert wait(lambda: [agent.status()["trees"][0]["conflicts"] for agent in made.agents] == [10, 10])
         made.settle()
         check = b.ask("status", "--check")
