@@ -12,7 +12,7 @@ from tests.rig.world import SECOND, World
 from .worlds import content, node
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.slow
 def test_a_batch_that_takes_minutes_on_a_slow_segment_keeps_its_lock_and_accuses_nobody() -> None:
     world = World(3, seed=5, rules=Rules(rate=1_000_000))

@@ -114,7 +114,7 @@ def assert_repeats(runner: Runner, seed: int) -> None:
             assert any(second.branches)
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.slow
 def test_another_process_repeats_each_frame_and_each_change_at_the_same_time(runner: Runner) -> None:
     assert_repeats(runner, 0)

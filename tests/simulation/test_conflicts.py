@@ -30,7 +30,7 @@ def test_every_node_ends_with_what_the_table_says_and_nothing_written_is_lost(ce
 LINK_WRITES = {"edit `f` in place", "edit `g` in place", "save `f` anew"}
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.slow
 @pytest.mark.parametrize(("first", "second"), [(a, b) for a in LINK_CHANGES for b in LINK_CHANGES])
 def test_names_of_one_file_end_as_the_table_says_and_nothing_written_is_lost(

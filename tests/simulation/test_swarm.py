@@ -18,7 +18,13 @@ from .swarm.run import run
 from .swarm.wide import make_wide, sizes_of, widen
 
 CASES = sorted((Path(__file__).parent / "swarm" / "cases").glob("*.json"))
-LONGEST = ("probes-put-off-a-request-for-ever", "answer-to-a-register-for-an-id-given-up")
+LONGEST = (
+    "probes-put-off-a-request-for-ever",
+    "answer-to-a-register-for-an-id-given-up",
+    "a-renamed-directory-closes-before-its-content",
+    "a-held-deletion-ends-an-equal-file-that-a-newcomer-found",
+    "claims-that-were-never-told-again",
+)
 """These take minutes together, so they belong to the deep tier."""
 
 
@@ -59,7 +65,7 @@ def test_a_seed_breaks_no_promise(seed: int) -> None:
     assert told(make(seed)) is None, f"tools/swarm --from {seed} --seeds 1 tells it in short"
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.slow
 def test_a_deletion_that_is_reissued_after_it_has_lost_still_replaces_its_file() -> None:
     assert told(make(716954522)) is None
@@ -83,7 +89,7 @@ def test_a_file_that_a_joining_host_has_sent_and_then_moved_aside_may_return():
     assert told(make(780589345)) is None
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.slow
 def test_a_host_that_cannot_catch_up_yet_does_not_ask_without_a_pause(monkeypatch: pytest.MonkeyPatch) -> None:
     compare, begun = CatchUpResponder.compare, Counter()
@@ -99,15 +105,18 @@ def test_a_host_that_cannot_catch_up_yet_does_not_ask_without_a_pause(monkeypatc
     assert begun
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.slow
 def test_a_receive_only_host_adopts_no_provisional_write_that_equals_its_file() -> None:
     assert told(make(513832665)) is None
 
 
-@pytest.mark.system
 @pytest.mark.slow
-@pytest.mark.parametrize(("seed", "segments"), [(0, 2), (2, 2), (8, 2), (508, 3), (523, 3)])
+@pytest.mark.parametrize(
+    ("seed", "segments"),
+    [pytest.param(*one, marks=pytest.mark.system) for one in ((0, 2), (508, 3))]
+    + [pytest.param(*one, marks=pytest.mark.deep) for one in ((2, 2), (8, 2), (523, 3))],
+)
 def test_hosts_on_several_segments_break_no_promise(seed: int, segments: int) -> None:
     assert told(widen(make(seed, 2 * segments), segments)) is None
 

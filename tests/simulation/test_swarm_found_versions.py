@@ -8,13 +8,13 @@ from .swarm.maker import make
 from .swarm.run import run
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.slow
 def test_a_found_file_that_gave_way_to_a_link_stays_a_copy_when_the_link_is_deleted() -> None:
     assert run(make(513832631)).fault is None
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.slow
 def test_a_found_file_may_stand_when_its_successor_has_lost_to_a_file_that_was_deleted() -> None:
     assert run(make(513832687)).fault is None

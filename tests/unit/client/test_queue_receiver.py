@@ -100,9 +100,7 @@ async def test_clients_of_many_queues_take_turns(tmp_path: Path, monkeypatch: py
         assert got == ["x"] * 12
 
 
-@pytest.mark.system
-@pytest.mark.slow
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.seeds(system=1, deep=4)
 async def test_no_message_is_held_for_a_client_that_has_gone(tmp_path: Path, seed: int) -> None:
     """Whenever clients go: before their request is sent, while it waits, or when the answer is on its way."""
     chance, got = random.Random(seed), list[int]()
