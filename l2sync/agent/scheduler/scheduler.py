@@ -21,7 +21,7 @@ from l2sync.modtree.order import Change
 from l2sync.node.api import Observed
 from l2sync.store import Debouncer, Touched
 from l2sync.store.scan.scan_request import ScanReport, ScanRequest
-from l2sync.store.scan.scan_result import Deferral, rewritten_paths
+from l2sync.store.scan.scan_result import Deferral, Delay, rewritten_paths
 
 from .api import Done, Effect, Paths, ReadEvents, Reply, TreeView
 from .barrier import HeldResults
@@ -142,7 +142,7 @@ class Scheduler:
         self.unreadable: dict[TreePath, str] = {}
         """The unreadable paths and their reasons, as last reported to the node."""
         self.deferred: frozenset[TreePath] = frozenset()
-        """The paths that are deferred or held, as last reported to the node."""
+        """`Observed.deferred`, as last reported to the node."""
 
     # --- inputs -----------------------------------------------------------------------------------
 
@@ -418,11 +418,11 @@ class Scheduler:
             scan.held.update(self.held.changes.keys() & [seen.path for seen in event.observations])
 
     def _awaited(self, reported: _Scan | None) -> frozenset[TreePath]:
-        """The paths that are deferred or held. ``reported``: a scan whose outcomes its records don't have yet."""
-        deferred = set(self.pending.deferrals())
+        """`Observed.deferred`. ``reported``: a scan whose outcomes its records don't have yet."""
+        deferred = self.pending.deferrals()
         if reported is not None:
-            deferred = deferred.difference(reported.records).union(reported.deferred)
-        return frozenset(deferred.union(self.held.changes))
+            deferred = {path: one for path, one in deferred.items() if path not in reported.records} | reported.deferred
+        return frozenset(path for path, one in deferred.items() if one.delay is not Delay.OPEN).union(self.held.changes)
 
     def _pass_on(self, event: Observed, reported: _Scan | None) -> None:
         self.deferred = self._awaited(reported)

@@ -28,8 +28,6 @@ from .tree_join import TreeJoin
 _VERSIONS_AT_ONCE = 1000
 _PATIENCE = 5 * SECOND
 """ns for which a first scan waits to learn which other nodes have the tree."""
-_CLOCK_LAG_S = 2
-"""By how much the node's time of day may be behind: it is rounded down twice."""
 
 
 def _in_order(shared: SharedTree, seen: Sequence[Observation]) -> Sequence[Observation]:
@@ -52,8 +50,6 @@ class _Author:
     name: str | None = None
     decide_by: int | None = None
     """When it is decided at the latest (ns)."""
-    since_s: int | None = None
-    """When the first scan of this session had its first result, in seconds since 1970."""
 
 
 class LocalChanges(Component):
@@ -122,7 +118,7 @@ class LocalChanges(Component):
             shared.scan_parts = SCAN_PARTS.enter(shared.scan_parts, ScanParts.REPORTED)
         elif shared.scan_parts is ScanParts.SCANNING:
             shared.scan_parts = SCAN_PARTS.enter(shared.scan_parts, ScanParts.NONE)
-        self._note_unread(shared, event, now)
+        self._note_unread(shared, event)
         self.go_on(shared, now)
         rejoin = shared.stale_rejoin  # a comparison tells what may be sent of the paths that it covers
         shared.offer([path for path in healed if path in shared.tree and not (rejoin and rejoin.covers(path))], now)
@@ -130,9 +126,7 @@ class LocalChanges(Component):
             shared.path_failures.retry_now(now)
             self._hold_manager.deletion_restore.try_again(shared, now)
 
-    def _note_unread(self, shared: SharedTree, event: Observed, now: int) -> None:
-        if (author := self._authors[shared]).since_s is None:
-            author.since_s = self.ctx.day(now)
+    def _note_unread(self, shared: SharedTree, event: Observed) -> None:
         is_new = (shared.joining and not shared.sends_only) or shared.has_lost_state
         if is_new or shared.unread:
             deferred = [path for path in event.deferred if (is_new and not shared.scanned) or _was_unread(shared, path)]
@@ -146,21 +140,13 @@ class LocalChanges(Component):
         if not shared.unread:
             return shared.observe(some, author, now, day)
         made = NO_ENTRIES
-        for is_found, group in groupby(some, lambda one: self._is_found_late(shared, one, day)):
+        for is_found, group in groupby(some, lambda one: _was_unread(shared, one.path) and one.path not in shared.tree):
             run = list(group)
             if is_found:
                 self._tree_join.found_late(shared, [one.path for one in run])
                 self._tombstone_gc.resume(shared)
             made += shared.observe(run, finder(author) if is_found and not shared.sends_only else author, now, day)
         return made
-
-    def _is_found_late(self, shared: SharedTree, seen: Observation, day: int | None) -> bool:
-        """Whether this is the first result for an unread path, and no file that was written since, as a log is."""
-        if seen.path in shared.tree or not _was_unread(shared, seen.path):
-            return False
-        if seen.kind is not Kind.FILE or day is None or (since := self._authors[shared].since_s) is None:
-            return True
-        return not since <= seen.mtime_ns // SECOND <= day + _CLOCK_LAG_S
 
     def _is_private(self, shared: SharedTree, event: Observed) -> bool:
         """Whether a scan's results concern only files that no other node knows. Their deletion needs no guard."""

@@ -404,6 +404,8 @@ def test_changes_are_not_scanned_while_the_index_lags():
 def test_the_node_is_told_which_results_are_yet_to_come(is_gone):
     bench = Bench()
     bench.delays[b"large"] = Delay.HASHING
+    bench.delays[b"log"] = Delay.OPEN
+    bench.write(b"log", still_open=True)
     bench.write(b"large")
     bench.link(b"link")
     bench.run()
