@@ -134,6 +134,7 @@ class World:
         return self.timeline.now
 
     def note(self, who: str, text: str) -> None:
+        text = text.replace(f"process {os.getpid()} ", "process PID ")  # the only thing that differs between two runs
         self.history.append(f"{(self.now - START) / SECOND:9.4f} {who:3} {text}")
 
     def fail(self, judge: str, fault: str) -> NoReturn:
