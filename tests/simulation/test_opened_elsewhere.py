@@ -163,8 +163,8 @@ def test_an_overtaken_chmod_that_another_host_relays_is_not_undone(world, monkey
         world.run(SECOND)
     relayed, choose = [], incoming_batches.choose_relevant
 
-    def relayed_first(ctx, batch, now):
-        choose(ctx, batch, now)
+    def relayed_first(ctx, batch, *more):
+        choose(ctx, batch, *more)
         others = batch.relevant.without({b"closed/report"})
         if len(others) < len(batch.relevant) and batch.closed:
             relayed.append(batch)

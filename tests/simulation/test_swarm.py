@@ -60,6 +60,13 @@ def test_a_joining_host_that_may_be_the_opener_is_not_left_waiting_for_itself() 
     assert told(make(249771475)) is None
 
 
+@pytest.mark.deep
+@pytest.mark.slow
+def test_a_catch_up_ends_while_an_opening_withholds_the_directory_of_orphans() -> None:
+    """The opening waits for a link, and that for the catch-up."""
+    assert told(make(531869912)) is None
+
+
 @pytest.mark.seeds(quick=1, deep=200)
 def test_a_seed_breaks_no_promise(seed: int) -> None:
     assert told(make(seed)) is None, f"tools/swarm --from {seed} --seeds 1 tells it in short"

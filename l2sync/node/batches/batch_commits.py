@@ -110,10 +110,12 @@ class BatchCommits:
             news = unpacking_known(shared.tree, batch.relevant.without(batch.failed))
             news = news.filter_exceptions(lambda entry: is_news(shared.tree.get(entry.path), entry))
             entries, unconfirmed = inquiries.admit(batch, news, now)
-            release_orphans(shared, entries, now)
+            release_orphans(shared, entries, withheld := self.opening_gate.withheld(shared), now)
             entries = without_orphans(batch, without_early_pointers(self.ctx, batch, entries), now)
             entries = without_held_paths(batch, without_dangling_links(batch, entries))
             entries = self.opening_gate.admit(batch, without_early_old_names(batch, entries), now)
+            if withheld:  # this batch may have ended the check
+                release_orphans(shared, entries, (), now)
             entries = PackedEntries.of(entries) + make_way(self.ctx, shared, entries, now)
             set_obsolete_aside(self.ctx, shared, entries, now)
             plan = make_plan(shared.tree, entries, shared.receives_only, merge_rule(shared, self.ctx.day(now)))

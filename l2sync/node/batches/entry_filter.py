@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 from functools import partial
 
-from l2sync.modtree import Entry, Kind, Order, ancestors, directories_above, looks_new
+from l2sync.modtree import Entry, Kind, Order, TreePath, ancestors, directories_above, looks_new
 from l2sync.modtree.opened_directory import FILES, is_closed, opens
 from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.modtree.tree import unpacking_known
@@ -24,10 +24,11 @@ from .probe import digest_in_pieces
 _SENDS_ONLY = 'changes of other hosts are not taken here: direction = "send"'
 
 
-def choose_relevant(ctx: Context, batch: IncomingBatch, now: int) -> None:
+def choose_relevant(ctx: Context, batch: IncomingBatch, withheld: Container[TreePath], now: int) -> None:
     """Set ``batch.relevant`` to the entries that say something new here, and ``batch.put_off`` to those tried later.
 
     A tree that is paused, or not scanned yet, takes none. A comparison of trees brings them later.
+    ``withheld``: the paths that wait for an opening.
     """
     shared = batch.shared
     check_incoming(ctx, shared, batch.entries)
@@ -48,7 +49,7 @@ def choose_relevant(ctx: Context, batch: IncomingBatch, now: int) -> None:
         news = news.without({entry.path for entry in batch.standing})
     if shared.sends_only:
         _decline(shared, news := news.unpacking(), now)
-    release_orphans(shared, news, now)
+    release_orphans(shared, news, withheld, now)
     held = [entry.path for entry in news.exceptions if _held_back(shared, entry, now)]
     batch.put_off = {path: shared.path_failures.failing[path].reason for path in held}
     news = news.without(batch.put_off)

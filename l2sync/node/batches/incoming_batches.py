@@ -129,7 +129,7 @@ class IncomingBatches(Component):
             batch.tabulate(self.loss_reports.cadence(batch))
             batch.failed.update(dict.fromkeys(batch.baseless, _NO_BASE))
             return self.commits.complete(batch, now)
-        choose_relevant(self.ctx, batch, now)
+        choose_relevant(self.ctx, batch, self.commits.opening_gate.withheld(batch.shared), now)
         self.commits.opening_gate.listed(batch, now)
         batch.tabulate(self.loss_reports.cadence(batch), self.ctx.settings.small_bytes)
         if batch.relevant:

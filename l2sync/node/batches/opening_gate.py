@@ -59,6 +59,10 @@ class OpeningGate(Component):
                 check.note_listed(batch.entries)
         self._cover(batch, batch.relevant, now)
 
+    def withheld(self, shared: SharedTree) -> set[TreePath]:
+        """The paths whose new entries wait for an opening."""
+        return {path for check in self._checks_of(shared) for path in check.withheld}
+
     def _checks_of(self, shared: SharedTree) -> list[OpeningCheck]:
         return [check for check in self._checks if check.shared is shared]
 

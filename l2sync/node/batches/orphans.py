@@ -6,7 +6,7 @@ pointers wait for it like for a missed batch (decision 133).
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 
 from l2sync.modtree import ROOT, Entry, TreePath, parent
 from l2sync.modtree.packed_entries import PackedEntries
@@ -41,10 +41,12 @@ def without_orphans(batch: IncomingBatch, entries: Sequence[Entry], now: int) ->
     return [entry for entry in entries if entry.path not in batch.put_off]
 
 
-def release_orphans(shared: SharedTree, entries: Sequence[Entry], now: int) -> None:
+def release_orphans(shared: SharedTree, entries: Sequence[Entry], withheld: Container[TreePath], now: int) -> None:
     """Accept again the orphans whose directories are among these entries.
 
-    Those that don't come along count as missed, so that this node catches up before it commits another pointer.
+    Those that don't come along count as missed, so that this node catches up before it commits another pointer. A
+    directory that is ``withheld`` for an opening releases none: each catch-up would bring it, and so be begun again,
+    while the opening may wait for a pointer.
     """
     failures = shared.path_failures
     orphans = dict[TreePath, list[TreePath]]()
@@ -55,7 +57,7 @@ def release_orphans(shared: SharedTree, entries: Sequence[Entry], now: int) -> N
         return
     released = set[TreePath]()
     for entry in sorted((one for one in entries if one.path in orphans), key=lambda one: one.path):
-        if not failures.held_back(entry.path, digest_in_pieces(entry), now):
+        if entry.path not in withheld and not failures.held_back(entry.path, digest_in_pieces(entry), now):
             for path in orphans.pop(entry.path, ()):
                 del failures.failing[path]
                 released.add(path)
