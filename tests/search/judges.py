@@ -646,12 +646,11 @@ class Locks(Judge):
         self._grants.append(Grant(host, path, self.world.now))
         return self._grants[-1]
 
-    def _was_alone(self, host: Host, grant: Grant) -> bool:
-        """Whether the host, or each current agent, has been cut off or down since a grant."""
-        world = self.world
+    def _was_alone(self, host: Host) -> bool:
+        """Whether the host, or each current agent, was cut off or down too recently for them to have met."""
+        world, since = self.world, self.world.now - 3 * SECOND
         current = (one for one in world.hosts if not one.released)
-        is_cut_off = world.troubled(host, grant.since, "cut")
-        return is_cut_off or all(world.troubled(one, grant.since, "cut", "down") for one in current)
+        return world.troubled(host, since, "cut") or all(world.troubled(one, since, "cut", "down") for one in current)
 
     def _check(self, old: Grant, host: Host) -> None:
         pair, met = (old.host, host), old.since - 3 * SECOND
@@ -663,7 +662,7 @@ class Locks(Judge):
         has_record = host is old.host and not self.world.troubled(host, old.since, "replaced")
         has_forgotten = not has_record and self.world.troubled(host, old.since, "down")
         doubt = "the second holder has restarted" if has_forgotten else None
-        if host.released and has_record and self.world.troubled(host, old.since, "down") and self._was_alone(host, old):
+        if host.released and has_record and self.world.troubled(host, old.since, "down") and self._was_alone(host):
             doubt = "0.2.0 records no locks, and heard no stand-in"
         fault = f"{host.name} gets a lock {ago / SECOND:.1f} s after the vanishing of {old.host.name}, which holds it"
         self.check(ago >= self.GRACE, fault if vanished else f"{host.name} and {old.host.name} hold one lock", doubt)
