@@ -67,6 +67,12 @@ def test_a_catch_up_ends_while_an_opening_withholds_the_directory_of_orphans() -
     assert told(make(531869912)) is None
 
 
+@pytest.mark.deep
+@pytest.mark.slow
+def test_members_compare_with_each_other_while_a_joining_host_has_the_lowest_rank() -> None:
+    assert told(make(531870038)) is None
+
+
 @pytest.mark.seeds(quick=1, deep=200)
 def test_a_seed_breaks_no_promise(seed: int) -> None:
     assert told(make(seed)) is None, f"tools/swarm --from {seed} --seeds 1 tells it in short"

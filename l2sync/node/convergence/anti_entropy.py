@@ -16,6 +16,7 @@ from l2sync.base.deadlines import earliest
 from l2sync.base.time_units import SECOND
 from l2sync.cluster import Event, PeerPinged
 from l2sync.frames import Ask, Digests, Piece, TreeState
+from l2sync.frames.ping_extensions import is_joining
 from l2sync.modtree import ROOT, InvalidPath, TreePath, tree_path
 from l2sync.modtree import Piece as TreePiece
 from l2sync.node.api import BatchKey, ScanParts
@@ -167,7 +168,8 @@ class AntiEntropy(Component):
             return
         # A joining tree needs an answer from each group, not only from the node that would begin.
         leads = shared.joining and not shared.awaits_members
-        current.is_theirs = not leads and min(_rank(peer, state) for peer, state in ready) < self._own_rank(shared)
+        ranks = (_rank(peer, state) for peer, state in self._initiators(shared, ready))
+        current.is_theirs = not leads and min(ranks) < self._own_rank(shared)
         if digests != current.fingerprint:  # a path that has waited for long must not delay a new difference
             current.wait = min(current.wait, settings.reconcile_every)
         if current.is_theirs or now < current.last + current.wait:
@@ -178,6 +180,15 @@ class AntiEntropy(Component):
         current.fingerprint, current.last = digests, now
         self.ctx.counters["comparisons"] += 1
         self._send_pieces(shared, [(ROOT, b"")], None, now)
+
+    def _initiators(self, shared: SharedTree, ready: list[tuple[int, TreeState]]) -> list[tuple[int, TreeState]]:
+        """The peers that may begin a comparison in this node's place.
+
+        A joining one may not while members differ: it withholds entries, so it can't carry them between the members.
+        """
+        joining = {peer.id for peer, _ in self.ctx.sharing(shared) if is_joining(peer.trees, shared.name)}
+        members = [(peer, state) for peer, state in ready if peer not in joining]
+        return members if any(state.digest != shared.digest for _, state in members) else ready
 
     def _has_bulk(self, shared: SharedTree) -> bool:
         if shared.found or _many(shared) or self._incoming_batches.pending(shared) > MANY:
