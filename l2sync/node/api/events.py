@@ -35,7 +35,7 @@ class Observed:
     rewritten: frozenset[TreePath] = frozenset()
     """The observed paths that get a new version even if their state is unchanged: a file was renamed onto each."""
     deferred: frozenset[TreePath] = frozenset()
-    """All paths that a scan has met, and whose results are yet to come, except files that are open for writing."""
+    """All paths that a scan has met, and whose results are yet to come, except files that wait for a close."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -112,7 +112,7 @@ class BatchCommits:
             entries, unconfirmed = inquiries.admit(batch, news, now)
             release_orphans(shared, entries, withheld := self.opening_gate.withheld(shared), now)
             entries = without_orphans(batch, without_early_pointers(self.ctx, batch, entries), now)
-            entries = without_held_paths(batch, without_dangling_links(batch, entries))
+            entries = without_held_paths(batch, without_dangling_links(batch, entries, withheld))
             entries = self.opening_gate.admit(batch, without_early_old_names(batch, entries), now)
             if withheld:  # this batch may have ended the check
                 release_orphans(shared, entries, (), now)

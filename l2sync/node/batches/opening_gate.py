@@ -61,7 +61,8 @@ class OpeningGate(Component):
 
     def withheld(self, shared: SharedTree) -> set[TreePath]:
         """The paths whose new entries wait for an opening."""
-        return {path for check in self._checks_of(shared) for path in check.withheld}
+        pairs = ((path, check.deferred.keys()) for check in self._checks_of(shared) for path in check.withheld)
+        return {path for path, deferred in pairs if not deferred.isdisjoint(ancestors(path))}
 
     def _checks_of(self, shared: SharedTree) -> list[OpeningCheck]:
         return [check for check in self._checks if check.shared is shared]
