@@ -98,8 +98,9 @@ def test_a_directory_goes_aside_after_its_files_have_their_new_names(runner):
 )
 def test_a_log_that_is_written_after_the_first_scan_keeps_its_name(runner, case):
     """No judge demands it: the log's content would be kept as a conflict copy."""
-    assert not any(one.startswith("d/log.conflict-h1") for one in agents_work(runner, case, "h0"))
-    assert sum(one.startswith("d/log = file") for one in agents_work(runner, case, "h0")) > 0
+    done = agents_work(runner, case, "h0")
+    assert not any(one.startswith("d/log.conflict-h1") for one in done)
+    assert any(one.startswith("d/log = file") for one in done)
 
 
 @pytest.mark.slow
