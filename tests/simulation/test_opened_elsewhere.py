@@ -15,6 +15,7 @@ from l2sync.base.time_units import MS
 from l2sync.modtree import TreePath
 from l2sync.node import api
 from l2sync.node.batches import entry_filter, incoming_batches
+from l2sync.node.batches.orphans import NO_DIRECTORY
 from l2sync.store import TreeOptions
 from tests.rig.world import SECOND
 
@@ -437,6 +438,40 @@ def test_an_opening_that_waits_for_another_host_s_opening_below_it(world, opener
     world.start(world.hosts[0])
     world.converge(90)
     assert [mode(world.closed[1] / path) for path in (".", "sub", "sub/key")] == [0o721, 0o755, 0o600]
+
+
+@pytest.mark.system
+def test_an_opening_gets_its_link_although_the_target_has_an_orphan(world):
+    """The orphan waits for its directory, that for the opening, and the opening for the link, which a lock delays."""
+    world.hidden.clear()
+    closed, link = world.closed[OPENER], world.closed[OPENER] / "current"
+    closed.chmod(0o750)
+    link.symlink_to("sub")
+    world.scan(OPENER)
+    world.converge()
+    world.submit(world.hosts[THIRD], api.LockRequest(1, "www", (TreePath(b"closed/current"),)))
+    world.run(SECOND)
+    closed.chmod(0o705)  # keeps the group out, so new content is withheld
+    (closed / "new").mkdir()
+    (closed / "new").chmod(0o777)  # a batch would carry any other directory along with its file
+    write(closed / "new/page", b"first")
+    link.unlink()
+    link.symlink_to("new")
+    world.scan(OPENER)
+    world.run(1500 * MS)  # between two requests for what is withheld, whose replies have the directory
+    write(closed / "new/page", b"second")
+    world.scan(OPENER)
+    failing = world.hosts[BEHIND].node.ctx.trees["www"].path_failures.failing
+    assert world.run(SECOND, lambda: b"closed/new/page" in failing)
+    assert failing[b"closed/new/page"].reason == NO_DIRECTORY and mode(world.closed[BEHIND]) == 0o750
+
+    def check_links(*_):
+        assert all((one / "current").exists() for one in world.closed if (one / "current").is_symlink())
+
+    world.observer = check_links
+    world.submit(world.hosts[THIRD], api.UnlockRequest(2, 1))
+    world.converge(8)
+    assert {(mode(one), (one / "current/page").read_bytes()) for one in world.closed} == {(0o705, b"second")}
 
 
 @pytest.mark.parametrize("kind", [stat.S_IFIFO, stat.S_IFCHR], ids=["fifo", "device"])
