@@ -474,6 +474,37 @@ def test_an_opening_gets_its_link_although_the_target_has_an_orphan(world):
     assert {(mode(one), (one / "current/page").read_bytes()) for one in world.closed} == {(0o705, b"second")}
 
 
+@pytest.mark.system
+def test_an_opening_gets_its_link_although_the_target_has_failed_before(world, monkeypatch):
+    """The target is withheld for the opening, so its failure can't end. The opening waits for the link."""
+    world.hidden.clear()
+    closed, link = world.closed[OPENER], world.closed[OPENER] / "current"
+    closed.chmod(0o750)
+    link.symlink_to("sub")
+    world.scan(OPENER)
+    world.converge()
+    world.away(THIRD)
+    handle = world.disks[BEHIND].handle
+
+    def fail_new(request):
+        if not isinstance(request, api.Commit):
+            return handle(request)
+        others = tuple(one for one in request.targets if one.entry.path != b"closed/new")
+        return replace(handle(replace(request, targets=others)), failed={b"closed/new": "No space left on device"})
+
+    with monkeypatch.context() as patch:
+        patch.setattr(world.disks[BEHIND], "handle", fail_new)
+        write(closed / "new", b"text")
+        world.scan(OPENER)
+        assert world.run(SECOND, lambda: world.hosts[BEHIND].node.ctx.trees["www"].path_failures.failing)
+    closed.chmod(0o705)
+    link.unlink()
+    link.symlink_to("new")
+    world.scan(OPENER)
+    world.converge(20)
+    assert (mode(world.closed[BEHIND]), (world.closed[BEHIND] / "current").read_bytes()) == (0o705, b"text")
+
+
 @pytest.mark.parametrize("kind", [stat.S_IFIFO, stat.S_IFCHR], ids=["fifo", "device"])
 @pytest.mark.parametrize("takers", [(0, 1, 2), (1,)], ids=["all take it", "no other takes it"])
 def test_a_special_file_is_restricted_if_its_directory_loses_a_conflict(tmp_path, monkeypatch, kind, takers):

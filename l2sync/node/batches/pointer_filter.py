@@ -63,7 +63,7 @@ def _precedes_content(batch: IncomingBatch, entry: Entry) -> bool:
 def without_dangling_links(batch: IncomingBatch, entries: Sequence[Entry], withheld: Set[TreePath]) -> Sequence[Entry]:
     """The entries without links to places where new files could not be put. Those are added to ``batch.put_off``.
 
-    Files below a directory that is ``withheld`` don't count: `OpeningGate` decides on links, as it may wait for them.
+    Files at or below a path that is ``withheld`` don't count: `OpeningGate` decides on links, as it may wait for them.
     """
     shared = batch.shared
     if not batch.has_pointers or not (batch.failed or shared.path_failures.failing):
@@ -71,7 +71,7 @@ def without_dangling_links(batch: IncomingBatch, entries: Sequence[Entry], withh
     coming = {entry.path for entry in entries}
     failed = (path for path in (*batch.failed, *shared.path_failures.failing) if path not in coming)
     if withheld:
-        failed = (path for path in failed if withheld.isdisjoint(ancestors(path)))
+        failed = (path for path in failed if withheld.isdisjoint((path, *ancestors(path))))
     missing = [path for path in failed if (mine := shared.tree.get(path)) is None or mine.deleted]
     incomplete = {place: path for path in missing for place in (path, *ancestors(path)) if place}
     for entry in entries if incomplete else ():

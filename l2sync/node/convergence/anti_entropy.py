@@ -1,7 +1,8 @@
 """Anti-entropy: if root digests differ for a while, nodes compare their trees and send what the others lack.
 
-The node with the lowest id begins and sends its digests to all. Of each group of nodes with equal trees, the one with
-the lowest id answers. The others keep silent, since their answer would be the same.
+The node with the lowest id begins and sends its digests to all. While members differ, a joining node doesn't count for
+that. Of each group of nodes with equal trees, the one with the lowest id answers. The others keep silent, since their
+answer would be the same.
 """
 
 from __future__ import annotations
