@@ -648,7 +648,9 @@ class Locks(Judge):
 
     def _was_alone(self, host: Host) -> bool:
         """Whether the host, or each current agent, was cut off or down too recently for them to have met."""
-        world, since = self.world, self.world.now - 3 * SECOND
+        world = self.world
+        restarts = (one.end or 0 for one in world.troubles if one.host is host and one.kind == "down")
+        since = max(world.now - 3 * SECOND, *restarts)
         current = (one for one in world.hosts if not one.released)
         return world.troubled(host, since, "cut") or all(world.troubled(one, since, "cut", "down") for one in current)
 
