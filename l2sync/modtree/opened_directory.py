@@ -174,7 +174,12 @@ def is_lifted(file: Entry | None, restricted: Entry) -> bool:
 
 def mark_of(file: Entry) -> int:
     """The replica id by which a vector shows `owner_only`. Its counter is odd while that is in force."""
-    return int.from_bytes(blake3(b"owner only %d %d" % file.dot).digest(length=8), "big")
+    return mark_of_dot(file.dot)
+
+
+def mark_of_dot(dot: tuple[int, int]) -> int:
+    """The `mark_of` the write with this dot."""
+    return int.from_bytes(blake3(b"owner only %d %d" % dot).digest(length=8), "big")
 
 
 def root_mark_of(file: Entry) -> int:

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Container, Iterable, Iterator, Sequence
-from itertools import chain, compress
+from itertools import chain, compress, starmap
 from typing import TypeAlias, cast, overload
 
 from l2sync.native.batch_loops import inspect_entries
 
 from .codec import pack_entry, unpack_entry
-from .entry import FILE, Entry
+from .entry import FILE, Entry, host_of
 from .merge import Target
 from .paths import TreePath
 
@@ -144,6 +144,13 @@ class PackedEntries(Sequence[Entry]):
         """The same entries, with those at these paths as exceptions."""
         return self.unpacking([path in paths for path in self.paths]) if paths else self
 
+    def hosts(self) -> list[str]:
+        """The `Entry.host` of each entry."""
+        authors = inspect_entries(self.items)[3]
+        hosts = {author: host_of(author) for author in set(authors) if author is not None}
+        pairs = zip(self.items, authors, strict=True)
+        return [hosts[author] if isinstance(item, bytes) else item.host for item, author in pairs]
+
     def alive_paths(self) -> list[TreePath]:
         """The paths of all entries but the tombstones."""
         if not any(entry.deleted for entry in self.exceptions):
@@ -155,16 +162,18 @@ NO_ENTRIES = PackedEntries([], [], [], [])
 
 
 class PackedTargets(Sequence[Target]):
-    """The targets of a commit. Those in ``created`` are packed plain files at paths of which no entry is known.
+    """The targets of a commit. ``files`` are packed, and ``expected`` has the packed entry of each one's path, or None.
 
     Iterating over it unpacks them, and gives parents first. It equals any sequence of the same targets.
     """
 
-    __slots__ = ("_unpacked", "created", "exceptions")
+    __slots__ = ("_unpacked", "exceptions", "expected", "files")
 
-    def __init__(self, exceptions: Iterable[Target], created: PackedEntries = NO_ENTRIES) -> None:
-        self.exceptions, self.created = tuple(exceptions), created
-        self._unpacked = None if created else self.exceptions
+    def __init__(
+        self, exceptions: Iterable[Target], files: PackedEntries = NO_ENTRIES, expected: Sequence[bytes | None] = ()
+    ) -> None:
+        self.exceptions, self.files, self.expected = tuple(exceptions), files, expected
+        self._unpacked = None if files else self.exceptions
 
     @classmethod
     def of(cls, targets: Iterable[Target]) -> PackedTargets:
@@ -172,20 +181,21 @@ class PackedTargets(Sequence[Target]):
 
     def entries(self) -> PackedEntries:
         """The entries of all targets."""
-        return PackedEntries.of([target.entry for target in self.exceptions]) + self.created
+        return PackedEntries.of([target.entry for target in self.exceptions]) + self.files
 
     def paths(self) -> list[TreePath]:
         """The paths of all targets."""
-        return [target.entry.path for target in self.exceptions] + self.created.paths
+        return [target.entry.path for target in self.exceptions] + self.files.paths
 
     def _all(self) -> tuple[Target, ...]:
         if self._unpacked is None:
-            targets = chain(self.exceptions, (Target(entry, None) for entry in self.created))
+            expected = (None if old is None else unpack_sound(old) for old in self.expected)
+            targets = chain(self.exceptions, starmap(Target, zip(self.files, expected, strict=True)))
             self._unpacked = tuple(sorted(targets, key=lambda target: target.entry.path))
         return self._unpacked
 
     def __len__(self) -> int:
-        return len(self.exceptions) + len(self.created)
+        return len(self.exceptions) + len(self.files)
 
     def __iter__(self) -> Iterator[Target]:
         return iter(self._all())

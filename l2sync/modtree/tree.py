@@ -382,9 +382,12 @@ class ModTree:
             place = TreePath(directory)
             own = self._directories[place] if place in self._directories else self._reach(place)
             if not own.extend_if_new(names, records, digests):
-                for child, record, digest in zip(names, records, digests, strict=True):
-                    self._set(child_path(place, child), record, digest)
-                continue
+                if (old := own.replace_if_known(names, records, digests)) is None:
+                    for child, record, digest in zip(names, records, digests, strict=True):
+                        self._set(child_path(place, child), record, digest)
+                    continue
+                for child, record in zip(names, old, strict=True):
+                    self._discount(child_path(place, child), record)
             self.changes += len(names)
             if own.changed(names[0]):
                 self._touch(place)
@@ -496,11 +499,10 @@ def put_packed(tree: ModTree, packed: Sequence[bytes]) -> None:
     tree._put_many(packed)  # noqa: SLF001
 
 
-def unpacking_known(tree: ModTree, entries: Iterable[Entry]) -> PackedEntries:
-    """The same entries. Only those stay packed that are the only ones at their paths, here and in the tree."""
-    batch = PackedEntries.of(entries)
-    if not batch.has_packed:
-        return batch
-    if len(set(batch.paths)) < len(batch):
-        return batch.unpacking()
-    return batch.unpacking_at(known_paths(tree, batch.paths).union(tree.with_children(batch.paths)))
+def packed_at(tree: ModTree, paths: list[TreePath]) -> list[bytes | None]:
+    """The packed entry of each path; None if it has none, and empty if that is no regular file with a narrow record."""
+    records = tree._records_at(paths)  # noqa: SLF001
+    if not any(records):
+        return [None] * len(paths)
+    expanded = tree._records.expand(paths, records)  # noqa: SLF001
+    return [(packed or b"") if record else None for packed, record in zip(expanded, records, strict=True)]

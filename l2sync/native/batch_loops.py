@@ -9,10 +9,12 @@ else:
 
 bucket_digests = _chosen.bucket_digests
 by_directory = _chosen.by_directory
+compare_entries = _chosen.compare_entries
 expand_records = _chosen.expand_records
 hash_each = _chosen.hash_each
 highest_counters = _chosen.highest_counters
 inspect_entries = _chosen.inspect_entries
+join_versions = _chosen.join_versions
 make_records = _chosen.make_records
 read_directory = _chosen.read_directory
 read_files = _chosen.read_files

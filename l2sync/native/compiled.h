@@ -44,6 +44,8 @@ PyObject *read_files(PyObject *module, PyObject *args);
 PyObject *hash_each(PyObject *module, PyObject *sequence);
 PyObject *inspect_entries(PyObject *module, PyObject *sequence);
 PyObject *highest_counters(PyObject *module, PyObject *sequence);
+PyObject *compare_entries(PyObject *module, PyObject *args);
+PyObject *join_versions(PyObject *module, PyObject *args);
 PyObject *by_directory(PyObject *module, PyObject *sequence);
 PyObject *make_records(PyObject *module, PyObject *args);
 PyObject *expand_records(PyObject *module, PyObject *args);

@@ -134,6 +134,77 @@ PyObject *highest_counters(PyObject *Py_UNUSED(module), PyObject *sequence) {
     return highest;
 }
 
+/* --- compare_entries, join_versions --- */
+
+enum {
+    IDENTICAL = 1, AFTER = 2, BEFORE = 4, INDEPENDENT = 8,
+    SAME_DOT = 16, SAME_CONTENT = 32, SAME_TIME = 64, SAME_RIGHTS = 128,
+};
+
+/* Whether a file's version vector includes these dots. Big-endian numbers compare as their bytes do. */
+static int includes(const struct plain_file *file, const uint8_t *dots, size_t count) {
+    const uint8_t *own = file->dots;
+    for (; count--; dots += DOT_SIZE) {
+        while (own < file->chunk && memcmp(own, dots, 8) < 0) own += DOT_SIZE;
+        if (own == file->chunk || memcmp(own, dots, 8) || memcmp(own + 8, dots + 8, 8) < 0) return 0;
+    }
+    return 1;
+}
+
+static uint8_t compare_files(const struct plain_file *a, const struct plain_file *b) {
+    int covers = includes(a, b->dots, b->dot_count), is_covered = includes(b, a->dots, a->dot_count);
+#define SAME(at, size) !memcmp(a->packed + (at), b->packed + (at), size)
+    return IDENTICAL * (a->length == b->length && SAME(0, a->length)) | AFTER * (covers && !is_covered) |
+           BEFORE * (is_covered && !covers) |
+           INDEPENDENT * !(includes(a, b->packed + DOT_AT, 1) || includes(b, a->packed + DOT_AT, 1)) |
+           SAME_DOT * SAME(DOT_AT, DOT_SIZE) | SAME_TIME * SAME(SECONDS_AT, 12) |
+           SAME_CONTENT * (a->size == b->size && !memcmp(a->chunk, b->chunk, a->chunk_length)) |
+           SAME_RIGHTS * SAME(KIND_AT, OWNERS_SIZE);
+}
+
+static PyObject *flags_of(const struct plain_file *a, const struct plain_file *b) {
+    return PyLong_FromLong(a ? compare_files(a, b) : 0);
+}
+
+static PyObject *joined(const struct plain_file *a, const struct plain_file *b) {
+    if (!a) return Py_NewRef(Py_None);
+    uint8_t packed[HEAD_SIZE + MAX_PATH + 255 + 2 * MAX_DOTS * DOT_SIZE + CHUNK_RECORD_SIZE];
+    uint8_t *dots = mempcpy(packed, a->packed, a->dots - a->packed), *to = dots;
+    for (const uint8_t *x = a->dots, *y = b->dots; x < a->chunk || y < b->chunk;) {
+        int order = x == a->chunk ? 1 : y == b->chunk ? -1 : memcmp(x, y, 8);
+        to = mempcpy(to, order < 0 || (!order && memcmp(x, y, DOT_SIZE) > 0) ? x : y, DOT_SIZE);
+        if (order <= 0) x += DOT_SIZE;
+        if (order >= 0) y += DOT_SIZE;
+    }
+    packed[DOTS_AT] = (to - dots) / DOT_SIZE;
+    return new_bytes(packed, (uint8_t *)mempcpy(to, a->chunk, a->chunk_length) - packed);
+}
+
+/* The list of results for two sequences. `result` gets NULL for a pair that are not two plain files. */
+static PyObject *for_each_pair(PyObject *args,
+                               PyObject *(*result)(const struct plain_file *, const struct plain_file *)) {
+    PyObject *first, *second, *results = NULL;
+    if (!PyArg_ParseTuple(args, "OO", &first, &second) || !(first = PySequence_Tuple(first))) return NULL;
+    if ((second = PySequence_Tuple(second)))
+        results = PyTuple_Size(first) == PyTuple_Size(second) ? PyList_New(0) : value_error("one list is longer");
+    for (Py_ssize_t at = 0; results && at < PyTuple_Size(first); at++) {
+        struct plain_file a, b;
+        int are_plain = parse_plain(PyTuple_GetItem(first, at), &a) && parse_plain(PyTuple_GetItem(second, at), &b);
+        if (append(results, result(are_plain ? &a : NULL, &b))) Py_CLEAR(results);
+    }
+    Py_XDECREF(second);
+    Py_DECREF(first);
+    return results;
+}
+
+PyObject *compare_entries(PyObject *Py_UNUSED(module), PyObject *args) {
+    PyObject *list = for_each_pair(args, flags_of), *flags = list ? PyBytes_FromObject(list) : NULL;
+    Py_XDECREF(list);
+    return flags;
+}
+
+PyObject *join_versions(PyObject *Py_UNUSED(module), PyObject *args) { return for_each_pair(args, joined); }
+
 /* --- by_directory --- */
 
 /* The tuple for a directory at the end of `runs`, which is added if the last one is for another. It has the directory

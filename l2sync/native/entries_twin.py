@@ -23,10 +23,12 @@ MAX_SMALL_FILE = 128 << 10
 _SECOND = 1_000_000_000
 MAX_SECONDS = ((1 << 63) - 1) // _SECOND
 """Earlier times fit 64 bits of ns."""
+IDENTICAL, AFTER, BEFORE, INDEPENDENT, SAME_DOT, SAME_CONTENT, SAME_TIME, SAME_RIGHTS = (1 << bit for bit in range(8))
+"""The flags of `compare_entries`."""
 _HEAD = struct.Struct(">BBHIIqIQQQQHHBBBHI")
 _DOT = struct.Struct(">QQ")
 _RECORD = struct.Struct(">H12sI")
-_OWNERS, _TIME = slice(1, 12), slice(12, 24)
+_OWNERS, _TIME, _DOTS_AT = slice(1, 12), slice(12, 24), 62
 _FORMAT = _FILE = 1
 _DIGEST, _CHUNK_RECORD, _COMMON = 32, 36, 14
 _MAX_NAME, _MAX_PATH, _MAX_DEPTH, _MAX_DOTS, _MAX_REPLICAS = 255, 4095, 128, 126, 4
@@ -104,6 +106,52 @@ def highest_counters(entries: Iterable[object], /) -> dict[int, int]:
         for replica, counter in file.dots:
             highest[replica] = max(counter, highest.get(replica, 0))
     return highest
+
+
+def compare_entries(entries: Iterable[object], others: Iterable[object], /) -> bytes:
+    """Compare two packed plain files at each position. Returns a byte of flags for each pair; 0 for any other pair.
+
+    `AFTER`: the entry's version vector includes the other's, and more. `BEFORE`: the reverse. `INDEPENDENT`: neither
+    includes the other's dot. `SAME_RIGHTS`: mode, user and group are equal. `IDENTICAL`: all bytes are.
+    """
+    return bytes([_compare(*pair) for pair in zip(entries, others, strict=True)])
+
+
+def _compare(packed: Any, other: Any) -> int:
+    a, b = _parse_plain(packed), _parse_plain(other)
+    if a is None or b is None:
+        return 0
+    covers, is_covered = _includes(a, b.dots), _includes(b, a.dots)
+    facts = {
+        IDENTICAL: packed == other,
+        AFTER: covers and not is_covered,
+        BEFORE: is_covered and not covers,
+        INDEPENDENT: not (_includes(a, [b.dot]) or _includes(b, [a.dot])),
+        SAME_DOT: a.dot == b.dot,
+        SAME_CONTENT: a.chunks == b.chunks,
+        SAME_TIME: packed[_TIME] == other[_TIME],
+        SAME_RIGHTS: packed[_OWNERS] == other[_OWNERS],
+    }
+    return sum(flag for flag, holds in facts.items() if holds)
+
+
+def _includes(file: _PlainFile, dots: list[tuple[int, int]]) -> bool:
+    counters = dict(file.dots)
+    return all(counters.get(replica, 0) >= counter for replica, counter in dots)
+
+
+def join_versions(entries: Iterable[object], others: Iterable[object], /) -> list[bytes | None]:
+    """Each packed plain file with the join of its version vector and the other's; None for any other pair."""
+    return [_join(*pair) for pair in zip(entries, others, strict=True)]
+
+
+def _join(packed: Any, other: Any) -> bytes | None:
+    a, b = _parse_plain(packed), _parse_plain(other)
+    if a is None or b is None:
+        return None
+    dots = [_DOT.pack(*dot) for dot in dict(sorted(a.dots + b.dots)).items()]
+    head = packed[:_DOTS_AT], bytes((len(dots),)), packed[_DOTS_AT + 1 : _HEAD.size]
+    return b"".join((*head, a.path, a.author, *dots, a.chunks))
 
 
 def by_directory(paths: Iterable[bytes], /) -> list[tuple[bytes, list[bytes]]]:

@@ -17,6 +17,8 @@ static PyMethodDef methods[] = {
     {"hash_each", hash_each, METH_O, NULL},
     {"inspect_entries", inspect_entries, METH_O, NULL},
     {"highest_counters", highest_counters, METH_O, NULL},
+    {"compare_entries", compare_entries, METH_VARARGS, NULL},
+    {"join_versions", join_versions, METH_VARARGS, NULL},
     {"by_directory", by_directory, METH_O, NULL},
     {"make_records", make_records, METH_VARARGS, NULL},
     {"expand_records", expand_records, METH_VARARGS, NULL},

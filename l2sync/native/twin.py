@@ -13,10 +13,12 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from .entries_twin import bucket_digests as bucket_digests
 from .entries_twin import by_directory as by_directory
+from .entries_twin import compare_entries as compare_entries
 from .entries_twin import expand_records as expand_records
 from .entries_twin import hash_each as hash_each
 from .entries_twin import highest_counters as highest_counters
 from .entries_twin import inspect_entries as inspect_entries
+from .entries_twin import join_versions as join_versions
 from .entries_twin import make_records as make_records
 from .files_twin import lstat_signatures as lstat_signatures
 from .files_twin import read_directory as read_directory

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Container, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Future
 from contextlib import suppress
 from typing import Any, TypeAlias
@@ -161,18 +161,17 @@ class Batches:
         refused |= self.unclosed.refused(entries.without(refused))
         self.unplaced.note(entries, refused)
         admitted = entries.without(refused)
-        replacing = [target for target in targets.exceptions if target.entry.path not in refused]
         self._guard.before_commit(beneath)
         if (batch := self._of(key, beneath)) is None:
             batch = self._staged[key] = StagedBatch(beneath, _label(key), self.reservations.reserve, self.threads)
         # Before the disk is changed: after a crash, recovery finishes the commit by the journal (decision 27).
         batch.journaled |= self._index.journal.write(batch.label, _not_noted(admitted, batch.journaled))
-        note_openings(self._index, replacing)
+        note_openings(self._index, [one for one in targets.exceptions if one.entry.path not in refused])
         interrupted = self.interrupted.journals
         self.waiting.release(beneath, admitted.paths)
         started = time.time_ns()
         try:
-            with self._versions.keeping(beneath, replacing) as keeping:
+            with self._versions.keeping(beneath, _without(targets, refused)) as keeping:
                 rules, note, scans, own = self._ignore, self._guard.note, self._scans, self.arrivals
                 index, freeing, unplaced = self._index, self.freeing, self.unplaced
                 applier = Applier(
@@ -299,6 +298,13 @@ class Batches:
                 self._reusable_staging.keep(batch)
             if batch.label not in self.interrupted.journals:
                 self._index.journal.close(batch.label)
+
+
+def _without(targets: PackedTargets, paths: Container[TreePath]) -> Iterator[Target]:
+    """The targets at all other paths. They are unpacked only if somebody iterates over them."""
+    for target in targets:
+        if target.entry.path not in paths:
+            yield target
 
 
 def _not_noted(entries: PackedEntries, noted: Mapping[TreePath, Noted | bytes]) -> PackedEntries:

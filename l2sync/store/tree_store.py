@@ -513,13 +513,14 @@ class TreeStore:
         """Put the targets in place on disk, and record them in the index. The ``last`` commit of a batch ends it."""
         self.freeing.finish()
         targets = PackedTargets.of(targets)
-        replaces = any(one.expected is not None and one.expected.kind is Kind.FILE for one in targets.exceptions)
+        known = (one.expected for one in targets.exceptions if one.expected is not None)
+        replaces = any(targets.expected) or any(old.kind is Kind.FILE for old in known)
         with self._access.replacing() if replaces else self._access.trusted() as beneath:
             local, refused = self.index.owners.targets(targets, self.index.entry)
             self._batches.note_unmapped(key, targets.entries() if refused else (), refused)
             result = self._batches.commit(beneath, key, local, last, self.options.devices)
             applied = self.index.owners.all_portable(result.applied)
-            result.applied = applied if targets.created else list(applied)
+            result.applied = applied if targets.files else list(applied)
             result.failed.update(refused)
             return result
 

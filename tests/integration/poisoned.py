@@ -10,10 +10,10 @@ from typing import Any
 from l2sync.cli.main import main
 from l2sync.modtree import Entry, Observation
 from l2sync.node.tree.shared_tree import SharedTree
-from l2sync.store.scan import new_files
+from l2sync.store.scan import small_file_reader
 from l2sync.store.scan.scanner import Scanner
 
-_compare, _scan_files, _observe = Scanner.compare, new_files.scan_files, SharedTree.observe
+_compare, _scan_files, _observe = Scanner.compare, small_file_reader.scan_files, SharedTree.observe
 
 
 def fail_at(path: bytes) -> None:
@@ -45,5 +45,5 @@ def observe(self: SharedTree, observations: Iterable[Observation], *arguments: A
 
 
 if __name__ == "__main__":
-    Scanner.compare, new_files.scan_files, SharedTree.observe = compare, scan_files, observe
+    Scanner.compare, small_file_reader.scan_files, SharedTree.observe = compare, scan_files, observe
     main()

@@ -11,6 +11,7 @@ import msgspec
 
 from l2sync.modtree import Chunk, Entry, ModTree, Observation, Target, TreePath, fault, pack_entry, to_entry
 from l2sync.modtree.packed_entries import PackedEntries, PackedTargets
+from l2sync.modtree.packed_merge import SUPERSEDING, Comparison, Relation
 from l2sync.native.batch_loops import inspect_entries
 from l2sync.store import CommitResult, TreeOptions, TreeStore
 
@@ -50,7 +51,7 @@ class Replica:
             self.counter += 1
             old = self.entries.get(seen.path)
             made.append(to_entry(seen, old, self.store.replica, self.counter, self.name))
-        self.store.persist(made, self.counter)
+        self.store.persist(as_on_the_wire(made), self.counter)
         self.entries.update((entry.path, entry) for entry in made)
         return made
 
@@ -83,10 +84,7 @@ class Replica:
 
     def commit(self, key: tuple[int, int], entries: Iterable[Entry]) -> CommitResult:
         targets = [self.target(entry) for entry in entries]
-        created = as_on_the_wire([target.entry for target in targets if target.expected is None]).packed()
-        packed = set(created.paths)
-        others = [target for target in targets if target.entry.path not in packed]
-        result = self.store.commit(key, PackedTargets(others, created))
+        result = self.store.commit(key, packed_targets(targets))
         self.entries.update((entry.path, entry) for entry in result.applied)
         return result
 
@@ -112,6 +110,15 @@ def as_on_the_wire(entries: list[Entry]) -> PackedEntries:
     forms = [b"" if fault(entry) else pack_entry(entry) for entry in entries]
     plain = inspect_entries(forms)[0]
     return PackedEntries.of(form if path else entry for entry, form, path in zip(entries, forms, plain, strict=True))
+
+
+def packed_targets(targets: list[Target]) -> PackedTargets:
+    """The targets with those files packed that a node's plan leaves so."""
+    before = [one.expected and (b"" if fault(one.expected) else pack_entry(one.expected)) for one in targets]
+    compared = Comparison.of(as_on_the_wire([one.entry for one in targets]), before)
+    files = compared.unpacking_all_but(Relation.NEW, *SUPERSEDING).packed()
+    packed = set(files.entries.paths)
+    return PackedTargets([one for one in targets if one.entry.path not in packed], files.entries, files.before)
 
 
 def chunk_table(entries: list[Entry]) -> tuple[list[Chunk], list[tuple[TreePath, int]]]:

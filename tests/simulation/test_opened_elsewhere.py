@@ -64,16 +64,16 @@ def remove(secret, how):
 @pytest.fixture
 def missed(monkeypatch):
     """Names of which no node takes the opener's later versions, as if they were still in its queue."""
-    names, news, unpack = set(), entry_filter.is_news, entry_filter.unpacking_known
+    names, news, compare = set(), entry_filter.is_news, entry_filter.compare_with
 
     def is_missed(entry):
         is_secret = entry.size == len(SECRET) + 1 and entry.mode == 0o644 and not entry.deleted
         return entry.path.rpartition(b"/")[2] in names and not is_secret
 
     def unpack_missed(tree, entries):  # a packed entry is news without a call
-        return unpack(tree, entries).unpacking([is_missed(entry) for entry in entries])
+        return compare(tree, entries).unpacking([is_missed(entry) for entry in entries])
 
-    monkeypatch.setattr(entry_filter, "unpacking_known", unpack_missed)
+    monkeypatch.setattr(entry_filter, "compare_with", unpack_missed)
     monkeypatch.setattr(entry_filter, "is_news", lambda mine, entry: not is_missed(entry) and news(mine, entry))
     return names
 

@@ -12,6 +12,7 @@ from l2sync.modtree import TreePath
 from l2sync.node import api
 from l2sync.store.scan import file_hasher, listing
 from l2sync.store.scan.file_reader import FileReader
+from tests.rig.readers import patch_reader
 from tests.rig.world import SECOND
 
 from .opened import SECRET, USER, mode, world, write
@@ -29,7 +30,7 @@ def broken(monkeypatch):
             raise OSError(errno.EIO, os.strerror(errno.EIO))
         return hash_file(child, directory, *args, **more)
 
-    monkeypatch.setattr(file_hasher, "hash_file", failing)
+    patch_reader(monkeypatch, file_hasher, "hash_file", failing)
     return files
 
 
@@ -193,7 +194,7 @@ def without_attributes(monkeypatch):
             raise OSError(errno.EIO, os.strerror(errno.EIO))
         return examine(self, path, kind, status, *args)
 
-    monkeypatch.setattr(FileReader, "examine", failing)
+    patch_reader(monkeypatch, FileReader, "examine", failing)
     return directories
 
 

@@ -9,6 +9,7 @@ import pytest
 from l2sync.node import api
 from l2sync.store.fs.chunker import Unsettled
 from l2sync.store.scan import file_hasher
+from tests.rig.readers import patch_reader
 from tests.rig.world import SECOND
 
 from .real_world import RealDiskWorld
@@ -47,7 +48,7 @@ def changing(monkeypatch):
             raise Unsettled
         return hash_file(child, directory, *args, **more)
 
-    monkeypatch.setattr(file_hasher, "hash_file", deferring)
+    patch_reader(monkeypatch, file_hasher, "hash_file", deferring)
     return files
 
 

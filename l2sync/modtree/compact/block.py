@@ -192,6 +192,22 @@ class Children:
         block.extend(names, records, digests)
         return True
 
+    def replace_if_known(self, names: list[bytes], records: list[bytes], digests: list[bytes]) -> list[bytes] | None:
+        """Replace many children, if all are in an undivided directory and have nothing below them.
+
+        Returns their old records; None if it did nothing. The caller has to call `changed` for one of them.
+        """
+        block = self._whole
+        if block is None or _LOOKUP_COST * len(names) < len(block) or not self.deeper.isdisjoint(names):
+            return None
+        positions = dict(zip(block.names(), range(len(block)), strict=True))
+        if not positions.keys() >= set(names):
+            return None
+        old = [block.records[positions[name]] for name in names]
+        for name, record, digest in zip(names, records, digests, strict=True):
+            block.set(positions[name], record, digest)
+        return old
+
     def drop(self, name: bytes) -> None:
         """Remove a child, which must be here."""
         if self._whole is not None:

@@ -98,9 +98,13 @@ class Records:
         """See `entries_twin.make_records`."""
         return make_records(packed, self._numbers)
 
+    def expand(self, paths: list[TreePath], records: list[bytes]) -> list[bytes | None]:
+        """See `entries_twin.expand_records`."""
+        return expand_records(paths, records, self._numbers.keys_by_number)
+
     def items(self, paths: list[TreePath], records: list[bytes]) -> list[Item]:
         """Convert records back: to packed entries where that is faster, else to entries."""
-        packed = expand_records(paths, records, self._numbers.keys_by_number)
+        packed = self.expand(paths, records)
         return [one or self.entry(path, record) for one, path, record in zip(packed, paths, records, strict=True)]
 
     def make(self, packed: bytes) -> tuple[TreePath, bytes, int, int]:

@@ -11,7 +11,7 @@ from l2sync.frames import Done, Kind, Stage
 from l2sync.modtree import Entry, Order, Target, TreePath, as_written, directories_above
 from l2sync.modtree.merge import kept_directories
 from l2sync.modtree.packed_entries import PackedEntries
-from l2sync.modtree.tree import unpacking_known
+from l2sync.modtree.packed_merge import SUPERSEDING, Relation, compare_with
 from l2sync.node.api import Adopted, BatchKey, Commit, Committed, Discard, Persist, Rescan
 from l2sync.node.base.context import Context
 from l2sync.node.safety.local_undo import make_way
@@ -107,7 +107,7 @@ class BatchCommits:
             self._form_group(batch)
             adopt_standing(self.ctx, batch, now)
             # Another batch may have brought more meanwhile. No local change gives way to what was replaced since.
-            news = unpacking_known(shared.tree, batch.relevant.without(batch.failed))
+            news = compare_with(shared.tree, batch.relevant.without(batch.failed)).without_stale().entries
             news = news.filter_exceptions(lambda entry: is_news(shared.tree.get(entry.path), entry))
             entries, unconfirmed = inquiries.admit(batch, news, now)
             release_orphans(shared, entries, withheld := self.opening_gate.withheld(shared), now)
@@ -127,7 +127,7 @@ class BatchCommits:
             batch.advance(CommitState.COMMITTING)
             batch.rounds, batch.relied_on = CommitStages.of(plan), relied_on(self.ctx, batch, entries)
             self._receive_budget.forget(batch.key)
-            if any(batch.rounds.waiting) or batch.rounds.created:
+            if any(batch.rounds.waiting) or batch.rounds.files:
                 if batch.content is ContentState.IN_MEMORY:
                     # The disk has not been asked yet, since the batch was small: it now stages and commits in one go.
                     self._staging.prepare(batch, Wake.STAGING.urgency)
@@ -216,8 +216,9 @@ class BatchCommits:
         a restore may have written that to the index after the commit. A restore's own commit follows that write.
         """
         taken, since = list[tuple[Entry, Entry | None]](), list[Entry]()
-        applied = unpacking_known(shared.tree, applied)
-        for entry in applied.exceptions:
+        applied = PackedEntries.of(applied).unpacking_at(shared.local_only.known)
+        compared = compare_with(shared.tree, applied).unpacking_all_but(Relation.NEW, *SUPERSEDING)
+        for entry in compared.entries.exceptions:
             mine = shared.tree.get(entry.path)
             if mine is None or mine.version.compare(entry.version) in (Order.BEFORE, Order.EQUAL):
                 taken.append((entry, mine))
@@ -230,7 +231,7 @@ class BatchCommits:
         author = shared.author(self.ctx.name)
         if again := tuple(entry for entry, mine in taken if mine is not None and not (mine.version.dots or is_own)):
             self.ctx.emit(Persist(shared.name, again, shared.counter, silent=True))
-        if made := tuple(shared.delete_too(path, author) for path in shared.adopt(taken, now, applied.packed())):
+        if made := tuple(shared.delete_too(path, author) for path in shared.adopt(taken, now, compared.packed())):
             self.ctx.emit(Persist(shared.name, made, shared.counter, silent=True))
         shared.offer(own, now)
         if since:

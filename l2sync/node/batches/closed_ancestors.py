@@ -156,7 +156,7 @@ def _is_opened(plan: MergePlan, theirs: Entry) -> bool:
     mine = plan.standing(theirs.path)
     if mine is None or supersedes(theirs, mine) or not opens(theirs, plan.view(theirs.path)):
         return False
-    return mine.dot == theirs.dot or plan.rule(as_written(mine), as_written(theirs)).winner.dot != theirs.dot
+    return mine.dot == theirs.dot or plan.rule.one(as_written(mine), as_written(theirs)).winner.dot != theirs.dot
 
 
 def _undoes(plan: MergePlan, mine: Entry, theirs: Entry, admits_its_owner: bool) -> bool:

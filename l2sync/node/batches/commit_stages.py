@@ -6,7 +6,7 @@ users than before has its new attributes before anything is put into it.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Set
+from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from functools import cache
 
@@ -40,19 +40,20 @@ class CommitStages:
     """Targets of earlier stages that are not in place."""
     applied: int = 0
     doing: PackedTargets = field(default_factory=lambda: PackedTargets(()))
-    created: PackedEntries = NO_ENTRIES
-    """As in `MergePlan`. There are some only if there is one stage."""
+    files: PackedEntries = NO_ENTRIES
+    expected: Sequence[bytes | None] = ()
+    """Both as in `MergePlan`. There are some only if there is one stage."""
 
     @classmethod
     def of(cls, plan: MergePlan) -> CommitStages:
         """Divide a plan into stages. Mostly there is only one."""
         targets = plan.as_targets()
-        if plan.created and (plan.conflict_copies or any(opens(one.entry, one.expected) for one in targets)):
+        if plan.files and (plan.conflict_copies or any(opens(one.entry, one.expected) for one in targets)):
             plan.unpack()
             targets = plan.as_targets()
         closing = _closed_first(plan, targets)
         if not (plan.conflict_copies or closing):
-            return cls([targets], {}, plan.gave_way, created=plan.created)
+            return cls([targets], {}, plan.gave_way, files=plan.files, expected=plan.expected)
         by_path = {target.entry.path: target for target in targets}
         copies_of = {
             path: frozenset(copies & by_path.keys()) for path, copies in plan.conflict_copies.items() if path in by_path
@@ -86,7 +87,7 @@ class CommitStages:
                 self.failed[path] = f"its conflict copy cannot be made: {why}"
             else:
                 doing.append(target)
-        self.doing = PackedTargets(doing, self.created)
+        self.doing = PackedTargets(doing, self.files, self.expected)
         return self.doing
 
     def take_stranded(self) -> list[Target]:

@@ -8,7 +8,7 @@ from functools import partial
 from l2sync.modtree import Entry, Kind, Order, TreePath, ancestors, directories_above, looks_new
 from l2sync.modtree.opened_directory import FILES, is_closed, opens
 from l2sync.modtree.packed_entries import PackedEntries
-from l2sync.modtree.tree import unpacking_known
+from l2sync.modtree.packed_merge import compare_with
 from l2sync.node.api import Persist
 from l2sync.node.base.context import Context
 from l2sync.node.safety.rollback import check_incoming
@@ -36,14 +36,14 @@ def choose_relevant(ctx: Context, batch: IncomingBatch, withheld: Container[Tree
     if batch.passed_over:
         shared.caught_up.missed(now)
         return
-    entries = unpacking_known(shared.tree, batch.entries)
+    entries = batch.entries.unpacking_at(shared.path_failures.failing)
     if shared.stale_rejoin is not None or shared.receives_only:
         entries = entries.unpacking()
-    entries = entries.unpacking_at(shared.path_failures.failing)
+    entries = compare_with(shared.tree, entries).without_stale().entries
     batch.closed = tuple(entry for entry in entries.exceptions if entry.kind is Kind.DIR and is_closed(entry))
     news = entries.filter_exceptions(partial(_news, shared))
     if shared.first_merge is not None:
-        shared.first_merge.listed(entries.exceptions, news.exceptions)
+        shared.first_merge.listed(batch.entries.paths, news)
     if shared.receives_only:
         batch.standing = tuple(entry for entry in news if _is_standing(shared, entry))
         news = news.without({entry.path for entry in batch.standing})

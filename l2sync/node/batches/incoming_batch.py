@@ -58,7 +58,7 @@ class IncomingBatch:
     commit: CommitState = CommitState.LOCKED
     entries: PackedEntries = field(default_factory=lambda: PackedEntries.of(()))
     relevant: PackedEntries = NO_ENTRIES
-    """Those that are packed were unknown here when they came."""
+    """Those that are packed had a `Relation` to the tree when they came."""
     standing: tuple[Entry, ...] = ()
     """The new entries that equal a local change of a receive-only tree. They need no content, and are not relevant."""
     closed: tuple[Entry, ...] = ()

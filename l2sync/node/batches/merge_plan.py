@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from heapq import heapify, heappop, heappush
+from typing import NamedTuple, cast
 
 from l2sync.modtree import (
     ROOT,
@@ -25,10 +26,21 @@ from l2sync.modtree import (
 )
 from l2sync.modtree.merge import supersedes
 from l2sync.modtree.packed_entries import NO_ENTRIES, PackedEntries
+from l2sync.modtree.packed_merge import Comparison, Relation, compare_with, merge_concurrent
 from l2sync.modtree.paths import parents
-from l2sync.modtree.tree import unpacking_known
 
 _DIR = Kind.DIR
+
+
+class MergeRule(NamedTuple):
+    """How a tree's entries are merged with another node's. The default is the winner rule."""
+
+    one: Callable[[Entry | None, Entry], Resolution] = merge
+    packed: Callable[[Sequence[bytes], PackedEntries], list[bytes] | None] = merge_concurrent
+    """The same for packed files that are `Relation.CONCURRENT`. It returns None if they have to be unpacked."""
+
+
+WINNER_RULE = MergeRule()
 
 
 def is_news(mine: Entry | None, theirs: Entry) -> bool:
@@ -52,16 +64,17 @@ class MergePlan:
 
     That is so in a receive-only tree. It doesn't send such entries, so nobody else could take them over.
     """
-    rule: Callable[[Entry | None, Entry], Resolution] = merge
-    """Merges our entry with theirs."""
+    rule: MergeRule = WINNER_RULE
     targets: dict[TreePath, Entry] = field(default_factory=dict)
     below: dict[TreePath, set[TreePath]] = field(default_factory=dict)
     conflict_copies: dict[TreePath, set[TreePath]] = field(default_factory=dict)
     """For each path, the conflict copies of what its target replaces, or of a version that loses to it."""
     gave_way: set[TreePath] = field(default_factory=set)
     """Targets that other nodes may not know: files that gave way to a directory, their copies, and restricted files."""
-    created: PackedEntries = NO_ENTRIES
-    """New plain files in living directories. They depend on no other target, and are not among ``targets``."""
+    files: PackedEntries = NO_ENTRIES
+    """Packed files in living directories. They depend on no other target, and are not among ``targets``."""
+    expected: Sequence[bytes | None] = ()
+    """The packed entry that the tree has at the path of each of the ``files``, if any."""
 
     _standing: dict[TreePath, Entry | None] = field(default_factory=dict)
 
@@ -91,7 +104,7 @@ class MergePlan:
             if not is_news(mine, theirs):
                 continue
             ours = as_written(mine) if mine is not None and self._counts(mine) else None
-            result = self.rule(ours, as_written(theirs))
+            result = self.rule.one(ours, as_written(theirs))
             self._set_target(result.winner)
             copies = result.copies
             if mine is not None and is_moved_aside(mine, theirs):
@@ -101,21 +114,41 @@ class MergePlan:
                 self.conflict_copies.setdefault(theirs.path, set()).update(copy.path for copy in copies)
                 waiting += copies
 
-    def create(self, files: PackedEntries) -> None:
-        """Merge packed entries, after all others. The tree must have nothing at their paths, nor below."""
-        unusual = {path for path in parents(files.paths) if not _is_living_directory(self.view(path))}
-        mask = [parent(path) in unusual for path in files.paths] if unusual else []
-        files = files.unpacking(mask).unpacking_at(self.below)
-        for entry in files.exceptions:
+    def take_packed(self, compared: Comparison) -> None:
+        """Merge packed entries, after all others. Each must say something new."""
+        paths = compared.entries.paths
+        unusual = {path for path in parents(paths) if not _is_living_directory(self.view(path))}
+        if unusual or not self.below.keys().isdisjoint(paths):
+            compared = compared.unpacking([path in self.below or parent(path) in unusual for path in paths])
+        for entry in compared.entries.exceptions:
             self.take(entry)
-        self.created = files.packed()
-        if not self.below.keys().isdisjoint(self.created.paths):
+        compared = compared.packed()
+        if Relation.CONCURRENT in compared.relations:
+            compared = self._resolve(compared)
+        self.files, self.expected = compared.entries, compared.before
+        if not self.below.keys().isdisjoint(self.files.paths):
             self.unpack()
 
+    def _resolve(self, compared: Comparison) -> Comparison:
+        """Replace the concurrent entries by their winners. Those that can't stay packed become targets."""
+        mask = compared.having((Relation.CONCURRENT,))
+        concurrent = compared.select(mask)
+        if (winners := self.rule.packed(cast(list[bytes], concurrent.before), concurrent.entries)) is None:
+            for entry in concurrent.entries:
+                self.take(entry)
+            return compared.select([not one for one in mask])
+        each, items = iter(winners), zip(compared.entries.items, mask, strict=True)
+        compared = Comparison.of(
+            PackedEntries.of([next(each) if one else item for item, one in items]), compared.before
+        )
+        for entry in compared.entries.exceptions:
+            self._set_target(entry)
+        return compared.packed()
+
     def unpack(self) -> None:
-        """Move the ``created`` files to the ``targets``, for a rule that has to see them all."""
-        created, self.created = self.created, NO_ENTRIES
-        for entry in created:
+        """Move the packed ``files`` to the ``targets``, for a rule that has to see them all."""
+        files, self.files, self.expected = self.files, NO_ENTRIES, ()
+        for entry in files:
             self._set_target(entry)
 
     def _counts(self, mine: Entry) -> bool:
@@ -210,17 +243,15 @@ class MergePlan:
 
 
 def make_plan(
-    tree: ModTree,
-    entries: Iterable[Entry],
-    yields: bool = False,
-    rule: Callable[[Entry | None, Entry], Resolution] = merge,
+    tree: ModTree, entries: Iterable[Entry], yields: bool = False, rule: MergeRule = WINNER_RULE
 ) -> MergePlan:
-    """Plan the merge of a batch's entries into this node's tree. ``yields`` and ``rule``: see `MergePlan`."""
+    """Plan the merge of a batch's entries into this node's tree. ``yields``: see `MergePlan`."""
     plan = MergePlan(tree, yields, rule)
-    batch = unpacking_known(tree, entries)
-    for entry in batch.exceptions:
+    compared = compare_with(tree, entries).without_stale()
+    for entry in compared.entries.exceptions:
         plan.take(entry)
-    plan.create(batch.packed())
+    if compared.entries.has_packed:
+        plan.take_packed(compared.packed())
     plan.settle()
     return plan
 

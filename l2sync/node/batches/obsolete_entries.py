@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 
 from l2sync.base.display_path import display_path
 from l2sync.modtree import Entry, Kind, Resolution, TreePath, as_written
 from l2sync.modtree.generations import writes
 from l2sync.modtree.opened_directory import mark_of, root_mark_of
 from l2sync.modtree.packed_entries import PackedEntries
+from l2sync.modtree.packed_merge import merge_concurrent
 from l2sync.modtree.renames import likeness
+from l2sync.native.batch_loops import highest_counters
 from l2sync.node.api import SetAside
 from l2sync.node.base.context import Context
 from l2sync.node.tree.first_merge import is_obsolete, merge_deferring
@@ -17,6 +19,7 @@ from l2sync.node.tree.late_deletions import is_revoked, merge_stamped, stamped
 from l2sync.node.tree.shared_tree import SharedTree
 
 from .incoming_batch import IncomingBatch
+from .merge_plan import MergeRule
 from .pointer_filter import CATCHING_UP
 
 _WAITS = "its deletion waits for the new name"
@@ -78,7 +81,7 @@ def _superseding(shared: SharedTree, entries: Iterable[Entry]) -> list[Entry]:
     if shared.receives_only:
         return []
     is_new = shared.first_merge is not None or _has_lost_state(shared)
-    known = PackedEntries.of(entries).exceptions  # this tree has nothing at the paths of the others
+    known = PackedEntries.of(entries).exceptions  # the others meet a file or nothing
     candidates = known if is_new else (one for one in known if as_written(one).deleted)
     pairs = ((shared.tree.get(theirs.path), theirs) for theirs in candidates)
     return [theirs for mine, theirs in pairs if mine is not None and _goes_aside(shared, mine, theirs)]
@@ -101,7 +104,7 @@ def is_found_here(shared: SharedTree, entry: Entry) -> bool:
     return entry.found and shared.write_counter.is_own(entry.dot[0]) and not as_written(entry).deleted
 
 
-def merge_rule(shared: SharedTree, wall: int | None = None) -> Callable[[Entry | None, Entry], Resolution]:
+def merge_rule(shared: SharedTree, wall: int | None = None) -> MergeRule:
     """How an entry of this tree, if there is one, is merged with another node's. ``wall``: seconds since 1970."""
 
     def first_merge(mine: Entry | None, theirs: Entry) -> Resolution:
@@ -115,9 +118,17 @@ def merge_rule(shared: SharedTree, wall: int | None = None) -> Callable[[Entry |
             return merge_stamped(mine, theirs)
         return merge_deferring(mine, theirs, has_children=False)
 
+    def first_merge_packed(mine: Sequence[bytes], theirs: PackedEntries) -> list[bytes] | None:
+        is_own = shared.write_counter.is_own
+        if not all(map(is_own, highest_counters(mine))) or any(map(is_own, highest_counters(theirs.items))):
+            return None
+        return merge_concurrent(mine, theirs, set(filter(shared.withholds, theirs.paths)))
+
     if _has_lost_state(shared):
-        return after_loss
-    return merge_stamped if shared.first_merge is None or shared.receives_only else first_merge
+        return MergeRule(after_loss, lambda mine, theirs: None)
+    if shared.first_merge is None or shared.receives_only:
+        return MergeRule(merge_stamped)
+    return MergeRule(first_merge, first_merge_packed)
 
 
 def _defers(shared: SharedTree, mine: Entry) -> bool:

@@ -57,8 +57,7 @@ def _candidates(shared: SharedTree, paths: list[TreePath]) -> Iterator[tuple[Tre
     at, step = 0, 4
     while some := paths[at : at + step]:
         found = entries_at(shared.tree, some)
-        if shared.delta_bases or shared.path_failures.unreadable:
-            found = found.unpacking()
+        found = found.unpacking() if shared.path_failures.unreadable else shared.delta_bases.unpacking_copies(found)
         rows = zip(found.paths, found.items, found.sizes, found.chunks, strict=True)
         if len(found) == len(some):
             yield from rows

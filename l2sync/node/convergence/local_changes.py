@@ -214,7 +214,8 @@ class LocalChanges(Component):
             known = {path: shared.tree.get(path) for path in paths}
             if made := self._observe(shared, some, author, now):
                 # A file may be changed while the first scan goes on. Its whole portion is told then.
-                changed = any((old := known.get(one.path)) and looks_new(old, one) for one in made.exceptions)
+                rescanned = made.unpacking_at(known).exceptions
+                changed = any((old := known.get(one.path)) and looks_new(old, one) for one in rescanned)
                 self.ctx.emit(Persist(shared.name, made, shared.counter, silent=shared.first and not changed))
                 self._scan_restricted(shared, made)
         if shared.found:

@@ -12,6 +12,7 @@ from l2sync.frames import TreeState
 from l2sync.frames.ping_extensions import is_joining
 from l2sync.modtree import TreePath, ancestors
 from l2sync.modtree.opened_directory import is_marked
+from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.node.api import Committed, DiskEvent, JoinMark, Observed, Persist, RememberJoin
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context, TreeReadiness, readiness
@@ -78,10 +79,12 @@ class TreeJoin(Component):
             return
         if isinstance(event, Committed):
             # A found file that this node has only restricted has not met the cluster's yet.
-            applied = [one for one in event.applied if not (is_found_here(shared, one) and is_marked(one))]
-            alive = (entry for entry in applied if not entry.deleted)
-            merged = [entry.path for entry in alive if shared.withholds(entry.path) or entry.host == self.ctx.name]
-            shared.first_merge.compared(entry.path for entry in applied)
+            applied = PackedEntries.of(event.applied)
+            applied = applied.filter_exceptions(lambda one: not (is_found_here(shared, one) and is_marked(one)))
+            alive = applied.filter_exceptions(lambda one: not one.deleted)
+            hosts = zip(alive.paths, alive.hosts(), strict=True)
+            merged = [path for path, host in hosts if host == self.ctx.name or shared.withholds(path)]
+            shared.first_merge.compared(applied.paths)
             shared.offer(merged, now)  # the members lack these versions and conflict copies
         elif isinstance(event, Observed) and shared.setup.join is not None:
             self._mark(shared, shared.setup.join)

@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterator, Sequence
 from typing import Any, NamedTuple, TypeAlias
 
 from l2sync.modtree import Entry, Kind, TreePath, only_time
-from l2sync.modtree.entry import host_of
-from l2sync.modtree.packed_entries import PackedEntries
-from l2sync.native.batch_loops import inspect_entries
+from l2sync.modtree.packed_entries import Item, PackedEntries, as_entry
 
 Pairs: TypeAlias = Sequence[tuple[Entry, Entry | None]]
 """New entries, each with the entry that its path had before."""
@@ -20,19 +18,24 @@ _new = tuple.__new__
 
 
 class PackedPairs(Sequence[tuple[Entry, Entry | None]]):
-    """`Pairs` whose entries may be packed. Those have replaced nothing."""
+    """`Pairs` whose entries may be packed. Those have replaced nothing, or a packed file of the same or other content.
 
-    def __init__(self, entries: PackedEntries, before: list[Entry | None]) -> None:
-        self.entries, self.before = entries, before
+    ``same_state`` has the paths of those that look as before.
+    """
+
+    def __init__(
+        self, entries: PackedEntries, before: Sequence[Item | None], same_state: Container[TreePath] = ()
+    ) -> None:
+        self.entries, self.before, self.same_state = entries, before, same_state
 
     def __len__(self) -> int:
         return len(self.before)
 
     def __iter__(self) -> Iterator[tuple[Entry, Entry | None]]:
-        return zip(self.entries, self.before, strict=True)
+        return zip(self.entries, (None if old is None else as_entry(old) for old in self.before), strict=True)
 
     def __getitem__(self, at: Any) -> Any:
-        return list(self)[at] if isinstance(at, slice) else (self.entries[at], self.before[at])
+        return list(self)[at]
 
 
 class Change(NamedTuple):
@@ -52,21 +55,19 @@ def changes(pairs: Pairs) -> list[Change]:
     """
     if not isinstance(pairs, PackedPairs):
         pairs = PackedPairs(PackedEntries.of(entry for entry, _ in pairs), [old for _, old in pairs])
-    entries, before = pairs.entries, pairs.before
+    entries = pairs.entries
     moved = _moves(pairs) if any(entry.deleted for entry in entries.exceptions) else {}
-    sources, authors = set(moved.values()), inspect_entries(entries.items)[3]
-    hosts = {author: host_of(author) for author in set(authors) - {None}}
-    found = []
-    for entry, path, author, old in zip(entries.items, entries.paths, authors, before, strict=True):
-        lived = old is not None and not old.deleted
-        if isinstance(entry, bytes) or (entry.kind is not _TOMBSTONE and not lived):
-            host, source = hosts[author] if isinstance(entry, bytes) else entry.host, moved.get(path)
-            found.append(_new(Change, (path, "added" if source is None else "moved", host, source)))
-        elif entry.kind is _TOMBSTONE:
+    sources, found = set(moved.values()), []
+    for entry, path, host, old in zip(entries.items, entries.paths, entries.hosts(), pairs.before, strict=True):
+        lived = isinstance(old, bytes) or (old is not None and not old.deleted)
+        if not isinstance(entry, bytes) and entry.kind is _TOMBSTONE:
             if lived and path not in sources:
-                found.append(Change(path, "deleted", entry.host))
-        elif old is not None and not only_time(old, entry):
-            found.append(Change(path, "changed", entry.host))
+                found.append(Change(path, "deleted", host))
+        elif old is None or not lived:
+            source = moved.get(path)
+            found.append(_new(Change, (path, "added" if source is None else "moved", host, source)))
+        elif path not in pairs.same_state and (isinstance(entry, bytes) or not only_time(as_entry(old), entry)):
+            found.append(_new(Change, (path, "changed", host, None)))
     return found
 
 

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 from l2sync.modtree import CHUNK_RECORD, LEAST_CHUNKS, Entry, Kind, TreePath, digest_of, pack_entry, pack_patch
+from l2sync.modtree.packed_entries import PackedEntries
+from l2sync.native.batch_loops import hash_each
 
 _MOST_BYTES = 16 << 20
 _MOST_PATHS = 100_000
 _MOST_CHUNKS = 100_000
+_DIGEST = len(digest_of(b""))
 
 
 class DeltaBases:
@@ -18,10 +21,6 @@ class DeltaBases:
         self._size = 0
         self._chunks: set[bytes] = set()
         """Hashes of the chunks of replaced content."""
-
-    def __bool__(self) -> bool:
-        """Whether `came_from` may find anything."""
-        return bool(self._paths)
 
     def has(self, chunk: bytes) -> bool:
         """Whether all receivers have a chunk with this hash."""
@@ -38,6 +37,18 @@ class DeltaBases:
         if size >= LEAST_CHUNKS * CHUNK_RECORD and old.path not in self._lists and self._size + size <= _MOST_BYTES:
             self._size += size
             self._lists[old.path] = old.chunks
+
+    def note_all(self, files: PackedEntries) -> None:
+        """As `note` for each of these packed files."""
+        if len(self._chunks) < _MOST_CHUNKS:
+            self._chunks.update([chunks[:-4] for chunks in files.chunks if chunks])
+        for digest, path, size in zip(_digests(files), files.paths, files.sizes, strict=True):
+            if size and len(self._paths) < _MOST_PATHS:
+                self._paths.setdefault(digest, path)
+
+    def unpacking_copies(self, entries: PackedEntries) -> PackedEntries:
+        """The same entries, with those as exceptions for which `came_from` may find a path."""
+        return entries.unpacking([one in self._paths for one in _digests(entries)]) if self._paths else entries
 
     def came_from(self, entry: Entry) -> TreePath | None:
         """The path from which an entry's whole content was moved or copied; None if there is none."""
@@ -58,3 +69,8 @@ class DeltaBases:
         self._paths.clear()
         self._chunks.clear()
         self._size = 0
+
+
+def _digests(entries: PackedEntries) -> list[bytes]:
+    """The `digest_of` each entry's chunks."""
+    return [digest[:_DIGEST] for digest in hash_each(entries.chunks)]

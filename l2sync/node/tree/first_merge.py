@@ -9,6 +9,7 @@ import msgspec
 
 from l2sync.base.time_units import SECOND
 from l2sync.modtree import ROOT, Entry, Kind, ModTree, Resolution, TreePath, as_written, copy_of, merge, parent
+from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.node.api import JoinMark, TreeSetup
 from l2sync.node.api.settings import JoinRecord
 
@@ -67,11 +68,11 @@ class FirstMerge:
         above = parent(path)
         return above != ROOT and self.withholds(above) and above not in self._directories
 
-    def listed(self, entries: Iterable[Entry], news: Iterable[Entry]) -> None:
-        """A member has sent these entries. Those among ``news`` are compared when they are committed."""
-        waiting = {entry.path: entry for entry in news}
-        self.compared(entry.path for entry in entries if entry.path not in waiting)
-        directories = (path for path, entry in waiting.items() if entry.kind is Kind.DIR or entry.deleted)
+    def listed(self, paths: Iterable[TreePath], news: PackedEntries) -> None:
+        """A member has sent entries of these paths. Those among ``news`` are compared when they are committed."""
+        self.compared(set(paths).difference(news.paths))
+        last = {entry.path: entry for entry in news.exceptions}
+        directories = (path for path, entry in last.items() if entry.kind is Kind.DIR or entry.deleted)
         self._directories.update(filter(self.withholds, directories))
 
     def compared(self, paths: Iterable[TreePath]) -> None:

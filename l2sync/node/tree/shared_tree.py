@@ -6,7 +6,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass, field, replace
 from enum import Enum, auto
-from itertools import groupby
+from itertools import compress, groupby
 
 import msgspec
 
@@ -33,10 +33,12 @@ from l2sync.modtree.generations import with_generation
 from l2sync.modtree.opened_directory import NOT_OWNER, admits_owner, can_be_restricted, lifted, opens, while_unreadable
 from l2sync.modtree.order import follows_pointer
 from l2sync.modtree.packed_entries import NO_ENTRIES, Item, PackedEntries
+from l2sync.modtree.packed_merge import SAME_STATE, Comparison, with_joined_versions
 from l2sync.modtree.paths import parents
 from l2sync.modtree.renames import moved_content
 from l2sync.modtree.repeats import as_repeat
-from l2sync.modtree.tree import known_paths, put_packed
+from l2sync.modtree.tree import entries_at, packed_at, put_packed
+from l2sync.native.batch_loops import inspect_entries
 from l2sync.node.api import NodeSettings, ScanParts, TreeSetup
 
 from .caught_up import CaughtUp
@@ -54,6 +56,7 @@ from .unsent_changes import UnsentChanges, UnsentWalk
 from .write_counter import Draw, WriteCounter
 
 _TOMBSTONE, _FILE = Kind.TOMBSTONE, Kind.FILE
+_NO_FILES = Comparison.of(NO_ENTRIES, ())
 _FEW = 64
 """Changes can be small only if a scan has found no more than this."""
 
@@ -260,15 +263,18 @@ class SharedTree:
         self, observations: Sequence[Observation], author: str, now: int, wall: int | None = None
     ) -> PackedEntries:
         """Make new versions of what a scan found. Returns the new entries. ``wall``: seconds since 1970."""
-        items, before = list[Item](), list[Entry | None]()
+        items, before = list[Item](), list[Item | None]()
         moved = moved_content(self.tree, observations)
-        is_new_file = self._new_files_among(observations, moved)
+        known = packed_at(self.tree, [seen.path for seen in observations])
+        is_new_content = self._new_content_among(observations, known, moved)
         self.write_counter.end_scan()
-        for are_new_files, places in groupby(range(len(observations)), is_new_file.__getitem__):
-            run = [observations[at] for at in places]
-            if are_new_files and not self._follow_pointers(paths := [seen.path for seen in run]):
-                items += self._write_new_files(run, paths, author)
-                before += [None] * len(run)
+        for are_files, places in groupby(range(len(observations)), is_new_content.__getitem__):
+            some = list(places)
+            run = [observations[at] for at in some]
+            if are_files and not self._follow_pointers(paths := [seen.path for seen in run]):
+                replaced = [known[at] for at in some]
+                items += self._write_files(run, paths, replaced, author)
+                before += replaced
                 continue
             for seen in run:
                 old = self.tree.get(seen.path)
@@ -293,16 +299,23 @@ class SharedTree:
             made += self._restrict_unreadable({new.path: (old, new) for new, old in pairs if old and opens(old, new)})
         return made
 
-    def _new_files_among(self, observations: Sequence[Observation], moved: Set[bytes]) -> list[bool]:
-        """Which observations are of files that were just made, at paths of which nothing else is known."""
+    def _new_content_among(
+        self, observations: Sequence[Observation], known: list[bytes | None], moved: Set[bytes]
+    ) -> list[bool]:
+        """Which observations are of files that were just written, at unknown paths or over plain files.
+
+        ``known``: see `packed_at`.
+        """
         paths = [seen.path for seen in observations]
         if len(distinct := set(paths)) < len(paths):
             return [False] * len(paths)
-        special = known_paths(self.tree, paths) | distinct & self.renamed | distinct & self.rewritten
-        special.update(self.local_only.overtaken.keys() & distinct)
+        special = distinct & self.renamed | distinct & self.rewritten | self.local_only.overtaken.keys() & distinct
+        rows = zip(observations, known, inspect_entries(known)[2], strict=True)
         return [
-            seen.kind is _FILE and not (seen.xattrs or seen.link_group or seen.path in special or seen.chunks in moved)
-            for seen in observations
+            seen.kind is _FILE
+            and (old is None or chunks not in (None, seen.chunks))
+            and not (seen.xattrs or seen.link_group or seen.path in special or seen.chunks in moved)
+            for seen, old, chunks in rows
         ]
 
     def _follow_pointers(self, paths: list[TreePath]) -> bool:
@@ -310,10 +323,19 @@ class SharedTree:
         pointers = self.unsent.pointers
         return pointers.pending and (any(map(pointers.has, paths)) or any(map(pointers.covers, parents(paths))))
 
-    def _write_new_files(self, files: list[Observation], paths: list[TreePath], author: str) -> list[bytes]:
-        """As `_write` for new files that are no pointers. Returns their packed entries."""
+    def _write_files(
+        self, files: Sequence[Observation], paths: list[TreePath], replaced: list[bytes | None], author: str
+    ) -> list[bytes]:
+        """As `_write` for files with new content that are no pointers. Returns their packed entries.
+
+        The vectors that they replace are short, so `WriteCounter` needn't see them.
+        """
         counters = [self.write_counter.next_dot(path, None)[1] for path in paths]
         packed = pack_new_files(files, self.replica, counters, author)
+        if old := list(filter(None, replaced)):
+            edits = iter(with_joined_versions(list(compress(packed, replaced)), old))
+            packed = [next(edits) if is_edit else new for new, is_edit in zip(packed, replaced, strict=True)]
+            self.delta_bases.note_all(PackedEntries.of(old))
         put_packed(self.tree, packed)
         if self.first_merge is not None:
             self.first_merge.changed(paths)
@@ -438,11 +460,13 @@ class SharedTree:
     def offer(self, paths: Iterable[TreePath], now: int) -> None:
         """Queue these paths' entries for sending. They are collected for a moment, to go in one batch."""
         pointers = self.unsent.pointers
+        paths = [path for path in paths if path not in self.unsent.named]
+        found = entries_at(self.tree, paths) if paths else NO_ENTRIES
+        known, are_pointers = set(found.paths), {entry.path for entry in found.exceptions if entry.is_pointer}
         for path in paths:
             if path in self.unsent.named or pointers.has(path) or self._not_at_hand(path):
                 continue
-            entry = self.tree.get(path)
-            if entry is not None and (entry.is_pointer or (pointers.pending and pointers.covers(path))):
+            if path in are_pointers or (pointers.pending and path in known and pointers.covers(path)):
                 pointers.add(path, False)
             else:
                 self.unsent.named[path] = False
@@ -481,16 +505,17 @@ class SharedTree:
         return entry is not None and entry.kind is Kind.FILE and path in self.local_only.known
 
     def adopt(
-        self, entries: Iterable[tuple[Entry, Entry | None]], now: int, created: PackedEntries = NO_ENTRIES
+        self, entries: Iterable[tuple[Entry, Entry | None]], now: int, files: Comparison = _NO_FILES
     ) -> list[TreePath]:
         """Take over entries that the disk has put in place, each with the entry that its path had before.
 
-        ``created``: packed entries at other paths, which had none. Returns the paths whose deletion was held here, and
-        that another node has deleted as well.
+        ``files``: packed entries at other paths, which have no local change. Returns the paths whose deletion was held
+        here, and that another node has deleted as well.
         """
         twice, entries = list[TreePath](), list(entries)
-        taken = PackedEntries.of([entry for entry, _ in entries]) + created
-        pairs = PackedPairs(taken, [old for _, old in entries] + [None] * len(created))
+        taken = PackedEntries.of([entry for entry, _ in entries]) + files.entries
+        same_state = set(compress(files.entries.paths, files.having(SAME_STATE)))
+        pairs = PackedPairs(taken, [*(old for _, old in entries), *files.before], same_state)
         if self.on_change is not None and taken:
             self.on_change(pairs, False)
         if self.replication_log is not None:
@@ -502,9 +527,7 @@ class SharedTree:
                 standing = self.local_only.known.pop(entry.path)
                 if standing.kind is Kind.TOMBSTONE and as_written(entry).deleted:
                     twice.append(entry.path)
-        put_packed(self.tree, created.as_bytes())
-        for path in created.paths if self.local_only.known else ():
-            self.local_only.known.pop(path, None)
+        put_packed(self.tree, files.entries.as_bytes())
         if taken:
             self.changed_at = now
         self.deletion_guard.born(_born(pairs), now)
@@ -529,7 +552,8 @@ def _born(pairs: PackedPairs) -> list[TreePath]:
     return [
         path
         for path, new, old in zip(pairs.entries.paths, pairs.entries.items, pairs.before, strict=True)
-        if isinstance(new, bytes) or (new.kind is not _TOMBSTONE and (old is None or old.deleted))
+        if (old is None or (not isinstance(old, bytes) and old.deleted))
+        and (isinstance(new, bytes) or new.kind is not _TOMBSTONE)
     ]
 
 

@@ -6,8 +6,9 @@ Each file is the old one or the new one at any time, and no user's change is los
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from functools import partial
+from itertools import compress
 
 from l2sync.base.display_path import display_path
 from l2sync.modtree import (
@@ -21,7 +22,8 @@ from l2sync.modtree import (
     name,
     parent,
 )
-from l2sync.modtree.packed_entries import PackedEntries
+from l2sync.modtree.packed_entries import Item, PackedEntries
+from l2sync.modtree.packed_merge import Comparison, Relation
 from l2sync.store.fs.access import Access
 from l2sync.store.fs.file_handle import FileHandle
 from l2sync.store.fs.in_use import InUse, has_writer
@@ -31,7 +33,7 @@ from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.history.exposure import lets_more_through
 from l2sync.store.history.versions import Keeping
 from l2sync.store.ignore.matcher import IgnoreMatcher
-from l2sync.store.index.index import Index, Row
+from l2sync.store.index.index import Index, Row, compare_with_rows
 from l2sync.store.index.index_rows import SignedEntries
 from l2sync.store.scan.scan_session import ScanSession
 from l2sync.store.staging.checked_directories import indexed_access
@@ -106,6 +108,7 @@ class Applier:
         self._kept_names = KeptNames(unplaced, (), self._result.failed)
         self._hidden = HiddenDirectories(batch, self._directories, self.outcomes, ())
         self._records: list[tuple[Entry, bytes]] = []
+        self._packed_records: list[tuple[Item, bytes]] = []
         self.refreshed: dict[TreePath, bytes] = {}
         """New signatures of files that stay as they are, but whose number of links has changed."""
         self._plan()
@@ -161,7 +164,9 @@ class Applier:
                 else:
                     self._records.append((job.entry, sig))
             self._refresh()
-        signed = SignedEntries.of([*self._records, *records])
+        items = dict(zip(entries.paths, entries.items, strict=True)) if self._records and entries.has_packed else {}
+        repacked = [(items.get(entry.path, entry), sig) for entry, sig in self._records]
+        signed = SignedEntries.of([*repacked, *self._packed_records, *records])
         self._result.applied = signed.entries
         return self._result, signed
 
@@ -224,6 +229,8 @@ class Applier:
             self._kept_names = KeptNames(self._unplaced, entries, self._result.failed)
         ordered = {entry.path for entry in entries if self._order.concerns(entry)} if self._order.needed else set()
         rewritten = list[Job]()
+        if rows and entries.has_packed:
+            entries = self._take_same_state(compare_with_rows(entries, rows), rows)
         for entry in self._new_files.take(entries, rows.keys() | ordered | gone if ordered or gone else rows):
             row = rows.get(entry.path)
             known = None if row is None else row.entry()
@@ -250,6 +257,17 @@ class Applier:
         done = {entry.path for entry, _ in self._records}  # files rely on any other directory, even one without a job
         directories = (one for one in entries.exceptions if one.kind is Kind.DIR)
         self._wanted_directories |= {one.path: one for one in directories if one.path not in done}
+
+    def _take_same_state(self, compared: Comparison, rows: Mapping[TreePath, Row]) -> PackedEntries:
+        """Take the packed files of which only the version is new, as `_make_jobs` would. Returns all other entries."""
+        paths, items = compared.entries.paths, compared.entries.items
+        taken = set(compress(paths, compared.having((Relation.MERGED,))))
+        found = self._directories.signatures(compress(paths, compared.having((Relation.REWRITE,))))
+        taken.update([path for path, sig in found.items() if sig == rows[path].signature])
+        taken -= self._reported.keys() & taken
+        pairs = zip(paths, items, strict=True)
+        self._packed_records = [(item, rows[path].signature) for path, item in pairs if path in taken]
+        return compared.entries.without(taken)
 
     def _take_rewritten(self, jobs: list[Job]) -> None:
         """Take new writes that equal the files here, unless a user has changed those.
@@ -461,7 +479,7 @@ class Applier:
         is_undone = job.before is not None and not job.before.version.dots  # by `restore`: no other host has it
         if self._keeping.deletions_only and not (job.entry.deleted or is_undone):
             return None
-        return self._keeping.of(job.path, job.entry.host)
+        return self._keeping.of(job.path, job.entry.host, job.row)
 
     # --- the end ----------------------------------------------------------------------------------
 

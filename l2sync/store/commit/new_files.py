@@ -48,7 +48,7 @@ class NewFiles:
                 taken.append((item, file))
                 self._paths.append(path)
             else:
-                others.append(as_entry(item))
+                others.append(file.entry if file is not None and file.item is item else as_entry(item))
         each = iter(taken)
         for above, names in by_directory(self._paths):
             self._waiting.setdefault(TreePath(above), {}).update(zip(names, islice(each, len(names)), strict=True))

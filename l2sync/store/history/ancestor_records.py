@@ -26,7 +26,7 @@ from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.openat import DIRECTORY
 from l2sync.store.fs.sparse import write_all
 from l2sync.store.fs.tree_root import Beneath
-from l2sync.store.index.index import Index
+from l2sync.store.index.index import Index, Row
 from l2sync.store.private_area import RECORD_AREA
 from l2sync.store.staging.checked_directories import indexed_access
 
@@ -70,12 +70,12 @@ class RecordBuilder:
             record = self._built[level] = record + _pack(self._access(level))
         return record
 
-    def of_file(self, path: TreePath, status: os.stat_result) -> bytes:
+    def of_file(self, path: TreePath, status: os.stat_result, row: Row | None = None) -> bytes:
         """The record of a file or link. A file's ends with its own permissions, which a `chmod -R` may change."""
         record = self.of_directory(parent(path))
         if not stat.S_ISREG(status.st_mode):
             return record
-        row = self._index.row(path)
+        row = row or self._index.row(path)
         indexed = indexed_access(row) if row is not None and row.kind is Kind.FILE else None
         if indexed is not None and indexed.acl:  # the kept version may lack the list
             return record + _pack(indexed)

@@ -19,7 +19,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
-from functools import partial
+from functools import lru_cache, partial
 
 from l2sync.modtree import (
     PRIVATE,
@@ -44,7 +44,7 @@ from l2sync.store.fs.openat import DIRECTORY, RENAME_NOREPLACE, CrossDevice, ren
 from l2sync.store.fs.stat import kind_of, signature, without_ctime
 from l2sync.store.fs.statx import refresh_status
 from l2sync.store.fs.tree_root import Beneath, System
-from l2sync.store.index.index import Index
+from l2sync.store.index.index import Index, Row
 from l2sync.store.private_area import RECORD_AREA
 from l2sync.store.private_area import STAGING_AREA as STAGING
 
@@ -194,10 +194,13 @@ class Keeping:
         self._directories = directories
         self._touched: set[TreePath] = set()
 
-    def of(self, path: TreePath, author: str) -> Callable[[bytes, int], bool]:
-        """A function that keeps the file of ``path``, which a version of ``author`` replaces. Raises OSError."""
+    def of(self, path: TreePath, author: str, row: Row | None = None) -> Callable[[bytes, int], bool]:
+        """A function that keeps the file of ``path``, which a version of ``author`` replaces. Raises OSError.
+
+        ``row``: the path's row in the index, if the caller has read it.
+        """
         self._builder.of_directory(parent(path))  # an error of the index must not come when the file has left its place
-        return partial(self.move, path=path, author=author)
+        return partial(self.move, path=path, author=author, row=row)
 
     @property
     def deletions_only(self) -> bool:
@@ -228,7 +231,7 @@ class Keeping:
                 os.unlink(child, dir_fd=area)
             raise
 
-    def move(self, child: bytes, directory: int, path: TreePath, author: str) -> bool:
+    def move(self, child: bytes, directory: int, path: TreePath, author: str, row: Row | None = None) -> bool:
         """Move a child of an open directory to the versions of ``path``. Returns False if it can't be kept. Raises
         OSError.
 
@@ -236,13 +239,13 @@ class Keeping:
         content is still in the tree, and may change there.
         """
         if not self._versions.brief:
-            return self._move(child, directory, path, author)
+            return self._move(child, directory, path, author, row)
         try:
-            return self._move(child, directory, path, author)
+            return self._move(child, directory, path, author, row)
         except OSError:
             return False  # keeping a file for some minutes must not stop a deletion
 
-    def _move(self, child: bytes, directory: int, path: TreePath, author: str) -> bool:
+    def _move(self, child: bytes, directory: int, path: TreePath, author: str, row: Row | None) -> bool:
         status = os.stat(child, dir_fd=directory, follow_symlinks=False)
         if status.st_nlink > 1:  # NFS and FUSE may still count a name that was just replaced
             refresh_status(child, directory)
@@ -251,7 +254,7 @@ class Keeping:
         if kind is None or kind not in _KEPT or status.st_nlink > 1 or self.too_large(status):
             return False
         place = self._directory(TreePath(AREA + b"/" + path))
-        now, record = time.time_ns(), self._builder.of_file(path, status)
+        now, record = time.time_ns(), self._builder.of_file(path, status, row)
         while True:
             kept = Kept(path, _id(now, author), kind, status.st_size, status.st_mtime_ns, now, cost + len(record))
             try:
@@ -418,9 +421,13 @@ def _named(place: TreePath, child: bytes) -> tuple[TreePath, int] | None:
 
 def _id(now_ns: int, author: str) -> bytes:
     seconds, fraction = divmod(now_ns, 1_000_000_000)
-    when = _EPOCH + timedelta(seconds=seconds)
+    return _id_template(seconds, author) % fraction
+
+
+@lru_cache(maxsize=16)
+def _id_template(seconds: int, author: str) -> bytes:
     who = re.sub(r"[^A-Za-z0-9._-]", "_", author)[:64] or "unknown"
-    return f"{when:%Y%m%d-%H%M%S}.{fraction:09d}-{who}".encode()
+    return f"{_EPOCH + timedelta(seconds=seconds):%Y%m%d-%H%M%S}.%09d-{who}".encode()
 
 
 def _cost(status: os.stat_result) -> int:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Collection, Iterable, Iterator, Mapping
+from itertools import compress, count
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -23,6 +24,8 @@ from l2sync.modtree import (
     tree_path,
     unpack_entry,
 )
+from l2sync.modtree.packed_entries import PackedEntries
+from l2sync.modtree.packed_merge import NEW_CONTENT, SUPERSEDING, Comparison, Relation
 from l2sync.store.owners.owner_map import OwnerMap
 
 from .database import Database
@@ -79,6 +82,13 @@ class Row(_Columns):
         if self._entry is None:
             self._entry = self.owners.local(unpack_entry(expand(self.packed), sound=True)[0])
         return self._entry
+
+
+def compare_with_rows(entries: PackedEntries, rows: Mapping[TreePath, Row]) -> Comparison:
+    """Compare a batch with the rows of its paths."""
+    if not (rows and entries.has_packed):
+        return Comparison.of(entries, [None] * len(entries))
+    return Comparison.of(entries, [row and row.packed for row in map(rows.get, entries.paths)])
 
 
 class Place(NamedTuple):
@@ -329,7 +339,8 @@ class Index(Database):
         """
         signed = records if isinstance(records, SignedEntries) else SignedEntries.of(records)
         old = known if known is not None else self.rows(signed.entries.paths)
-        signed = signed._replace(entries=signed.entries.unpacking_at(old))
+        compared = compare_with_rows(signed.entries, old).unpacking_all_but(Relation.NEW, *SUPERSEDING)
+        signed = signed._replace(entries=compared.entries)
         change, changed = Change(), list[TreePath]()
         for entry, sig in signed.exceptions():
             row, journaled = old.get(entry.path), noted.get(entry.path) if noted else None
@@ -349,8 +360,11 @@ class Index(Database):
                 changed.append(entry.path)
             change.rows.append((number, entry.path, int(entry.kind), compact(packed), sig))
         if signed.entries.has_packed:
-            self._next_id += change.add_packed(self._next_id, signed)
-            changed += [] if silent else signed.entries.packed().paths
+            files, unused = compared.packed(), count(self._next_id)
+            numbers = [next(unused) if row is None else row.id for row in map(old.get, files.entries.paths)]
+            self._next_id = next(unused)
+            change.add_packed(numbers, files, compress(signed.signatures, compared.relations))
+            changed += () if silent else compress(files.entries.paths, files.having(NEW_CONTENT))
         with self.transaction():
             if change.gone:
                 self._db.executemany("DELETE FROM chunk WHERE hash=? AND entry=? AND offset=?", change.gone)

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import struct
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import chain, compress, repeat
 from typing import NamedTuple
 
 from l2sync.modtree import CHUNK_RECORD, Entry, Kind, TreePath
 from l2sync.modtree.packed_entries import Item, PackedEntries
+from l2sync.modtree.packed_merge import NEW_CONTENT, Comparison, Relation
+from l2sync.native.batch_loops import inspect_entries
 
 _SHORT_HASH = struct.Struct(">q").unpack_from
 _SHORT_HASHES = struct.Struct(f">q{CHUNK_RECORD - 8}x").iter_unpack
@@ -61,21 +63,26 @@ class Change:
             self.gone += chunk_rows(number, before)
             self._make(number, entry)
 
-    def add_packed(self, first: int, records: SignedEntries) -> int:
-        """Add all rows of the packed entries, which replace none, from the number ``first`` on. Returns their count."""
-        files = records.entries.packed()
-        signatures = compress(records.signatures, [isinstance(item, bytes) for item in records.entries.items])
-        numbers = range(first, first + len(files))
-        self.rows += zip(numbers, files.paths, repeat(int(Kind.FILE)), files.as_bytes(), signatures, strict=False)
-        hashes = chain.from_iterable(_SHORT_HASHES(b"".join(files.chunks)))
-        self.made += zip(hashes, compress(numbers, files.chunks), repeat(0), strict=False)
-        return len(files)
+    def add_packed(self, numbers: list[int], files: Comparison, signatures: Iterable[bytes]) -> None:
+        """Add all rows of packed entries, which are new or supersede their rows. ``numbers``: those of their rows."""
+        entries, written = files.entries, files.having(NEW_CONTENT)
+        self.rows += zip(numbers, entries.paths, repeat(int(Kind.FILE)), entries.as_bytes(), signatures, strict=False)
+        self.made += _small_chunk_rows(compress(numbers, written), list(compress(entries.chunks, written)))
+        if Relation.EDIT in files.relations:
+            edits = files.having((Relation.EDIT,))
+            self.gone += _small_chunk_rows(compress(numbers, edits), inspect_entries(compress(files.before, edits))[2])
 
     def _make(self, number: int, entry: Entry) -> None:
         if len(entry.chunks) == CHUNK_RECORD:
             self.made.append((_SHORT_HASH(entry.chunks)[0], number, 0))
         elif entry.chunks:
             self.made += chunk_rows(number, entry)
+
+
+def _small_chunk_rows(numbers: Iterable[int], chunk_lists: list[bytes]) -> Iterator[tuple[int, int, int]]:
+    """The `chunk_rows` of files with at most one chunk."""
+    hashes = chain.from_iterable(_SHORT_HASHES(b"".join(chunk_lists)))
+    return zip(hashes, compress(numbers, chunk_lists), repeat(0), strict=False)
 
 
 def short_hash(digest: bytes) -> int:

@@ -74,7 +74,7 @@ class Conclusions:
         return self._identities.is_target(sighting.signature, self._beneath)
 
     def conclude_new(self, signed: Mapping[TreePath, tuple[bytes, Observation]]) -> None:
-        """Report these observations, which the index lacks, with their signatures."""
+        """Report these observations, which differ from the index, with their signatures."""
         self.concluded.update(signed)
         self.found.observations += [seen for _, seen in signed.values()]
         self.found.signatures.update(signed)

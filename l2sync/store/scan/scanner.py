@@ -21,9 +21,10 @@ from l2sync.modtree import (
 )
 from l2sync.native import lstat_signatures, read_signatures
 from l2sync.native.batch_loops import by_directory
+from l2sync.native.entries_twin import MAX_SMALL_FILE
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import Swapped
-from l2sync.store.fs.stat import SPECIAL, Owned, kind_of, owned, signature, signed_inode
+from l2sync.store.fs.stat import SPECIAL, Owned, kind_of, owned, signature, signed_inode, signed_size
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.ignore.matcher import IgnoreMatcher
 from l2sync.store.index.index import Index, Row
@@ -32,9 +33,9 @@ from .changed_paths import ChangedPaths
 from .conclusions import Conclusions
 from .listing import Listing, Names
 from .missing_set import MissingSet
-from .new_files import NewFileReader
 from .scan_options import ScanOptions
 from .scan_result import ScanResult
+from .small_file_reader import SmallFileReader
 
 AT_ONCE = 1000
 """Number of a directory's children that are compared with the index at a time."""
@@ -77,7 +78,7 @@ class Scanner:
         self._conclusions = Conclusions(beneath, index, options)
         self._listing = Listing(beneath, ignore, self._conclusions)
         self._changes = ChangedPaths(beneath, index, options, self._conclusions)
-        self._new_files = NewFileReader(beneath, options, self._conclusions)
+        self._small_files = SmallFileReader(beneath, options, self._conclusions)
         self._known: dict[TreePath, bytes] = {}
         """Signatures in the index of the paths that are being compared."""
         self._whole_tree_lookup: Callable[[list[TreePath]], dict[TreePath, bytes]] | None = None
@@ -131,7 +132,8 @@ class Scanner:
         self._known = self._signatures(tops | directories_above(tops))
         ordered = sorted(wanted)
         siblings: dict[TreePath, list[bytes]] = {}
-        for above, names in by_directory(path for path in ordered if path in tops and path not in self._known):
+        named = tops.difference([path for path, sig in self._known.items() if not signed_inode(sig)])
+        for above, names in by_directory(filter(named.__contains__, ordered)):
             siblings.setdefault(TreePath(above), []).extend(filter(None, names))
         for at, path in enumerate(ordered):
             if at % _MOST_ROWS == 0:
@@ -366,23 +368,23 @@ class Scanner:
     def _compare_files(
         self, path: TreePath, fd: int, names: list[tuple[bytes, bool]], sign: Callable[[int, list[bytes]], list[bytes]]
     ) -> list[tuple[bytes, bool]]:
-        """Compare the unchanged and the new small files among an open directory's children. Returns all others.
+        """Compare the unchanged and the small files among an open directory's children. Returns all others.
 
         ``sign`` reads signatures. It may ask mounted file systems only if the mounts have just been read.
         """
         options, files = self._options, self._listing.ordinary_files(path, names)
         for special in filter(None, (self._visited, options.told, options.ahead, options.deferred)):
             files = {child: name for child, name in files.items() if child not in special}
-        done, new = list[TreePath](), files
+        done, unread, rows = list[TreePath](), files, dict[TreePath, Row]()
         if files and not self._index_empty_here:
             signatures = zip(files, sign(fd, list(files.values())), strict=True)
             present = {child: sig for child, sig in signatures if signed_inode(sig)}
             known = self._known if self._whole_tree_lookup is None else self._whole_tree_lookup(list(present))
             done = [child for child, sig in present.items() if known.get(child) == sig]
-            unknown = [child for child in present if child not in known]
-            rows = self._index.rows(unknown)
-            new = {child: files[child] for child in unknown if child not in rows}
-        done += self._new_files.read(fd, new)
+            small = (child for child, sig in present.items() if signed_size(sig) <= MAX_SMALL_FILE)
+            unread = {child: files[child] for child in small if known.get(child) != present[child]}
+            rows = self._index.rows(unread)
+        done += self._small_files.read(fd, unread, rows)
         if self._whole_tree_lookup is None:
             self._visited.update(done)
         compared = {files[child] for child in done}

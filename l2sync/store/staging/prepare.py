@@ -6,7 +6,7 @@ import contextlib
 import os
 from collections.abc import Callable, Generator, Iterable, Iterator
 from dataclasses import dataclass, field
-from itertools import accumulate, groupby
+from itertools import accumulate, compress, groupby
 from typing import TypeVar
 
 from l2sync.modtree import (
@@ -23,13 +23,15 @@ from l2sync.modtree import (
 )
 from l2sync.modtree.merge import has_replaced
 from l2sync.modtree.packed_entries import PackedEntries
+from l2sync.modtree.packed_merge import NEW_CONTENT, SAME_STATE, Comparison
+from l2sync.native.batch_loops import inspect_entries
 from l2sync.store.fs.chunker import READ
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.reflink import shares_blocks
 from l2sync.store.fs.small_files import read_small_files
 from l2sync.store.fs.stat import same_content
-from l2sync.store.index.index import Index, Place
+from l2sync.store.index.index import Index, Place, compare_with_rows
 from l2sync.store.root.root_guard import pausing
 
 from .free_space import Reservations
@@ -153,7 +155,8 @@ class Preparation:
     def _needing_content(self, entries: PackedEntries) -> PackedEntries:
         """The files to stage: their content is needed, and neither at their path nor in a file that the batch frees."""
         rows = self._index.rows(entries.paths)
-        entries = entries.unpacking_at(rows)
+        if rows and entries.has_packed:
+            entries = self._without_standing(compare_with_rows(entries, rows))
         leaving, staying, replaced, file = set[bytes](), set[TreePath](), set[TreePath](), Kind.FILE
         superfluous = list[tuple[Entry, set[TreePath]]]()
         for entry in entries.exceptions if rows else ():
@@ -171,6 +174,16 @@ class Preparation:
         staying |= replaced | self._linked([one for one in entries.exceptions if one.path not in replaced])
         files = entries.filter_exceptions(lambda one: one.kind is file).without(staying)
         return files.select([chunks not in leaving for chunks in files.chunks])
+
+    def _without_standing(self, compared: Comparison) -> PackedEntries:
+        """The entries without the packed files that stand at their paths already.
+
+        Only those stay packed that have new content, and replace none that the batch needs.
+        """
+        standing = self._directories.signatures(compress(compared.entries.paths, compared.having(SAME_STATE)))
+        compared = compared.select([path not in standing for path in compared.entries.paths])
+        compared, needed = compared.unpacking_all_but(*NEW_CONTENT), set(compared.entries.chunks) - {b""}
+        return compared.entries.unpacking([chunks in needed for chunks in inspect_entries(compared.before)[2]])
 
     def _linked(self, entries: list[Entry]) -> set[TreePath]:
         """The paths that become hard links to a file that stands already, or to another one of the batch."""

@@ -86,6 +86,7 @@ def _observe_forgetting(self: shared_tree.SharedTree, *given: Any) -> list[Entry
 
 
 def _in_one_round(given: merge_plan.MergePlan) -> commit_stages.CommitStages:
+    given.unpack()
     return commit_stages.CommitStages([given.as_targets()], {})
 
 

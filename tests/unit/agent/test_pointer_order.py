@@ -18,6 +18,7 @@ from l2sync.node import api
 from l2sync.store import Touched
 from l2sync.store.scan import incremental_scan
 from l2sync.store.scan.file_reader import FileReader
+from tests.rig.readers import patch_reader
 
 from .fakes import until
 from .watched_tree import HOUR, WAYS, WatchedTree, watched
@@ -339,7 +340,7 @@ async def test_a_held_file_is_not_read_again(tmp_path: Path, monkeypatch: pytest
     async with watched(tmp_path) as t:
         never_settle(t)
         read, examine = list[bytes](), FileReader.examine
-        monkeypatch.setattr(FileReader, "examine", lambda *given: read.append(given[1]) or examine(*given))
+        patch_reader(monkeypatch, FileReader, "examine", lambda *given: read.append(given[1]) or examine(*given))
         (t.root / "x.tmp").write_bytes(bytes(200_000))
         (t.root / "x.tmp").rename(t.root / "x")
         await t.watch.scan([TreePath(b"")])

@@ -38,6 +38,7 @@ def test_a_batch_is_the_sequence_of_its_entries(entries, paths):
     batch = packed(entries)
     assert batch == entries == batch.unpacking_at(paths) and batch.paths == [one.path for one in entries]
     assert batch.without(paths) == [one for one in entries if one.path not in paths]
+    assert batch.hosts() == [one.host for one in entries]
     assert batch.alive_paths() == [one.path for one in entries if not one.deleted]
     assert batch[:2] + batch[2:] == entries and chunk_table(batch) == chunk_table(entries)
     before = [None] * len(entries)
@@ -73,7 +74,7 @@ def test_a_directory_is_divided_while_batches_come():
 def test_a_plan_is_that_of_the_unpacked_entries(known, entries):
     tree = ModTree([written(folder(b"")), *known])
     plan, reference = make_plan(tree, packed(entries)), make_plan(tree, entries)
-    assert PackedTargets(plan.as_targets(), plan.created) == reference.as_targets()
+    assert PackedTargets(plan.as_targets(), plan.files, plan.expected) == reference.as_targets()
     assert (plan.conflict_copies, plan.gave_way) == (reference.conflict_copies, reference.gave_way)
 
 

@@ -9,10 +9,11 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from l2sync.modtree import MalformedEntry, VersionVector, has_copy_name, pack_entry, refusal, unpack_entry
+from l2sync.modtree import MalformedEntry, Order, VersionVector, has_copy_name, pack_entry, refusal, unpack_entry
 from l2sync.modtree.compact.records import Records
 from l2sync.modtree.opened_directory import NOT_OWNER
-from l2sync.native import twin
+from l2sync.native import entries_twin, twin
+from l2sync.node.tree.first_merge import are_independent
 from tests.unit.modtree.make import entries, file, written
 
 PARTS = [b"a", b"/", b".", b"..", b"\0", b"2", b"~1", b".l2sync", b"L2SYNC", b"\xef\xbb\xbf", b"n" * 254, b"d/" * 127]
@@ -113,6 +114,56 @@ def test_both_make_the_records_that_are_made_one_by_one(compiled, batch):
     arguments = [one[0] for one in expected], [one[1] for one in expected], numbers.keys_by_number
     assert [run[:2] for run in runs] == compiled.by_directory(arguments[0])
     assert compiled.expand_records(*arguments) == twin.expand_records(*arguments) == taken
+
+
+@st.composite
+def versions_of_a_file(draw):
+    dots = draw(st.dictionaries(st.sampled_from([1, 2, 1 << 63]), st.sampled_from([1, 2, 257]), min_size=1))
+    writer = draw(st.sampled_from(sorted(dots)))
+    seen = file(b"f", draw(st.sampled_from([b"", b"x", b"y"])), mtime=draw(st.integers(1, 2)))
+    entry = replace(
+        written(seen), version=VersionVector(dots.items()), dot=(writer, draw(st.sampled_from([1, dots[writer]])))
+    )
+    return replace(entry, gid=draw(st.integers(0, 1)), author=draw(st.sampled_from(["web1", "?web1"])))
+
+
+@settings(max_examples=300, deadline=None)
+@given(versions_of_a_file(), versions_of_a_file())
+def test_two_files_compare_and_join_as_their_entries(native, a, b):
+    facts = {
+        entries_twin.IDENTICAL: a == b,
+        entries_twin.AFTER: a.version.compare(b.version) is Order.AFTER,
+        entries_twin.BEFORE: a.version.compare(b.version) is Order.BEFORE,
+        entries_twin.INDEPENDENT: are_independent(a, b),
+        entries_twin.SAME_DOT: a.dot == b.dot,
+        entries_twin.SAME_CONTENT: a.same_content(b),
+        entries_twin.SAME_TIME: a.mtime_ns == b.mtime_ns,
+        entries_twin.SAME_RIGHTS: a.gid == b.gid,
+    }
+    pair = [pack_entry(a)], [pack_entry(b)]
+    assert native.compare_entries(*pair) == bytes([sum(flag for flag, holds in facts.items() if holds)])
+    assert native.join_versions(*pair) == [pack_entry(replace(a, version=a.version.join(b.version)))]
+
+
+@settings(max_examples=200, deadline=None)
+@given(batches)
+def test_both_compare_and_join_any_bytes_alike(compiled, batch):
+    pairs = [*batch, *batch, None], [*batch, None, *batch]
+    assert compiled.compare_entries(*pairs) == twin.compare_entries(*pairs)
+    assert compiled.join_versions(*pairs) == twin.join_versions(*pairs)
+
+
+def test_the_longest_files_are_joined(native):
+    entry = replace(written(file(b"/".join([b"n" * 255] * 16), b"x")), author="w" * 255)
+    a, b = (replace(entry, version=VersionVector((n, 1) for n in range(k, 253, 2)), dot=(k, 1)) for k in (1, 2))
+    joined = replace(a, version=a.version.join(b.version))
+    assert native.join_versions([pack_entry(a)], [pack_entry(b)]) == [pack_entry(joined)]
+
+
+@pytest.mark.parametrize("name", ["compare_entries", "join_versions"])
+def test_lists_of_different_lengths_are_refused(native, name):
+    with pytest.raises(ValueError, match=r"longer|shorter"):
+        getattr(native, name)([PLAIN, PLAIN], [PLAIN])
 
 
 def test_a_file_without_a_number_is_handed_back(native):

@@ -21,4 +21,4 @@ def test_an_entry_that_may_have_been_sent_is_merged_as_on_all_other_nodes(compar
     setup = TreeSetup("t", "/t", 1 << 40, 1, ModTree([mine]), join=JoinMark.EXPECTED)
     shared = SharedTree(setup, NodeSettings(), Random(0).randbytes)
     shared.first_merge.uncompared = {OTHER} if compared else {PATH, OTHER}
-    assert merge_rule(shared)(mine, theirs).winner.dot == (mine if compared else theirs).dot
+    assert merge_rule(shared).one(mine, theirs).winner.dot == (mine if compared else theirs).dot

@@ -10,11 +10,10 @@ from pathlib import Path
 import pytest
 
 from l2sync.modtree import TreePath, packed_entries
-from l2sync.modtree.packed_entries import PackedTargets
 from l2sync.store.commit import applier, new_files
 from l2sync.store.fs.stat import signature
 from l2sync.store.staging import staging
-from tests.rig.replica import Replica, as_on_the_wire, chunk_table, differences
+from tests.rig.replica import Replica, chunk_table, differences, packed_targets
 from tests.unit.store.exchanges import amid_the_commit, exchange
 
 Pair = tuple[Replica, Replica]
@@ -139,9 +138,8 @@ def test_packed_files_are_never_unpacked(pair: Pair, monkeypatch: pytest.MonkeyP
     fill(a.root / "d")
     entries = a.scan()
     key, _ = stage(b, a, entries)
-    batch = as_on_the_wire(entries)
-    targets = PackedTargets(map(b.target, batch.exceptions), batch.packed())
+    targets = packed_targets(list(map(b.target, entries)))
     monkeypatch.setattr(packed_entries, "unpack_entry", None)
     result = b.store.commit(key, targets)
-    assert len(result.applied) == len(entries) and len(targets.created) == MANY
+    assert len(result.applied) == len(entries) and len(targets.files) == MANY
     assert differences(a, b) == []

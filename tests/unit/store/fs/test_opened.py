@@ -18,6 +18,7 @@ from l2sync.modtree import Entry, TreePath
 from l2sync.store.fs.chunker import Unsettled
 from l2sync.store.scan import changed_paths, file_hasher, rewrite_limit, scanner
 from l2sync.store.scan.background_reads import BackgroundReads
+from tests.rig.readers import patch_reader
 from tests.rig.replica import Replica, differences
 
 USER = 12345
@@ -134,7 +135,7 @@ def test_while_something_in_it_cannot_be_read_nobody_else_is_let_in(
         return real(child, *words, **more)
 
     with monkeypatch.context() as patch:
-        patch.setattr(file_hasher, "hash_file", changing)
+        patch_reader(patch, file_hasher, "hash_file", changing)
         b.receive(a, a.scan() if whole else a.scan(b"d/both", b"elsewhere"))
     assert (b.root / "d").stat().st_mode & 0o777 == 0o700 and (b.root / "elsewhere").exists()
     assert (b.root / "d/both").read_text() == "secret d/both", "what is new might be as private as the directory"
@@ -163,7 +164,7 @@ def test_who_exchanges_a_file_without_a_pause_does_not_hold_up_a_tree_for_long(
             raise Unsettled
         return real(child, *words, **more)
 
-    monkeypatch.setattr(file_hasher, "hash_file", changing)
+    patch_reader(monkeypatch, file_hasher, "hash_file", changing)
     told = []
     with open(a.root / "other/both"):  # so that no other file gets its inode number
         for seconds in (0, 5, 9, 11):
@@ -185,7 +186,7 @@ def test_a_file_that_changes_in_place_holds_up_its_directory_until_it_is_read(a,
     (a.root / "d/both").write_text("public")
     (a.root / "d").chmod(0o755)
     with monkeypatch.context() as patch:
-        patch.setattr(file_hasher, "hash_file", changing)
+        patch_reader(patch, file_hasher, "hash_file", changing)
         assert not a.scan(b"d/both")
     assert [entry.path for entry in a.scan(*a.store.unsettled)] == [b"d", b"d/both"]
 

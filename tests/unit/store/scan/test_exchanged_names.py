@@ -11,6 +11,7 @@ import pytest
 from l2sync.modtree import TreePath, covers
 from l2sync.store.scan.file_reader import FileReader
 from l2sync.store.scan.scanner import Scanner
+from tests.rig.readers import patch_reader
 from tests.rig.replica import Replica
 from tests.unit.store.exchanges import USER, exchange, private
 
@@ -52,7 +53,7 @@ def test_what_is_told_of_a_name_is_of_one_inode(
 
     real_look = FileReader.examine
     if when == "before it is opened":
-        monkeypatch.setattr(FileReader, "examine", look)
+        patch_reader(monkeypatch, FileReader, "examine", look)
     else:
         monkeypatch.setattr(os, "listxattr", listxattr)
     for entry in a.scan(b"D/roots"):

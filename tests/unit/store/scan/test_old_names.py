@@ -8,6 +8,7 @@ import pytest
 from l2sync.store.scan.file_reader import FileReader
 from l2sync.store.scan.scan_request import ScanRequest
 from l2sync.store.tree_store import run_scan
+from tests.rig.readers import patch_reader
 
 pytestmark = pytest.mark.root
 
@@ -22,7 +23,7 @@ def failing(monkeypatch):
             raise OSError(errno.EIO, "Input/output error")
         return read(self, path, *arguments)
 
-    monkeypatch.setattr(FileReader, "read", fail)
+    patch_reader(monkeypatch, FileReader, "read", fail)
     return paths
 
 

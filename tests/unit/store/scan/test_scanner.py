@@ -21,6 +21,7 @@ from l2sync.store.index.index import Index, Row
 from l2sync.store.scan import file_hasher, incremental_scan, listing
 from l2sync.store.scan.scan_request import ScanRequest
 from l2sync.store.tree_store import run_scan
+from tests.rig.readers import patch_reader
 from tests.rig.replica import Replica
 
 
@@ -56,7 +57,7 @@ def test_a_file_that_cannot_be_read_is_named_and_not_missed(
         raise error
 
     with monkeypatch.context() as patch:
-        patch.setattr(file_hasher, "hash_file", broken)
+        patch_reader(patch, file_hasher, "hash_file", broken)
         assert [seen.path for seen in a.store.scan(paths)] in ([b"new"], [b"", b"new"])
     assert a.store.unreadable == {path("g"): reason}
     assert a.store.unsettled == set(), "it is not tried again at once"
@@ -71,7 +72,7 @@ def test_a_passing_trouble_is_looked_at_again_soon(a: Replica, monkeypatch: pyte
         raise OSError(errno.EMFILE, "Too many open files")
 
     with monkeypatch.context() as patch:
-        patch.setattr(file_hasher, "hash_file", broken)
+        patch_reader(patch, file_hasher, "hash_file", broken)
         assert a.store.scan(None) == []
     assert a.store.unsettled == {path("g")} and a.store.unreadable == {}
 

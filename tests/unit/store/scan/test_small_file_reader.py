@@ -1,4 +1,4 @@
-"""A scan reads new small files a directory at a time, and finds what it finds of each alone."""
+"""A scan reads small files a directory at a time, and finds what it finds of each alone."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import pytest
 
 from l2sync.modtree import SHORTEST_CHUNK, Entry, Kind, chunk_hash
 from l2sync.native import files_twin
-from l2sync.store.scan import new_files, scanned_content
+from l2sync.store.scan import scanned_content, small_file_reader
 from tests.rig.replica import Replica
 
 
@@ -31,10 +31,53 @@ def test_both_ways_find_the_same(a: Replica, replica: Callable[..., Replica], mo
             os.utime(file, ns=(0, size))
         os.link(root / "1", root / "linked")
     short = {path: entry.look() for path, entry in files(a.scan()).items()}
-    monkeypatch.setattr(new_files.NewFileReader, "read", lambda *_: [])
+    monkeypatch.setattr(small_file_reader.SmallFileReader, "read", lambda *_: [])
     assert short == {path: entry.look() for path, entry in files(b.scan()).items()}
     assert len(short) == 6
     assert not files(a.scan())
+
+
+CHANGES = {
+    "edited": lambda file: file.write_bytes(b"other"),
+    "emptied": lambda file: file.write_bytes(b""),
+    "grown": lambda file: file.write_bytes(b"x" * (SHORTEST_CHUNK + 1)),
+    "rewritten": lambda file: file.write_bytes(b"text"),
+    "closed": lambda file: file.chmod(0o600),
+    "linked": lambda file: os.link(file, file.with_name("other name")),
+    "untouched": lambda file: None,
+}
+
+
+@pytest.mark.parametrize("named", [True, False], ids=["by name", "whole tree"])
+def test_both_ways_find_the_same_changes(a, replica, monkeypatch, named):
+    def changes(one):
+        for name in CHANGES:
+            (one.root / name).write_bytes(b"text")
+            os.utime(one.root / name, ns=(0, 5))
+        one.scan()
+        for name, change in CHANGES.items():
+            change(one.root / name)
+            os.utime(one.root / name, ns=(0, 5))
+        paths = [os.fsencode(name) for name in os.listdir(one.root) if name != ".l2sync"] if named else ()
+        found = {
+            path: (entry.mode, entry.chunks, bool(entry.link_group)) for path, entry in files(one.scan(*paths)).items()
+        }
+        assert not files(one.scan())
+        return found
+
+    short = changes(a)
+    monkeypatch.setattr(small_file_reader.SmallFileReader, "read", lambda *_: [])
+    assert short == changes(replica("b"))
+    assert short.keys() == {b"edited", b"emptied", b"grown", b"closed", b"linked", b"other name"}
+
+
+def test_a_changed_file_is_sent_without_another_read(a):
+    (a.root / "d").mkdir()
+    for content in (b"old", b"new content"):
+        (a.root / "d/f").write_bytes(content)
+        a.scan(b"d")
+    (a.root / "d/f").unlink()
+    assert a.store.read_chunks([(0, b"d/f", 0, len(content), chunk_hash(content))]) == [(0, content)]
 
 
 def test_a_file_waits_for_its_close(a: Replica) -> None:
@@ -52,7 +95,7 @@ def test_a_file_that_changes_meanwhile_is_read_again(a: Replica, monkeypatch: py
             (a.root / "f").write_bytes(b"longer")
         return []
 
-    monkeypatch.setattr(new_files, "scan_files", files_twin.scan_files)
+    monkeypatch.setattr(small_file_reader, "scan_files", files_twin.scan_files)
     monkeypatch.setattr(os, "listxattr", rewrite)
     entry = files(a.scan())[b"f"]
     assert (entry.size, entry.only_hash) == (6, chunk_hash(b"longer"))

@@ -1,0 +1,171 @@
+"""The merge of packed plain files with those at their paths, where `merge` has a simple outcome (decision 144).
+
+All other pairs are unpacked. Tests compare the results with those of `merge`.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Container, Iterable, Sequence
+from enum import IntEnum
+from itertools import compress
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from l2sync.native import entries_twin as flag
+from l2sync.native.batch_loops import compare_entries, inspect_entries, join_versions
+
+from .codec import pack_entry
+from .entry import Entry, host_of
+from .opened_directory import mark_of_dot
+from .packed_entries import PackedEntries, unpack_sound
+from .paths import TreePath
+from .tree import ModTree, packed_at
+
+_DOT = struct.Struct(">40xQQ").unpack_from
+_SAME_STATE = flag.SAME_CONTENT | flag.SAME_TIME | flag.SAME_RIGHTS
+
+
+class Relation(IntEnum):
+    """How a packed file relates to the entry that its path has. Except for `STALE`, both have the same rights."""
+
+    OTHER = 0
+    """None of the following: the entry has to be unpacked."""
+    NEW = 1
+    """The path has no entry."""
+    STALE = 2
+    """The known entry is identical, or supersedes it."""
+    EDIT = 3
+    """It supersedes the known entry, with other content."""
+    REWRITE = 4
+    """It supersedes the known entry, with another dot and the same state."""
+    MERGED = 5
+    """It is the known write with a greater version vector."""
+    CONCURRENT = 6
+    """Both have the same state, and neither includes the other's write."""
+
+
+NEW_CONTENT = frozenset((Relation.NEW, Relation.EDIT))
+SAME_STATE = frozenset((Relation.REWRITE, Relation.MERGED, Relation.CONCURRENT))
+SUPERSEDING = frozenset((Relation.EDIT, Relation.REWRITE, Relation.MERGED))
+
+
+def _relation(flags: int) -> Relation:
+    if flags & (flag.IDENTICAL | flag.BEFORE):
+        return Relation.STALE
+    if flags & _SAME_STATE == _SAME_STATE:
+        if flags & flag.AFTER:
+            return Relation.MERGED if flags & flag.SAME_DOT else Relation.REWRITE
+        return Relation.CONCURRENT if flags & flag.INDEPENDENT else Relation.OTHER
+    is_edit = (
+        flags & (flag.AFTER | flag.SAME_RIGHTS | flag.SAME_DOT | flag.SAME_CONTENT) == flag.AFTER | flag.SAME_RIGHTS
+    )
+    return Relation.EDIT if is_edit else Relation.OTHER
+
+
+_RELATIONS = bytes(map(_relation, range(256)))
+
+
+class Comparison(NamedTuple):
+    """A batch, and for each entry its `Relation` and the packed form of the entry that its path has, if that is known.
+
+    Invariant: the exceptions are exactly the entries whose relation is `Relation.OTHER`.
+    """
+
+    entries: PackedEntries
+    before: Sequence[bytes | None]
+    relations: bytes
+
+    @classmethod
+    def of(cls, entries: PackedEntries, before: Sequence[bytes | None]) -> Comparison:
+        """``before`` has None for a path without an entry. Anything but a packed plain file unpacks its entry."""
+        if not entries.has_packed:
+            return cls(entries, before, bytes(len(entries)))
+        if before.count(None) == len(before):
+            return cls(entries, before, bytes([isinstance(item, bytes) for item in entries.items]))
+        found = zip(compare_entries(entries.items, before).translate(_RELATIONS), entries.items, before, strict=True)
+        relations = bytes([isinstance(item, bytes) if old is None else one for one, item, old in found])
+        return cls(entries.unpacking([not one for one in relations]), before, relations)
+
+    def having(self, relations: Container[Relation]) -> list[bool]:
+        """For each entry, whether it has one of these relations."""
+        return [one in relations for one in self.relations]
+
+    def select(self, mask: Sequence[object]) -> Comparison:
+        """The entries for which ``mask`` is true."""
+        if all(mask):
+            return self
+        return Comparison(
+            self.entries.select(mask), list(compress(self.before, mask)), bytes(compress(self.relations, mask))
+        )
+
+    def unpacking(self, mask: Sequence[object]) -> Comparison:
+        """The same entries, with those as exceptions for which ``mask`` is true."""
+        if not any(mask):
+            return self
+        relations = bytes([0 if unpack else one for one, unpack in zip(self.relations, mask, strict=True)])
+        return Comparison(self.entries.unpacking(mask), self.before, relations)
+
+    def unpacking_all_but(self, *relations: Relation) -> Comparison:
+        """The same entries, of which only those with these relations stay packed."""
+        if not (others := set(self.relations).difference((Relation.OTHER, *relations))):
+            return self
+        return self.unpacking([one in others for one in self.relations])
+
+    def packed(self) -> Comparison:
+        """The entries that are packed."""
+        return self.select(self.relations)
+
+    def without_stale(self) -> Comparison:
+        """The exceptions, and the packed entries that say something new."""
+        return (
+            self.select([one != Relation.STALE for one in self.relations]) if Relation.STALE in self.relations else self
+        )
+
+
+def compare_with(tree: ModTree, entries: Iterable[Entry]) -> Comparison:
+    """Compare a batch with a tree. An entry stays packed only if no other has its path, and nothing is below that."""
+    batch = PackedEntries.of(entries)
+    if batch.has_packed and len(set(batch.paths)) < len(batch):
+        batch = batch.unpacking()
+    if not batch.has_packed:
+        return Comparison.of(batch, [None] * len(batch))
+    found = Comparison.of(batch.unpacking_at(set(tree.with_children(batch.paths))), packed_at(tree, batch.paths))
+    if Relation.MERGED in found.relations:
+        pairs = zip(found.entries.items, found.having((Relation.MERGED,)), strict=True)
+        return found.unpacking([merged and isinstance(item, bytes) and _may_be_marked(item) for item, merged in pairs])
+    return found
+
+
+def _may_be_marked(packed: bytes) -> bool:
+    """Whether the write was restricted on some node. A merge may have given it its wide mode back."""
+    return mark_of_dot(_DOT(packed)).to_bytes(8, "big") in packed
+
+
+def merge_concurrent(mine: Sequence[bytes], theirs: PackedEntries, deferring: Container[TreePath] = ()) -> list[bytes]:
+    """The winners of pairs that are `Relation.CONCURRENT`. Theirs win in any case at the paths in ``deferring``."""
+    winners, losers = theirs.as_bytes()[:], list(mine)
+    contested = [at for at, path in enumerate(theirs.paths) if path not in deferring]
+    ours, others = (_precedences([some[at] for at in contested]) for some in (losers, winners))
+    for at, own, other in zip(contested, ours, others, strict=True):
+        if own > other:
+            winners[at], losers[at] = losers[at], winners[at]
+    return with_joined_versions(winners, losers)
+
+
+def _precedences(files: list[bytes]) -> list[tuple[bool, tuple[int, int]]]:
+    """What is left of `merge.precedence` between files of the same state."""
+    authors = inspect_entries(files)[3]
+    written = {author for author in set(authors) if host_of(author) == author}
+    return [(author in written, _DOT(file)) for author, file in zip(authors, files, strict=True)]
+
+
+def with_joined_versions(entries: Sequence[bytes], others: Sequence[bytes]) -> list[bytes]:
+    """Each packed entry with the join of its version vector and the other's."""
+    rows = zip(join_versions(entries, others), entries, others, strict=True)
+    return [joined or _joined(unpack_sound(one), unpack_sound(other)) for joined, one, other in rows]
+
+
+def _joined(entry: Entry, other: Entry) -> bytes:
+    return pack_entry(replace(entry, version=entry.version.join(other.version)))
