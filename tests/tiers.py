@@ -1,11 +1,13 @@
 """The pytest plugin that divides the tests into the tiers of `tools/test`: quick, system and deep.
 
 A test's folder gives its tier, and the closest of the markers `quick`, `system` and `deep` overrides that. Of a test
-with the marker `sampled`, only the first case is quick. Without `--tier`, pytest runs whatever it is given.
+with the marker `sampled`, only the first case is quick. With `sampled(system=N)`, the next N are in the system tier,
+and the others are deep. Without `--tier`, pytest runs whatever it is given.
 """
 
 import os
 import shutil
+from collections import Counter
 from pathlib import Path
 
 import pytest
@@ -55,12 +57,12 @@ def tier_of(item):
 
 @pytest.hookimpl(tryfirst=True)  # before pytest-xdist reads the groups
 def pytest_collection_modifyitems(config, items):
-    sampled = set()
+    sampled = Counter()
     for item in items:
-        if item.get_closest_marker("sampled"):
-            if item.function in sampled and not item.get_closest_marker("deep"):
-                item.add_marker(pytest.mark.system)
-            sampled.add(item.function)
+        if marker := item.get_closest_marker("sampled"):
+            if (number := sampled[item.function]) and not item.get_closest_marker("deep"):
+                item.add_marker("system" if number <= marker.kwargs.get("system", number) else "deep")
+            sampled[item.function] += 1
     tier = config.getoption("--tier")
     if tier is not None:
         config.hook.pytest_deselected(items=[item for item in items if tier_of(item) != tier])

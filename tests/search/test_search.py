@@ -38,7 +38,7 @@ def assert_passes(runner: Runner, scenario: Scenario) -> None:
     assert not outcome.fault, "\n".join([*outcome.history[-100:], f"seed {scenario.seed}: {outcome.judge}"])
 
 
-@pytest.mark.seeds(quick=16, deep=200, step=SEEDS_PER_TEST)
+@pytest.mark.seeds(quick=8, deep=200, step=SEEDS_PER_TEST)
 def test_scenarios_keep_all_promises(runner: Runner, seed: int) -> None:
     """To shrink one that fails: tools/search --from SEED --seeds 1"""
     for number in range(seed, seed + SEEDS_PER_TEST):
@@ -46,7 +46,7 @@ def test_scenarios_keep_all_promises(runner: Runner, seed: int) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.sampled
+@pytest.mark.sampled(system=40)
 @pytest.mark.parametrize("case", CASES, ids=lambda case: case.stem)
 def test_a_fault_that_was_fixed_stays_fixed(runner: Runner, case: Path) -> None:
     assert_passes(runner, Scenario.load(case))

@@ -110,12 +110,12 @@ def test_a_host_that_was_away_gets_what_it_missed_while_a_log_is_written() -> No
     assert world.run(10 * SECOND, lambda: b"missed" in contents(away))
 
 
-@pytest.mark.seeds(system=1, deep=20)
+@pytest.mark.seeds(deep=20)
 def test_the_copies_of_a_busy_file_stay_recent(seed: int) -> None:
     assert run(make_busy(seed)).fault is None
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.slow
 @pytest.mark.parametrize(("bug", "promise"), [("keep-no-bytes", "starved"), ("give-up-batches", "given up")])
 def test_the_judge_finds_a_planted_bug(bug: str, promise: str) -> None:

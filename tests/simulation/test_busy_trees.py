@@ -74,9 +74,8 @@ def pass_over_once(host: Host, path: bytes, monkeypatch: pytest.MonkeyPatch) -> 
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    "size", [pytest.param(100, marks=pytest.mark.deep), pytest.param(LARGE, marks=pytest.mark.system)]
-)
+@pytest.mark.deep
+@pytest.mark.parametrize("size", [100, LARGE])
 @pytest.mark.parametrize(("fault", "number"), [("passed over", 2), ("restart", 0), ("cut", 2)])
 def test_a_missed_deployment_arrives_while_logs_grow(size, fault, number, monkeypatch) -> None:
     busy = Busy(size)
@@ -116,7 +115,7 @@ def test_a_failed_path_is_tried_again_while_logs_grow(size: int) -> None:
     assert busy.run(60, lambda: b"a/b/upload" in late.disk.files)
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.slow
 @pytest.mark.parametrize("size", [100, LARGE])
 def test_the_backlog_of_a_slow_disk_is_bounded(size: int) -> None:

@@ -33,7 +33,7 @@ def test_a_host_catches_up_with_a_peer_whose_directory_is_smaller(at_origin, beh
     assert b"dir/local0" not in origin.disk.files
 
 
-@pytest.mark.system
+@pytest.mark.deep
 def test_a_busy_tree_does_not_end_the_back_off(monkeypatch):
     world = started(2)
     origin, other = world.hosts

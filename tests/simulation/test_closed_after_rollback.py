@@ -74,7 +74,7 @@ def test_a_reissued_opening_still_counts_for_the_last_final_closing(writes):
     assert [host.disk.files[path].mode for path in (b"d", b"d/page", b"d/new")] == [0o755, 0o644, 0o644]
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.parametrize("last", [0o700, 0o755], ids=["closed", "open"])
 def test_closings_that_no_peer_has_do_not_fill_the_vector(last):
     world, host = public_directory()

@@ -17,7 +17,7 @@ WRITES = {"edit", "to link", "to directory", "to file", "retarget", "create", "s
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "cell",
-    [cell if number % 6 == 0 else pytest.param(cell, marks=pytest.mark.system) for number, cell in enumerate(CELLS)],
+    [cell if number % 6 == 0 else pytest.param(cell, marks=pytest.mark.deep) for number, cell in enumerate(CELLS)],
     ids=lambda cell: f"{cell.group.split()[-1].strip('`')}-{cell.first}-{cell.second}",
 )
 def test_every_node_ends_with_what_the_table_says_and_nothing_written_is_lost(cell: Cell) -> None:

@@ -57,7 +57,7 @@ def crowded(world: World) -> list[list[tuple[str, int]]]:
     return [[(one.path, one.copies) for one in tree.crowded] for tree in trees]
 
 
-@pytest.mark.system
+@pytest.mark.deep
 def test_without_a_limit_no_copy_goes_and_a_crowded_path_is_named() -> None:
     world = world_of(3)
     for start in range(5):
@@ -103,7 +103,7 @@ def test_no_user_pushes_out_the_copies_of_another() -> None:
     assert copies(world) == [[b"again 2", b"of user 1000"]] * 2
 
 
-@pytest.mark.system
+@pytest.mark.deep
 def test_a_copy_stays_whose_file_had_to_give_way_to_a_directory() -> None:
     """Nobody has deleted that file, though its path has a tombstone once the directory is empty."""
     world = world_of(2)
@@ -123,7 +123,7 @@ def test_a_copy_stays_whose_file_had_to_give_way_to_a_directory() -> None:
     assert copies(world) == [[b"wanted"]] * 2
 
 
-@pytest.mark.system
+@pytest.mark.deep
 def test_a_copy_goes_that_says_what_the_file_says() -> None:
     world = world_of(3)
     in_conflict(world, b"report", b"one " * 100, b"two " * 100)
@@ -135,7 +135,7 @@ def test_a_copy_goes_that_says_what_the_file_says() -> None:
     assert [[path for path in contents(host) if b"other.conflict-" in path] != [] for host in world.hosts] == [True] * 3
 
 
-@pytest.mark.system
+@pytest.mark.deep
 def test_a_copy_that_was_deleted_and_brought_back_is_one_again_and_stays() -> None:
     world = world_of(2)
     a, b = world.hosts
@@ -172,7 +172,7 @@ def test_what_a_user_has_edited_or_named_like_a_copy_stays() -> None:
     assert copies(world) == [[b"2\n", b"3\n", b"mine\n"]] * 2
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.slow
 def test_a_copy_of_what_stands_again_outlasts_a_newer_version_that_had_beaten_it_elsewhere() -> None:
     """Given a version that lost, and stands again as its winner was deleted by who had not heard of it."""

@@ -167,7 +167,7 @@ def test_a_move_of_everything_is_no_deletion_in_one_look_or_in_two() -> None:
             assert not any(note.event == "deletion_waits" for host in world.hosts for note in host.notes)
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.slow
 def test_a_storm_of_renames_on_all_nodes_is_never_held() -> None:
     for seed in range(2):
@@ -185,7 +185,7 @@ def test_a_storm_of_renames_on_all_nodes_is_never_held() -> None:
         assert not any(note.event in ("deletion_waits", "tree_held") for host in world.hosts for note in host.notes)
 
 
-@pytest.mark.system
+@pytest.mark.deep
 def test_a_user_may_let_everything_go_for_a_time() -> None:
     world = filled()
     a, b, c = world.hosts

@@ -104,7 +104,7 @@ def test_small_deletions_go_on_a_minute_after_the_large_one() -> None:
     assert b"c/late" not in contents(b) and len(contents(b)) == 121
 
 
-@pytest.mark.system
+@pytest.mark.deep
 def test_temporary_files_come_and_go_while_something_is_held() -> None:
     world = filled()
     a, b, _ = world.hosts

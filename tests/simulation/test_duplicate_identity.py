@@ -89,7 +89,7 @@ def test_the_copy_takes_part_once_the_original_is_gone() -> None:
     assert contents(b)[b"new"] == b"1"
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.slow
 def test_copies_of_one_host_that_meet_after_a_partition_lose_nothing() -> None:
     world = filled()

@@ -14,7 +14,7 @@ MS = 1_000_000
 SECOND = 1_000_000_000
 
 
-@pytest.mark.seeds(system=2, deep=12)
+@pytest.mark.seeds(deep=12)
 def test_nodes_that_come_while_others_still_settle_their_ids_agree_in_the_end(seed: int) -> None:
     """Ids change hands then, nodes drop each other and meet again: a gap in a stream once held all up for ever (4)."""
     world, rng = World(9, seed, Rules(loss=0.05, jitter=15 * MS)), Random(seed)

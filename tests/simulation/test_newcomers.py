@@ -466,7 +466,7 @@ def kill_at_step(world: World, host: Host, step: int) -> bool:
     return host.disk.join is not None
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.slow
 @pytest.mark.parametrize("other", ["an older edit", "a deletion"])
 def test_a_member_s_version_does_not_count_as_found_after_a_kill_at_any_step(other: str) -> None:
@@ -496,7 +496,7 @@ def test_a_member_s_version_does_not_count_as_found_after_a_kill_at_any_step(oth
     assert step > 3
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.slow
 @pytest.mark.parametrize("changes_clusters", [False, True])
 def test_all_that_a_host_had_counts_as_found_after_a_kill_at_any_step(changes_clusters: bool) -> None:
@@ -519,7 +519,7 @@ def test_all_that_a_host_had_counts_as_found_after_a_kill_at_any_step(changes_cl
     assert step > 3
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.parametrize("commits", [1, 2])
 def test_a_kill_in_the_first_merge_changes_nothing(commits: int) -> None:
     files = {b"d%d/f%d" % (number % 40, number): b"%d" % number for number in range(160)}

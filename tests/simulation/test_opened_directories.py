@@ -69,7 +69,7 @@ def test_a_node_that_catches_up(world: WatchedWorld, how: str, via: str) -> None
     assert mode(world.closed[2]) == 0o755
 
 
-@pytest.mark.system
+@pytest.mark.deep
 def test_a_small_change_overtakes_the_replacement(world: WatchedWorld) -> None:
     write(world.closed[0] / "sub/key", world.rng.randbytes(2 << 20))
     world.scan(0)
@@ -126,7 +126,7 @@ def test_many_entries_on_a_lossy_segment(world: WatchedWorld, seed: int) -> None
     assert mode(world.closed[2]) == 0o755
 
 
-@pytest.mark.system
+@pytest.mark.deep
 def test_two_nodes_delete_the_file_and_the_editor_goes_on(world: WatchedWorld) -> None:
     world.away(0, 1)
     (world.closed[2] / "sub/key").unlink()
@@ -163,7 +163,7 @@ def test_the_root_is_opened(world: WatchedWorld) -> None:
     assert mode(world.disks[2].root) == 0o755
 
 
-@pytest.mark.system
+@pytest.mark.deep
 def test_more_changes_than_get_their_versions_at_once(world: WatchedWorld) -> None:
     files = [world.closed[0] / f"sub/{number}" for number in range(1100)]
     for file in files:
@@ -347,7 +347,7 @@ def test_a_plain_chmod_overtakes_a_large_transfer(world: WatchedWorld) -> None:
     assert not (world.closed[2] / "film").exists()
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.parametrize("writer", [0, 2])
 def test_a_busy_file_does_not_keep_the_directory_closed(world: WatchedWorld, writer: int) -> None:
     world.hidden.clear()

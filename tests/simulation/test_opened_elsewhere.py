@@ -78,7 +78,7 @@ def missed(monkeypatch):
     return names
 
 
-@pytest.mark.sampled
+@pytest.mark.sampled(system=0)
 @pytest.mark.parametrize("how", ["delete", "overwrite", "chmod"])
 @pytest.mark.parametrize("directory", ["known", "new", "open before"])
 @pytest.mark.parametrize("opener", ["online", "away"])
@@ -125,7 +125,7 @@ def test_the_file_arrives_while_the_opening_waits(world, missed):
     assert mode(world.closed[THIRD]) == 0o755 and world.contents() == {SECRET}
 
 
-@pytest.mark.system
+@pytest.mark.deep
 def test_an_overtaken_file_keeps_its_mode_and_is_sent_once(world):
     world.hidden.clear()
     world.away(BEHIND)
@@ -369,7 +369,7 @@ def disturb(world, rng):
         world.scan(number)
 
 
-@pytest.mark.seeds(system=1, deep=40)
+@pytest.mark.seeds(deep=40)
 def test_no_secret_is_shown_whoever_meets_whom(tmp_path, seed):
     rng = Random(seed)
     with closing(WatchedWorld(tmp_path, seed)) as world:

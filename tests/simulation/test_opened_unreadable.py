@@ -121,7 +121,7 @@ def test_a_file_that_the_scan_of_the_opening_reads_is_not_restricted(world, brok
     assert not world.disks[0].store.unreadable
 
 
-@pytest.mark.system
+@pytest.mark.deep
 def test_a_host_that_lacks_the_content_gets_all_else(world, broken):
     world.away(2)
     late = world.closed[0] / "late"
@@ -150,7 +150,7 @@ def test_a_host_that_lacks_the_content_gets_all_else(world, broken):
     assert modes(world, "late") == [0o644] * 3
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.root
 def test_a_large_renamed_file_holds_up_no_new_owner(world, broken):
     key = world.closed[0] / "sub/key"

@@ -74,7 +74,7 @@ def test_it_is_opened_on_other_nodes_only_with_the_deletions(new: tuple[int, int
         assert permissions(host) == new and NEW in host.disk.files and OLD not in host.disk.files
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.parametrize("new", [(0o755, 0), (0o700, USER)])
 def test_a_restore_closes_it_again_before_the_files_are_back(new: tuple[int, int]) -> None:
     world, old = with_closed_directory(0), (0o700, 0)

@@ -115,7 +115,7 @@ def test_a_host_that_is_catching_up_takes_no_new_link_before_its_time() -> None:
     serves_whole_releases(world, b"releases/2")
 
 
-@pytest.mark.system
+@pytest.mark.deep
 def test_a_host_that_returns_switches_although_a_log_keeps_the_trees_apart() -> None:
     world = cluster()
     origin, _, away = world.hosts
@@ -192,7 +192,7 @@ def test_a_link_follows_a_batch_that_was_under_way_when_a_host_returned(has_to_c
     assert b"film" in away.disk.files
 
 
-@pytest.mark.system
+@pytest.mark.deep
 def test_a_link_follows_its_release_across_segments() -> None:
     world = with_small_batches(Segments(rate=1_000_000))
     deploy(world, world.hosts[0], 1)
@@ -215,7 +215,7 @@ def test_a_link_follows_its_release_under_a_lock(locked: bytes, holder: int) -> 
     serves_whole_releases(world, b"releases/2")
 
 
-@pytest.mark.system
+@pytest.mark.deep
 def test_a_link_waits_where_a_file_of_its_target_cannot_be_made() -> None:
     world = cluster()
     full = world.hosts[2]

@@ -138,6 +138,7 @@ def test_a_link_follows_an_unchanged_file_whose_read_has_failed_once(beside, ren
     assert b"a" in other.disk.files
 
 
+@pytest.mark.deep
 def test_a_link_goes_out_while_overlapping_batches_withdraw_one_path(monkeypatch):
     world = caught_up_and_slow()
     origin, other = world.hosts

@@ -44,7 +44,7 @@ def test_a_link_follows_a_file_that_arrived_before_its_directory(world: LinkedWo
     assert not [note for host in world.hosts for note in host.notes if note.event in ("entries_failed", "peer_failed")]
 
 
-@pytest.mark.system
+@pytest.mark.deep
 def test_a_link_follows_a_renamed_file_whose_old_name_was_edited_on_the_receiver(world: LinkedWorld) -> None:
     (origin, other, _), source, copy = world.hosts, world.disks[0].root, world.disks[1].root
     (source / "old").write_bytes(Random(1).randbytes(2_000_000))

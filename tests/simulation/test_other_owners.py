@@ -92,7 +92,7 @@ def test_two_first_hosts_with_the_same_files_in_other_groups(world: SiteWorld) -
     world.check(LIVE, WEB)
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.slow
 def test_a_long_change_of_the_group_on_one_host_restricts_nothing(world: SiteWorld) -> None:
     files = {f"f{number}": b"old" for number in range(1200)}
@@ -133,17 +133,17 @@ def test_a_send_only_host_gets_in_sync_after_refusing_a_restricted_file(
     world.check(files, OTHER)
 
 
-@pytest.mark.seeds(system=1, deep=30)
+@pytest.mark.seeds(deep=30)
 def test_a_single_writer_loses_no_rights(world: SiteWorld, seed: int) -> None:
     single_writer(world, seed)
 
 
-@pytest.mark.system
+@pytest.mark.deep
 def test_a_file_that_a_joining_host_relays_from_its_closed_directory_keeps_its_rights(world: SiteWorld) -> None:
     single_writer(world, 977366674)
 
 
-@pytest.mark.system
+@pytest.mark.deep
 def test_a_batch_that_an_opening_has_overtaken_restricts_no_file_of_the_opener(world: SiteWorld) -> None:
     single_writer(world, 780589325)
 

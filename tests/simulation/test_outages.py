@@ -121,7 +121,7 @@ def _same(world: World) -> bool:
     )
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.parametrize("point", POINTS, ids=lambda point: f"{point[0].__name__}.{point[1]}")
 def test_a_tree_heals_wherever_the_work_on_it_fails(point: tuple[Any, str], monkeypatch: pytest.MonkeyPatch) -> None:
     """Given changes on all hosts, when one node fails at one point, then all arrives, and nobody was ever offline."""
@@ -162,7 +162,7 @@ def test_a_tree_heals_wherever_the_work_on_it_fails(point: tuple[Any, str], monk
     assert at_all, "it never came to this point"
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.slow
 def test_a_tree_that_fails_time_and_again_is_tried_less_and_less_often_and_at_once_when_a_user_says_so(
     monkeypatch: pytest.MonkeyPatch,

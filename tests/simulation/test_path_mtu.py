@@ -77,7 +77,7 @@ def test_one_host_of_a_smaller_mtu_is_named_and_frames_shrink_until_it_is_gone()
     assert not suspects(world.hosts[0])
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.slow
 def test_a_switch_that_drops_large_frames_before_one_host_is_noticed_and_that_host_named() -> None:
     world = world_of(4, 9000)
@@ -92,7 +92,7 @@ def test_a_switch_that_drops_large_frames_before_one_host_is_noticed_and_that_ho
     assert world.run(80 * SECOND, lambda: frame(world.hosts[0]) == 9000)
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.slow
 def test_messages_on_their_way_arrive_in_parts_when_frames_have_to_shrink() -> None:
     world = world_of(3, 1500)
@@ -109,7 +109,7 @@ def test_messages_on_their_way_arrive_in_parts_when_frames_have_to_shrink() -> N
     assert not any(note.event == "peer_offline" for host in world.hosts for note in host.notes)
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.slow
 def test_many_nodes_are_probed_by_one_frame_and_answer_in_one() -> None:
     world = World(14, 4, Rules(mtu=1500))

@@ -192,7 +192,7 @@ def test_a_reinstalled_host_inherits_it_while_another_host_never_rests() -> None
     assert holds(world, empty, position) and contents(empty).items() >= ORDERS.items()
 
 
-@pytest.mark.system
+@pytest.mark.deep
 def test_writes_of_positions_follow_the_time_and_not_the_changes() -> None:
     world, first = with_orders(2)
     writer, replica = world.hosts
@@ -236,7 +236,7 @@ def test_an_agent_without_positions_gets_no_message_about_them() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.seeds(system=1, deep=20)
+@pytest.mark.seeds(deep=20)
 def test_no_host_ever_holds_a_position_without_its_writes(seed: int) -> None:
     rng, world = Random(seed), started(4, seed=seed, rules=Rules(loss=0.05, delay=5_000_000))
     writer, *others = world.hosts

@@ -53,7 +53,7 @@ def test_five_bytes_overtake_a_transfer(load: str, writer: int) -> None:
     assert len(contents(world.hosts[1])) <= LOADS[load][0], "the transfer is still under way"
 
 
-@pytest.mark.system
+@pytest.mark.deep
 def test_the_transfer_loses_little_to_small_changes() -> None:
     def transfer_takes(changes: int) -> int:
         world = two_hosts()
@@ -68,7 +68,7 @@ def test_the_transfer_loses_little_to_small_changes() -> None:
     assert transfer_takes(10) < 1.05 * transfer_takes(0)
 
 
-@pytest.mark.system
+@pytest.mark.deep
 def test_a_batch_that_waits_long_for_its_turn_keeps_its_lock() -> None:
     world = two_hosts()
     receiver = world.hosts[1].node.cluster.cluster_state

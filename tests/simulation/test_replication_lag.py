@@ -52,7 +52,7 @@ def test_peers_of_a_steady_writer_lag_little_though_their_trees_differ(loss: flo
     assert all(STEP < one < 3 * SECOND for one in last.values())
 
 
-@pytest.mark.system
+@pytest.mark.deep
 def test_a_host_that_returns_to_a_steady_writer_has_a_lag_once_it_has_what_it_missed() -> None:
     world = started(3)
     writer, _, away = world.hosts

@@ -76,7 +76,7 @@ def suspects(host: Host) -> tuple[str, ...]:
     return host.node.status(0).segment.suspects
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.slow
 def test_a_sender_leaves_broadcast_where_a_switch_throttles_it_and_says_what_it_suspects() -> None:
     plain = copied(stormy())
@@ -89,7 +89,7 @@ def test_a_sender_leaves_broadcast_where_a_switch_throttles_it_and_says_what_it_
     settled(world)
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.slow
 def test_where_neither_gets_through_blocks_are_handed_on_from_node_to_node() -> None:
     world = stormy(broadcast_limit=100, multicast_limit=100)
@@ -121,7 +121,7 @@ def test_a_lock_is_held_by_all_where_nothing_to_all_gets_through() -> None:
     copied(world, 100_000)
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.slow
 def test_the_way_configured_is_taken_up_again_when_the_storm_is_over() -> None:
     world = stormy(3, broadcast_limit=50)
@@ -131,7 +131,7 @@ def test_the_way_configured_is_taken_up_again_when_the_storm_is_over() -> None:
     settled(world)
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.slow
 def test_a_card_that_filters_multicast_is_named_and_the_others_do_not_wait_for_it() -> None:
     world = World(4, rules=Rules(rate=100_000_000))
@@ -145,7 +145,7 @@ def test_a_card_that_filters_multicast_is_named_and_the_others_do_not_wait_for_i
     assert any(deaf.name in text and "multicast" in text for text in suspects(world.hosts[0]))
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", [0, 1])
 def test_congestion_is_not_taken_for_a_filter(seed: int) -> None:
@@ -160,7 +160,7 @@ def test_congestion_is_not_taken_for_a_filter(seed: int) -> None:
     assert all("does not hear" in one for host in world.hosts for one in suspects(host))
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.slow
 def test_a_chain_goes_on_without_a_node_that_dies_in_it() -> None:
     world = stormy(5, broadcast_limit=20, multicast_limit=20)
@@ -178,7 +178,7 @@ def test_a_chain_goes_on_without_a_node_that_dies_in_it() -> None:
     }
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.slow
 def test_who_joins_while_frames_go_from_node_to_node_is_in_the_chain_then() -> None:
     world = stormy(4, broadcast_limit=60, multicast_limit=60)

@@ -54,7 +54,7 @@ def test_a_standby_takes_over_before_anybody_counts_as_offline_for_long() -> Non
     assert world.run(60 * SECOND, world.in_sync) and world.same()
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.slow
 def test_a_large_file_reaches_near_hosts_at_their_own_rate_and_crosses_once() -> None:
     world = Segments(delay=20 * MS, rate=4_000_000)
@@ -80,7 +80,7 @@ def test_nine_receivers_keep_the_wide_links_busy(loss: float) -> None:
     assert world.joined_segments.bytes_between[0, 1] < 6_750_000
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.slow
 @pytest.mark.parametrize("lasting", [False, True])
 def test_a_far_host_that_lacks_frames_begins_a_test_of_the_route_only_if_that_lasts(lasting: bool) -> None:
@@ -98,7 +98,7 @@ def test_a_far_host_that_lacks_frames_begins_a_test_of_the_route_only_if_that_la
     assert bool(sender.cluster.cluster_state.counters["trials"]) == lasting
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.slow
 def test_a_small_change_overtakes_what_a_slow_segment_still_lacks() -> None:
     world = Segments(delay=20 * MS, rate=4_000_000)
@@ -108,7 +108,7 @@ def test_a_small_change_overtakes_what_a_slow_segment_still_lacks() -> None:
     assert arrival(world, world.hosts[1], b"small") < 2 * SECOND
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.slow
 def test_far_hosts_wait_for_their_turn_however_long_the_near_ones_take() -> None:
     # given a rate at which each pass takes longer than a lock may be without progress
@@ -124,7 +124,7 @@ def test_far_hosts_wait_for_their_turn_however_long_the_near_ones_take() -> None
     assert not any(peer.misbehaving for peer in far.node.status(world.now).peers)
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.slow
 def test_nothing_crosses_for_a_near_host_that_was_left_behind() -> None:
     # given a near host that gets the first half of a file, and then no content for a while
@@ -147,7 +147,7 @@ def test_nothing_crosses_for_a_near_host_that_was_left_behind() -> None:
     assert world.joined_segments.bytes_between[0, 1] < 1_800_000
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.slow
 def test_a_far_host_that_has_dropped_a_batch_does_not_stop_it(monkeypatch: pytest.MonkeyPatch) -> None:
     # given a batch with more generations than the sender keeps open, which near hosts have committed
@@ -164,7 +164,7 @@ def test_a_far_host_that_has_dropped_a_batch_does_not_stop_it(monkeypatch: pytes
     assert arrival(world, world.hosts[1], b"file") < 25 * SECOND
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.slow
 @pytest.mark.parametrize("origin", range(4))
 def test_a_difference_that_returns_with_a_link_is_not_compared_without_a_pause(origin: int) -> None:

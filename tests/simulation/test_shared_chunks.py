@@ -37,7 +37,7 @@ def test_the_chunks_of_a_batch_under_way_serve_the_next(second: bytes, after_ms:
     assert bytes_sent(world.hosts[0]) == len(DATA)
 
 
-@pytest.mark.system
+@pytest.mark.deep
 def test_a_batch_that_waits_for_a_lock_serves_another_and_does_not_delay_it() -> None:
     world = started(3, rules=LINK)
     origin, holder, last = world.hosts
@@ -51,7 +51,7 @@ def test_a_batch_that_waits_for_a_lock_serves_another_and_does_not_delay_it() ->
     assert bytes_sent(world.hosts[0]) == len(DATA)
 
 
-@pytest.mark.system
+@pytest.mark.deep
 def test_chunks_are_requested_at_once_when_the_batch_that_was_to_bring_them_ends() -> None:
     world = started(2, rules=Rules(rate=1_000_000_000))
     origin, last = world.hosts

@@ -25,7 +25,7 @@ def test_a_node_whose_disk_takes_long_for_a_batch_holds_up_no_other_and_gets_it(
     assert world.run(4 * slow * SECOND, lambda: world.in_sync() and world.same() and b"f" in late.disk.tree())
 
 
-@pytest.mark.system
+@pytest.mark.deep
 def test_a_disk_that_hangs_holds_up_no_change_between_the_others() -> None:
     """Given a host whose disk answers nothing, when file follows file on another, then each arrives at once."""
     world = World(3)
@@ -44,7 +44,7 @@ def test_a_disk_that_hangs_holds_up_no_change_between_the_others() -> None:
     assert world.run(60 * SECOND, lambda: world.in_sync() and world.same())
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.slow
 def test_a_disk_that_was_too_slow_has_everything_in_the_end() -> None:
     """Given a host that has passed over changes, since too many waited for its disk, then it gets them later."""

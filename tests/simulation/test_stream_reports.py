@@ -81,7 +81,7 @@ def test_saves_that_use_up_the_forgotten_serials_reach_all_in_seconds(seed: int)
     assert sorted(contents(world.hosts[1]).values()) == [b"2" * 3000, b"reached all"]
 
 
-@pytest.mark.sampled
+@pytest.mark.sampled(system=0)
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_loss_reordering_and_partitions_end_no_session(seed: int) -> None:

@@ -34,7 +34,7 @@ def told(scenario: Scenario) -> str | None:
     return None if outcome.fault is None else "\n".join([*outcome.history, outcome.fault])
 
 
-@pytest.mark.sampled
+@pytest.mark.sampled(system=0)
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "case", [pytest.param(one, id=one.stem, marks=[pytest.mark.deep] * (one.stem in LONGEST)) for one in CASES]
@@ -90,13 +90,13 @@ def test_a_directory_that_is_found_again_after_a_rollback_still_yields_to_a_late
     assert told(make_wide(244287743)) is None
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.slow
 def test_a_pointer_that_replaces_a_queued_relay_is_not_sent_without_its_predecessors():
     assert told(make(666412915)) is None
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.slow
 def test_a_file_that_a_joining_host_has_sent_and_then_moved_aside_may_return():
     assert told(make(780589345)) is None
@@ -125,11 +125,8 @@ def test_a_receive_only_host_adopts_no_provisional_write_that_equals_its_file() 
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    ("seed", "segments"),
-    [pytest.param(*one, marks=pytest.mark.system) for one in ((0, 2), (508, 3))]
-    + [pytest.param(*one, marks=pytest.mark.deep) for one in ((2, 2), (8, 2), (523, 3))],
-)
+@pytest.mark.deep
+@pytest.mark.parametrize(("seed", "segments"), [(0, 2), (2, 2), (8, 2), (508, 3), (523, 3)])
 def test_hosts_on_several_segments_break_no_promise(seed: int, segments: int) -> None:
     assert told(widen(make(seed, 2 * segments), segments)) is None
 
@@ -145,7 +142,7 @@ def test_a_thousand_seeds_have_2_to_10_segments_of_1_to_30_hosts() -> None:
     assert (min(map(min, chosen)), max(map(max, chosen))) == (1, 30)
 
 
-@pytest.mark.sampled
+@pytest.mark.sampled(system=0)
 @pytest.mark.slow
 @pytest.mark.parametrize("bug", sorted(PLANTS))
 def test_a_planted_bug_is_found_by_the_judge_that_is_meant_for_it(bug: str) -> None:

@@ -59,7 +59,7 @@ def test_a_host_that_still_scans_its_tree_is_not_called_in_sync_by_the_others() 
     assert world.run(10 * SECOND, lambda: world.in_sync() and world.same())
 
 
-@pytest.mark.system
+@pytest.mark.deep
 def test_a_host_that_stays_paused_holds_up_no_change_between_the_others() -> None:
     """Given a host whose disk is gone for long, when file follows file on another, then each arrives at once."""
     world = started(3)

@@ -257,7 +257,7 @@ def differing(refused: bytes) -> World:
     return world
 
 
-@pytest.mark.system
+@pytest.mark.deep
 def test_hosts_that_differ_for_long_in_a_path_that_one_refuses_were_not_away() -> None:
     """Given such hosts, when a file is new on one of them, then the others get it without a question."""
     world = differing(b"other")
@@ -267,7 +267,7 @@ def test_hosts_that_differ_for_long_in_a_path_that_one_refuses_were_not_away() -
     assert not any(note.event == "probation" for host in world.hosts for note in host.notes)
 
 
-@pytest.mark.system
+@pytest.mark.deep
 def test_a_host_that_refuses_a_deletion_for_too_long_does_not_bring_the_file_back() -> None:
     """Given hosts that have forgotten a deletion, when one still has the file, then a user is asked there."""
     world = differing(b"old")

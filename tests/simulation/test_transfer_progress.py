@@ -29,7 +29,7 @@ def until(world: World, done: int) -> None:
     raise AssertionError("it does not get there")
 
 
-@pytest.mark.system
+@pytest.mark.deep
 def test_both_sides_tell_how_far_a_large_file_is_and_when_it_will_be_there() -> None:
     world = World(2, rules=Rules(rate=RATE * 8))
     world.start()
@@ -53,7 +53,7 @@ def test_both_sides_tell_how_far_a_large_file_is_and_when_it_will_be_there() -> 
     assert seen is not None and seen.total == RATE
 
 
-@pytest.mark.system
+@pytest.mark.deep
 def test_of_many_files_the_whole_is_known_about_before_all_are_told() -> None:
     world = World(2, rules=Rules(rate=RATE * 8))
     draw, files, size = Random(3), 2500, 4_000

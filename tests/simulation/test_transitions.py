@@ -150,7 +150,7 @@ def scanned_in_parts() -> None:
     world.run(SECOND)
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.slow
 def test_each_row_of_each_table_occurs() -> None:
     with noted() as rows:

@@ -58,7 +58,7 @@ def change_and_lose(world: World, origin: Host, kind: Kind, duration: int) -> No
     world.segment.drop_when = None
 
 
-@pytest.mark.system
+@pytest.mark.deep
 def test_nothing_wakes_a_node_at_rest_but_its_own_ping() -> None:
     world = at_rest(9)
     ear = Ear(world)
@@ -79,7 +79,7 @@ def test_a_small_change_wakes_a_receiver_twice_until_it_is_in_place() -> None:
         assert +ear.frames[host.port] == Counter(DATA=1, UNLOCKALL=1)
 
 
-@pytest.mark.system
+@pytest.mark.deep
 def test_all_that_follows_a_small_change_is_an_answer_to_what_the_receiver_said() -> None:
     world = at_rest(9)
     ear = Ear(world)

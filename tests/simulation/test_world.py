@@ -84,7 +84,7 @@ def test_what_comes_while_a_receivers_disk_is_busy_is_not_lost() -> None:
     assert contents(world.hosts[2]) == {b"video": content}
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.slow
 def test_a_scan_that_finds_very_much_is_versioned_in_portions_before_it_counts_as_scanned() -> None:
     world = World(2)
@@ -138,7 +138,7 @@ def test_a_rename_of_a_large_file_sends_no_content() -> None:
     assert b"bigger" in contents(world.hosts[1]) and a.node.counters["frames_out_data"] == before
 
 
-@pytest.mark.system
+@pytest.mark.deep
 def test_data_frames_do_not_grow_with_the_number_of_receivers() -> None:
     sent = {}
     for receivers in (1, 6):
@@ -234,7 +234,7 @@ def test_a_returning_node_gets_its_old_id() -> None:
     assert host.node is not None and host.node.cluster.id == ids[host.name]
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.slow
 def test_fifty_nodes_join_at_once_under_different_ids() -> None:
     world = World(50, seed=3)
@@ -243,7 +243,7 @@ def test_fifty_nodes_join_at_once_under_different_ids() -> None:
     assert {h.node.cluster.id for h in world.hosts if h.node} == set(range(50))
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 def test_everything_arrives_in_spite_of_loss_doubling_and_disorder(seed: int) -> None:
@@ -296,7 +296,7 @@ def test_a_node_that_dies_at_any_step_of_a_batch_holds_nobody_up(kind: Kind, vic
     assert not any(b"conflict" in path for path in contents(c))
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.slow
 def test_a_receiver_that_dies_within_a_large_file_does_not_stop_the_rest() -> None:
     world = World(4, 1, Rules(rate=1_000_000_000))
@@ -311,7 +311,7 @@ def test_a_receiver_that_dies_within_a_large_file_does_not_stop_the_rest() -> No
     settled(world)
 
 
-@pytest.mark.system
+@pytest.mark.deep
 def test_a_deadline_stands_however_often_it_is_asked_for() -> None:
     world = World(4, 1, Rules(rate=1_000_000_000))
     a = world.hosts[0]
@@ -394,7 +394,7 @@ def test_a_change_in_a_large_file_is_told_in_little_and_so_is_its_new_name() -> 
     assert contents(world.hosts[2]) == {b"large": data[:2_000_000] + b"changed" + data[2_000_007:]}
 
 
-@pytest.mark.system
+@pytest.mark.deep
 def test_a_large_file_that_changes_all_the_time_is_told_of_so_that_all_can_read_it() -> None:
     """Given a file that is written faster than others put it in place, when it is told of, then never as a change of
     what they lack still."""
@@ -413,7 +413,7 @@ def test_a_large_file_that_changes_all_the_time_is_told_of_so_that_all_can_read_
     assert contents(world.hosts[2]) == {b"log": bytes(data)}
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.parametrize("forgotten", [False, True])
 def test_who_lacks_what_an_entry_is_told_as_a_change_of_gets_it_in_full(forgotten: bool) -> None:
     """Given a node that cannot put a file in place, when the file is changed, then it gets it once it can.

@@ -43,7 +43,7 @@ def levels(world: World, hosts: list[Host]) -> bool:
     return world.run(world.now + 30 * SECOND, lambda: len({host.machine.snapshot() for host in hosts[::2]}) == 1)
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.slow
 def test_full_queues_reach_a_member_that_returns() -> None:
     """Also if every third message is lost, while the quorum goes on."""

@@ -19,7 +19,7 @@ frame = (ctypes.c_char * 2000).from_address(malloc(1540))
 frame[:35] = bytes(33) + (1500).to_bytes(2)
 _compiled.open_symbols(bytes(32), frame, 2000, 1)
 """
-pytestmark = [pytest.mark.slow, pytest.mark.system]
+pytestmark = [pytest.mark.slow, pytest.mark.deep]
 
 
 @pytest.fixture(scope="module")

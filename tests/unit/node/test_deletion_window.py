@@ -256,7 +256,7 @@ _STEPS = st.lists(
 )
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @settings(max_examples=50, deadline=None)
 @given(_STEPS, st.sampled_from((10, 30, 50, 80)))
 @example([("delete", 3, 19, 1000), ("delete", 3, 38, 696), ("make", 0, 1, 304), ("delete", 0, 3, 0)], 10)

@@ -97,7 +97,7 @@ def test_what_another_made_there_keeps_its_directories_as_long_as_it_lives(
     assert not any(not entry.deleted for entry in tree.entries())
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @given(message_dispatcher())
 def test_a_link_put_in_a_directorys_place_stands_there_when_all_was_told(
     given: tuple[set[TreePath], list[list[Entry]]],

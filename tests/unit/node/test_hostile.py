@@ -32,7 +32,7 @@ def _updtrees(node: Node) -> list[bytes]:
     return [pack_updtree(shared.tag, number, payload) for number, payload in enumerate(payloads, 1)]
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.slow
 def test_a_hundred_thousand_random_and_mutated_unsealed_frames_change_nothing() -> None:
     world = synced()
@@ -57,7 +57,7 @@ def test_a_hundred_thousand_random_and_mutated_unsealed_frames_change_nothing() 
     assert known(world) == before
 
 
-@pytest.mark.seeds(system=1, deep=50)
+@pytest.mark.seeds(deep=50)
 @pytest.mark.parametrize("kind", list(Kind), ids=lambda kind: kind.name.lower())
 def test_sealed_frames_of_a_member_gone_mad_end_in_counters(kind: Kind, seed: int) -> None:
     """Two thousand bodies of each kind, under the key and in a member's own session; none raises."""

@@ -164,7 +164,7 @@ def test_a_file_that_a_user_made_again_outlives_the_deletion_before_it() -> None
     assert node.stands
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.slow
 @pytest.mark.parametrize("first", range(0, 3000, 1000))
 def test_what_was_done_last_holds(first: int) -> None:
