@@ -38,6 +38,8 @@ class MergeRule(NamedTuple):
     one: Callable[[Entry | None, Entry], Resolution] = merge
     packed: Callable[[Sequence[bytes], PackedEntries], list[bytes] | None] = merge_concurrent
     """The same for packed files that are `Relation.CONCURRENT`. It returns None if they have to be unpacked."""
+    unpacks: frozenset[Relation] = frozenset()
+    """The relations for which ``one`` may have another outcome than the winner rule, and must be asked."""
 
 
 WINNER_RULE = MergeRule()
@@ -248,6 +250,8 @@ def make_plan(
     """Plan the merge of a batch's entries into this node's tree. ``yields``: see `MergePlan`."""
     plan = MergePlan(tree, yields, rule)
     compared = compare_with(tree, entries).without_stale()
+    if rule.unpacks:
+        compared = compared.unpacking(compared.having(rule.unpacks))
     for entry in compared.entries.exceptions:
         plan.take(entry)
     if compared.entries.has_packed:

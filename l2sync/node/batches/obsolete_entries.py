@@ -9,7 +9,7 @@ from l2sync.modtree import Entry, Kind, Resolution, TreePath, as_written
 from l2sync.modtree.generations import writes
 from l2sync.modtree.opened_directory import mark_of, root_mark_of
 from l2sync.modtree.packed_entries import PackedEntries
-from l2sync.modtree.packed_merge import merge_concurrent
+from l2sync.modtree.packed_merge import Relation, merge_concurrent
 from l2sync.modtree.renames import likeness
 from l2sync.native.batch_loops import highest_counters
 from l2sync.node.api import SetAside
@@ -125,10 +125,10 @@ def merge_rule(shared: SharedTree, wall: int | None = None) -> MergeRule:
         return merge_concurrent(mine, theirs, set(filter(shared.withholds, theirs.paths)))
 
     if _has_lost_state(shared):
-        return MergeRule(after_loss, lambda mine, theirs: None)
+        return MergeRule(after_loss, unpacks=frozenset((Relation.CONCURRENT,)))
     if shared.first_merge is None or shared.receives_only:
         return MergeRule(merge_stamped)
-    return MergeRule(first_merge, first_merge_packed)
+    return MergeRule(first_merge, first_merge_packed, frozenset((Relation.EDIT, Relation.REWRITE)))
 
 
 def _defers(shared: SharedTree, mine: Entry) -> bool:

@@ -48,7 +48,12 @@ class DeltaBases:
 
     def unpacking_copies(self, entries: PackedEntries) -> PackedEntries:
         """The same entries, with those as exceptions for which `came_from` may find a path."""
-        return entries.unpacking([one in self._paths for one in _digests(entries)]) if self._paths else entries
+        if not (self._paths and entries.has_packed):
+            return entries
+        files = entries.packed()
+        return entries.unpacking_at(
+            {path for path, one in zip(files.paths, _digests(files), strict=True) if one in self._paths}
+        )
 
     def came_from(self, entry: Entry) -> TreePath | None:
         """The path from which an entry's whole content was moved or copied; None if there is none."""

@@ -94,6 +94,14 @@ def test_the_usual_pairs_stay_packed():
     assert {relations[one] for one in taken} == set(Relation) - {Relation.STALE, Relation.OTHER}
 
 
+def test_a_joining_tree_stamps_its_own_later_version_that_a_member_sends():
+    mine = replace(written(file(b"f", b"x"), OWN), author=finder("web1"))
+    theirs = [replace(written(file(b"f", b"y"), OWN, 2, mine), author=mine.author)]
+    shared = shared_tree([mine], join=JoinMark.EXPECTED)
+    [[target]] = stages(shared, packed(theirs))
+    assert len(target.entry.version.dots) == 2 and [[target]] == stages(shared, theirs)
+
+
 def test_a_restriction_is_kept_if_a_merge_has_widened_the_mode():
     old = written(file(b"f", b"x"), OWN)
     widened = replace(owner_only(old), mode=old.mode)
