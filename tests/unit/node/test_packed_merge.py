@@ -65,6 +65,7 @@ def stages(shared, entries):
     return [list(rounds.next()) for _ in range(len(rounds.waiting))]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("uncompared", [None, PATHS, PATHS[:1]], ids=["member", "joining", "half joined"])
 @settings(max_examples=200)
 @given(mine=trees(OWN), theirs=trees(PEER), deletes=mostly.map(lambda one: not one))
@@ -109,6 +110,7 @@ def test_a_restriction_is_kept_if_a_merge_has_widened_the_mode():
     assert target.entry.mode == 0o600
 
 
+@pytest.mark.slow
 @given(trees(OWN), trees(PEER))
 def test_adopted_files_leave_the_same_tree_and_history(mine, theirs):
     def adopt(as_packed):
@@ -124,6 +126,7 @@ def test_adopted_files_leave_the_same_tree_and_history(mine, theirs):
     assert adopt(True) == adopt(False)
 
 
+@pytest.mark.slow
 @given(trees(OWN), st.tuples(*map(observations, PATHS)))
 def test_a_scan_gets_the_versions_that_it_gets_one_by_one(mine, seen):
     def observe(observations):
