@@ -45,7 +45,7 @@ class Transfers:
         return True
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 def test_who_joins_or_begins_anew_in_the_middle_of_transfers_never_writes_the_wrong_stream(seed: int) -> None:

@@ -39,7 +39,7 @@ def by_place(frames: list[bytes]) -> dict[Place, bytes]:
     return found
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.parametrize("size", [20, 4_000_000], ids=["little was said", "ten thousands of serials were used"])
 @pytest.mark.parametrize("pause", [0, 600], ids=["at once", "ten minutes later"])
 def test_a_host_that_is_put_back_by_five_minutes_comes_back_by_itself(size: int, pause: int) -> None:

@@ -168,6 +168,7 @@ def test_a_reinstalled_host_waits_for_a_complete_copy(place: Path, who: str) -> 
         assert here.await_starts(2) == [0, ORDERS]
 
 
+@pytest.mark.deep
 def test_a_reinstalled_replica_starts_once_it_has_synced_from_a_host_without_workloads(place: Path) -> None:
     with shop(place, third_copy=True) as here:
         here.open()
@@ -184,6 +185,7 @@ def test_a_reinstalled_replica_starts_once_it_has_synced_from_a_host_without_wor
         assert here.await_starts(2) == [0, ORDERS]
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("parts", ["state tree", pytest.param("tree", marks=pytest.mark.deep)])
 def test_a_replica_that_was_rolled_back_within_the_run_needs_force(place: Path, parts: str) -> None:
     with shop(place) as here:
@@ -203,6 +205,7 @@ def test_a_replica_that_was_rolled_back_within_the_run_needs_force(place: Path, 
         assert here.await_starts(2) == [0, 0]
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("with_marker", [False, pytest.param(True, marks=pytest.mark.deep)])
 def test_a_tree_that_was_emptied_under_its_index_is_restored_first(place: Path, with_marker: bool) -> None:
     with shop(place) as here:
@@ -225,6 +228,7 @@ def test_a_tree_that_was_emptied_under_its_index_is_restored_first(place: Path, 
         assert here.await_starts(3) == [0, ORDERS, ORDERS]
 
 
+@pytest.mark.deep
 def test_a_stopped_workload_starts_after_a_reboot_but_not_without_the_index(place: Path) -> None:
     with shop(place) as here:
         here.open()

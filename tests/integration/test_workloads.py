@@ -141,6 +141,7 @@ def test_a_shop_opens_elsewhere_when_its_host_is_killed(place: Path) -> None:
         assert len(here.register.judge()) == 2
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("fault", ["the gate is killed", "the gate stands still", "the cable is pulled"])
 def test_a_shop_is_closed_before_another_host_opens_it(place: Path, fault: str) -> None:
     with site(place) as here:

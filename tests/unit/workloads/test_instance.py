@@ -62,7 +62,7 @@ def live_through(world: World) -> None:
     pass_time(world, 70)
 
 
-@pytest.mark.system
+@pytest.mark.deep
 @pytest.mark.slow
 @pytest.mark.parametrize("witness", [False, True])
 def test_it_never_runs_twice_and_never_from_a_stale_tree(witness: bool) -> None:
