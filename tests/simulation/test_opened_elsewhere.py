@@ -440,15 +440,21 @@ def test_an_opening_that_waits_for_another_host_s_opening_below_it(world, opener
     assert [mode(world.closed[1] / path) for path in (".", "sub", "sub/key")] == [0o721, 0o755, 0o600]
 
 
-@pytest.mark.system
-def test_an_opening_gets_its_link_although_the_target_has_an_orphan(world):
-    """The orphan waits for its directory, that for the opening, and the opening for the link, which a lock delays."""
+def closed_with_a_link(world):
+    """The opener's directory, which all hosts show to its group only, and a link in it."""
     world.hidden.clear()
     closed, link = world.closed[OPENER], world.closed[OPENER] / "current"
     closed.chmod(0o750)
     link.symlink_to("sub")
     world.scan(OPENER)
     world.converge()
+    return closed, link
+
+
+@pytest.mark.system
+def test_an_opening_gets_its_link_although_the_target_has_an_orphan(world):
+    """The orphan waits for its directory, that for the opening, and the opening for the link, which a lock delays."""
+    closed, link = closed_with_a_link(world)
     world.submit(world.hosts[THIRD], api.LockRequest(1, "www", (TreePath(b"closed/current"),)))
     world.run(SECOND)
     closed.chmod(0o705)  # keeps the group out, so new content is withheld
@@ -477,12 +483,7 @@ def test_an_opening_gets_its_link_although_the_target_has_an_orphan(world):
 @pytest.mark.system
 def test_an_opening_gets_its_link_although_the_target_has_failed_before(world, monkeypatch):
     """The target is withheld for the opening, so its failure can't end. The opening waits for the link."""
-    world.hidden.clear()
-    closed, link = world.closed[OPENER], world.closed[OPENER] / "current"
-    closed.chmod(0o750)
-    link.symlink_to("sub")
-    world.scan(OPENER)
-    world.converge()
+    closed, link = closed_with_a_link(world)
     world.away(THIRD)
     handle = world.disks[BEHIND].handle
 
