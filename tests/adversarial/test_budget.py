@@ -153,6 +153,7 @@ def test_fragments_before_which_something_lacks_are_bounded_together_and_end_by_
 
 @pytest.mark.system
 @pytest.mark.slow
+@pytest.mark.extended
 def test_claims_of_many_names_are_bounded_together() -> None:
     world, names = many_names(24)
     before = [held(node(host)) for host in honest(world)]
@@ -194,6 +195,7 @@ def tiny_part(chunk: int, offset: int) -> bytes:
 
 @pytest.mark.system
 @pytest.mark.slow
+@pytest.mark.extended
 def test_who_sends_much_and_finishes_it_is_neither_dropped_nor_accused() -> None:
     """Given names that leave messages unfinished, when an honest node sends more than the whole budget, then it is the
     others that have to make room."""

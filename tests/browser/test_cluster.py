@@ -158,6 +158,7 @@ def test_the_page_says_that_the_gate_is_gone_and_that_it_is_back(cluster: Cluste
     expect(headline).to_have_text("In sync on 3 of 3 hosts")
 
 
+@pytest.mark.extended
 def test_a_workload_is_moved_and_stopped_by_clicks(cluster: Cluster, gate: Gate, tab: Page) -> None:
     # Given a quorum, and a workload that runs on one of two hosts with a gate
     found_quorum(cluster, 3)

@@ -41,6 +41,7 @@ def conflict(name: str) -> ConflictCopy:
     return ConflictCopy("www", "/srv/www", f"{name}.conflict".encode(), 1, 10**18, "web2", name.encode(), "web1", 1, 9)
 
 
+@pytest.mark.extended
 def test_a_hidden_tab_does_not_go_on_saying_in_sync_when_no_answer_comes(agent: ScriptedAgent, tab: Page) -> None:
     # Given a browser that waits 40 times less than usual
     tab.add_init_script(

@@ -99,6 +99,7 @@ def test_the_page_follows_the_agent_without_a_click(agent: ScriptedAgent, tab: P
 
 
 @pytest.mark.parametrize(("dark", "width"), [(False, 1280), (True, 1280), (False, 360)])
+@pytest.mark.extended
 def test_everybody_can_use_it(agent: ScriptedAgent, opened: Browser, dark: bool, width: int) -> None:
     with watched_page(opened, dark, width) as tab:
         tab.goto(PAGE)
@@ -133,6 +134,7 @@ def test_the_browser_refuses_to_make_markup_or_scripts_of_text(
     tab.context.close()
 
 
+@pytest.mark.extended
 def test_a_browser_may_have_many_tabs_with_the_page(agent: ScriptedAgent, opened: Browser) -> None:
     # Given more tabs than a browser has connections to one host
     agent.tell(now(SITUATIONS["In sync on 3 of 3 hosts"]))

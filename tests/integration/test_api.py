@@ -18,6 +18,7 @@ ENDLESS = ("/events", "/locks", "/settings/changed")
 """They answer when something happens, so they have tests of their own."""
 
 
+@pytest.mark.extended
 def test_schemathesis_finds_no_fault(place: Path) -> None:
     with Cluster(1, place) as cluster:
         cluster.start()

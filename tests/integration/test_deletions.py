@@ -53,6 +53,7 @@ def quiet(cluster: Cluster) -> None:
         assert "entries_failed" not in (agent.place / "log").read_text()
 
 
+@pytest.mark.extended
 def test_a_directory_of_three_thousand_files_is_gone_everywhere(cluster: Cluster) -> None:
     for number, agent in enumerate(cluster.agents[:2]):  # the second origin has been a receiver
         fill(agent.tree / f"big{number}", "d", 30)

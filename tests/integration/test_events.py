@@ -31,6 +31,7 @@ def events(agent: Agent, after: int = 0) -> list[Event]:
     return found
 
 
+@pytest.mark.extended
 def test_every_file_is_told_once_on_each_host_whenever_agents_are_killed(cluster: Make) -> None:
     # Given two hosts on which files are made all the time, each by one rename
     made = cluster(2)

@@ -16,7 +16,7 @@ from tests.rig.agents import Agent, wait
 from . import shop
 from .test_workloads import site
 
-pytestmark = [pytest.mark.root, pytest.mark.slow]
+pytestmark = [pytest.mark.extended, pytest.mark.root, pytest.mark.slow]
 PAGE = Path(__file__).parents[2] / "docs" / "floating-address.md"
 ADDRESS = "192.0.2.80"
 

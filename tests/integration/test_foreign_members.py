@@ -22,7 +22,7 @@ from tests.rig.quorum.faults import add_at_url, found_quorum, quorum_info, run
 from . import written_protocol
 from .in_process import poll
 
-pytestmark = [pytest.mark.root, pytest.mark.slow]
+pytestmark = [pytest.mark.extended, pytest.mark.root, pytest.mark.slow]
 PORT = 10000
 
 

@@ -143,6 +143,7 @@ def test_a_new_hook_misses_nothing_after_the_reload(hosts: list[WebHost]) -> Non
     assert b"nginx.conf" not in told.read_bytes()
 
 
+@pytest.mark.extended
 def test_no_reload_is_lost_whatever_is_killed(hosts: list[WebHost]) -> None:
     rng, killed = random.Random(6), 0
     for number in range(1, 13):

@@ -43,6 +43,7 @@ def ip(command: str) -> None:
     subprocess.run(["ip", *command.split()], check=True, capture_output=True)
 
 
+@pytest.mark.extended
 def test_two_interfaces_on_one_segment_carry_a_change_once_and_stand_in_for_each_other(tmp_path: Path) -> None:
     with Cluster(3, tmp_path) as cluster:
         # Given three hosts, two of them with two interfaces each

@@ -80,6 +80,7 @@ def test_content_crosses_once_and_each_host_tells_what_is_joined(place: Path) ->
         assert wait((sender.tree / "apart").exists)
 
 
+@pytest.mark.extended
 def test_a_stream_goes_on_when_its_bridge_loses_power(place: Path) -> None:
     # given a file on its way to a segment, from one with the quorum
     with JoinedCluster([1, 2], place, rate=10) as cluster:
@@ -97,6 +98,7 @@ def test_a_stream_goes_on_when_its_bridge_loses_power(place: Path) -> None:
         cluster.judge()
 
 
+@pytest.mark.extended
 def test_a_quorum_with_a_member_on_each_segment_needs_no_bridge(place: Path) -> None:
     # given three sites, with a quorum that was founded on the last one
     with JoinedCluster([1, 1, 1], place) as cluster:
@@ -137,6 +139,7 @@ def test_a_host_without_an_interface_leaves_the_bridge_to_one_that_has_one(place
         assert arrives("later", attached, [far, wired])
 
 
+@pytest.mark.extended
 def test_changes_cross_while_zookeeper_is_away(place: Path) -> None:
     # given segments whose bridges ZooKeeper has chosen, and no quorum
     with JoinedCluster([1, 2], place) as cluster:
@@ -168,6 +171,7 @@ def test_changes_cross_while_zookeeper_is_away(place: Path) -> None:
                 servers.kill(number)
 
 
+@pytest.mark.extended
 def test_the_demo_shows_two_segments(place: Path) -> None:
     for number in range(100):
         (place / f"file{number}").write_text(f"{number}")

@@ -107,6 +107,7 @@ def test_a_restarted_agent_does_not_grant_the_lock_of_its_last_session_at_once(
 
 
 @pytest.mark.parametrize("end", [signal.SIGKILL, signal.SIGTERM])
+@pytest.mark.extended
 def test_an_agent_without_peers_keeps_the_grace_over_its_restart(tmp_path, end):
     with Cluster(1, tmp_path) as cluster:
         (agent,) = cluster.agents

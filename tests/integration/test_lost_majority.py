@@ -10,7 +10,7 @@ from tests.rig.agents import wait
 
 from .test_workloads import site
 
-pytestmark = [pytest.mark.root, pytest.mark.slow]
+pytestmark = [pytest.mark.extended, pytest.mark.root, pytest.mark.slow]
 
 
 def test_a_workload_without_a_majority_is_reported_as_stopped(place: Path) -> None:

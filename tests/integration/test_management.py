@@ -88,6 +88,7 @@ def test_a_client_written_from_the_document_finds_the_group(site: Site) -> None:
     assert len(sockets.splitlines()) == 1, "and nobody else is told of it"
 
 
+@pytest.mark.extended
 def test_a_client_written_from_the_document_runs_a_vm(site: Site) -> None:
     first, second = site.agents
     assert site.curl(first, "/common/vm/add", data=json.dumps(VM)) == (200, {"message": "ok"})

@@ -116,6 +116,7 @@ def test_a_step_taken_too_early_is_refused_and_harms_nobody(cluster: Make) -> No
     made.flush()
 
 
+@pytest.mark.extended
 def test_a_banned_node_is_out_also_after_a_restart_and_back_when_it_is_let_in(cluster: Make) -> None:
     made = cluster(3)
     made.start()

@@ -18,7 +18,7 @@ from tests.rig.agents import Agent, Cluster, wait
 from . import written_protocol
 from .in_process import call
 
-pytestmark = [pytest.mark.root, pytest.mark.slow]
+pytestmark = [pytest.mark.extended, pytest.mark.root, pytest.mark.slow]
 PORT = 10000
 
 

@@ -96,6 +96,7 @@ def test_it_tells_what_then_happens_and_changes_nothing_on_any_host(cluster: Mak
     assert refused.returncode == 1 and "the agent runs on this host" in refused.stderr
 
 
+@pytest.mark.extended
 def test_it_says_why_nobody_can_tell(cluster: Make, place: Path) -> None:
     made = cluster(2)
     first, new = made.agents

@@ -120,6 +120,7 @@ def test_a_long_command_keeps_its_message_over_a_restart_of_the_agent(cluster: C
     assert "0 waiting, 0 held" in run(second, "queue", "stat", "jobs").stdout
 
 
+@pytest.mark.extended
 def test_a_message_outlives_its_sender_and_its_receiver(cluster: Cluster, place: Path) -> None:
     """Given the master, when it dies while it works on a message, then another host gets that."""
     first, second, _ = cluster.agents

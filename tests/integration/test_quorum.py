@@ -150,6 +150,7 @@ def test_a_member_whose_disk_is_full_does_not_vote_until_there_is_space(place: P
         assert wait(lambda: poll(third, "setting", "get", "a").stdout == "1\n")
 
 
+@pytest.mark.extended
 def test_a_rate_that_is_set_once_holds_on_all_hosts(place: Path) -> None:
     with Cluster(3, place) as cluster:
         found_quorum(cluster, 1)
@@ -170,6 +171,7 @@ def test_a_rate_that_is_set_once_holds_on_all_hosts(place: Path) -> None:
         cluster.judge()
 
 
+@pytest.mark.extended
 def test_a_node_is_banned_on_all_hosts_while_a_setting_says_so(place: Path) -> None:
     with Cluster(3, place) as cluster:
         found_quorum(cluster, 1)

@@ -16,7 +16,7 @@ from tests.rig.quorum.faults import await_members, found_quorum, quorum_info, ru
 
 from .test_earlier_version import unpack
 
-pytestmark = [pytest.mark.root, pytest.mark.slow]
+pytestmark = [pytest.mark.extended, pytest.mark.root, pytest.mark.slow]
 
 
 def output(agent: Agent, *words: str) -> str:

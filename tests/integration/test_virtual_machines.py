@@ -26,7 +26,7 @@ from l2sync.workloads.supervisor import Supervisor
 from tests.rig.agents import PATIENCE_S, wait
 from tests.unit.workloads.quorum_settings import QuorumSettings
 
-pytestmark = [pytest.mark.root, pytest.mark.slow]
+pytestmark = [pytest.mark.extended, pytest.mark.root, pytest.mark.slow]
 SECOND = 1_000_000_000
 URI = "qemu:///session"
 NAME = "büro 1"

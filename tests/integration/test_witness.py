@@ -67,6 +67,7 @@ def attempt(agent: Agent) -> tuple[int, str, int]:
     return lock.returncode, lock.stdout, run(agent, "setting", "list").returncode
 
 
+@pytest.mark.extended
 def test_one_cable_after_the_other_is_pulled(site: Site) -> None:
     first, second = site.agents
     for cut_off, other in ((first, second), (second, first)):
@@ -140,6 +141,7 @@ def test_a_witness_that_has_lost_its_state_is_added_again(site: Site) -> None:
     assert wait(lambda: poll(second, "setting", "get", "a").stdout == "1\n")
 
 
+@pytest.mark.extended
 def test_settings_are_linearizable_and_one_host_leads_at_a_time_with_a_witness(place: Path) -> None:
     operations, leaders = hold_with_witness(place, seed=2, seconds=40)
     assert operations > 100 and leaders > 0

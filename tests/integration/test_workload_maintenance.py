@@ -15,7 +15,7 @@ from tests.rig.quorum.faults import run
 from .in_process import poll
 from .test_workloads import Site, site
 
-pytestmark = [pytest.mark.root, pytest.mark.slow]
+pytestmark = [pytest.mark.extended, pytest.mark.root, pytest.mark.slow]
 
 
 def program(on_term: str, ready: Path) -> tuple[str, ...]:

@@ -169,6 +169,7 @@ def test_a_reinstalled_host_waits_for_a_complete_copy(place: Path, who: str) -> 
 
 
 @pytest.mark.deep
+@pytest.mark.extended
 def test_a_reinstalled_replica_starts_once_it_has_synced_from_a_host_without_workloads(place: Path) -> None:
     with shop(place, third_copy=True) as here:
         here.open()
@@ -258,6 +259,7 @@ def test_a_writer_that_never_rests_is_moved_and_fails_over(place: Path) -> None:
         print(f"started again after {time.monotonic() - began:.1f} s")
 
 
+@pytest.mark.extended
 def test_a_run_of_0_2_0_gets_a_position_and_still_fails_over_to_0_2_0(place: Path, tmp_path: Path) -> None:
     with shop(place, code=(old := unpack("dc18690b", tmp_path))) as here:
         here.open()

@@ -160,6 +160,7 @@ def test_a_shop_is_closed_before_another_host_opens_it(place: Path, fault: str) 
         assert len(here.register.judge()) == 2
 
 
+@pytest.mark.extended
 def test_a_shop_loses_no_visitor_when_it_is_moved(place: Path) -> None:
     with site(place) as here:
         first = here.add("--host", "web0")
@@ -176,6 +177,7 @@ def test_a_shop_loses_no_visitor_when_it_is_moved(place: Path) -> None:
         assert len(here.register.judge()) == 3
 
 
+@pytest.mark.extended
 def test_a_host_with_an_old_tree_does_not_open_the_shop(place: Path) -> None:
     with site(place) as here:
         first, second, third = here.cluster.agents

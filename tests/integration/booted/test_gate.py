@@ -58,6 +58,7 @@ def test_the_gate_reaches_its_agent_as_a_user_without_rights(hosts: Hosts) -> No
     web.halt()
 
 
+@pytest.mark.extended
 def test_workloads_are_enabled_and_move_when_they_are_disabled(hosts: Hosts) -> None:
     one, other = hosts.add("web5"), hosts.add("web6")
     for web in (one, other):

@@ -35,6 +35,7 @@ def main_pid(host: Machine, unit: str) -> int:
     return int(host.do(f"systemctl show {unit} --property=MainPID --value"))
 
 
+@pytest.mark.extended
 def test_lintian_finds_no_error(package: Path) -> None:
     done = subprocess.run(["lintian", "--fail-on", "error", package], capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
@@ -78,6 +79,7 @@ def test_an_installation_is_complete_and_starts_nothing(hosts: Hosts, package: P
     web.halt()
 
 
+@pytest.mark.extended
 def test_upgrade_removal_reinstallation_and_purge(hosts: Hosts, later_package: Path) -> None:
     web = hosts.add("life")
     web.do("mkdir /srv/www && echo mine >/srv/www/file && l2sync init --cluster life --tree www=/srv/www")

@@ -14,7 +14,7 @@ from .debian import SUITE, SUITES
 from .machine import Machine
 from .pages import INSTALL, UPGRADE, lines
 
-pytestmark = [pytest.mark.root, pytest.mark.slow, pytest.mark.booted]
+pytestmark = [pytest.mark.extended, pytest.mark.root, pytest.mark.slow, pytest.mark.booted]
 MAX_LINES = 20
 WHERE = {"on each host": slice(None), "on the first": slice(1), "on each other one": slice(1, None), "": slice(1)}
 """The hosts that a line's comment names."""

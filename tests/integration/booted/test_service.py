@@ -97,6 +97,7 @@ def test_a_disk_that_is_unmounted_under_a_tree_deletes_nothing(pair: Pair) -> No
     assert web.do("cat /srv/data/file") == "kept\n"
 
 
+@pytest.mark.extended
 def test_an_agent_that_hangs_is_started_anew(pair: Pair) -> None:
     web, _ = pair
     web.do("mkdir -p /run/systemd/system/l2sync.service.d")

@@ -14,7 +14,7 @@ from .conftest import Hosts
 from .machine import Machine
 from .pages import ROOT
 
-pytestmark = [pytest.mark.root, pytest.mark.slow, pytest.mark.booted]
+pytestmark = [pytest.mark.extended, pytest.mark.root, pytest.mark.slow, pytest.mark.booted]
 VENV = "'/root/my 5%h/venv'"
 HOOK = '[[hook]]\nname = "version"\ntree = "www"\nrun = ["sh", "-c", "l2sync --version >/run/hooked"]\n'
 WORKLOAD = "sh -c 'l2sync --version >/srv/www/out/version; exec sleep 1000'"

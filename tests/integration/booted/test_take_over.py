@@ -15,7 +15,7 @@ from .conftest import INSTALL_LINE, Hosts
 from .machine import Machine
 from .pages import ROOT
 
-pytestmark = [pytest.mark.root, pytest.mark.slow, pytest.mark.booted]
+pytestmark = [pytest.mark.extended, pytest.mark.root, pytest.mark.slow, pytest.mark.booted]
 HOST_FILES = Path(__file__).with_name("e8db0998-host-files.tar.xz")
 """Made by: git archive e8db0998 systemd docs/l2sync.1 docs/l2sync.toml.5 | xz -9e"""
 BY_HAND = """\

@@ -10,7 +10,7 @@ import pytest
 from .conftest import Hosts
 from .pages import lines
 
-pytestmark = [pytest.mark.root, pytest.mark.slow, pytest.mark.booted]
+pytestmark = [pytest.mark.extended, pytest.mark.root, pytest.mark.slow, pytest.mark.booted]
 STATUS = "systemctl show l2sync-witness --property=ActiveState,StatusText,NRestarts,MainPID"
 TOKEN = "etc/l2sync/gate.token"
 

@@ -101,6 +101,7 @@ def test_a_tree_in_a_home_is_writable_and_the_default_user_is_nobody(cluster: li
     web.do("l2sync workload remove Сайт-для-всех-нас")
 
 
+@pytest.mark.extended
 def test_what_cannot_run_is_reported_with_its_reason(cluster: list[Machine]) -> None:
     web = cluster[0]
     done = web.run(f"{ADD} typo --engine systemd -- /no/such/program")
@@ -122,6 +123,7 @@ def test_what_cannot_run_is_reported_with_its_reason(cluster: list[Machine]) -> 
     web.do("l2sync workload remove game")
 
 
+@pytest.mark.extended
 def test_the_stop_timeout_is_waited_for_and_enforced(cluster: list[Machine]) -> None:
     web = cluster[0]
     # Longer than the default, and than a lease
@@ -226,6 +228,7 @@ def shut_down_with_a_workload(host: Machine) -> None:
     assert (host.root / "etc/gate-result").read_text() == "success\n"
 
 
+@pytest.mark.extended
 def test_a_gate_with_a_workload_stops_at_shutdown(hosts: Hosts) -> None:
     """Without D-Bus, it would wait for the unit's end, and keep the lock, until the machine is killed."""
     host = hosts.add("halted")

@@ -77,6 +77,7 @@ def test_a_bridge_that_ends_in_order_is_replaced_and_off_the_list(hosts: Hosts) 
     assert wait(lambda: [one.name for one in second.own().hosts] == [second.name]), hosts.report()
 
 
+@pytest.mark.extended
 def test_a_host_that_comes_back_leaves_the_lock_to_the_other(hosts: Hosts) -> None:
     first = hosts.start("a", session_s=SHORT_SESSION_S)
     hosts.bridge(first)
@@ -102,6 +103,7 @@ def test_a_segment_keeps_its_number(hosts: Hosts) -> None:
     assert again.own().number == number != other.own().number
 
 
+@pytest.mark.extended
 def test_links_go_on_while_the_coordinator_is_away(hosts: Hosts, site: Site) -> None:
     first = hosts.start("a")
     hosts.bridge(first)

@@ -156,6 +156,7 @@ def test_breaking_it_off_leaves_nothing(
     assert wait(lambda: not traces(process.pid)), traces(process.pid)
 
 
+@pytest.mark.extended
 def test_a_user_gets_equal_trees_and_the_web_ui_and_can_keep_them(source: Path, as_user: list[str]) -> None:
     try:
         with started(as_user, source, "--web", "--keep") as process:
@@ -168,6 +169,7 @@ def test_a_user_gets_equal_trees_and_the_web_ui_and_can_keep_them(source: Path, 
     assert traces(process.pid) == []
 
 
+@pytest.mark.extended
 def test_the_web_ui_stays_up_and_a_failure_is_explained(source: Path) -> None:
     with started(AS_ROOT, source, "--web") as process:
         check_web_ui(read_until(process, "Ctrl-C"))

@@ -128,6 +128,7 @@ def test_frames_stay_on_their_segment() -> None:
         assert lab.segments[1].traffic()[0].received == before[1][0].received
 
 
+@pytest.mark.extended
 def test_nothing_is_left_when_the_program_is_killed() -> None:
     script = (
         "import time; from l2sync.cli.demo.joined_lab import JoinedLab\n"

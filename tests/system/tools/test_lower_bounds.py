@@ -13,7 +13,7 @@ from tests.rig.agents import Cluster, wait
 from tests.rig.gates import Gate
 from tests.unit.test_lock_files import ROOT, wanted
 
-pytestmark = [pytest.mark.root, pytest.mark.slow, pytest.mark.downloads]
+pytestmark = [pytest.mark.extended, pytest.mark.root, pytest.mark.slow, pytest.mark.downloads]
 IMPORT_ALL = """
 import importlib, pathlib, sys
 for source in sorted(pathlib.Path("l2sync").rglob("*.py")):

@@ -20,6 +20,7 @@ BENCH = [sys.executable, str(ROOT / "tools/bench")]
 SMALL = ["--receivers", "2", "--scale", "0.005", "--json"]
 
 pytestmark = [
+    pytest.mark.extended,
     pytest.mark.slow,
     pytest.mark.root,
     pytest.mark.skipif(os.geteuid() != 0 or shutil.which("ip") is None, reason="namespaces need root and iproute2"),

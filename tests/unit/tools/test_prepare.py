@@ -38,6 +38,7 @@ def need_native(checkout: Path, user: int, before: str = ":") -> str:
     return subprocess.check_output(command, cwd=checkout, stderr=subprocess.STDOUT, text=True)
 
 
+@pytest.mark.extended
 def test_root_gets_the_compiler_and_a_broken_source_shows_its_error(checkout: Path) -> None:
     output = need_native(checkout, 0, NO_PACKAGES)
     assert "--no-install-recommends gcc libc6-dev python3-dev libssl-dev libisal-dev\n" in output
