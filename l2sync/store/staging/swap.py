@@ -162,8 +162,7 @@ def _replace(
                 raise
             return _put_over(staged, area, child, directory, expected, keep)
         try:
-            judge(staged, area, expected)
-            check_moved_unused(staged, area, expected)
+            _check_moved(staged, area, expected)
             dispose(staged, area, expected, keep, freeing)
         except (OSError, Raced):
             _give_back(staged, area, child, directory, ours, keep)
@@ -364,12 +363,18 @@ def _move_checked(child: bytes, directory: int, spare: bytes, area: int, expecte
     except CrossDevice:
         return False
     try:
-        judge(spare, area, expected)
-        check_moved_unused(spare, area, expected)
+        _check_moved(spare, area, expected)
     except (OSError, Raced):
         put_back(spare, area, child, directory)
         raise
     return True
+
+
+def _check_moved(spare: bytes, area: int, expected: os.stat_result) -> None:
+    """Raise Raced or InUse unless a file that has lost its name is the expected one, and can't be written any more."""
+    judge(spare, area, expected)  # before it is opened: it may be a device
+    check_moved_unused(spare, area, expected)
+    judge(spare, area, expected)  # a writer may have written and closed it just before that test
 
 
 def judge(child: bytes, directory: int, expected: os.stat_result) -> None:

@@ -9,12 +9,14 @@ import sqlite3
 from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
+from typing import TextIO
 
 import pytest
 
 from l2sync.base.in_use import IN_USE
 from l2sync.modtree import TreePath
 from l2sync.store import CannotResolve
+from l2sync.store.fs import in_use
 from l2sync.store.staging import swap
 from tests.rig.replica import Replica, differences
 from tests.unit.store.exchanges import Pair
@@ -105,6 +107,31 @@ def test_a_file_that_is_opened_after_the_test_gets_its_name_back(
     assert b.mirror(a).failed == {FILE: IN_USE}
     assert os.path.samestat(os.fstat(writers[0]), (b.root / "d/file").stat())
     os.close(writers[0])
+
+
+@pytest.mark.parametrize("change", ["edit", "deletion"])
+def test_a_writer_that_ends_just_before_the_second_test_loses_nothing(
+    synced: Pair, change: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    a, b = synced
+    CHANGES[change](a.root)
+    rename, is_open, opened = swap.rename_beneath, in_use.is_open_for_writing, list[TextIO]()
+
+    def opened_first(*arguments: object) -> None:
+        if not opened:
+            opened.append((b.root / "d/file").open("a"))
+        rename(*arguments)
+
+    def closed_first(fd: int) -> bool:
+        if opened and not opened[0].closed:
+            with opened[0] as writer:
+                writer.write(" and a user's line")
+        return is_open(fd)
+
+    monkeypatch.setattr(swap, "rename_beneath", opened_first)
+    monkeypatch.setattr(in_use, "is_open_for_writing", closed_first)
+    assert b.mirror(a).changed == [FILE]
+    assert (b.root / "d/file").read_text() == "old and a user's line"
 
 
 def test_the_content_of_a_waiting_file_is_received_once(synced: Pair) -> None:
