@@ -7,6 +7,7 @@ if TYPE_CHECKING:
 else:
     from . import _chosen
 
+are_missing = _chosen.are_missing
 bucket_digests = _chosen.bucket_digests
 by_directory = _chosen.by_directory
 compare_entries = _chosen.compare_entries
@@ -19,3 +20,4 @@ make_records = _chosen.make_records
 read_directory = _chosen.read_directory
 read_files = _chosen.read_files
 scan_files = _chosen.scan_files
+take_files = _chosen.take_files

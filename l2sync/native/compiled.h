@@ -41,6 +41,8 @@ PyObject *read_signatures(PyObject *module, PyObject *args);
 PyObject *read_directory(PyObject *module, PyObject *args);
 PyObject *scan_files(PyObject *module, PyObject *args);
 PyObject *read_files(PyObject *module, PyObject *args);
+PyObject *are_missing(PyObject *module, PyObject *args);
+PyObject *take_files(PyObject *module, PyObject *args);
 PyObject *hash_each(PyObject *module, PyObject *sequence);
 PyObject *inspect_entries(PyObject *module, PyObject *sequence);
 PyObject *highest_counters(PyObject *module, PyObject *sequence);

@@ -1,5 +1,5 @@
 /* The system calls for many small files in one go. No name may lead out of its open directory.
- * The Python twins in files_twin.py document each function. */
+ * The Python twins in files_twin.py and take_twin.py document each function. */
 #include "compiled.h"
 
 #include <dirent.h>
@@ -12,24 +12,24 @@
 #include <sys/xattr.h>
 #include <unistd.h>
 
-enum { BLOCK = 4096, PERMISSIONS = 0777, SIGNATURE_SIZE = 52, LISTING_SIZE = 32 << 10 };
-enum { READ = O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC };
+enum { BLOCK = 4096, PERMISSIONS = 0777, SIGNATURE_SIZE = 52, CTIME_AT = 28, CTIME_END = 40, LISTING_SIZE = 32 << 10 };
+enum { READ = O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC, HOLD = O_PATH | O_NOFOLLOW | O_CLOEXEC };
 
 /* One file of a call: its arguments and its result. Each function uses some of the fields. */
 struct item {
-    const char *name, *new_name;
+    const char *name, *new_name, *signature, *version, *record;
     Py_buffer data;
     long long mode, uid, gid, mtime_ns;
-    int done;
+    int done, exchange, ours;
     struct stat status;
     uint8_t *content, chunk[CHUNK_RECORD_SIZE];
 };
 
 /* The arguments of a call that hold for all its files. Each function uses some of the fields. */
 struct call {
-    int directory, target, leases;
-    long long recent_ns, young_ns;
-    const char *label;
+    int directory, target, leases, versions, records, *stopped;
+    long long recent_ns, young_ns, max_blocks;
+    const char *label, *source;
 };
 
 struct operation {
@@ -175,28 +175,31 @@ static int stat_child(const struct call *call, struct item *file) {
     return !fstatat(call->directory, file->name, &file->status, AT_SYMLINK_NOFOLLOW);
 }
 
-static int open_beneath(const struct call *call, const struct item *file, int flags) {
+static int open_beneath(int directory, const char *name, int flags) {
     struct open_how how = {.flags = flags, .resolve = RESOLVE_BENEATH | RESOLVE_NO_SYMLINKS | RESOLVE_NO_XDEV};
-    return syscall(SYS_openat2, call->directory, file->name, &how, sizeof how);
+    return syscall(SYS_openat2, directory, name, &how, sizeof how);
 }
 
 static int stat_beneath(const struct call *call, struct item *file) {
-    int fd = open_beneath(call, file, O_PATH | O_NOFOLLOW | O_CLOEXEC);
+    int fd = open_beneath(call->directory, file->name, HOLD);
     if (fd < 0) return 0;
     int done = !fstat(fd, &file->status);
     close(fd);
     return done;
 }
 
-static PyObject *signature_of(const struct item *file) {
-    const struct stat *status = &file->status;
-    uint8_t packed[SIGNATURE_SIZE], *to = packed;
+static void put_signature(uint8_t *to, const struct stat *status) {
     to = put_big_endian(to, S_ISDIR(status->st_mode) ? 0 : status->st_ino, 8);
     to = put_big_endian(to, S_ISDIR(status->st_mode) ? 0 : status->st_size, 8);
     to = put_big_endian(put_big_endian(to, status->st_mtim.tv_sec, 8), status->st_mtim.tv_nsec, 4);
     to = put_big_endian(put_big_endian(to, status->st_ctim.tv_sec, 8), status->st_ctim.tv_nsec, 4);
     to = put_big_endian(to, status->st_mode, 4);
     put_big_endian(put_big_endian(to, status->st_uid, 4), status->st_gid, 4);
+}
+
+static PyObject *signature_of(const struct item *file) {
+    uint8_t packed[SIGNATURE_SIZE];
+    put_signature(packed, &file->status);
     return new_bytes(packed, file->done ? SIGNATURE_SIZE : 0);
 }
 
@@ -212,6 +215,21 @@ PyObject *lstat_signatures(PyObject *Py_UNUSED(module), PyObject *args) {
     PyObject *names;
     if (!PyArg_ParseTuple(args, "iO", &call.directory, &names)) return NULL;
     return for_each(&(struct operation){parse_name, stat_child, signature_of}, &call, names);
+}
+
+/* --- are_missing --- */
+
+static int is_missing(const struct call *call, struct item *file) {
+    int fd = open_beneath(call->directory, file->name, HOLD);
+    if (fd >= 0) close(fd);
+    return fd < 0 && errno == ENOENT;
+}
+
+PyObject *are_missing(PyObject *Py_UNUSED(module), PyObject *args) {
+    struct call call = {0};
+    PyObject *names;
+    if (!PyArg_ParseTuple(args, "iO", &call.directory, &names)) return NULL;
+    return for_each(&(struct operation){parse_name, is_missing, is_done}, &call, names);
 }
 
 /* --- read_directory --- */
@@ -292,7 +310,7 @@ static int scan_file(const struct call *call, struct item *file) {
         status->st_size > MAX_SMALL_FILE || status->st_mtim.tv_sec < 0 || status->st_mtim.tv_sec >= MAX_SECONDS ||
         is_since(status->st_ctim, call->young_ns))
         return 0;
-    int fd = open_beneath(call, file, READ | O_NOATIME);
+    int fd = open_beneath(call->directory, file->name, READ | O_NOATIME);
     if (fd < 0) return 0;
     int done = is_unchanged(fd, status) &&
                (!is_since(status->st_mtim, call->recent_ns) || (call->leases && gets_lease(fd))) &&
@@ -350,4 +368,97 @@ PyObject *read_files(PyObject *Py_UNUSED(module), PyObject *args) {
     PyObject *wanted;
     if (!PyArg_ParseTuple(args, "iO", &call.directory, &wanted)) return NULL;
     return for_each(&(struct operation){parse_wanted, read_file, content_of}, &call, wanted);
+}
+
+/* --- take_files --- */
+
+enum { UNTOUCHED, TAKEN, MOVED };
+
+static int parse_removed(PyObject *arguments, struct item *file) {
+    PyObject *signed_as, *version, *record;
+    Py_ssize_t size;
+    char *signature;
+    file->ours = -1;
+    if (!is_tuple(arguments) ||
+        !PyArg_ParseTuple(arguments, "O&OO&pOO", child_name, &file->name, &signed_as, child_name, &file->new_name,
+                          &file->exchange, &version, &record) ||
+        PyBytes_AsStringAndSize(signed_as, &signature, &size))
+        return 0;
+    file->signature = signature;
+    return size == SIGNATURE_SIZE || value_error("no signature") != NULL;
+}
+
+static int parse_kept(PyObject *arguments, struct item *file) {
+    return parse_removed(arguments, file) && child_name(PyTuple_GetItem(arguments, 4), &file->version) &&
+           child_name(PyTuple_GetItem(arguments, 5), &file->record);
+}
+
+static int has_signature(const struct item *file, int with_ctime) {
+    uint8_t found[SIGNATURE_SIZE];
+    put_signature(found, &file->status);
+    if (!with_ctime) memcpy(found + CTIME_AT, file->signature + CTIME_AT, CTIME_END - CTIME_AT);
+    return S_ISREG(file->status.st_mode) && file->status.st_nlink == 1 && !memcmp(found, file->signature, sizeof found);
+}
+
+/* By O_PATH first: the name may have become a device, and opening one has effects. */
+static int open_checked(const struct call *call, struct item *file) {
+    int held = open_beneath(call->directory, file->name, HOLD), fd = -1;
+    if (held < 0) return -1;
+    char path[32];
+    snprintf(path, sizeof path, "/proc/self/fd/%d", held);
+    if (!fstat(held, &file->status) && has_signature(file, 1) && file->status.st_blocks <= call->max_blocks)
+        fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+    close(held);
+    return fd;
+}
+
+static int move_out(const struct call *call, struct item *file) {
+    if (!file->exchange) return rename_file(call, file);
+    struct stat ours;
+    return (file->ours = open_beneath(call->target, file->new_name, HOLD)) >= 0 && !fstat(file->ours, &ours) &&
+           ours.st_nlink == 1 && !renameat2(call->target, file->new_name, call->directory, file->name, RENAME_EXCHANGE);
+}
+
+static int keep_file(const struct call *call, const struct item *file) {
+    if (mkdirat(call->versions, file->name, 0700) && errno != EEXIST) return 0;
+    int place = open_beneath(call->versions, file->name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC), done = 0;
+    if (place < 0) return 0;
+    struct stat status;
+    if (!fstat(place, &status) && status.st_uid == geteuid() && !(status.st_mode & 077) &&
+        !linkat(call->records, call->source, call->records, file->record, 0)) {
+        done = !renameat2(call->target, file->new_name, place, file->version, RENAME_NOREPLACE);
+        if (!done) unlinkat(call->records, file->record, 0);
+    }
+    close(place);
+    return done;
+}
+
+static int take_file(const struct call *call, struct item *file) {
+    int fd = *call->stopped ? -1 : open_checked(call, file);
+    if (fd < 0) return UNTOUCHED;
+    dev_t device = file->status.st_dev;
+    int moved = gets_lease(fd) && move_out(call, file);
+    /* The lease is first: after it, nobody can write the file. */
+    int done = moved && gets_lease(fd) && !fstatat(call->target, file->new_name, &file->status, AT_SYMLINK_NOFOLLOW) &&
+               file->status.st_dev == device && has_signature(file, 0);
+    close(fd);
+    done = done && (call->versions < 0 ? !unlinkat(call->target, file->new_name, 0) : keep_file(call, file));
+    if ((*call->stopped = moved && !done)) return MOVED;
+    if (file->ours >= 0) close(file->ours);
+    file->ours = -1;
+    return done ? TAKEN : UNTOUCHED;
+}
+
+static PyObject *taken(const struct item *file) {
+    return Py_BuildValue("iL", file->done, file->done == TAKEN ? (long long)file->status.st_blocks : file->ours);
+}
+
+PyObject *take_files(PyObject *Py_UNUSED(module), PyObject *args) {
+    struct call call = {.stopped = &(int){0}};
+    PyObject *areas, *source, *files;
+    if (!PyArg_ParseTuple(args, "iiOO", &call.directory, &call.target, &areas, &files) || !is_tuple(areas) ||
+        !PyArg_ParseTuple(areas, "iiOL", &call.versions, &call.records, &source, &call.max_blocks) ||
+        (call.versions >= 0 && !child_name(source, &call.source)))
+        return NULL;
+    return for_each(&(struct operation){call.versions < 0 ? parse_removed : parse_kept, take_file, taken}, &call, files);
 }

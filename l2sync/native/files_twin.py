@@ -34,7 +34,7 @@ _BLOCK = 4096
 _ZEROS = bytes(_BLOCK)
 _NO_OWNER = 0xFFFFFFFF
 _CREATE = os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
-_RENAME_NOREPLACE = 1
+RENAME_NOREPLACE, RENAME_EXCHANGE = 1, 2
 _OPENAT2 = 437
 _RESOLVE_NO_XDEV, _RESOLVE_NO_SYMLINKS, _RESOLVE_BENEATH = 0x01, 0x04, 0x08
 _SIGNATURE = struct.Struct(">QQqIqIIII")
@@ -43,7 +43,8 @@ _SECOND = 1_000_000_000
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
-def _check_name(name: bytes) -> None:
+def check_name(name: bytes) -> None:
+    """Raise ValueError unless this is the name of a directory's child."""
     if name in (b"", b".", b"..") or ord("/") in name or 0 in name:
         raise ValueError("no name of a directory's child")
 
@@ -54,7 +55,7 @@ def write_files(directory: int, files: Sequence[NewFile]) -> list[int | None]:
     Returns each file's inode; None if its name is taken, or if it failed and was removed again.
     """
     for name, mode, uid, gid, mtime_ns, _ in files:
-        _check_name(name)
+        check_name(name)
         if not (0 <= mode <= 0o777 and 0 <= uid < _NO_OWNER and 0 <= gid < _NO_OWNER and mtime_ns >= 0):
             raise ValueError("an attribute beyond its bounds")
     return [_write_file(directory, *file) for file in files]
@@ -115,9 +116,14 @@ def rename_files(source: int, target: int, names: Sequence[tuple[bytes, bytes]])
     Nothing is ever replaced.
     """
     for old, new in names:
-        _check_name(old)
-        _check_name(new)
-    return [_libc.renameat2(source, old, target, new, _RENAME_NOREPLACE) == 0 for old, new in names]
+        check_name(old)
+        check_name(new)
+    return [rename(source, old, target, new, RENAME_NOREPLACE) for old, new in names]
+
+
+def rename(source: int, old: bytes, target: int, new: bytes, flags: int) -> bool:
+    """Whether renameat2(2) has succeeded."""
+    return bool(_libc.renameat2(source, old, target, new, flags) == 0)
 
 
 def read_signatures(directory: int, names: Sequence[bytes]) -> list[bytes]:
@@ -126,27 +132,43 @@ def read_signatures(directory: int, names: Sequence[bytes]) -> list[bytes]:
     No symbolic link is followed, and no file system is asked that is mounted at a name.
     """
     for name in names:
-        _check_name(name)
+        check_name(name)
     return [_read_signature(directory, name, crossing=False) for name in names]
 
 
 def lstat_signatures(directory: int, names: Sequence[bytes]) -> list[bytes]:
     """As `read_signatures`, with one system call for each name instead of three. It asks mounted file systems."""
     for name in names:
-        _check_name(name)
+        check_name(name)
     return [_read_signature(directory, name, crossing=True) for name in names]
 
 
-def _open_beneath(directory: int, name: bytes, flags: int) -> int:
+def are_missing(directory: int, names: Sequence[bytes]) -> list[bool]:
+    """For each name, whether a directory has no such child (ENOENT). No file system is asked that is mounted there."""
+    for name in names:
+        check_name(name)
+    return [_is_missing(directory, name) for name in names]
+
+
+def _is_missing(directory: int, name: bytes) -> bool:
+    try:
+        os.close(open_beneath(directory, name, os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC))
+    except OSError as error:
+        return error.errno == errno.ENOENT
+    return False
+
+
+def open_beneath(directory: int, name: bytes, flags: int) -> int:
+    """Open a child that is no symbolic link and no mount point. Raises OSError."""
     how = struct.pack("=QQQ", flags, 0, _RESOLVE_NO_XDEV | _RESOLVE_NO_SYMLINKS | _RESOLVE_BENEATH)
     fd: int = _libc.syscall(_OPENAT2, directory, name, how, len(how))
     if fd < 0:
-        raise OSError
+        raise OSError(code := ctypes.get_errno(), os.strerror(code))
     return fd
 
 
 def _stat_beneath(directory: int, name: bytes) -> os.stat_result:
-    fd = _open_beneath(directory, name, os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC)
+    fd = open_beneath(directory, name, os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC)
     try:
         return os.fstat(fd)
     finally:
@@ -158,10 +180,11 @@ def _read_signature(directory: int, name: bytes, crossing: bool) -> bytes:
         status = os.lstat(name, dir_fd=directory) if crossing else _stat_beneath(directory, name)
     except OSError:
         return b""
-    return _signature(status)
+    return signature(status)
 
 
-def _signature(status: os.stat_result) -> bytes:
+def signature(status: os.stat_result) -> bytes:
+    """See store/fs/stat."""
     identity = (0, 0) if stat.S_ISDIR(status.st_mode) else (status.st_ino, status.st_size)
     times = (*divmod(status.st_mtime_ns, _SECOND), *divmod(status.st_ctime_ns, _SECOND))
     return _SIGNATURE.pack(*identity, *times, status.st_mode, status.st_uid, status.st_gid)
@@ -197,7 +220,7 @@ def scan_files(
     One whose mtime is ``recent_ns`` or later is read only if ``leases`` is set, and a lease shows no writer.
     """
     for name in names:
-        _check_name(name)
+        check_name(name)
     found = list[ScannedFile | None]()
     for name in names:
         try:
@@ -213,23 +236,28 @@ def scan_files(
 
 
 def _scan_file(directory: int, name: bytes, status: os.stat_result, lease: bool, label: bytes) -> ScannedFile | None:
-    fd, signed, size = _open_beneath(directory, name, _READ | os.O_NOATIME), _signature(status), status.st_size
+    fd, signed, size = open_beneath(directory, name, _READ | os.O_NOATIME), signature(status), status.st_size
     try:
-        if (opened := os.fstat(fd)).st_dev != status.st_dev or _signature(opened) != signed:
+        if (opened := os.fstat(fd)).st_dev != status.st_dev or signature(opened) != signed:
             return None
         if lease:
-            fcntl.fcntl(fd, fcntl.F_SETSIG, signal.SIGURG)
-            fcntl.fcntl(fd, fcntl.F_SETLEASE, fcntl.F_RDLCK)
-            fcntl.fcntl(fd, fcntl.F_SETLEASE, fcntl.F_UNLCK)
+            take_lease(fd)
         if _xattr_names(fd) not in ([], [os.fsdecode(label)]):
             return None
         content = os.pread(fd, size, 0) if size else b""
-        if len(content) != size or _signature(os.fstat(fd)) != signed:
+        if len(content) != size or signature(os.fstat(fd)) != signed:
             return None
     finally:
         os.close(fd)
     mode, chunks = stat.S_IMODE(status.st_mode), _chunk_record(content) if size else b""
     return signed, mode, status.st_uid, status.st_gid, status.st_mtime_ns, size, chunks, content
+
+
+def take_lease(fd: int) -> None:
+    """Take a read lease, and release it: see store/fs/leases. Raises OSError."""
+    fcntl.fcntl(fd, fcntl.F_SETSIG, signal.SIGURG)
+    fcntl.fcntl(fd, fcntl.F_SETLEASE, fcntl.F_RDLCK)
+    fcntl.fcntl(fd, fcntl.F_SETLEASE, fcntl.F_UNLCK)
 
 
 def _xattr_names(fd: int) -> list[str]:
@@ -248,7 +276,7 @@ def _chunk_record(content: bytes) -> bytes:
 def read_files(directory: int, wanted: Sequence[tuple[bytes, bytes]]) -> list[bytes | None]:
     """Read the start of files, each given by its name and the record of a small chunk. None where that is not it."""
     for name, chunk in wanted:
-        _check_name(name)
+        check_name(name)
         if len(chunk) != len(_chunk_record(b"")) or int.from_bytes(chunk[-4:], "big") > MAX_SMALL_FILE:
             raise ValueError("no record of a small chunk")
     return [_read_file(directory, name, chunk) for name, chunk in wanted]

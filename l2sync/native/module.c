@@ -14,6 +14,8 @@ static PyMethodDef methods[] = {
     {"read_directory", read_directory, METH_VARARGS, NULL},
     {"scan_files", scan_files, METH_VARARGS, NULL},
     {"read_files", read_files, METH_VARARGS, NULL},
+    {"are_missing", are_missing, METH_VARARGS, NULL},
+    {"take_files", take_files, METH_VARARGS, NULL},
     {"hash_each", hash_each, METH_O, NULL},
     {"inspect_entries", inspect_entries, METH_O, NULL},
     {"highest_counters", highest_counters, METH_O, NULL},

@@ -20,6 +20,7 @@ from .entries_twin import highest_counters as highest_counters
 from .entries_twin import inspect_entries as inspect_entries
 from .entries_twin import join_versions as join_versions
 from .entries_twin import make_records as make_records
+from .files_twin import are_missing as are_missing
 from .files_twin import lstat_signatures as lstat_signatures
 from .files_twin import read_directory as read_directory
 from .files_twin import read_files as read_files
@@ -28,6 +29,7 @@ from .files_twin import rename_files as rename_files
 from .files_twin import scan_files as scan_files
 from .files_twin import write_files as write_files
 from .frame_run import HEADER_SIZE, LENGTH, SERIAL_AT, Buffer
+from .take_twin import take_files as take_files
 
 _KEY_SIZE, _PREFIX_SIZE, _TAG_SIZE, _ETHERNET_HEADER = 32, 9, 16, 14
 _NONCE_AT, _SOURCE_AT = 21, 6

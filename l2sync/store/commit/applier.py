@@ -49,6 +49,7 @@ from .hidden_directories import HiddenDirectories
 from .job import Job
 from .link_plan import LinkPlan
 from .new_files import NewFiles, signatures_of
+from .old_files import OldFiles
 from .outcomes import CommitResult, Outcomes
 from .outdated_files import OutdatedFiles
 from .precondition import Precondition, PreconditionCheck
@@ -193,7 +194,8 @@ class Applier:
         self._place_all([job for job in early if not self._links.follows(job) and not job.entry.deleted])
         # Hard links come before deletions, so that a renamed link is never missing under both names.
         self.outcomes.each(following, self._follow)
-        self.outcomes.each((job for job in reversed(early) if job.entry.deleted), self._remove)
+        deletions = [job for job in reversed(early) if job.entry.deleted]
+        self.outcomes.each(self._take_old_files(deletions, self._remove), self._remove)
         if self._hidden.top_of:
             self._written.sync()  # else a power failure could leave a revealed directory half filled
         for job in ordered:
@@ -210,9 +212,17 @@ class Applier:
         """Put these jobs' targets in place, and the new files that need no job."""
         taken = self._new_files.place(self._written.enter)
         self._jobs.update((job.path, job) for job in taken)
-        if left := taken + jobs:
+        if left := taken + self._take_old_files(jobs, self.place):
             with contextlib.closing(self._forwarding.ahead_of(left)) as ready:
                 self.outcomes.each(ready, self.place)
+
+    def _take_old_files(self, jobs: list[Job], step: Callable[[Job], object]) -> list[Job]:
+        """Do those jobs together that replace or delete small files. Returns the others, which ``step`` has to do."""
+        if len(jobs) < 2 or self._order.needed:
+            return jobs
+        usual = [job for job in jobs if job.path not in self._reported]
+        done = OldFiles(self._batch, self.outcomes, self._keeping, self._written.enter, self._is_kept).take(usual, step)
+        return [job for job in jobs if job.path not in done]
 
     # --- beginning --------------------------------------------------------------------------------
 
@@ -473,11 +483,15 @@ class Applier:
                 raise InUse(below)
             raise Unsynced(f"it is not opened to more users until {display_path(below)} in it is updated")
 
-    def _keep(self, job: Job) -> Keep | None:
+    def _is_kept(self, job: Job) -> bool:
+        """Whether what a job replaces becomes a kept version."""
         if self._keeping is None or (job.before is not None and job.entry.same_content(job.before)):
-            return None  # only attributes change, so no content is lost
+            return False  # only attributes change, so no content is lost
         is_undone = job.before is not None and not job.before.version.dots  # by `restore`: no other host has it
-        if self._keeping.deletions_only and not (job.entry.deleted or is_undone):
+        return not self._keeping.deletions_only or job.entry.deleted or is_undone
+
+    def _keep(self, job: Job) -> Keep | None:
+        if self._keeping is None or not self._is_kept(job):
             return None
         return self._keeping.of(job.path, job.entry.host, job.row)
 

@@ -25,6 +25,7 @@ from l2sync.store.fs.chunker import READ
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.openat import DIRECTORY
 from l2sync.store.fs.sparse import write_all
+from l2sync.store.fs.stat import owner_of
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.index.index import Index, Row
 from l2sync.store.private_area import RECORD_AREA
@@ -79,7 +80,11 @@ class RecordBuilder:
         indexed = indexed_access(row) if row is not None and row.kind is Kind.FILE else None
         if indexed is not None and indexed.acl:  # the kept version may lack the list
             return record + _pack(indexed)
-        return record + _pack(Access(stat.S_IMODE(status.st_mode), status.st_uid, status.st_gid))
+        return self.of_plain_file(parent(path), owner_of(status))
+
+    def of_plain_file(self, directory: TreePath, owner: tuple[int, int, int]) -> bytes:
+        """The record of a regular file with this mode, user and group, and without an access control list."""
+        return self.of_directory(directory) + _pack(Access(*owner))
 
     def _access(self, path: TreePath) -> Access:
         row = self._index.row(path)
@@ -93,17 +98,17 @@ class RecordWriter:
     """Writes the records of one tree. ``area`` is always a descriptor of `RECORD_AREA`."""
 
     def __init__(self) -> None:
-        self._shared = BoundedDict[bytes, bytes](_MAX_SHARED)
+        self.shared = BoundedDict[bytes, bytes](_MAX_SHARED)
         """By content: the name of the newest file that has it."""
 
     def write(self, record: bytes, child: bytes, area: int) -> bool:
         """Store a record. Returns whether it is a new file, not yet durable. Raises FileExistsError, OSError."""
-        source = self._shared.pop(record, None)
+        source = self.shared.pop(record, None)
         linked = source is not None and _link(source, child, area)
         if not linked:
             with opened(os.open(child, _CREATE, 0o600, dir_fd=area)) as fd:
                 write_all(fd, record, 0)
-        self._shared[record] = child
+        self.shared[record] = child
         return not linked
 
 

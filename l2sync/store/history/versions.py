@@ -20,6 +20,7 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from functools import lru_cache, partial
+from typing import NamedTuple
 
 from l2sync.modtree import (
     PRIVATE,
@@ -34,6 +35,7 @@ from l2sync.modtree import (
     parent,
     tree_path,
 )
+from l2sync.native.take_twin import NO_AREAS, Areas
 from l2sync.store.fs.chunker import READ, Unsettled, hash_file
 from l2sync.store.fs.copy import Copy
 from l2sync.store.fs.descriptor import opened
@@ -41,7 +43,7 @@ from l2sync.store.fs.file_handle import keep_private
 from l2sync.store.fs.fsync import sync_directories
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import DIRECTORY, RENAME_NOREPLACE, CrossDevice, rename_beneath, sync_file_system
-from l2sync.store.fs.stat import kind_of, signature, without_ctime
+from l2sync.store.fs.stat import kind_of, signature, signed_mtime, signed_owner, signed_size, without_ctime
 from l2sync.store.fs.statx import refresh_status
 from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.index.index import Index, Row
@@ -183,6 +185,16 @@ class Versions:
             keeping.sync()
 
 
+class KeepPlan(NamedTuple):
+    """The arguments with which `take_files` keeps some files: ``areas``, and the ``names`` of versions and records."""
+
+    areas: Areas
+    names: list[tuple[bytes, bytes]]
+    record: bytes
+    files: list[tuple[TreePath, str, bytes]]
+    now: int
+
+
 class Keeping:
     """Keeps the files that one commit replaces. `sync` must run before the index records the commit."""
 
@@ -280,6 +292,40 @@ class Keeping:
             Copy(_COPY, area, durable=not brief, lossy=True).make(child, directory)
             rename_beneath(_COPY, area, kept.id, place, RENAME_NOREPLACE)
         os.unlink(child, dir_fd=directory)
+
+    def record_of(self, directory: TreePath, signed: bytes) -> bytes:
+        """The record of a file in this directory with this signature and no access control list. Raises OSError."""
+        owner = signed_owner(signed)
+        assert owner is not None, "the signature is not empty"
+        return self._builder.of_plain_file(directory, owner)
+
+    def has_record(self, record: bytes) -> bool:
+        """Whether a file has this record, so that those of further versions can be links."""
+        return record in self._versions.records.shared
+
+    def plan(self, directory: TreePath, record: bytes, files: list[tuple[TreePath, str, bytes]]) -> KeepPlan:
+        """Prepare that `take_files` keeps files of one directory, each given by path, author and signature.
+
+        All have this record, for which `has_record` holds. Raises OSError.
+        """
+        place, now = TreePath(AREA + b"/" + directory if directory else AREA), time.time_ns()
+        source, max_blocks = self._versions.records.shared[record], (self._versions.most - _EACH) // 512
+        areas = self._directory(place), self._directory(_RECORD_AREA), source, min(max_blocks, NO_AREAS[3])
+        ids = {author: _id(now, author) for author in {author for _, author, _ in files}}
+        names = [
+            (ids[author], record_name(TreePath(b"/".join((AREA, path, ids[author]))))) for path, author, _ in files
+        ]
+        self._touched.update((place, _RECORD_AREA))
+        return KeepPlan(areas, names, record, files, now)
+
+    def note_kept(self, plan: KeepPlan, blocks: list[int | None]) -> None:
+        """Add the versions that were kept by a plan. ``blocks``: those of each file; None if it was not kept."""
+        for (path, _, signed), (version, child), count in zip(plan.files, plan.names, blocks, strict=True):
+            if count is not None:
+                size, mtime_ns, cost = signed_size(signed), signed_mtime(signed) or 0, count * 512 + _EACH
+                self._versions.note(Kept(path, version, Kind.FILE, size, mtime_ns, plan.now, cost + len(plan.record)))
+                self._versions.records.shared[plan.record] = child
+                self._touched.add(TreePath(AREA + b"/" + path))
 
     def too_large(self, status: os.stat_result) -> bool:
         """Whether the file is larger than all versions together may be."""

@@ -244,6 +244,12 @@ class Index(Database):
         found = self._db.execute("SELECT path FROM entry WHERE kind<>0 AND path>? AND path<?", _span(under))
         return [TreePath(path) for (path,) in found]
 
+    def with_alive_below(self, paths: Iterable[TreePath]) -> set[TreePath]:
+        """Those of the paths below which any path exists. None of them may be the root."""
+        below = "entry.path>CAST(wanted_path.path||'/' AS BLOB) AND entry.path<CAST(wanted_path.path||'0' AS BLOB)"
+        query = f"SELECT path FROM wanted_path WHERE EXISTS(SELECT 1 FROM entry WHERE {below} AND kind<>0)"
+        return {TreePath(path) for (path,) in self._joined(query, paths)}
+
     def alive_with(self, part: bytes) -> list[TreePath]:
         """Every existing path that contains these bytes."""
         found = self._db.execute("SELECT path FROM entry WHERE instr(path, ?) AND kind<>0", (part,))

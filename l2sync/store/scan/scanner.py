@@ -7,7 +7,7 @@ import os
 import stat
 from collections.abc import Callable, Container, Iterable, Iterator
 from contextlib import suppress
-from itertools import islice
+from itertools import compress, islice
 from typing import NamedTuple
 
 from l2sync.modtree import (
@@ -20,7 +20,7 @@ from l2sync.modtree import (
     parent,
 )
 from l2sync.native import lstat_signatures, read_signatures
-from l2sync.native.batch_loops import by_directory
+from l2sync.native.batch_loops import are_missing, by_directory
 from l2sync.native.entries_twin import MAX_SMALL_FILE
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import Swapped
@@ -135,10 +135,11 @@ class Scanner:
         named = tops.difference([path for path, sig in self._known.items() if not signed_inode(sig)])
         for above, names in by_directory(filter(named.__contains__, ordered)):
             siblings.setdefault(TreePath(above), []).extend(filter(None, names))
+        unprobed, absent = dict(siblings), set[TreePath]()
         for at, path in enumerate(ordered):
             if at % _MOST_ROWS == 0:
                 self._ahead, self._rows = tops.intersection(ordered[at : at + _MOST_ROWS]), None
-            if self._covered(path):
+            if path in absent or self._covered(path):
                 continue
             if path not in self._visited:
                 if path not in tops:  # its directory was listed without it: it is gone, or the directory is
@@ -148,6 +149,9 @@ class Scanner:
                     with suppress(OSError):  # each of them meets the same error, and reports it
                         files = [(name, False) for name in names]
                         self._compare_files(above, directories.get(above), files, read_signatures)
+                if path in self._emptied and above in self._directories and len(unprobed.get(above, ())) >= _MANY:
+                    with suppress(OSError):
+                        absent |= self._vanished_files(above, directories.get(above), unprobed.pop(above))
             elif self._is_unlisted(path):
                 self._look_into(path, path in self._known, self._directories[path])
         self._search_opened()
@@ -259,6 +263,18 @@ class Scanner:
         if top in self._known:
             self._missing(top)
         self._gone_below(top)
+
+    def _vanished_files(self, path: TreePath, fd: int, names: list[bytes]) -> set[TreePath]:
+        """As `_vanished`, for those children of a scanned directory that are missing, and had nothing below them.
+
+        Returns their paths. The index has none of these children as a directory.
+        """
+        files = self._listing.ordinary_files(path, [(name, False) for name in names])
+        absent = set(compress(files, are_missing(fd, list(files.values())))) - self._visited
+        absent -= self._index.with_alive_below(absent)
+        for child in absent & self._known.keys():
+            self._missing(child)
+        return absent
 
     def _gone_below(self, path: TreePath) -> None:
         if path in self._emptied:  # thousands of short-lived files may be reported for one directory that is gone

@@ -165,7 +165,7 @@ def _replace(
             _check_moved(staged, area, expected)
             dispose(staged, area, expected, keep, freeing)
         except (OSError, Raced):
-            _give_back(staged, area, child, directory, ours, keep)
+            _give_back(staged, area, child, directory, ours.fd, ours.status.st_nlink, keep)
             raise
     return True
 
@@ -218,6 +218,28 @@ def _take_into(
     return True
 
 
+def finish_taking(
+    spare: bytes, area: int, child: bytes, directory: int, signed: bytes, ours: int | None, keep: Keep | None
+) -> None:
+    """Go on as `put` or `take` would, with a file that `take_files` has only moved to the name ``spare``.
+
+    ``signed``: the signature that was checked. ``ours``: a descriptor of the file that it was exchanged with, if any.
+    Raises Raced, InUse, OSError.
+    """
+    try:
+        status = os.stat(spare, dir_fd=area, follow_symlinks=False)
+        if without_ctime(signature(status)) != without_ctime(signed):
+            raise Raced
+        _check_moved(spare, area, status)
+        dispose(spare, area, status, keep)
+    except (OSError, Raced):
+        if ours is None:
+            put_back(spare, area, child, directory)
+        else:
+            _give_back(spare, area, child, directory, ours, 1, keep)
+        raise
+
+
 def set_aside(child: bytes, directory: int, spare: bytes, area: int, expected: os.stat_result) -> None:
     """Move a file or link that was checked as ``expected`` to the name ``spare``. `put_back` or `dispose` ends that.
 
@@ -252,14 +274,18 @@ def put_back(spare: bytes, area: int, child: bytes, directory: int) -> None:
         _put_beside(spare, area, child, directory)
 
 
-def _give_back(staged: bytes, area: int, child: bytes, directory: int, ours: FileHandle, keep: Keep | None) -> None:
+def _give_back(
+    staged: bytes, area: int, child: bytes, directory: int, ours: int, links: int, keep: Keep | None
+) -> None:
     """Undo an exchange. It is repeated while a user saves the file at the same moment, because the newest one must
     stand.
 
     At the end, ``area`` holds either our file or one that a user has replaced. Any other file lost its name by the
-    exchange, and becomes a conflict copy. Raises OSError.
+    exchange, and becomes a conflict copy. ``ours``: a descriptor of our file, which had so many ``links``.
+    Raises OSError.
     """
-    there = mine = ours.status.st_dev, ours.status.st_ino
+    status = os.fstat(ours)
+    there = mine = status.st_dev, status.st_ino
     try:
         for _ in range(_MOST_TIMES):
             given = _inode(staged, area)
@@ -276,7 +302,7 @@ def _give_back(staged: bytes, area: int, child: bytes, directory: int, ours: Fil
         return
     if found == mine:
         return
-    if os.fstat(ours.fd).st_nlink >= ours.status.st_nlink:  # our file was moved away, so nothing replaced the other one
+    if os.fstat(ours).st_nlink >= links:  # our file was moved away, so nothing replaced the other one
         _put_beside(staged, area, child, directory)
     elif keep is not None:
         keep(staged, area)
@@ -397,6 +423,11 @@ def diverting(divert: Divert, inodes: frozenset[tuple[int, int]]) -> Iterator[No
     finally:
         _divert.reset(token)
         _diverted.reset(inodes_token)
+
+
+def is_diverting() -> bool:
+    """Whether `dispose` has to ask a function first."""
+    return _divert.get() is not None
 
 
 def is_diverted(status: os.stat_result) -> bool:

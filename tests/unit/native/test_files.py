@@ -139,6 +139,7 @@ def test_a_name_that_is_no_child_is_refused_before_anything_is_done(native, dire
         lambda: native.rename_files(directory, directory, [(b"old", name)]),
         lambda: native.read_signatures(directory, [name]),
         lambda: native.lstat_signatures(directory, [name]),
+        lambda: native.are_missing(directory, [name]),
     ):
         with pytest.raises(ValueError):
             call()
@@ -154,6 +155,13 @@ def test_attributes_beyond_their_bounds_are_refused(native, directory, tmp_path,
         native.write_files(directory, [new_file(b"good", content), new_file(b"bad", content, **wrong)])
     assert not os.listdir(tmp_path)
     content.clear()  # raises BufferError if the buffer is still held
+
+
+def test_only_a_name_that_does_not_exist_is_missing(native, directory, tmp_path):
+    (tmp_path / "file").touch()
+    (tmp_path / "link").symlink_to("nowhere")
+    assert native.are_missing(directory, [b"file", b"link", b"none", b"n" * 256]) == [False, False, True, False]
+    assert native.are_missing(-1, [b"none"]) == [False]
 
 
 def test_a_closed_directory_fails_each_file(native):

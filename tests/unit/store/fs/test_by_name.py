@@ -16,7 +16,7 @@ ATTRIBUTES = {"chown", "fchown", "lchown", "chmod", "fchmod", "lchmod", "utime",
 NAMES = {
     "rename", "renames", "replace", "link", "symlink", "mkdir", "makedirs", "mknod", "mkfifo", "unlink", "remove",
     "rmdir", "removedirs", "rename_beneath", "renameat2", "rmtree", "move", "copy", "copy2", "copyfile", "copytree",
-    "rename_files", "write_files", "copymode", "copystat", "symlink_to", "hardlink_to", "touch",
+    "rename_files", "take_files", "write_files", "copymode", "copystat", "symlink_to", "hardlink_to", "touch",
 }  # fmt: skip
 OWNERS = ("os", "shutil", "libc")
 """Calls of these, and of bare names, are watched; of what can be no string and no structure, all calls are."""
@@ -37,6 +37,7 @@ NAMES_IN = {
     "transit": {"mkdir", "rmdir", "unlink", "rmtree", "rename_beneath"},  # a random name, judged when open; and in it
     "copy": {"mkdir", "mknod", "symlink", "unlink", "rmdir", "rmtree"},  # in our own area; removes what it has copied
     "new_files": {"rename_files"},  # from our own area, to free names only
+    "old_files": {"take_files"},  # as swap
     "expendable": {"rmdir"},  # in directories whose owner could remove it himself
     "directories": {"rmdir"},  # takes what is empty only
     "deferred_free": {"unlink"},  # what placing has judged, in our own area

@@ -1,0 +1,118 @@
+"""The Python twin of `take_files` in files.c: the system calls that take many old files out of a directory."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import stat
+from collections.abc import Sequence
+from typing import TypeAlias
+
+from .files_twin import RENAME_EXCHANGE, RENAME_NOREPLACE, check_name, open_beneath, rename, signature, take_lease
+
+OldFile: TypeAlias = tuple[bytes, bytes, bytes, bool, bytes, bytes]
+"""Name, signature, name in the staging area, whether the two are exchanged, and the names of version and record."""
+Areas: TypeAlias = tuple[int, int, bytes, int]
+"""Where files are kept: the open directories for their versions and their records, the name of the record to link to,
+and the most blocks that a file may have."""
+
+NO_AREAS: Areas = (-1, -1, b"", (1 << 63) - 1)
+"""The files are removed, and the names of their versions and records are ignored."""
+UNTOUCHED, TAKEN, MOVED = range(3)
+_SIGNATURE_SIZE, _CTIME_AT, _CTIME_END = 52, 28, 40
+_HOLD = os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC
+_DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
+
+
+def take_files(directory: int, area: int, areas: Areas, files: Sequence[OldFile]) -> list[tuple[int, int]]:
+    """Move regular files with one name to the staging ``area``, check them again there, and keep or remove them.
+
+    A file is moved only if it has its signature and gets a lease. It is kept as ``NAME/VERSION``, after its record is
+    linked. The result for each file is one of these:
+
+    - `TAKEN`, and the number of its blocks.
+    - `UNTOUCHED`, and -1.
+    - `MOVED`: the second check or a later step has failed, and the caller must see to what is in the staging area. The
+      number is an O_PATH descriptor of the staged file that it was exchanged with, which the caller closes, or else
+      -1. All later files stay untouched.
+    """
+    if is_kept := areas[0] >= 0:
+        check_name(areas[2])
+    for name, signed, spare, _, version, record in files:
+        for one in (name, spare, version, record) if is_kept else (name, spare):
+            check_name(one)
+        if len(signed) != _SIGNATURE_SIZE:
+            raise ValueError("no signature")
+    results = list[tuple[int, int]]()
+    for file in files:
+        results.append(_take_file(directory, area, areas, file))
+        if results[-1][0] == MOVED:
+            break
+    return results + [(UNTOUCHED, -1)] * (len(files) - len(results))
+
+
+def _take_file(directory: int, area: int, areas: Areas, file: OldFile) -> tuple[int, int]:
+    name, signed, spare, exchange, _, _ = file
+    state, ours = UNTOUCHED, -1
+    with contextlib.suppress(OSError):
+        fd, before = _open_checked(directory, name, signed, areas[3])
+        try:
+            take_lease(fd)
+            if exchange:
+                ours = open_beneath(area, spare, _HOLD)
+                _require(os.fstat(ours).st_nlink == 1 and rename(area, spare, directory, name, RENAME_EXCHANGE))
+            else:
+                _require(rename(directory, name, area, spare, RENAME_NOREPLACE))
+            state = MOVED
+            take_lease(fd)  # first: after it, nobody can write the file
+            after = os.lstat(spare, dir_fd=area)
+        finally:
+            os.close(fd)
+        _require(after.st_dev == before.st_dev and after.st_nlink == 1 and _but_ctime(signature(after), signed))
+        if areas[0] < 0:
+            os.unlink(spare, dir_fd=area)
+        else:
+            _keep(area, areas, file)
+        state = TAKEN
+    if state == MOVED:
+        return MOVED, ours
+    if ours >= 0:
+        os.close(ours)
+    return state, after.st_blocks if state == TAKEN else -1
+
+
+def _require(condition: bool) -> None:
+    if not condition:
+        raise OSError
+
+
+def _but_ctime(one: bytes, other: bytes) -> bool:
+    return one[:_CTIME_AT] == other[:_CTIME_AT] and one[_CTIME_END:] == other[_CTIME_END:]
+
+
+def _open_checked(directory: int, name: bytes, signed: bytes, max_blocks: int) -> tuple[int, os.stat_result]:
+    """Open a file for reading. By O_PATH first: the name may have become a device, and opening one has effects."""
+    held = open_beneath(directory, name, _HOLD)
+    try:
+        status = os.fstat(held)
+        _require(stat.S_ISREG(status.st_mode) and status.st_nlink == 1 and status.st_blocks <= max_blocks)
+        _require(signature(status) == signed)
+        return os.open(b"/proc/self/fd/%d" % held, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC), status
+    finally:
+        os.close(held)
+
+
+def _keep(area: int, areas: Areas, file: OldFile) -> None:
+    (versions, records, source, _), (name, _, spare, _, version, record) = areas, file
+    with contextlib.suppress(FileExistsError):
+        os.mkdir(name, 0o700, dir_fd=versions)
+    place = open_beneath(versions, name, _DIRECTORY)
+    try:
+        status = os.fstat(place)
+        _require(status.st_uid == os.geteuid() and not status.st_mode & 0o077)
+        os.link(source, record, src_dir_fd=records, dst_dir_fd=records, follow_symlinks=False)
+        if not rename(area, spare, place, version, RENAME_NOREPLACE):
+            os.unlink(record, dir_fd=records)
+            raise OSError
+    finally:
+        os.close(place)

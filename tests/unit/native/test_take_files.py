@@ -1,0 +1,140 @@
+"""The loop that takes old files away: what each implementation does, and that both do the same."""
+
+import os
+import tempfile
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from l2sync.native import twin
+from l2sync.native.take_twin import MOVED, NO_AREAS, TAKEN, UNTOUCHED
+from l2sync.store.fs.stat import signature
+
+from .test_files import BAD_NAMES, opened
+
+PLACES = ("tree", "area", "versions", "records")
+
+
+class Site:
+    def __init__(self, root, stack):
+        self.root, self.stack = root, stack
+        for place in PLACES:
+            (root / place).mkdir(0o700)
+        self.tree, self.area, *kept = (stack.enter_context(opened(root / place)) for place in PLACES)
+        (root / "records/source").write_text("record")
+        self.areas = (*kept, b"source", 1000)
+
+    def add(self, name, exchange):
+        (self.root / "tree" / name).write_text("old")
+        if exchange:
+            (self.root / "area" / name).write_text("new")
+        child = name.encode()
+        return child, signature((self.root / "tree" / name).stat()), child, exchange, b"id", child
+
+    def contents(self):
+        return {str(one.relative_to(self.root)): one.read_text() for one in self.root.rglob("*") if one.is_file()}
+
+
+@contextmanager
+def new_site():
+    with tempfile.TemporaryDirectory() as root, ExitStack() as stack:
+        yield Site(Path(root), stack)
+
+
+def replace_by(make):
+    return lambda site, file: (file.unlink(), make(file))
+
+
+REFUSALS = {
+    "edited": lambda site, file: file.write_text("edited"),
+    "gone": lambda site, file: file.unlink(),
+    "linked": lambda site, file: os.link(file, site.root / f"link-{file.name}"),
+    "open": lambda site, file: site.stack.enter_context(file.open("a")),
+    "fifo": replace_by(os.mkfifo),
+    "symlink": replace_by(lambda file: file.symlink_to("../records/source")),
+    "directory": replace_by(os.mkdir),
+}
+STOPS = {
+    "exposed": lambda site, file: ((place := site.root / "versions" / file.name).mkdir(), place.chmod(0o750)),
+    "redirected": lambda site, file: (site.root / "versions" / file.name).symlink_to(site.root / "tree"),
+    "record taken": lambda site, file: (site.root / "records" / file.name).touch(),
+    "version taken": lambda site, file: (
+        (place := site.root / "versions" / file.name).mkdir(0o700),
+        (place / "id").touch(),
+    ),
+}
+
+
+@pytest.mark.parametrize("exchange", [False, True])
+@pytest.mark.parametrize("keeps", [False, True])
+def test_a_file_is_kept_or_removed(native, exchange, keeps):
+    with new_site() as site:
+        file, blocks = site.add("f", exchange), (site.root / "tree/f").stat().st_blocks
+        assert native.take_files(site.tree, site.area, site.areas if keeps else NO_AREAS, [file]) == [(TAKEN, blocks)]
+        wanted = {"records/source": "record"} | ({"tree/f": "new"} if exchange else {})
+        assert site.contents() == wanted | ({"versions/f/id": "old", "records/f": "record"} if keeps else {})
+
+
+@pytest.mark.parametrize("refusal", REFUSALS)
+def test_an_unusual_file_is_untouched_and_the_next_one_is_taken(native, refusal):
+    with new_site() as site:
+        files = [site.add("f", True), site.add("g", False)]
+        REFUSALS[refusal](site, site.root / "tree/f")
+        before = site.contents()
+        assert [state for state, _ in native.take_files(site.tree, site.area, NO_AREAS, files)] == [UNTOUCHED, TAKEN]
+        assert site.contents() | {"tree/g": "old"} == before
+
+
+def test_a_file_with_too_many_blocks_is_untouched(native):
+    with new_site() as site:
+        areas = (*site.areas[:3], -1)
+        assert native.take_files(site.tree, site.area, areas, [site.add("f", False)]) == [(UNTOUCHED, -1)]
+
+
+@pytest.mark.parametrize("stop", STOPS)
+def test_a_failure_after_the_move_ends_the_loop(native, stop):
+    with new_site() as site:
+        files = [site.add("f", True), site.add("g", True)]
+        STOPS[stop](site, site.root / "tree/f")
+        before = site.contents()
+        (state, ours), later = native.take_files(site.tree, site.area, site.areas, files)
+        site.stack.callback(os.close, ours)
+        assert (state, later) == (MOVED, (UNTOUCHED, -1))
+        assert os.path.samestat(os.fstat(ours), (site.root / "tree/f").stat())
+        assert site.contents() == before | {"tree/f": "new", "area/f": "old"}
+
+
+@settings(max_examples=30, deadline=None)
+@given(st.lists(st.tuples(st.booleans(), st.sampled_from([None, *REFUSALS, *STOPS])), max_size=5), st.booleans())
+def test_both_do_the_same_and_leak_no_descriptor(compiled, cases, keeps):
+    found = []
+    for native in (compiled, twin):
+        with new_site() as site:
+            files = [site.add(f"f{number}", exchange) for number, (exchange, _) in enumerate(cases)]
+            for number, (_, change) in enumerate(cases):
+                if change is not None:
+                    (REFUSALS | STOPS)[change](site, site.root / f"tree/f{number}")
+            descriptors = os.listdir("/proc/self/fd")
+            results = native.take_files(site.tree, site.area, site.areas if keeps else NO_AREAS, files)
+            for state, number in results:
+                if state == MOVED and number >= 0:
+                    os.close(number)
+            assert os.listdir("/proc/self/fd") == descriptors
+            found.append(([(state, number >= 0) for state, number in results], site.contents()))
+    assert found[0] == found[1]
+
+
+@pytest.mark.parametrize("name", BAD_NAMES)
+def test_a_bad_argument_is_refused_before_anything_is_done(native, name):
+    with new_site() as site:
+        good, other = site.add("f", False), site.add("g", False)
+        before = site.contents()
+        for at in (0, 1, 2, 4, 5):
+            with pytest.raises(ValueError):
+                native.take_files(site.tree, site.area, site.areas, [good, (*other[:at], name, *other[at + 1 :])])
+        with pytest.raises(ValueError):
+            native.take_files(site.tree, site.area, (*site.areas[:2], name, 1000), [good])
+        assert site.contents() == before

@@ -1,0 +1,132 @@
+"""Files that a commit replaces or deletes together end as they would one by one."""
+
+import errno
+import os
+
+import pytest
+
+from l2sync.base.in_use import IN_USE
+from l2sync.modtree import TreePath
+from l2sync.native import take_twin
+from l2sync.store.commit import old_files
+from l2sync.store.fs.tree_root import Beneath
+from l2sync.store.history import versions
+from l2sync.store.history.ancestor_records import read_record
+from tests.rig.replica import differences
+
+NAMES = [f"f{number}" for number in range(6)]
+VICTIM = TreePath(b"d/f3")
+CHANGES = {"edit": lambda file: file.write_text("new content"), "deletion": lambda file: file.unlink()}
+
+
+@pytest.fixture(params=CHANGES)
+def changed(replica, request):
+    a, b = replica("a"), replica("b", keep_versions_ns=10**15)
+    b.scan()
+    (a.root / "d").mkdir(0o750)
+    for name in NAMES:
+        (a.root / "d" / name).write_text(f"old {name}")
+    b.mirror(a)
+    for name in NAMES:
+        CHANGES[request.param](a.root / "d" / name)
+    return a, b
+
+
+def kept(replica):
+    return sorted(file.read_text() for file in (replica.root / ".l2sync/versions").rglob("*") if file.is_file())
+
+
+def around_the_move(monkeypatch, before=None, after=None):
+    """Let a user act just before and after the loop's first rename of the victim."""
+    real, left = take_twin.rename, [True]
+
+    def rename(source, old, target, new, flags):
+        acts = b"f3" in (old, new) and left and left.pop()
+        if acts and before:
+            before()
+        done = real(source, old, target, new, flags)
+        if acts and after:
+            after()
+        return done
+
+    monkeypatch.setattr(old_files, "take_files", take_twin.take_files)
+    monkeypatch.setattr(take_twin, "rename", rename)
+
+
+def test_each_is_kept_with_the_record_and_the_cost_of_a_single_one(changed, monkeypatch):
+    a, b = changed
+    noted, note, taken, take = [], versions.Versions.note, [], old_files.take_files
+    monkeypatch.setattr(versions.Versions, "note", lambda self, one: (noted.append(one), note(self, one)))
+    monkeypatch.setattr(old_files, "take_files", lambda *given: (taken.extend(found := take(*given)), found)[1])
+    result = b.mirror(a)
+    assert (result.failed, result.changed, differences(a, b), b.scan()) == ({}, [], [], [])
+    assert [state for state, _ in taken] == [take_twin.TAKEN] * (len(NAMES) - 1)
+    assert kept(b) == [f"old {name}" for name in NAMES]
+    beneath = Beneath(b.root)
+    (record,) = {tuple(read_record(beneath, one.place)) for one in noted}
+    assert [level.mode for level in record[1:]] == [
+        0o750,
+        (b.root / os.fsdecode(noted[0].place)).stat().st_mode & 0o777,
+    ]
+    on_disk = {(one.place, one.size, one.mtime_ns, one.kept_ns) for one in versions.kept_versions(beneath)}
+    assert on_disk == {(one.place, one.size, one.mtime_ns, one.kept_ns) for one in noted}
+    assert len({one.cost for one in noted}) == 1
+    beneath.close()
+
+
+def test_a_file_that_is_open_or_edited_stays_alone(changed):
+    a, b = changed
+    (b.root / "d/f2").write_text("a user's")
+    with (b.root / "d/f3").open("a"):
+        result = b.mirror(a)
+    assert (result.failed, result.changed) == ({VICTIM: IN_USE}, [b"d/f2"])
+    assert kept(b) == ["old f0", "old f1", "old f4", "old f5"]
+
+
+def test_a_file_that_is_opened_just_before_its_move_gets_its_name_back(changed, monkeypatch):
+    (a, b), writers = changed, []
+    around_the_move(monkeypatch, lambda: writers.append((b.root / "d/f3").open("a")))
+    assert b.mirror(a).failed == {VICTIM: IN_USE}
+    with writers[0] as writer:
+        assert os.path.samestat(os.fstat(writer.fileno()), (b.root / "d/f3").stat())
+    assert len(kept(b)) == len(NAMES) - 1
+
+
+def test_a_write_during_the_move_is_not_lost(changed, monkeypatch):
+    (a, b), writers = changed, []
+
+    def write():
+        with writers[0] as writer:
+            writer.write(" and more")
+
+    around_the_move(monkeypatch, lambda: writers.append((b.root / "d/f3").open("a")), write)
+    assert b.mirror(a).changed == [VICTIM]
+    assert (b.root / "d/f3").read_text() == "old f3 and more"
+
+
+@pytest.mark.parametrize("again", [False, True])
+def test_the_last_file_that_a_user_saves_during_the_move_stands(changed, monkeypatch, again):
+    a, b = changed
+
+    def save(text):
+        (b.root / "d/saved").write_text(text)
+        (b.root / "d/saved").rename(b.root / "d/f3")
+
+    around_the_move(monkeypatch, lambda: save("first"), (lambda: save("second")) if again else None)
+    assert b.mirror(a).changed == [VICTIM]
+    assert (b.root / "d/f3").read_text() == ("second" if again else "first")
+
+
+def test_a_file_that_cannot_be_kept_stays(changed, monkeypatch):
+    (a, b), mkdir = changed, os.mkdir
+
+    def failing(path, *more, **keywords):
+        if path == b"f3":
+            raise OSError(errno.EMLINK, os.strerror(errno.EMLINK))
+        mkdir(path, *more, **keywords)
+
+    monkeypatch.setattr(old_files, "take_files", take_twin.take_files)
+    monkeypatch.setattr(os, "mkdir", failing)
+    assert list(b.mirror(a).failed) == [VICTIM]
+    assert (b.root / "d/f3").read_text() == "old f3"
+    assert len(kept(b)) == len(NAMES) - 1
