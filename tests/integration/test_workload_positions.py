@@ -169,7 +169,6 @@ def test_a_reinstalled_host_waits_for_a_complete_copy(place: Path, who: str) -> 
 
 
 @pytest.mark.deep
-@pytest.mark.extended
 def test_a_reinstalled_replica_starts_once_it_has_synced_from_a_host_without_workloads(place: Path) -> None:
     with shop(place, third_copy=True) as here:
         here.open()
