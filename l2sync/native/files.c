@@ -22,7 +22,7 @@ struct item {
     long long mode, uid, gid, mtime_ns;
     int done, exchange, ours;
     struct stat status;
-    uint8_t *content, chunk[CHUNK_RECORD_SIZE];
+    uint8_t *content, chunk[CHUNK_RECORD_SIZE], our_signature[SIGNATURE_SIZE];
 };
 
 /* The arguments of a call that hold for all its files. Each function uses some of the fields. */
@@ -415,8 +415,9 @@ static int open_checked(const struct call *call, struct item *file) {
 static int move_out(const struct call *call, struct item *file) {
     if (!file->exchange) return rename_file(call, file);
     struct stat ours;
-    return (file->ours = open_beneath(call->target, file->new_name, HOLD)) >= 0 && !fstat(file->ours, &ours) &&
-           ours.st_nlink == 1 && !renameat2(call->target, file->new_name, call->directory, file->name, RENAME_EXCHANGE);
+    if ((file->ours = open_beneath(call->target, file->new_name, HOLD)) < 0 || fstat(file->ours, &ours)) return 0;
+    put_signature(file->our_signature, &ours);
+    return ours.st_nlink == 1 && !renameat2(call->target, file->new_name, call->directory, file->name, RENAME_EXCHANGE);
 }
 
 static int keep_file(const struct call *call, const struct item *file) {
@@ -450,7 +451,8 @@ static int take_file(const struct call *call, struct item *file) {
 }
 
 static PyObject *taken(const struct item *file) {
-    return Py_BuildValue("iL", file->done, file->done == TAKEN ? (long long)file->status.st_blocks : file->ours);
+    return Py_BuildValue("iLN", file->done, file->done == TAKEN ? (long long)file->status.st_blocks : file->ours,
+                         new_bytes(file->our_signature, file->ours < 0 ? 0 : SIGNATURE_SIZE));
 }
 
 PyObject *take_files(PyObject *Py_UNUSED(module), PyObject *args) {

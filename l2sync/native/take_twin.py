@@ -15,6 +15,7 @@ OldFile: TypeAlias = tuple[bytes, bytes, bytes, bool, bytes, bytes]
 Areas: TypeAlias = tuple[int, int, bytes, int]
 """Where files are kept: the open directories for their versions and their records, the name of the record to link to,
 and the most blocks that a file may have."""
+Result: TypeAlias = tuple[int, int, bytes]
 
 NO_AREAS: Areas = (-1, -1, b"", (1 << 63) - 1)
 """The files are removed, and the names of their versions and records are ignored."""
@@ -24,17 +25,17 @@ _HOLD = os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC
 _DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 
 
-def take_files(directory: int, area: int, areas: Areas, files: Sequence[OldFile]) -> list[tuple[int, int]]:
+def take_files(directory: int, area: int, areas: Areas, files: Sequence[OldFile]) -> list[Result]:
     """Move regular files with one name to the staging ``area``, check them again there, and keep or remove them.
 
     A file is moved only if it has its signature and gets a lease. It is kept as ``NAME/VERSION``, after its record is
     linked. The result for each file is one of these:
 
-    - `TAKEN`, and the number of its blocks.
-    - `UNTOUCHED`, and -1.
-    - `MOVED`: the second check or a later step has failed, and the caller must see to what is in the staging area. The
-      number is an O_PATH descriptor of the staged file that it was exchanged with, which the caller closes, or else
-      -1. All later files stay untouched.
+    - `TAKEN`, the number of its blocks, and no bytes.
+    - `UNTOUCHED`, -1, and no bytes.
+    - `MOVED`: the second check or a later step has failed, and the caller must see to what is in the staging area.
+      After an exchange, an O_PATH descriptor of the staged file follows, which the caller closes, and that file's
+      signature before the exchange; else -1 and no bytes. All later files stay untouched.
     """
     if is_kept := areas[0] >= 0:
         check_name(areas[2])
@@ -43,24 +44,25 @@ def take_files(directory: int, area: int, areas: Areas, files: Sequence[OldFile]
             check_name(one)
         if len(signed) != _SIGNATURE_SIZE:
             raise ValueError("no signature")
-    results = list[tuple[int, int]]()
+    results = list[Result]()
     for file in files:
         results.append(_take_file(directory, area, areas, file))
         if results[-1][0] == MOVED:
             break
-    return results + [(UNTOUCHED, -1)] * (len(files) - len(results))
+    return results + [(UNTOUCHED, -1, b"")] * (len(files) - len(results))
 
 
-def _take_file(directory: int, area: int, areas: Areas, file: OldFile) -> tuple[int, int]:
+def _take_file(directory: int, area: int, areas: Areas, file: OldFile) -> Result:
     name, signed, spare, exchange, _, _ = file
-    state, ours = UNTOUCHED, -1
+    state, ours, staged = UNTOUCHED, -1, b""
     with contextlib.suppress(OSError):
         fd, before = _open_checked(directory, name, signed, areas[3])
         try:
             take_lease(fd)
             if exchange:
                 ours = open_beneath(area, spare, _HOLD)
-                _require(os.fstat(ours).st_nlink == 1 and rename(area, spare, directory, name, RENAME_EXCHANGE))
+                staged = signature(status := os.fstat(ours))
+                _require(status.st_nlink == 1 and rename(area, spare, directory, name, RENAME_EXCHANGE))
             else:
                 _require(rename(directory, name, area, spare, RENAME_NOREPLACE))
             state = MOVED
@@ -75,10 +77,10 @@ def _take_file(directory: int, area: int, areas: Areas, file: OldFile) -> tuple[
             _keep(area, areas, file)
         state = TAKEN
     if state == MOVED:
-        return MOVED, ours
+        return MOVED, ours, staged
     if ours >= 0:
         os.close(ours)
-    return state, after.st_blocks if state == TAKEN else -1
+    return state, after.st_blocks if state == TAKEN else -1, b""
 
 
 def _require(condition: bool) -> None:

@@ -14,14 +14,14 @@ from typing import NamedTuple
 from l2sync.modtree import Kind, TreePath, has_copy_name, name, parent
 from l2sync.native.batch_loops import take_files
 from l2sync.native.entries_twin import MAX_SMALL_FILE
-from l2sync.native.take_twin import MOVED, NO_AREAS, TAKEN, OldFile
+from l2sync.native.take_twin import MOVED, NO_AREAS, TAKEN, UNTOUCHED, OldFile, Result
 from l2sync.store.fs import selinux
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.writers import current_test
 from l2sync.store.history.versions import Keeping
 from l2sync.store.staging.checked_directories import Checked
 from l2sync.store.staging.staging import StagedBatch
-from l2sync.store.staging.swap import finish_taking, is_diverting
+from l2sync.store.staging.swap import Exchanged, finish_taking, is_diverting
 
 from .job import Job
 from .outcomes import Outcomes
@@ -63,7 +63,7 @@ class OldFiles:
         runs: dict[_Run, list[Job]] = {}
         for job in jobs:
             if job.path in self._outcomes.jobs and _is_usual(job):
-                with contextlib.suppress(OSError):  # the job meets the same error, and reports it
+                with contextlib.suppress(Exception):  # the job meets the same error, and confines it (decision 52)
                     runs.setdefault(_Run(parent(job.path), self._record(job)), []).append(job)
         for run, some in runs.items():
             waiting = iter(some if len(some) > 1 else ())
@@ -88,7 +88,7 @@ class OldFiles:
         try:
             directory = self._enter(run.directory)
             plan = None if keeping is None else keeping.plan(run.directory, run.record, files)
-        except OSError:  # each job meets the same error, and reports it
+        except Exception:  # each job meets the same error, and confines it
             return
         names = [(b"", b"")] * len(jobs) if plan is None else plan.names
         old: list[OldFile] = [
@@ -96,22 +96,21 @@ class OldFiles:
             for job, kept in zip(jobs, names, strict=True)
         ]
         results = take_files(directory, self._batch.fd, NO_AREAS if plan is None else plan.areas, old)
+        if MOVED in (states := [state for state, _, _ in results]):  # first: a wrong file may have the path until then
+            at = states.index(MOVED)
+            self._outcomes.attempt(jobs[at], partial(self._finish, old[at], directory, results[at], keeping))
         if keeping is not None and plan is not None:
-            keeping.note_kept(plan, [blocks if state == TAKEN else None for state, blocks in results])
-        for job, file, (state, number) in zip(jobs, old, results, strict=True):
-            if state == TAKEN:
-                self._tried.add(job.path)
-                self._outcomes.ended.append(job)
-            elif state == MOVED:
-                self._tried.add(job.path)
-                self._outcomes.attempt(job, partial(self._finish, file, directory, number, keeping))
+            keeping.note_kept(plan, [blocks if state == TAKEN else None for state, blocks, _ in results])
+        self._tried.update([job.path for job, state in zip(jobs, states, strict=True) if state != UNTOUCHED])
+        self._outcomes.ended += [job for job, state in zip(jobs, states, strict=True) if state == TAKEN]
 
-    def _finish(self, file: OldFile, directory: Checked, ours: int, keeping: Keeping | None, job: Job) -> None:
+    def _finish(self, file: OldFile, directory: Checked, result: Result, keeping: Keeping | None, job: Job) -> None:
         """Go on with a file at which the loop has stopped. Raises OSError or Raced."""
-        child, signed, spare = file[:3]
-        with opened(ours) if ours >= 0 else contextlib.nullcontext() as held:
+        (child, signed, spare), (_, fd, staged) = file[:3], result
+        with opened(fd) if fd >= 0 else contextlib.nullcontext():
             keep = None if keeping is None else keeping.of(job.path, job.entry.host, job.row)
-            finish_taking(spare, self._batch.fd, child, directory, signed, held, keep)
+            ours = Exchanged(fd, 1, staged) if fd >= 0 else None
+            finish_taking(spare, self._batch.fd, child, directory, signed, ours, keep)
         self._outcomes.ended.append(job)
 
 

@@ -41,6 +41,7 @@ from l2sync.store.fs.copy import Copy
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.file_handle import keep_private
 from l2sync.store.fs.fsync import sync_directories
+from l2sync.store.fs.in_use import check_unused
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import DIRECTORY, RENAME_NOREPLACE, CrossDevice, rename_beneath, sync_file_system
 from l2sync.store.fs.stat import kind_of, signature, signed_mtime, signed_owner, signed_size, without_ctime
@@ -205,6 +206,8 @@ class Keeping:
         self._beneath = beneath
         self._directories = directories
         self._touched: set[TreePath] = set()
+        self._planned: set[TreePath] = set()
+        """Directories that `plan` has made or opened. They stay empty if no file is kept after all."""
 
     def of(self, path: TreePath, author: str, row: Row | None = None) -> Callable[[bytes, int], bool]:
         """A function that keeps the file of ``path``, which a version of ``author`` replaces. Raises OSError.
@@ -289,9 +292,14 @@ class Keeping:
             if brief and self._beneath.system(kept.path).nested:
                 raise  # a copy from another file system shares no blocks, and would delay the deletion
         with opened(self._beneath.home.open(STAGING, DIRECTORY)) as area:
-            Copy(_COPY, area, durable=not brief, lossy=True).make(child, directory)
+            status = (copy := Copy(_COPY, area, durable=not brief, lossy=True)).make(child, directory)
             rename_beneath(_COPY, area, kept.id, place, RENAME_NOREPLACE)
-        os.unlink(child, dir_fd=directory)
+        try:  # a file that no rename could take out of the tree may have been opened during the copy
+            check_unused(child, directory, status)
+            copy.remove_original(child, directory)
+        except OSError:
+            os.unlink(kept.id, dir_fd=place)
+            raise
 
     def record_of(self, directory: TreePath, signed: bytes) -> bytes:
         """The record of a file in this directory with this signature and no access control list. Raises OSError."""
@@ -316,6 +324,7 @@ class Keeping:
             (ids[author], record_name(TreePath(b"/".join((AREA, path, ids[author]))))) for path, author, _ in files
         ]
         self._touched.update((place, _RECORD_AREA))
+        self._planned.add(place)
         return KeepPlan(areas, names, record, files, now)
 
     def note_kept(self, plan: KeepPlan, blocks: list[int | None]) -> None:
@@ -347,6 +356,9 @@ class Keeping:
             sync_file_system(self._beneath.fd)
         self._touched.clear()
         self._new_records.clear()
+        while self._planned:
+            with contextlib.suppress(OSError):
+                _prune(self._planned.pop(), self._directories)
 
     def _directory(self, path: TreePath) -> int:
         missing = list[TreePath]()
@@ -486,9 +498,15 @@ def _remove(beneath: Beneath, kept: Kept) -> None:
         remove = os.rmdir if kept.kind is Kind.DIR else os.unlink
         remove(kept.id, dir_fd=directories.get(above))
         remove_records(beneath, [record_name(kept.place)])
-        while above != AREA:
-            os.rmdir(name(above), dir_fd=directories.get(parent(above)))
-            above = parent(above)
+        _prune(above, directories)
+
+
+def _prune(place: TreePath, directories: Directories) -> None:
+    """Remove a directory among the versions, and those above it. Raises OSError at the first that isn't empty."""
+    while place != AREA:
+        os.rmdir(name(place), dir_fd=directories.get(parent(place)))
+        directories.forget(place)
+        place = parent(place)
 
 
 def lying_aside(beneath: Beneath) -> list[tuple[System, bytes, bytes, bytes]]:

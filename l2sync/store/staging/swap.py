@@ -16,14 +16,15 @@ import os
 import stat
 from collections.abc import Callable, Iterator
 from contextvars import ContextVar
-from typing import TypeAlias
+from functools import partial
+from typing import NamedTuple, TypeAlias
 
 from l2sync.modtree import Entry, Kind, TreePath, conflict_path
 from l2sync.store.fs import selinux
 from l2sync.store.fs.copy import Copy
 from l2sync.store.fs.copy_area import rescue_as_copy
 from l2sync.store.fs.file_handle import FileHandle, same_thing
-from l2sync.store.fs.in_use import check_moved_unused, check_unused
+from l2sync.store.fs.in_use import check_moved_unused, check_unused, has_writer
 from l2sync.store.fs.openat import NO_RENAME_FLAGS, RENAME_EXCHANGE, RENAME_NOREPLACE, CrossDevice, rename_beneath
 from l2sync.store.fs.stat import signature, without_ctime
 from l2sync.store.fs.statx import refresh_status
@@ -53,6 +54,14 @@ _MOST_TIMES = 16
 
 class Raced(Exception):
     """The file at the path was not the one that was checked. It is back at its path."""
+
+
+class Exchanged(NamedTuple):
+    """A staged file that was exchanged with an old one: a descriptor, and its links and signature before that."""
+
+    fd: int
+    links: int
+    signature: bytes
 
 
 def put(
@@ -165,7 +174,9 @@ def _replace(
             _check_moved(staged, area, expected)
             dispose(staged, area, expected, keep, freeing)
         except (OSError, Raced):
-            _give_back(staged, area, child, directory, ours.fd, ours.status.st_nlink, keep)
+            _give_back(
+                staged, area, child, directory, Exchanged(ours.fd, ours.status.st_nlink, signature(ours.status)), keep
+            )
             raise
     return True
 
@@ -195,7 +206,18 @@ def take(
             if _take_into(child, directory, _SPARE, transit.fd, expected, keep, freeing):
                 return
     judge(child, directory, expected)
+    if keep is not None and not is_diverted(expected):
+        keep = partial(_keep_in_place, keep, expected)
     dispose(child, directory, expected, keep)
+
+
+def _keep_in_place(keep: Keep, expected: os.stat_result, child: bytes, directory: int) -> bool:
+    """Keep a file that still has its name. If it is to be removed instead, check it again: a copy may take long."""
+    if keep(child, directory):
+        return True
+    check_unused(child, directory, expected)
+    judge(child, directory, expected)
+    return False
 
 
 def _take_into(
@@ -219,12 +241,11 @@ def _take_into(
 
 
 def finish_taking(
-    spare: bytes, area: int, child: bytes, directory: int, signed: bytes, ours: int | None, keep: Keep | None
+    spare: bytes, area: int, child: bytes, directory: int, signed: bytes, ours: Exchanged | None, keep: Keep | None
 ) -> None:
     """Go on as `put` or `take` would, with a file that `take_files` has only moved to the name ``spare``.
 
-    ``signed``: the signature that was checked. ``ours``: a descriptor of the file that it was exchanged with, if any.
-    Raises Raced, InUse, OSError.
+    ``signed``: the signature that was checked. Raises Raced, InUse, OSError.
     """
     try:
         status = os.stat(spare, dir_fd=area, follow_symlinks=False)
@@ -236,7 +257,7 @@ def finish_taking(
         if ours is None:
             put_back(spare, area, child, directory)
         else:
-            _give_back(spare, area, child, directory, ours, 1, keep)
+            _give_back(spare, area, child, directory, ours, keep)
         raise
 
 
@@ -274,17 +295,15 @@ def put_back(spare: bytes, area: int, child: bytes, directory: int) -> None:
         _put_beside(spare, area, child, directory)
 
 
-def _give_back(
-    staged: bytes, area: int, child: bytes, directory: int, ours: int, links: int, keep: Keep | None
-) -> None:
+def _give_back(staged: bytes, area: int, child: bytes, directory: int, ours: Exchanged, keep: Keep | None) -> None:
     """Undo an exchange. It is repeated while a user saves the file at the same moment, because the newest one must
     stand.
 
     At the end, ``area`` holds either our file or one that a user has replaced. Any other file lost its name by the
-    exchange, and becomes a conflict copy. ``ours``: a descriptor of our file, which had so many ``links``.
+    exchange, and becomes a conflict copy. So does our file if a user has opened it while it had the name.
     Raises OSError.
     """
-    status = os.fstat(ours)
+    status = os.fstat(ours.fd)
     there = mine = status.st_dev, status.st_ino
     try:
         for _ in range(_MOST_TIMES):
@@ -301,11 +320,20 @@ def _give_back(
         put_back(staged, area, child, directory)
         return
     if found == mine:
-        return
-    if os.fstat(ours).st_nlink >= links:  # our file was moved away, so nothing replaced the other one
+        if stat.S_ISREG(status.st_mode) and ours.links == 1 and _was_used(staged, area, ours):
+            _put_beside(staged, area, child, directory)
+    elif os.fstat(ours.fd).st_nlink >= ours.links:  # our file was moved away, so nothing replaced the other one
         _put_beside(staged, area, child, directory)
     elif keep is not None:
         keep(staged, area)
+
+
+def _was_used(staged: bytes, area: int, ours: Exchanged) -> bool:
+    """Whether our file, back in the staging area, has a writer or was changed. True also if that can't be tested."""
+    try:
+        return has_writer(staged, area) or without_ctime(signature(os.fstat(ours.fd))) != without_ctime(ours.signature)
+    except OSError:
+        return True
 
 
 def _put_beside(aside: bytes, area: int, child: bytes, directory: int) -> None:

@@ -18,6 +18,7 @@ from l2sync.modtree import TreePath, conflict_path
 from l2sync.store import TreeOptions
 from l2sync.store.commit import hidden_directories
 from l2sync.store.fs import transit
+from l2sync.store.fs.copy import Copy
 from l2sync.store.staging import swap
 from tests.rig.file_systems import KINDS, mounted
 from tests.rig.replica import Replica, differences
@@ -149,6 +150,34 @@ def test_files_from_before_the_project_are_replaced_and_removed(site: Callable[.
     (s.here / "g").unlink()
     s.sync()
     assert kept(s.b) == {b"d/f": b"f", b"d/g": b"g"}
+
+
+@pytest.mark.parametrize("closes", [False, True])
+@pytest.mark.parametrize("option", ["keep_versions_ns", "keep_deleted_ns"])
+def test_a_file_that_is_opened_while_it_is_copied_to_the_versions_is_not_deleted(
+    site: Callable[..., Site], monkeypatch: pytest.MonkeyPatch, option: str, closes: bool
+) -> None:
+    s = site("xfs", **{option: DAY_NS})
+    (s.here / "f").write_text("old")
+    s.sync()
+    for path in (s.there, s.b.root / ".l2sync/staging", s.b.root / ".l2sync/versions"):
+        path.mkdir(0o700, exist_ok=True)
+        run("xfs_io", "-c", f"chproj {next(_numbers)}", "-c", "chattr +P", path)
+    (s.here / "f").unlink()
+    make, writers = Copy.make, []
+
+    def copied(*arguments):
+        status = make(*arguments)
+        writers.append((s.there / "f").open("a"))
+        writers[0].write(" and more")  # buffered until it is closed
+        if closes:
+            writers[0].close()
+        return status
+
+    monkeypatch.setattr(Copy, "make", copied)
+    s.b.mirror(s.a)
+    writers[0].close()
+    assert ((s.there / "f").read_text(), kept(s.b)) == ("old and more", {})
 
 
 @pytest.mark.parametrize("known", [True, False], ids=["known domain", "any other cause"])

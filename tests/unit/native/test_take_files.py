@@ -73,7 +73,8 @@ STOPS = {
 def test_a_file_is_kept_or_removed(native, exchange, keeps):
     with new_site() as site:
         file, blocks = site.add("f", exchange), (site.root / "tree/f").stat().st_blocks
-        assert native.take_files(site.tree, site.area, site.areas if keeps else NO_AREAS, [file]) == [(TAKEN, blocks)]
+        results = native.take_files(site.tree, site.area, site.areas if keeps else NO_AREAS, [file])
+        assert results == [(TAKEN, blocks, b"")]
         wanted = {"records/source": "record"} | ({"tree/f": "new"} if exchange else {})
         assert site.contents() == wanted | ({"versions/f/id": "old", "records/f": "record"} if keeps else {})
 
@@ -84,14 +85,14 @@ def test_an_unusual_file_is_untouched_and_the_next_one_is_taken(native, refusal)
         files = [site.add("f", True), site.add("g", False)]
         REFUSALS[refusal](site, site.root / "tree/f")
         before = site.contents()
-        assert [state for state, _ in native.take_files(site.tree, site.area, NO_AREAS, files)] == [UNTOUCHED, TAKEN]
+        assert [one[0] for one in native.take_files(site.tree, site.area, NO_AREAS, files)] == [UNTOUCHED, TAKEN]
         assert site.contents() | {"tree/g": "old"} == before
 
 
 def test_a_file_with_too_many_blocks_is_untouched(native):
     with new_site() as site:
         areas = (*site.areas[:3], -1)
-        assert native.take_files(site.tree, site.area, areas, [site.add("f", False)]) == [(UNTOUCHED, -1)]
+        assert native.take_files(site.tree, site.area, areas, [site.add("f", False)]) == [(UNTOUCHED, -1, b"")]
 
 
 @pytest.mark.parametrize("stop", STOPS)
@@ -100,9 +101,10 @@ def test_a_failure_after_the_move_ends_the_loop(native, stop):
         files = [site.add("f", True), site.add("g", True)]
         STOPS[stop](site, site.root / "tree/f")
         before = site.contents()
-        (state, ours), later = native.take_files(site.tree, site.area, site.areas, files)
+        staged = signature((site.root / "area/f").stat())
+        (state, ours, signed), later = native.take_files(site.tree, site.area, site.areas, files)
         site.stack.callback(os.close, ours)
-        assert (state, later) == (MOVED, (UNTOUCHED, -1))
+        assert (state, signed, later) == (MOVED, staged, (UNTOUCHED, -1, b""))
         assert os.path.samestat(os.fstat(ours), (site.root / "tree/f").stat())
         assert site.contents() == before | {"tree/f": "new", "area/f": "old"}
 
@@ -119,11 +121,11 @@ def test_both_do_the_same_and_leak_no_descriptor(compiled, cases, keeps):
                     (REFUSALS | STOPS)[change](site, site.root / f"tree/f{number}")
             descriptors = os.listdir("/proc/self/fd")
             results = native.take_files(site.tree, site.area, site.areas if keeps else NO_AREAS, files)
-            for state, number in results:
+            for state, number, _ in results:
                 if state == MOVED and number >= 0:
                     os.close(number)
             assert os.listdir("/proc/self/fd") == descriptors
-            found.append(([(state, number >= 0) for state, number in results], site.contents()))
+            found.append(([(one[0], one[1] >= 0, len(one[2])) for one in results], site.contents()))
     assert found[0] == found[1]
 
 

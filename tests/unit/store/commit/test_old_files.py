@@ -12,6 +12,7 @@ from l2sync.store.commit import old_files
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.history import versions
 from l2sync.store.history.ancestor_records import read_record
+from l2sync.store.staging import swap
 from tests.rig.replica import differences
 
 NAMES = [f"f{number}" for number in range(6)]
@@ -36,21 +37,24 @@ def kept(replica):
     return sorted(file.read_text() for file in (replica.root / ".l2sync/versions").rglob("*") if file.is_file())
 
 
-def around_the_move(monkeypatch, before=None, after=None):
-    """Let a user act just before and after the loop's first rename of the victim."""
-    real, left = take_twin.rename, [True]
+def around_the_move(monkeypatch, before=None, after=None, together=True):
+    """Let a user act just before and after the first rename of the victim, by the loop or by its job."""
+    module, function = (take_twin, "rename") if together else (swap, "rename_beneath")
+    real, left = getattr(module, function), [True]
 
-    def rename(source, old, target, new, flags):
-        acts = b"f3" in (old, new) and left and left.pop()
+    def rename(*arguments):
+        acts = b"f3" in arguments and left and left.pop()
         if acts and before:
             before()
-        done = real(source, old, target, new, flags)
+        done = real(*arguments)
         if acts and after:
             after()
         return done
 
     monkeypatch.setattr(old_files, "take_files", take_twin.take_files)
-    monkeypatch.setattr(take_twin, "rename", rename)
+    monkeypatch.setattr(module, function, rename)
+    if not together:
+        monkeypatch.setattr(old_files.OldFiles, "take", lambda *_: set())
 
 
 def test_each_is_kept_with_the_record_and_the_cost_of_a_single_one(changed, monkeypatch):
@@ -60,7 +64,7 @@ def test_each_is_kept_with_the_record_and_the_cost_of_a_single_one(changed, monk
     monkeypatch.setattr(old_files, "take_files", lambda *given: (taken.extend(found := take(*given)), found)[1])
     result = b.mirror(a)
     assert (result.failed, result.changed, differences(a, b), b.scan()) == ({}, [], [], [])
-    assert [state for state, _ in taken] == [take_twin.TAKEN] * (len(NAMES) - 1)
+    assert [one[0] for one in taken] == [take_twin.TAKEN] * (len(NAMES) - 1)
     assert kept(b) == [f"old {name}" for name in NAMES]
     beneath = Beneath(b.root)
     (record,) = {tuple(read_record(beneath, one.place)) for one in noted}
@@ -115,6 +119,43 @@ def test_the_last_file_that_a_user_saves_during_the_move_stands(changed, monkeyp
     around_the_move(monkeypatch, lambda: save("first"), (lambda: save("second")) if again else None)
     assert b.mirror(a).changed == [VICTIM]
     assert (b.root / "d/f3").read_text() == ("second" if again else "first")
+
+
+@pytest.mark.parametrize("changed", ["edit"], indirect=True)
+@pytest.mark.parametrize("together", [False, True])
+@pytest.mark.parametrize("closes", [False, True])
+def test_a_write_to_the_new_file_survives_the_undoing_of_its_exchange(changed, monkeypatch, together, closes):
+    (a, b), writers = changed, []
+    file = b.root / "d/f3"
+
+    def open_and_write():
+        writers.append(file.open("a"))
+        if closes:
+            writers[-1].write("a user's line")
+            writers[-1].close()
+
+    around_the_move(monkeypatch, lambda: writers.append(file.open("a")), open_and_write, together)
+    assert b.mirror(a).failed == {VICTIM: IN_USE}
+    if not closes:
+        writers[-1].write("a user's line")
+    for writer in writers:
+        writer.close()
+    assert file.read_text() == "old f3"
+    (copy,) = (b.root / "d").glob("f3.conflict-*")
+    assert copy.read_text().endswith("a user's line")
+
+
+def test_no_empty_directory_is_left_among_the_versions(changed):
+    a, b = changed
+    (a.root / "a").mkdir(0o750)
+    (a.root / "a/first").write_text("its record is the same")
+    b.receive(a, a.scan(b"a"))
+    (a.root / "a/first").unlink()
+    b.receive(a, a.scan(b"a"))
+    for name in NAMES:
+        (b.root / "d" / name).write_text("a user's")
+    assert len(b.mirror(a).changed) == len(NAMES)
+    assert os.listdir(b.root / ".l2sync/versions") == ["a"]
 
 
 def test_a_file_that_cannot_be_kept_stays(changed, monkeypatch):

@@ -9,12 +9,13 @@ from collections.abc import Callable
 import pytest
 
 from l2sync.modtree import TreePath
+from l2sync.native.entries_twin import MAX_SMALL_FILE
 from l2sync.store.staging import deferred_free
 from tests.rig.replica import Replica, differences
 
 Make = Callable[..., Replica]
 Pair = tuple[Replica, Replica]
-SIZE = 100_000
+SIZE = 2 * MAX_SMALL_FILE
 
 
 @pytest.fixture(autouse=True)
@@ -47,7 +48,7 @@ def test_the_commit_shows_the_new_version_and_frees_nothing_large(pair: Pair) ->
 
 def test_what_is_removed_is_freed_later_too(pair: Pair) -> None:
     a, b = pair
-    (a.root / "f").write_bytes(bytes(range(250)) * 400)
+    (a.root / "f").write_bytes(random.Random(0).randbytes(SIZE))
     b.mirror(a)
     (a.root / "f").unlink()
     b.mirror(a)
