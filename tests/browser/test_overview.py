@@ -51,6 +51,7 @@ def many_problems() -> Status:
 
 
 @pytest.mark.parametrize(("dark", "width"), [(True, 1280), (False, 390)])
+@pytest.mark.extended
 def test_fifty_hosts_show_their_trees_and_versions(
     agent: ScriptedAgent, opened: Browser, dark: bool, width: int
 ) -> None:

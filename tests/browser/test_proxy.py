@@ -80,6 +80,7 @@ def log_in(tab: Page, url: str) -> None:
 
 
 @pytest.mark.parametrize("entered", ["/l2sync", *PREFIXES[1:]])
+@pytest.mark.extended
 def test_everything_works_below_a_prefix(agent: ScriptedAgent, tab: Page, entered: str) -> None:
     base, urls = f"{PROXY}{entered.rstrip('/')}/", list[str]()
     tab.on("request", lambda request: urls.append(request.url))

@@ -122,6 +122,7 @@ def test_a_quorum_with_a_member_on_each_segment_needs_no_bridge(place: Path) -> 
         assert says(first, "JOINED: 3 segments")
 
 
+@pytest.mark.extended
 def test_a_host_without_an_interface_leaves_the_bridge_to_one_that_has_one(place: Path) -> None:
     # given a segment whose first host has no interface on it
     with JoinedCluster([1, 2], place, attached=(1,)) as cluster:

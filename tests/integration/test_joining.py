@@ -95,6 +95,7 @@ def test_an_invited_host_that_starts_alone_overwrites_nothing(cluster: Make) -> 
     assert wait(lambda: states(new) == ["in sync"] * 2), "it has joined for good"
 
 
+@pytest.mark.extended
 def test_approve_goes_on_without_the_cluster_and_an_earlier_release_starts(cluster: Make, place: Path) -> None:
     made = cluster(2)
     first, new = made.agents
@@ -118,6 +119,7 @@ def test_approve_goes_on_without_the_cluster_and_an_earlier_release_starts(clust
     assert wait(lambda: states(new) == ["in sync"]) and names(new.tree) == ["index.html"]
 
 
+@pytest.mark.extended
 def test_a_host_that_changes_clusters_defers_and_a_repeated_invitation_changes_nothing(cluster: Make) -> None:
     made = cluster(2)
     first, new = made.agents

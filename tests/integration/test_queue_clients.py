@@ -53,6 +53,7 @@ def broker(agent: Agent, kind: str, **body: object) -> dict[str, Any]:
     return post(agent, "http://127.0.0.1:8080/", msg_type=f"MSG_{kind}_REQ", **body)
 
 
+@pytest.mark.extended
 def test_all_ways_lead_to_the_same_queues(cluster: Cluster) -> None:
     """Given a message from one host, when another one fails to free it, then the next gets it."""
     first, second, third = cluster.agents

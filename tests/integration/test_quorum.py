@@ -69,6 +69,7 @@ def test_a_command_is_killed_before_another_host_has_its_lock(place: Path, stopp
         assert holder.returncode == 3 and b"the lock is lost, and the command was ended" in errors
 
 
+@pytest.mark.extended
 def test_a_lock_and_its_command_outlive_a_restart_of_the_agent(place: Path) -> None:
     with Cluster(3, place) as cluster:
         found_quorum(cluster, 3)

@@ -59,6 +59,7 @@ def test_a_tree_arrives_from_node_to_node_where_neither_way_gets_through(cluster
     assert all(size < 8_500_000 for size in sent), sent
 
 
+@pytest.mark.extended
 def test_a_host_that_large_frames_do_not_reach_is_named_and_gets_smaller_ones(cluster: Cluster) -> None:
     cluster.lab.narrow(cluster.lab.hosts[2], 1200)
     copy_files(cluster, 4)

@@ -245,6 +245,7 @@ def test_a_stopped_workload_starts_after_a_reboot_but_not_without_the_index(plac
         assert here.await_starts(2) == [0, ORDERS]
 
 
+@pytest.mark.extended
 def test_a_writer_that_never_rests_is_moved_and_fails_over(place: Path) -> None:
     with shop(place, third_copy=True) as here:
         here.open("busy")

@@ -8,7 +8,7 @@ import pytest
 
 from .machine import Machine, check_warnings
 
-pytestmark = [pytest.mark.root, pytest.mark.slow, pytest.mark.booted]
+pytestmark = [pytest.mark.extended, pytest.mark.root, pytest.mark.slow, pytest.mark.booted]
 CONFIG = "/etc/l2sync/l2sync.toml"
 SITE = r"[Service]\nExecStart=sleep infinity\nExecReload=sh -c 'echo x >>/root/reloads'\n"
 STATE = "systemctl show l2sync-hooks --property=ActiveState,Result,StatusText"

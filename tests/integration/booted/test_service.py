@@ -113,6 +113,7 @@ def test_an_agent_that_hangs_is_started_anew(pair: Pair) -> None:
     in_step(pair)
 
 
+@pytest.mark.extended
 def test_a_tree_among_the_systems_files_needs_the_drop_in_that_check_names(pair: Pair) -> None:
     web, other = pair
     for host in pair:

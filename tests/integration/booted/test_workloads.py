@@ -138,6 +138,7 @@ def test_the_stop_timeout_is_waited_for_and_enforced(cluster: list[Machine]) -> 
     web.do("l2sync workload remove slow && l2sync workload remove deaf")
 
 
+@pytest.mark.extended
 def test_a_health_check_runs_in_the_unit_as_its_user(cluster: list[Machine]) -> None:
     web = cluster[0]
     check = shlex.quote("id -un >checked; test -e /tmp/up || exit; test ! -e sick || { echo ill; exit 3; }")
@@ -155,6 +156,7 @@ def test_a_health_check_runs_in_the_unit_as_its_user(cluster: list[Machine]) -> 
     web.do("l2sync workload remove hung")
 
 
+@pytest.mark.extended
 def test_a_unit_without_a_command_runs_as_its_drop_in_says(cluster: list[Machine]) -> None:
     web = cluster[0]
     script = web.root / "usr/local/lib/l2sync/workloads/old"

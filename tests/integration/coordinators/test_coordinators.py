@@ -121,6 +121,7 @@ def test_links_go_on_while_the_coordinator_is_away(hosts: Hosts, site: Site) -> 
     assert wait(lambda: not first.view().problem and not second.view().problem)
 
 
+@pytest.mark.extended
 def test_a_host_that_was_suspended_is_the_bridge_no_more(hosts: Hosts) -> None:
     first = hosts.start("a", session_s=SHORT_SESSION_S)
     hosts.bridge(first)
@@ -133,6 +134,7 @@ def test_a_host_that_was_suspended_is_the_bridge_no_more(hosts: Hosts) -> None:
     assert wait(lambda: first.own().bridge == second.name and not first.leads()), hosts.report()
 
 
+@pytest.mark.extended
 def test_one_host_after_the_other_takes_over(hosts: Hosts) -> None:
     """`tools/bench segments` measures how long that takes."""
     running = [hosts.start(name, session_s=SHORT_SESSION_S) for name in "abc"]

@@ -24,7 +24,7 @@ from tests.unit.compat.dimint.test_overlord import Node, gone
 
 from .sites import SHORT_SESSION_S, Candidate, Hosts, ZookeeperSite
 
-pytestmark = [pytest.mark.root, pytest.mark.slow]
+pytestmark = [pytest.mark.extended, pytest.mark.root, pytest.mark.slow]
 
 
 @pytest.fixture(scope="module")
@@ -100,7 +100,6 @@ def test_the_bridge_stays_when_the_leader_is_killed(hosts: Hosts, site: Zookeepe
         site.come_back()
 
 
-@pytest.mark.extended
 def test_a_host_whose_session_has_expired_registers_again(hosts: Hosts, site: ZookeeperSite) -> None:
     one = hosts.start("a", session_s=2 * SHORT_SESSION_S)  # its second session has to last
     hosts.bridge(one)
@@ -114,7 +113,6 @@ def test_a_host_whose_session_has_expired_registers_again(hosts: Hosts, site: Zo
     assert wait(lambda: len(other.own().hosts) == 2 and other.own().bridge == one.name), hosts.report()
 
 
-@pytest.mark.extended
 def test_a_host_returns_to_a_zookeeper_that_was_set_up_anew(place: Path) -> None:
     with ZookeeperSite(place, servers=1) as site:
         hosts = Hosts(site, place)
