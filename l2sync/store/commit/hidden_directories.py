@@ -14,7 +14,7 @@ from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import RENAME_NOREPLACE, rename_beneath
 from l2sync.store.fs.stat import kind_of
 from l2sync.store.fs.transit import HIDDEN, Transit, is_other_domain
-from l2sync.store.history.quarantine import bring_aside
+from l2sync.store.staging.aside import bring_aside
 from l2sync.store.staging.checked_directories import Checked
 from l2sync.store.staging.staging import StagedBatch
 from l2sync.store.staging.swap import Keep, put

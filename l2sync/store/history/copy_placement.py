@@ -24,10 +24,9 @@ from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.index.index import Index
 from l2sync.store.private_area import COPIES, COPY_AREA
 from l2sync.store.root.mounts import View, entered
+from l2sync.store.staging.aside import new_place
 from l2sync.store.staging.checked_directories import same_place
 from l2sync.store.staging.swap import Raced, move, set_aside
-
-from .quarantine import new_place
 
 
 def place_copies(beneath: Beneath, paths: Iterable[TreePath]) -> None:

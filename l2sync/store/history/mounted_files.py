@@ -30,11 +30,11 @@ from l2sync.store.fs.openat import DIRECTORY, RENAME_NOREPLACE, CrossDevice, ren
 from l2sync.store.fs.stat import signature
 from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.index.index import Index
+from l2sync.store.staging.aside import ASIDE, make_directories
 from l2sync.store.staging.free_space import fits
 from l2sync.store.staging.swap import PARTIAL, Keep, diverting
 
 from .kept import AREA as VERSIONS
-from .quarantine import ASIDE, make_directories
 
 _HOLDER = re.compile(rb"mounted-[0-9a-f]{8}-(\d+)-(-?\d+)")
 """The name of a replaced file's directory in the quarantine, with its size and its modification time (ns)."""

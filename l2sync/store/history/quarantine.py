@@ -4,13 +4,11 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Iterable
-from contextlib import AbstractContextManager, suppress
-from datetime import UTC, datetime
+from contextlib import suppress
 from typing import NamedTuple
 
-from l2sync.modtree import PRIVATE, TreePath, ancestors, has_copy_name, parent
+from l2sync.modtree import TreePath, ancestors, has_copy_name, parent
 from l2sync.modtree import name as last_name
-from l2sync.store.fs.copy import Copy
 from l2sync.store.fs.copy_area import holder_of_copy
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.file_handle import set_time
@@ -27,9 +25,9 @@ from l2sync.store.fs.openat import (
 from l2sync.store.fs.transit import Transit, is_transit, remove_own, remove_transit
 from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.root.root_guard import pausing
-from l2sync.store.staging.swap import PARTIAL, put_back
+from l2sync.store.staging.aside import bring_aside, carry, make_directories, new_place, open_directory
+from l2sync.store.staging.swap import put_back
 
-ASIDE = PRIVATE + b"/aside"
 _LEAVING = b"leaving"
 
 
@@ -72,7 +70,7 @@ def _set_aside(beneath: System, paths: Iterable[TreePath]) -> tuple[bytes, dict[
         target = place + b"/" + parent(path) if parent(path) else place
         try:
             make_directories(beneath, target)
-            with _directory(beneath, parent(path)) as above, _directory(beneath, target) as new:
+            with open_directory(beneath, parent(path)) as above, open_directory(beneath, target) as new:
                 child = last_name(path)
                 holder = holder_of_copy(beneath, above, child) if has_copy_name(path) else above
                 before = os.fstat(above)
@@ -113,31 +111,13 @@ def _copy_unused(child: bytes, directory: int, place: int) -> None:
         try:
             _rename_unused(child, directory, _LEAVING, transit.fd)
         except CrossDevice:  # it belongs to another project than its directory
-            _carry(child, directory, child, place)
+            carry(child, directory, child, place)
             return
         try:
-            _carry(_LEAVING, transit.fd, child, place)
+            carry(_LEAVING, transit.fd, child, place)
         except OSError:
             put_back(_LEAVING, transit.fd, child, directory)
             raise
-
-
-def _carry(child: bytes, directory: int, wanted: bytes, place: int) -> None:
-    """Move a child to the quarantine; from another rename domain, by a durable copy. Raises OSError."""
-    try:
-        rename_beneath(child, directory, wanted, place, RENAME_NOREPLACE)
-    except CrossDevice:
-        copy = Copy(PARTIAL, place)
-        copy.make(child, directory)
-        rename_beneath(PARTIAL, place, wanted, place, RENAME_NOREPLACE)
-        sync_file_system(place)
-        copy.remove_original(child, directory)
-
-
-def bring_aside(system: System, directory: int, child: bytes, wanted: bytes) -> None:
-    """Move one child of an open directory to a new place, under the name ``wanted``. Raises OSError."""
-    with _directory(system, new_place(system)) as new:
-        _carry(child, directory, wanted, new)
 
 
 def clear_transit(
@@ -158,37 +138,3 @@ def clear_transit(
         before = os.fstat(directory)
         remove_transit(transit)
     set_time(directory, before.st_mtime_ns)
-
-
-def _directory(system: System, path: bytes) -> AbstractContextManager[int]:
-    return opened(system.open(path, DIRECTORY))
-
-
-def new_place(beneath: System) -> bytes:
-    """Make a new directory below the quarantine, named after the time. Returns its name. Raises OSError."""
-    make_directories(beneath, ASIDE)
-    stamp = datetime.now(UTC).strftime("%Y%m%d-%H%M%S")
-    number = 0
-    while True:
-        name = (stamp + (f"-{number}" if number else "")).encode()
-        with _directory(beneath, ASIDE) as above:
-            try:
-                os.mkdir(name, 0o700, dir_fd=above)
-            except FileExistsError:
-                number += 1
-                continue
-        return ASIDE + b"/" + name
-
-
-def make_directories(beneath: System, path: bytes) -> None:
-    """Make a directory and all missing ones above it."""
-    missing = []
-    for step in (TreePath(path), *ancestors(TreePath(path))):
-        try:
-            os.close(beneath.open(step, DIRECTORY))
-            break
-        except FileNotFoundError:
-            missing.append(step)
-    for step in reversed(missing):
-        with _directory(beneath, parent(step)) as above:
-            os.mkdir(last_name(step), 0o700, dir_fd=above)

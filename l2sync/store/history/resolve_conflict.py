@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import stat
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 
 from l2sync.base.display_path import display_path
@@ -157,8 +157,9 @@ def _aside(
             moved.append((copy, holder, spare, area))
         yield moved
     except BaseException:
-        for copy, holder, spare, area in moved:
-            put_back(spare, area, name(copy.path), holder)
+        with ExitStack() as undoing:  # an error at one must not leave the others to be removed
+            for copy, holder, spare, area in moved:
+                undoing.callback(put_back, spare, area, name(copy.path), holder)
         raise
 
 

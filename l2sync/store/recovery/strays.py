@@ -19,10 +19,11 @@ from l2sync.store.fs.openat import DIRECTORY
 from l2sync.store.fs.stat import signature, without_ctime
 from l2sync.store.fs.transit import HIDDEN
 from l2sync.store.fs.tree_root import Beneath, System
-from l2sync.store.history.quarantine import bring_aside
 from l2sync.store.index.index import Index
 from l2sync.store.private_area import STAGING_AREA
+from l2sync.store.staging.aside import bring_aside
 from l2sync.store.staging.staging import staged_name
+from l2sync.store.staging.swap import STRAY
 
 
 def rescue(index: Index, beneath: Beneath, busy: Collection[str] = ()) -> set[str]:
@@ -52,8 +53,8 @@ def rescue(index: Index, beneath: Beneath, busy: Collection[str] = ()) -> set[st
 
 def _is_ours(child: bytes, area: int, sizes: Collection[int], known: Collection[bytes]) -> bool:
     """Whether the agent has staged this, or a commit was meant to replace it. Raises OSError."""
-    if child.startswith(HIDDEN):
-        return True
+    if child.startswith((HIDDEN, STRAY)):
+        return child.startswith(HIDDEN)
     status = os.stat(child, dir_fd=area, follow_symlinks=False)
     if stat.S_ISDIR(status.st_mode):
         with opened(os.open(child, DIRECTORY, dir_fd=area)) as fd:

@@ -55,6 +55,8 @@ class ReusableStaging:
 
     def keep(self, batch: StagedBatch) -> None:
         """Take over the files of a batch that was closed with ``keep``."""
+        if batch.has_strays:
+            return
         self._index.journal.keep(batch.label)
         self._take(batch.beneath, batch.label, [file.entry for file in batch.files.values()])
         if batch.label not in self._batches:

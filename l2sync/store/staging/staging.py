@@ -20,14 +20,17 @@ from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.file_handle import give_open, set_time
 from l2sync.store.fs.openat import DIRECTORY, rewound, start_writeback
 from l2sync.store.fs.sparse import copy_all, has_holes, write_all
+from l2sync.store.fs.transit import HIDDEN
 from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.index.journal import Noted
 from l2sync.store.private_area import _STAGING, STAGING_AREA
 from l2sync.store.root.marker import make_private
 from l2sync.store.root.root_guard import no_room, pausing
+from l2sync.store.staging.aside import bring_aside
 
 from .io_threads import IoThreads
 from .pending_io import NewFile, PendingIo
+from .swap import STRAY
 
 FILE_OVERHEAD = 8192
 """Bytes that a file may take besides its content: the rest of its last block, its name, and its inode."""
@@ -105,7 +108,7 @@ class StagedBatch:
         self.fd = _area(beneath.home, self.label.encode())
         self._nested: dict[TreePath, tuple[int, int]] = {}
         """For each mounted file system, by its mount point: its device, and the batch's directory in it."""
-        self._left: list[int] = []
+        self._left: list[tuple[TreePath, int]] = []
         """Directories of the batch on file systems that are no longer mounted."""
         self.files: dict[TreePath, StagedFile] = {}
         self.by_content: dict[bytes, list[StagedFile]] = {}
@@ -123,6 +126,8 @@ class StagedBatch:
         """Whether any chunk was received from another node. Such chunks are worth keeping."""
         self.reserved: dict[int, tuple[int, int]] = {}
         """By device: the bytes and inodes that are reserved for its files. See `Reservations`."""
+        self.has_strays = False
+        """Whether `close` had to leave a user's file in the directory. Nothing may remove it before the next start."""
         self.listed = False
         """Whether `expect` was called for all of these files."""
         self._places: dict[int, list[tuple[StagedFile, int]]] = {}
@@ -145,7 +150,7 @@ class StagedBatch:
             return known[1]
         fd = _area(system, self.label.encode())
         if known is not None:
-            self._left.append(known[1])
+            self._left.append((system.top, known[1]))
         self._nested[system.top] = system.device, fd
         return fd
 
@@ -349,11 +354,11 @@ class StagedBatch:
         self.io.wait()
         while self._open:
             os.close(self._open.popitem()[1])
-        if not keep:
-            _remove(self.fd, self.label)
+        self.has_strays = not _clear(self.fd, self.label, self.beneath.home, keep)
         os.close(self.fd)
-        for fd in (*self._left, *(fd for _, fd in self._nested.values())):
-            _remove(fd, self.label)  # only files on the root's file system can be kept
+        systems = {system.top: system for system in self.beneath.systems}
+        for top, fd in (*self._left, *((top, fd) for top, (_, fd) in self._nested.items())):
+            _clear(fd, self.label, systems.get(top), False)  # only files on the root's file system can be kept
             os.close(fd)
 
     def absorb_error(self, error: OSError, file: StagedFile) -> None:
@@ -511,17 +516,37 @@ def _area(system: System, label: bytes) -> int:
         return os.open(label, DIRECTORY, dir_fd=area)
 
 
-def _empty(fd: int) -> None:
-    for left in os.listdir(rewound(fd)):
-        try:
-            os.unlink(left, dir_fd=fd)
-        except IsADirectoryError:  # a staged directory, which is empty
-            os.rmdir(left, dir_fd=fd)
+def _clear(fd: int, label: str, system: System | None, keep: bool) -> bool:
+    """Bring users' files out of a batch's directory, and unless ``keep``, remove it, also if the one above was moved.
 
-
-def _remove(fd: int, label: str) -> None:
-    """Remove a batch's directory, also if the directory above has been moved."""
-    with contextlib.suppress(OSError):
-        _empty(fd)
-        with opened(os.open(b"..", DIRECTORY, dir_fd=fd)) as area:
+    Returns False after an error. ``system``: its file system; None if that is no longer mounted.
+    """
+    try:
+        for left in map(os.fsencode, os.listdir(rewound(fd))):
+            if left.startswith(STRAY) or not _drop(left, fd, keep):
+                if system is None:
+                    return False
+                bring_aside(system, fd, left, left)
+    except OSError:
+        return False
+    if not keep:
+        with contextlib.suppress(OSError), opened(os.open(b"..", DIRECTORY, dir_fd=fd)) as area:
             os.rmdir(label, dir_fd=area)
+    return True
+
+
+def _drop(child: bytes, fd: int, keep: bool) -> bool:
+    """Remove something staged; with ``keep``, only a directory. Returns False for a directory with a user's files."""
+    try:
+        if not keep:
+            with contextlib.suppress(IsADirectoryError):
+                os.unlink(child, dir_fd=fd)
+                return True
+        if not child.startswith(HIDDEN):
+            os.rmdir(child, dir_fd=fd)
+    except OSError as error:
+        if error.errno in (errno.ENOTEMPTY, errno.EEXIST):
+            return False
+        if error.errno != errno.ENOTDIR:
+            raise
+    return True

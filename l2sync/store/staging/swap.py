@@ -5,6 +5,9 @@ exchanged first. The old file is checked when nobody can reach it by name any mo
 expected one. A file that is open for writing is tested for both times: before, so that it keeps its name, and after,
 in case it was opened in between.
 
+When that is undone, only the agent's own unused file is dropped. Any other gets its name back, or becomes a conflict
+copy, or else a *stray*: it gets a name in the staging area that no clean-up removes, and ends in `.l2sync/aside`.
+
 Where a rename between the staging area and the directory fails with EXDEV, the same happens in a `Transit` directory.
 """
 
@@ -13,6 +16,7 @@ from __future__ import annotations
 import contextlib
 import errno
 import os
+import secrets
 import stat
 from collections.abc import Callable, Iterator
 from contextvars import ContextVar
@@ -22,9 +26,9 @@ from typing import NamedTuple, TypeAlias
 from l2sync.modtree import Entry, Kind, TreePath, conflict_path
 from l2sync.store.fs import selinux
 from l2sync.store.fs.copy import Copy
-from l2sync.store.fs.copy_area import rescue_as_copy
+from l2sync.store.fs.copy_area import has_child, rescue_as_copy
 from l2sync.store.fs.file_handle import FileHandle, same_thing
-from l2sync.store.fs.in_use import check_moved_unused, check_unused, has_writer
+from l2sync.store.fs.in_use import check_all_unused, check_moved_unused, check_unused, has_writer
 from l2sync.store.fs.openat import NO_RENAME_FLAGS, RENAME_EXCHANGE, RENAME_NOREPLACE, CrossDevice, rename_beneath
 from l2sync.store.fs.stat import signature, without_ctime
 from l2sync.store.fs.statx import refresh_status
@@ -35,6 +39,8 @@ from .deferred_free import DeferredFree
 
 PARTIAL = b".l2sync-partial"
 """Name of an unfinished copy in a directory of the private area."""
+STRAY = b"stray-"
+"""Begins the name of a stray."""
 _SPARE = b"taken"
 
 Keep: TypeAlias = Callable[[bytes, int], bool]
@@ -50,6 +56,8 @@ _divert = ContextVar[Divert | None]("divert", default=None)
 _diverted = ContextVar[frozenset[tuple[int, int]]]("diverted", default=frozenset())
 _MOST_TIMES = 16
 """Number of exchanges after which a file that a user keeps saving is left as it is."""
+_MAX_TOLD = 200
+"""Bytes of a file's name that are kept in that of its stray."""
 
 
 class Raced(Exception):
@@ -101,6 +109,7 @@ def move(
         hidden, copy = transit.receive(source)
         status = _put_from(transit, hidden, child, directory, expected, keep, freeing)
     with contextlib.suppress(OSError):  # it goes with the staging area, or stays a conflict copy
+        check_all_unused(old, area)
         copy.remove_original(old, area)
     return status
 
@@ -174,9 +183,7 @@ def _replace(
             _check_moved(staged, area, expected)
             dispose(staged, area, expected, keep, freeing)
         except (OSError, Raced):
-            _give_back(
-                staged, area, child, directory, Exchanged(ours.fd, ours.status.st_nlink, signature(ours.status)), keep
-            )
+            _give_back(staged, area, child, directory, Exchanged(ours.fd, ours.status.st_nlink, signature(ours.status)))
             raise
     return True
 
@@ -257,7 +264,7 @@ def finish_taking(
         if ours is None:
             put_back(spare, area, child, directory)
         else:
-            _give_back(spare, area, child, directory, ours, keep)
+            _give_back(spare, area, child, directory, ours)
         raise
 
 
@@ -287,45 +294,71 @@ def set_aside(child: bytes, directory: int, spare: bytes, area: int, expected: o
 def put_back(spare: bytes, area: int, child: bytes, directory: int) -> None:
     """Move a file back that `set_aside` moved.
 
-    If a user has made another one at its name, it becomes a conflict copy. Raises OSError.
+    If a user has made another one at its name, it becomes a conflict copy. Raises OSError; then it is a stray.
     """
+    with _else_stray(spare, area, child):
+        _return(spare, area, child, directory)
+
+
+def _return(spare: bytes, area: int, child: bytes, directory: int) -> None:
     try:
-        move(spare, area, child, same_place(directory), None)
+        _move_whole(spare, area, child, directory)
     except Raced:
         _put_beside(spare, area, child, directory)
 
 
-def _give_back(staged: bytes, area: int, child: bytes, directory: int, ours: Exchanged, keep: Keep | None) -> None:
-    """Undo an exchange. It is repeated while a user saves the file at the same moment, because the newest one must
-    stand.
+def _move_whole(spare: bytes, area: int, child: bytes, directory: int) -> None:
+    """Move a user's file to a free name. Raises Raced; OSError, also if that has only made an outdated copy."""
+    if move(spare, area, child, same_place(directory), None) is not None and has_child(area, spare):
+        raise OSError(errno.EXDEV, "only a copy of it could be put back")
 
-    At the end, ``area`` holds either our file or one that a user has replaced. Any other file lost its name by the
-    exchange, and becomes a conflict copy. So does our file if a user has opened it while it had the name.
-    Raises OSError.
+
+@contextlib.contextmanager
+def _else_stray(spare: bytes, area: int, child: bytes) -> Iterator[None]:
+    """If the block fails, make a stray of what has the name ``spare``, and say so in the OSError."""
+    try:
+        yield
+    except (OSError, Raced) as error:
+        if not has_child(area, spare):
+            raise
+        stray = STRAY + secrets.token_hex(4).encode() + b"-" + child[-_MAX_TOLD:]
+        rename_beneath(spare, area, stray, area, RENAME_NOREPLACE)
+        code, reason = (error.errno, error.strerror) if isinstance(error, OSError) else (None, None)
+        told = f"{reason or 'it keeps changing'}: a file that was at this path goes to .l2sync/aside"
+        raise OSError(code or errno.EBUSY, told) from error
+
+
+def _give_back(staged: bytes, area: int, child: bytes, directory: int, ours: Exchanged) -> None:
+    """Undo an exchange. Raises OSError; then what is left in ``area`` is a stray.
+
+    A file that a user has saved over ours doesn't include the old one's last write. So each file that loses its name
+    becomes a conflict copy, and ours does if a user has opened it while it had the name.
     """
     status = os.fstat(ours.fd)
-    there = mine = status.st_dev, status.st_ino
-    try:
+    with _else_stray(staged, area, child):
+        try:
+            is_ours = _exchange_back(staged, area, child, directory, status)
+        except FileNotFoundError:  # a user has moved or deleted our file
+            _return(staged, area, child, directory)
+            return
+        if not is_ours or (stat.S_ISREG(status.st_mode) and ours.links == 1 and _was_used(staged, area, ours)):
+            _put_beside(staged, area, child, directory)
+
+
+def _exchange_back(staged: bytes, area: int, child: bytes, directory: int, ours: os.stat_result) -> bool:
+    """Exchange until the newest file stands: a user may save one at any moment. Returns whether ``area`` has ours."""
+    with contextlib.ExitStack() as held:  # no new file gets the inode number of an open one
+        standing, given = ours, held.enter_context(FileHandle(staged, area)).status
         for _ in range(_MOST_TIMES):
-            given = _inode(staged, area)
             try:
                 rename_beneath(staged, area, child, directory, RENAME_EXCHANGE)
             except CrossDevice:  # XFS checks the project of the first file only, and the old one may have another
                 rename_beneath(child, directory, staged, area, RENAME_EXCHANGE)
-            found = _inode(staged, area)
-            if found == there:
+            found = held.enter_context(FileHandle(staged, area)).status
+            if os.path.samestat(found, standing):
                 break
-            there = given
-    except FileNotFoundError:  # a user has moved or deleted our file
-        put_back(staged, area, child, directory)
-        return
-    if found == mine:
-        if stat.S_ISREG(status.st_mode) and ours.links == 1 and _was_used(staged, area, ours):
-            _put_beside(staged, area, child, directory)
-    elif os.fstat(ours.fd).st_nlink >= ours.links:  # our file was moved away, so nothing replaced the other one
-        _put_beside(staged, area, child, directory)
-    elif keep is not None:
-        keep(staged, area)
+            standing, given = given, found
+        return os.path.samestat(found, ours)
 
 
 def _was_used(staged: bytes, area: int, ours: Exchanged) -> bool:
@@ -344,12 +377,7 @@ def _put_beside(aside: bytes, area: int, child: bytes, directory: int) -> None:
     try:
         rescue_as_copy(aside, area, copy, directory)
     except CrossDevice:
-        move(aside, area, copy, same_place(directory), None)
-
-
-def _inode(child: bytes, directory: int) -> tuple[int, int]:
-    status = os.stat(child, dir_fd=directory, follow_symlinks=False)
-    return status.st_dev, status.st_ino
+        _move_whole(aside, area, copy, directory)
 
 
 def _put_over(
@@ -366,8 +394,11 @@ def _put_over(
     if linked:
         _link_or_copy(child, directory, spare, area, expected)
     try:
+        if linked:  # a copy may take long
+            check_unused(child, directory, expected)
+            judge(child, directory, expected)
         rename_beneath(staged, area, child, directory, 0)
-    except OSError as error:
+    except (OSError, Raced) as error:
         if linked:
             os.unlink(spare, dir_fd=area)
         if isinstance(error, CrossDevice):

@@ -160,9 +160,11 @@ def test_a_file_that_is_opened_while_it_is_copied_to_the_versions_is_not_deleted
     s = site("xfs", **{option: DAY_NS})
     (s.here / "f").write_text("old")
     s.sync()
-    for path in (s.there, s.b.root / ".l2sync/staging", s.b.root / ".l2sync/versions"):
+    run("xfs_io", "-c", f"chproj {next(_numbers)}", "-c", "chattr +P", s.there)
+    private = next(_numbers)
+    for path in (s.b.root / ".l2sync/staging", s.b.root / ".l2sync/versions"):
         path.mkdir(0o700, exist_ok=True)
-        run("xfs_io", "-c", f"chproj {next(_numbers)}", "-c", "chattr +P", path)
+        run("xfs_io", "-c", f"chproj {private}", "-c", "chattr +P", path)
     (s.here / "f").unlink()
     make, writers = Copy.make, []
 
@@ -178,6 +180,28 @@ def test_a_file_that_is_opened_while_it_is_copied_to_the_versions_is_not_deleted
     s.b.mirror(s.a)
     writers[0].close()
     assert ((s.there / "f").read_text(), kept(s.b)) == ("old and more", {})
+
+
+def test_an_open_file_that_only_a_copy_can_bring_back_is_set_aside(
+    site: Callable[..., Site], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    s = site("xfs")
+    (s.here / "f").write_text("old")
+    s.sync()
+    run("xfs_io", "-c", f"chproj {next(_numbers)}", "-c", "chattr +P", s.there)
+    (s.here / "f").unlink()
+    rename, writers = swap.rename_beneath, []
+
+    def opened_first(*arguments):
+        if arguments[0] == b"f" and not writers:
+            writers.append((s.there / "f").open("a"))
+        rename(*arguments)
+
+    monkeypatch.setattr(swap, "rename_beneath", opened_first)
+    assert ".l2sync/aside" in s.b.mirror(s.a).failed[b"d/f"]
+    with writers[0] as writer:
+        writer.write(" and more")
+    assert [file.read_text() for file in s.b.root.glob(".l2sync/aside/*/*f")] == ["old and more"]
 
 
 @pytest.mark.parametrize("known", [True, False], ids=["known domain", "any other cause"])

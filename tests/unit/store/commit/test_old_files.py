@@ -12,7 +12,7 @@ from l2sync.store.commit import old_files
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.history import versions
 from l2sync.store.history.ancestor_records import read_record
-from l2sync.store.staging import swap
+from l2sync.store.staging import staging, swap
 from tests.rig.replica import differences
 
 NAMES = [f"f{number}" for number in range(6)]
@@ -111,12 +111,8 @@ def test_a_write_during_the_move_is_not_lost(changed, monkeypatch):
 @pytest.mark.parametrize("again", [False, True])
 def test_the_last_file_that_a_user_saves_during_the_move_stands(changed, monkeypatch, again):
     a, b = changed
-
-    def save(text):
-        (b.root / "d/saved").write_text(text)
-        (b.root / "d/saved").rename(b.root / "d/f3")
-
-    around_the_move(monkeypatch, lambda: save("first"), (lambda: save("second")) if again else None)
+    file = b.root / "d/f3"
+    around_the_move(monkeypatch, lambda: save(file, "first"), (lambda: save(file, "second")) if again else None)
     assert b.mirror(a).changed == [VICTIM]
     assert (b.root / "d/f3").read_text() == ("second" if again else "first")
 
@@ -143,6 +139,88 @@ def test_a_write_to_the_new_file_survives_the_undoing_of_its_exchange(changed, m
     assert file.read_text() == "old f3"
     (copy,) = (b.root / "d").glob("f3.conflict-*")
     assert copy.read_text().endswith("a user's line")
+
+
+def save(file, text):
+    (saved := file.with_name("saved")).write_text(text)
+    saved.rename(file)
+
+
+def append(file, text):
+    with file.open("a") as writer:
+        writer.write(text)
+
+
+def after_the_second_exchange(monkeypatch, act, together):
+    """The second one is the first that undoes the commit's."""
+    real, left = swap.rename_beneath, [act, *[None] * (not together)]
+
+    def rename(*arguments):
+        real(*arguments)
+        if b"f3" in arguments and left and (due := left.pop()):
+            due()
+
+    monkeypatch.setattr(swap, "rename_beneath", rename)
+
+
+def texts(directory, pattern):
+    return sorted(file.read_text() for file in directory.glob(pattern))
+
+
+@pytest.mark.parametrize("changed", ["edit"], indirect=True)
+@pytest.mark.parametrize("together", [False, True])
+class TestAnUndoneExchange:
+    def test_keeps_a_write_that_the_next_save_has_not_seen(self, changed, monkeypatch, together):
+        a, b = changed
+        file = b.root / "d/f3"
+        around_the_move(monkeypatch, lambda: append(file, "!"), lambda: save(file, "edited"), together)
+        assert b.mirror(a).changed == [VICTIM]
+        assert (file.read_text(), texts(file.parent, "f3.conflict-*")) == ("edited", ["old f3!"])
+
+    def test_keeps_a_write_between_its_renames(self, changed, monkeypatch, together):
+        a, b = changed
+        file = b.root / "d/f3"
+        around_the_move(monkeypatch, lambda: append(file, "!"), lambda: save(file, "edited"), together)
+        after_the_second_exchange(monkeypatch, lambda: append(file, "?"), together)
+        b.mirror(a)
+        assert (file.read_text(), texts(file.parent, "f3.conflict-*")) == ("edited", ["old f3!?"])
+
+    def test_takes_no_new_file_for_an_old_one(self, changed, monkeypatch, together):
+        a, b = changed
+        file = b.root / "d/f3"
+        around_the_move(monkeypatch, lambda: save(file, "0"), lambda: save(file, "1"), together)
+        # On ext4, the last file would get the inode number that the one before has freed.
+        after_the_second_exchange(monkeypatch, lambda: (save(file, "2"), save(file, "3")), together)
+        b.mirror(a)
+        assert file.read_text() == "3"
+
+    @pytest.mark.parametrize("until_the_restart", [False, True])
+    def test_sets_aside_what_cannot_become_a_copy(self, changed, replica, monkeypatch, together, until_the_restart):
+        a, b = changed
+        file = b.root / "d/f3"
+
+        def over_quota(*_):
+            raise OSError(errno.EDQUOT, os.strerror(errno.EDQUOT))
+
+        around_the_move(monkeypatch, lambda: append(file, "!"), lambda: append(file, "?"), together)
+        monkeypatch.setattr(swap, "rescue_as_copy", over_quota)
+        if until_the_restart:
+            monkeypatch.setattr(staging, "bring_aside", over_quota)
+        assert ".l2sync/aside" in b.mirror(a).failed[VICTIM]
+        if until_the_restart:
+            b.store.close()
+            replica("b")
+        assert (file.read_text(), texts(b.root, ".l2sync/aside/*/*f3")) == ("old f3!", ["new content?"])
+
+
+@pytest.mark.parametrize("changed", ["deletion"], indirect=True)
+def test_what_a_user_puts_into_a_directory_whose_exchange_is_undone_is_set_aside(changed, monkeypatch):
+    a, b = changed
+    (a.root / "d/f3").mkdir()
+    file = b.root / "d/f3"
+    around_the_move(monkeypatch, lambda: append(file, "!"), lambda: (file / "new").write_text("a user's"), False)
+    b.mirror(a)
+    assert (file.read_text(), texts(b.root, ".l2sync/aside/*/*/new")) == ("old f3!", ["a user's"])
 
 
 def test_no_empty_directory_is_left_among_the_versions(changed):

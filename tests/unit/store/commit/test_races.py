@@ -244,12 +244,12 @@ def test_after_a_crash_nothing_comes_back_into_a_directory_that_a_user_has_put_i
     assert "secret" in [one.read_text() for one in (b.root / ".l2sync/versions/d/private").iterdir()]
 
 
-def test_versions_that_a_user_replaces_himself_leave_no_copies(synced: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_save_that_the_next_one_cannot_have_read_is_kept(synced: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
     a, b = synced
     (a.root / "f").write_text("theirs")
     acting(monkeypatch, b"f", lambda: save(b.root / "f", "second"), lambda: save(b.root / "f", "third"))
     assert b.mirror(a).changed == [path("f")]
-    assert contents(b.root) == ["old g", "third"]
+    assert ((b.root / "f").read_text(), contents(b.root)) == ("third", ["old g", "second", "third"])
 
 
 def test_a_file_made_where_another_is_being_removed_takes_nothing_from_it(
