@@ -134,6 +134,7 @@ def clear_transit(
         set_time(transit, 0)
         for left in remove_own(transit):
             if dispose is None or not dispose(left, transit):
+                check_all_unused(left, transit)  # first: else each scan would leave an empty place
                 bring_aside(system, transit, left, left)
         before = os.fstat(directory)
         remove_transit(transit)

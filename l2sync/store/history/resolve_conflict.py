@@ -79,13 +79,14 @@ class Resolver:
                     if winner is not standing:
                         move(name(winner.path), directories.holder(winner.path), name(path), directory, expected, keep)
                         done.changed += [path, winner.path]
-                for copy, holder, spare, area in others:
-                    try:
-                        dispose(spare, area, seen[copy.path], keep)
-                        done.changed.append(copy.path)
-                    except OSError:  # it can't be kept, for want of space for instance: it stays a conflict copy
-                        put_back(spare, area, name(copy.path), holder)
-                        done.left += 1
+                with ExitStack() as undoing:
+                    for copy, holder, spare, area in others:
+                        try:
+                            dispose(spare, area, seen[copy.path], keep)
+                            done.changed.append(copy.path)
+                        except OSError:  # it can't be kept, for want of space for instance: it stays a conflict copy
+                            undoing.callback(put_back, spare, area, name(copy.path), holder)
+                            done.left += 1
                 os.fsync(directory)
             if self._keeping is not None:
                 self._keeping.sync()

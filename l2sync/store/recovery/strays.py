@@ -23,7 +23,7 @@ from l2sync.store.index.index import Index
 from l2sync.store.private_area import STAGING_AREA
 from l2sync.store.staging.aside import bring_aside
 from l2sync.store.staging.staging import staged_name
-from l2sync.store.staging.swap import STRAY
+from l2sync.store.staging.swap import HOLDS_STRAY, STRAY
 
 
 def rescue(index: Index, beneath: Beneath, busy: Collection[str] = ()) -> set[str]:
@@ -53,7 +53,7 @@ def rescue(index: Index, beneath: Beneath, busy: Collection[str] = ()) -> set[st
 
 def _is_ours(child: bytes, area: int, sizes: Collection[int], known: Collection[bytes]) -> bool:
     """Whether the agent has staged this, or a commit was meant to replace it. Raises OSError."""
-    if child.startswith((HIDDEN, STRAY)):
+    if child.startswith((HIDDEN, STRAY)) or os.fstat(area).st_mode & HOLDS_STRAY:
         return child.startswith(HIDDEN)
     status = os.stat(child, dir_fd=area, follow_symlinks=False)
     if stat.S_ISDIR(status.st_mode):

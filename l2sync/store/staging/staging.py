@@ -30,7 +30,7 @@ from l2sync.store.staging.aside import bring_aside
 
 from .io_threads import IoThreads
 from .pending_io import NewFile, PendingIo
-from .swap import STRAY
+from .swap import HOLDS_STRAY, STRAY
 
 FILE_OVERHEAD = 8192
 """Bytes that a file may take besides its content: the rest of its last block, its name, and its inode."""
@@ -522,12 +522,18 @@ def _clear(fd: int, label: str, system: System | None, keep: bool) -> bool:
     Returns False after an error. ``system``: its file system; None if that is no longer mounted.
     """
     try:
-        for left in map(os.fsencode, os.listdir(rewound(fd))):
-            if left.startswith(STRAY) or not _drop(left, fd, keep):
-                if system is None:
-                    return False
-                bring_aside(system, fd, left, left)
+        has_unnamed_stray = bool(os.fstat(fd).st_mode & HOLDS_STRAY)
+        left = set(map(os.fsencode, os.listdir(rewound(fd))))
     except OSError:
+        return False
+    for child in list(left):
+        with contextlib.suppress(OSError):
+            if has_unnamed_stray or child.startswith(STRAY) or not _drop(child, fd, keep):
+                if system is None:
+                    continue
+                bring_aside(system, fd, child, child)
+            left.remove(child)
+    if left:
         return False
     if not keep:
         with contextlib.suppress(OSError), opened(os.open(b"..", DIRECTORY, dir_fd=fd)) as area:

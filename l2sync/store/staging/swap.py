@@ -23,7 +23,7 @@ from contextvars import ContextVar
 from functools import partial
 from typing import NamedTuple, TypeAlias
 
-from l2sync.modtree import Entry, Kind, TreePath, conflict_path
+from l2sync.modtree import Entry, Kind, TreePath, conflict_path, has_copy_name
 from l2sync.store.fs import selinux
 from l2sync.store.fs.copy import Copy
 from l2sync.store.fs.copy_area import has_child, rescue_as_copy
@@ -41,6 +41,8 @@ PARTIAL = b".l2sync-partial"
 """Name of an unfinished copy in a directory of the private area."""
 STRAY = b"stray-"
 """Begins the name of a stray."""
+HOLDS_STRAY = stat.S_ISVTX
+"""In the mode of a staging directory: one of its files is a stray, and could not be renamed."""
 _SPARE = b"taken"
 
 Keep: TypeAlias = Callable[[bytes, int], bool]
@@ -90,7 +92,7 @@ def put(
     """
     if selinux.policy is not None:
         selinux.label_staged(staged, area, child, directory)
-    return move(staged, area, child, directory, expected, keep, freeing)
+    return _move(staged, area, child, directory, expected, keep, freeing, may_be_open=False)
 
 
 def move(
@@ -102,14 +104,28 @@ def move(
     keep: Keep | None = None,
     freeing: DeferredFree | None = None,
 ) -> os.stat_result | None:
-    """As `put`, for a file that has been in the tree: it keeps its SELinux label."""
+    """As `put`, for a file that has been in the tree: it keeps its SELinux label, and is not removed if in use."""
+    return _move(old, area, child, directory, expected, keep, freeing, may_be_open=True)
+
+
+def _move(
+    old: bytes,
+    area: int,
+    child: bytes,
+    directory: Checked,
+    expected: os.stat_result | None,
+    keep: Keep | None,
+    freeing: DeferredFree | None,
+    may_be_open: bool,
+) -> os.stat_result | None:
     if _replace(old, area, child, directory, expected, keep, freeing):
         return None
     with FileHandle(old, area) as source, Transit(directory) as transit:
         hidden, copy = transit.receive(source)
         status = _put_from(transit, hidden, child, directory, expected, keep, freeing)
     with contextlib.suppress(OSError):  # it goes with the staging area, or stays a conflict copy
-        check_all_unused(old, area)
+        if may_be_open:
+            check_all_unused(old, area)
         copy.remove_original(old, area)
     return status
 
@@ -319,13 +335,23 @@ def _else_stray(spare: bytes, area: int, child: bytes) -> Iterator[None]:
     try:
         yield
     except (OSError, Raced) as error:
-        if not has_child(area, spare):
+        if has_copy_name(spare) or not _make_stray(spare, area, child):  # a conflict copy is safe where it is
             raise
-        stray = STRAY + secrets.token_hex(4).encode() + b"-" + child[-_MAX_TOLD:]
-        rename_beneath(spare, area, stray, area, RENAME_NOREPLACE)
         code, reason = (error.errno, error.strerror) if isinstance(error, OSError) else (None, None)
         told = f"{reason or 'it keeps changing'}: a file that was at this path goes to .l2sync/aside"
         raise OSError(code or errno.EBUSY, told) from error
+
+
+def _make_stray(spare: bytes, area: int, child: bytes) -> bool:
+    """Returns False if nothing has the name. It needs no descriptor, and if there is no space, it marks ``area``."""
+    stray = STRAY + secrets.token_hex(4).encode() + b"-" + child[-_MAX_TOLD:]
+    try:
+        rename_beneath(spare, area, stray, area, RENAME_NOREPLACE)
+    except FileNotFoundError:
+        return False
+    except OSError:
+        os.fchmod(area, HOLDS_STRAY | 0o700)
+    return True
 
 
 def _give_back(staged: bytes, area: int, child: bytes, directory: int, ours: Exchanged) -> None:
@@ -348,17 +374,25 @@ def _give_back(staged: bytes, area: int, child: bytes, directory: int, ours: Exc
 def _exchange_back(staged: bytes, area: int, child: bytes, directory: int, ours: os.stat_result) -> bool:
     """Exchange until the newest file stands: a user may save one at any moment. Returns whether ``area`` has ours."""
     with contextlib.ExitStack() as held:  # no new file gets the inode number of an open one
-        standing, given = ours, held.enter_context(FileHandle(staged, area)).status
+        standing, given = ours, _hold(staged, area, held)
         for _ in range(_MOST_TIMES):
             try:
                 rename_beneath(staged, area, child, directory, RENAME_EXCHANGE)
             except CrossDevice:  # XFS checks the project of the first file only, and the old one may have another
                 rename_beneath(child, directory, staged, area, RENAME_EXCHANGE)
-            found = held.enter_context(FileHandle(staged, area)).status
+            found = _hold(staged, area, held)
             if os.path.samestat(found, standing):
                 break
             standing, given = given, found
         return os.path.samestat(found, ours)
+
+
+def _hold(child: bytes, area: int, held: contextlib.ExitStack) -> os.stat_result:
+    """The status of a file, which stays open unless there is no descriptor for it. Raises OSError."""
+    try:
+        return held.enter_context(FileHandle(child, area)).status
+    except OSError:
+        return os.stat(child, dir_fd=area, follow_symlinks=False)
 
 
 def _was_used(staged: bytes, area: int, ours: Exchanged) -> bool:

@@ -19,6 +19,7 @@ from l2sync.store import TreeOptions
 from l2sync.store.commit import hidden_directories
 from l2sync.store.fs import transit
 from l2sync.store.fs.copy import Copy
+from l2sync.store.fs.file_handle import FileHandle
 from l2sync.store.staging import swap
 from tests.rig.file_systems import KINDS, mounted
 from tests.rig.replica import Replica, differences
@@ -180,6 +181,29 @@ def test_a_file_that_is_opened_while_it_is_copied_to_the_versions_is_not_deleted
     s.b.mirror(s.a)
     writers[0].close()
     assert ((s.there / "f").read_text(), kept(s.b)) == ("old and more", {})
+
+
+@pytest.mark.parametrize("closes", [False, True])
+def test_a_file_that_is_opened_while_it_is_kept_is_not_replaced_without_an_exchange(
+    site: Callable[..., Site], monkeypatch: pytest.MonkeyPatch, closes: bool
+) -> None:
+    s = site("bindfs", keep_versions_ns=DAY_NS)
+    (s.here / "f").write_text("old")
+    s.sync()
+    (s.here / "f").write_text("new content")
+    link, writers = FileHandle.link, []
+
+    def linked(*arguments):
+        link(*arguments)
+        writers.append((s.there / "f").open("a"))
+        writers[0].write(" and more")  # buffered until it is closed
+        if closes:
+            writers[0].close()
+
+    monkeypatch.setattr(FileHandle, "link", linked)
+    s.b.mirror(s.a)
+    writers[0].close()
+    assert (s.there / "f").read_text() == "old and more"
 
 
 def test_an_open_file_that_only_a_copy_can_bring_back_is_set_aside(

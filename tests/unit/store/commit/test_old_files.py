@@ -194,6 +194,35 @@ class TestAnUndoneExchange:
         b.mirror(a)
         assert file.read_text() == "3"
 
+    def test_needs_no_descriptor(self, changed, monkeypatch, together):
+        a, b = changed
+        file = b.root / "d/f3"
+
+        def exhausted(*_):
+            raise OSError(errno.EMFILE, os.strerror(errno.EMFILE))
+
+        def use_up():
+            monkeypatch.setattr(swap, "FileHandle", exhausted)
+            monkeypatch.setattr(swap, "has_child", exhausted)
+
+        around_the_move(monkeypatch, lambda: append(file, "!"), use_up, together)
+        assert VICTIM in b.mirror(a).changed
+        assert file.read_text() == "old f3!"
+
+    def test_sets_aside_what_cannot_even_be_renamed(self, changed, monkeypatch, together):
+        a, b = changed
+        file = b.root / "d/f3"
+
+        def full(*_):
+            raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+
+        around_the_move(monkeypatch, lambda: append(file, "!"), lambda: append(file, "?"), together)
+        rename = swap.rename_beneath
+        monkeypatch.setattr(swap, "rescue_as_copy", full)
+        monkeypatch.setattr(swap, "rename_beneath", lambda *to: (full if b"stray-" in to[2] else rename)(*to))
+        assert ".l2sync/aside" in b.mirror(a).failed[VICTIM]
+        assert "new content?" in texts(b.root, ".l2sync/aside/*/*")
+
     @pytest.mark.parametrize("until_the_restart", [False, True])
     def test_sets_aside_what_cannot_become_a_copy(self, changed, replica, monkeypatch, together, until_the_restart):
         a, b = changed

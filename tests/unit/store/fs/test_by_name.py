@@ -33,7 +33,7 @@ ATTRIBUTES_IN = {
 NAMES_IN = {
     "openat": {"renameat2", "rename_beneath"},  # is rename_beneath
     "file_handle": {"link", "symlink", "mkdir", "mknod"},  # fresh, in an area of our own; a link of what is held open
-    "swap": {"rename_beneath", "unlink", "rmdir"},  # moves, then judges what it has moved
+    "swap": {"rename_beneath", "unlink", "rmdir", "fchmod"},  # moves, then judges what it has moved
     "transit": {"mkdir", "rmdir", "unlink", "rmtree", "rename_beneath"},  # a random name, judged when open; and in it
     "copy": {"mkdir", "mknod", "symlink", "unlink", "rmdir", "rmtree"},  # in our own area; removes what it has copied
     "new_files": {"rename_files"},  # from our own area, to free names only
@@ -106,7 +106,8 @@ def test_no_attribute_is_set_by_a_name(module: Path) -> None:
     """What is changed is a descriptor, or leads to one; never a child of a directory."""
     for name, node in calls(module):
         if name in ATTRIBUTES:
-            assert ast.unparse(node.args[0]) in {"fd", "file", "self.path", "directory", "system.fd"}, node.lineno
+            descriptors = {"fd", "file", "self.path", "directory", "area", "system.fd"}
+            assert ast.unparse(node.args[0]) in descriptors, node.lineno
             assert not {one.arg for one in node.keywords} & {"dir_fd", "follow_symlinks"}, node.lineno
 
 
@@ -114,7 +115,7 @@ def test_every_file_enters_a_tree_through_one_check() -> None:
     """mypy lets only a `Checked` descriptor into the functions of `swap` that give a file its name."""
 
     def calling(called: str) -> set[str]:
-        return {module.stem for module in MODULES if re.search(rf"(?<![\w.]){called}\(", module.read_text())}
+        return {module.stem for module in MODULES if re.search(rf"(?<![\w.]){called}(\(|, spare)", module.read_text())}
 
     assert calling("Checked") == {"checked_directories"}
     # These leave a file in the directory that has it, or undo a move out of it.
