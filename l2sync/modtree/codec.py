@@ -6,24 +6,30 @@
 from __future__ import annotations
 
 import struct
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from itertools import pairwise
 
 from construct import Array, Bytes, Const, Int8ub, Int16ub, Int32ub, Int64sb, Int64ub, Struct, this
 
 from l2sync.base.time_units import SECOND
+from l2sync.native.batch_loops import hash_each, inspect_entries
+from l2sync.native.entries_twin import BEFORE_NAME
 
 from .bounds import excess
 from .chunk_lengths import MOST_CHUNK
-from .entry import CHUNK_RECORD, FILE, Entry, Kind, Observation
+from .entry import CHUNK_RECORD, DELETED_NAME, FILE, TOMBSTONE, Entry, Kind, Observation
 from .paths import InvalidPath, TreePath, is_ordinary, tree_path
 from .version import MOST_COUNT, MOST_DOTS, VersionVector
 
 FORMAT = 1
 CODED_HEAD = struct.Struct(">BBHIIqIQQQQHHBBBHI")
 """The fields before the path in a packed entry."""
+KIND_AT = 1
+"""The offset of the kind in a packed entry."""
 _DOT = struct.Struct(">QQ")
 _ATTRIBUTES = struct.Struct(">2xHIIqI")
+_AFTER_ATTRIBUTES = struct.Struct(">QQQQHHBBBHI")
+_DOT_AT = 40
 _XATTR = struct.Struct(">HI")
 _LENGTHS = struct.Struct(">32xI")
 """The length in a chunk's record, without the hash."""
@@ -155,6 +161,33 @@ def pack_new_files(files: Iterable[Observation], replica: int, counters: Iterabl
         ]  # fmt: skip
     except (struct.error, UnicodeError) as error:
         raise MalformedEntry(f"an entry that cannot be packed: {error}") from error
+
+
+def pack_deletions(
+    files: Sequence[bytes], replica: int, counters: Iterable[int], author: str, wall: int
+) -> list[bytes]:
+    """Pack the tombstones of packed plain files as `to_entry` makes them, each with only its dot as its version.
+
+    ``wall``: the time of the deletion (s since 1970). Raises MalformedEntry.
+    """
+    paths, sizes, chunks, _ = inspect_entries(files)
+    names = hash_each([b"%d %d 0 0 %b" % (FILE, size, one) for size, one in zip(sizes, chunks, strict=True)])
+    start, rest, dot = bytes((FORMAT, TOMBSTONE)), _AFTER_ATTRIBUTES.pack, _DOT.pack
+    try:
+        by = author.encode()
+        return [
+            start + file[len(start) : _ATTRIBUTES.size]
+            + rest(wall, 0, replica, counter, len(path), 0, len(by), 0, 1, 1, 0)
+            + path + by + dot(replica, counter) + BEFORE_NAME + name[:DELETED_NAME]
+            for file, path, name, counter in zip(files, paths, names, counters, strict=True)
+        ]  # fmt: skip
+    except (struct.error, UnicodeError) as error:
+        raise MalformedEntry(f"an entry that cannot be packed: {error}") from error
+
+
+def packed_dot(packed: bytes) -> tuple[int, int]:
+    """The dot of a packed entry."""
+    return _DOT.unpack_from(packed, _DOT_AT)
 
 
 def packed_attributes(packed: bytes) -> tuple[int, int, int, int]:

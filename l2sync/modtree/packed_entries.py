@@ -1,4 +1,4 @@
-"""Batches of entries in which plain files stay packed (decision 144). `native.entries_twin` defines a plain file."""
+"""Batches of entries in which the plain ones stay packed (decision 144). `native.entries_twin` defines those."""
 
 from __future__ import annotations
 
@@ -8,13 +8,13 @@ from typing import TypeAlias, cast, overload
 
 from l2sync.native.batch_loops import inspect_entries
 
-from .codec import pack_entry, unpack_entry
-from .entry import FILE, Entry, host_of
+from .codec import KIND_AT, pack_entry, unpack_entry
+from .entry import FILE, TOMBSTONE, Entry, host_of
 from .merge import Target
 from .paths import TreePath
 
 Item: TypeAlias = bytes | Entry
-"""An entry, or the packed form of a plain file."""
+"""An entry, or the packed form of a plain one."""
 
 
 def unpack_sound(packed: bytes) -> Entry:
@@ -27,6 +27,11 @@ def as_entry(item: Item) -> Entry:
     return unpack_sound(item) if isinstance(item, bytes) else item
 
 
+def is_deletion(item: Item) -> bool:
+    """Whether an item is a tombstone."""
+    return not item[KIND_AT] if isinstance(item, bytes) else item.kind is TOMBSTONE
+
+
 def as_packed(item: Item) -> bytes:
     """The packed form of an item. Raises MalformedEntry."""
     return item if isinstance(item, bytes) else pack_entry(item)
@@ -35,20 +40,21 @@ def as_packed(item: Item) -> bytes:
 class PackedEntries(Sequence[Entry]):
     """A sequence of entries. Iterating over it unpacks them all, so the data path reads its columns instead.
 
-    Invariant: what is packed is a plain file. The others are the ``exceptions``, among which plain files may be, too.
+    Invariant: what is packed is a plain file or deletion. The ``exceptions`` are the others, and may be plain, too.
     ``sizes`` has 0 for all but regular files. It equals any sequence of the same entries.
     """
 
-    __slots__ = ("_unpacked", "chunks", "exceptions", "items", "paths", "sizes")
+    __slots__ = ("_deleted", "_unpacked", "chunks", "exceptions", "items", "paths", "sizes")
 
     def __init__(self, items: list[Item], paths: list[TreePath], sizes: list[int], chunks: list[bytes]) -> None:
         self.items, self.paths, self.sizes, self.chunks = items, paths, sizes, chunks
         self.exceptions = [item for item in items if not isinstance(item, bytes)]
         self._unpacked = self.exceptions if len(self.exceptions) == len(items) else None
+        self._deleted: list[bool] | None = None
 
     @classmethod
     def of(cls, entries: Iterable[Item], unpack: Callable[[bytes], Entry] = unpack_sound) -> PackedEntries:
-        """A batch of entries and packed entries. Those that are no plain files go through ``unpack``."""
+        """A batch of entries and packed entries. Those that are not plain go through ``unpack``."""
         if isinstance(entries, PackedEntries):
             return entries
         items = list(entries)
@@ -57,7 +63,7 @@ class PackedEntries(Sequence[Entry]):
             item = items[at]
             entry = items[at] = unpack(item) if isinstance(item, bytes) else item
             paths[at], sizes[at], chunks[at] = entry.path, entry.size if entry.kind is FILE else 0, entry.chunks
-        return cls(items, paths, sizes, chunks)
+        return cls(items, paths, sizes, [one or b"" for one in chunks] if None in chunks else chunks)
 
     def __len__(self) -> int:
         return len(self.items)
@@ -91,6 +97,7 @@ class PackedEntries(Sequence[Entry]):
         self.chunks += more.chunks
         self.exceptions += more.exceptions
         self._unpacked = None if self.has_packed else self.exceptions
+        self._deleted = None
 
     def __eq__(self, other: object) -> bool:
         return isinstance(other, Sequence) and list(self) == list(other)
@@ -151,20 +158,30 @@ class PackedEntries(Sequence[Entry]):
         pairs = zip(self.items, authors, strict=True)
         return [hosts[author] if isinstance(item, bytes) else item.host for item, author in pairs]
 
-    def alive_paths(self) -> list[TreePath]:
-        """The paths of all entries but the tombstones."""
-        if not any(entry.deleted for entry in self.exceptions):
-            return self.paths
-        return list(compress(self.paths, [isinstance(item, bytes) or not item.deleted for item in self.items]))
+    @property
+    def deleted(self) -> list[bool]:
+        """For each entry, whether it is a tombstone."""
+        if self._deleted is None:  # no tombstone has chunks, and nearly all others have
+            pairs = zip(self.items, self.chunks, strict=True)
+            self._deleted = [not chunks and is_deletion(item) for item, chunks in pairs]
+        return self._deleted
+
+    def alive(self) -> PackedEntries:
+        """All entries but the tombstones."""
+        return self.select([not one for one in self.deleted]) if True in self.deleted else self
+
+    def deleted_paths(self) -> list[TreePath]:
+        """The paths of the tombstones."""
+        return list(compress(self.paths, self.deleted))
 
 
 NO_ENTRIES = PackedEntries([], [], [], [])
 
 
 class PackedTargets(Sequence[Target]):
-    """The targets of a commit. ``files`` are packed, and ``expected`` has the packed entry of each one's path, or None.
+    """The targets of a commit. ``files`` are packed files and deletions, and ``expected`` has what each replaces.
 
-    Iterating over it unpacks them, and gives parents first. It equals any sequence of the same targets.
+    That is a packed file, or None. Iterating unpacks them, parents first. It equals any sequence of the same targets.
     """
 
     __slots__ = ("_unpacked", "exceptions", "expected", "files")

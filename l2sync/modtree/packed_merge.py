@@ -1,11 +1,10 @@
-"""The merge of packed plain files with those at their paths, where `merge` has a simple outcome (decision 144).
+"""The merge of packed plain entries with those at their paths, where `merge` has a simple outcome (decision 144).
 
 All other pairs are unpacked. Tests compare the results with those of `merge`.
 """
 
 from __future__ import annotations
 
-import struct
 from collections.abc import Container, Iterable, Sequence
 from enum import IntEnum
 from itertools import compress
@@ -16,19 +15,21 @@ from msgspec.structs import replace
 from l2sync.native import entries_twin as flag
 from l2sync.native.batch_loops import compare_entries, inspect_entries, join_versions
 
-from .codec import pack_entry
+from .codec import KIND_AT, pack_entry, packed_dot
 from .entry import Entry, host_of
 from .opened_directory import mark_of_dot
 from .packed_entries import PackedEntries, unpack_sound
 from .paths import TreePath
 from .tree import ModTree, packed_at
 
-_DOT = struct.Struct(">40xQQ").unpack_from
 _SAME_STATE = flag.SAME_CONTENT | flag.SAME_TIME | flag.SAME_RIGHTS
 
 
 class Relation(IntEnum):
-    """How a packed file relates to the entry that its path has. Except for `STALE`, both have the same rights."""
+    """How a packed entry relates to the one that its path has.
+
+    Except for `STALE` and `DELETE`, it is a file, and the known entry is a file with the same rights.
+    """
 
     OTHER = 0
     """None of the following: the entry has to be unpacked."""
@@ -44,11 +45,13 @@ class Relation(IntEnum):
     """It is the known write with a greater version vector."""
     CONCURRENT = 6
     """Both have the same state, and neither includes the other's write."""
+    DELETE = 7
+    """It is a deletion that supersedes the known file."""
 
 
 NEW_CONTENT = frozenset((Relation.NEW, Relation.EDIT))
 SAME_STATE = frozenset((Relation.REWRITE, Relation.MERGED, Relation.CONCURRENT))
-SUPERSEDING = frozenset((Relation.EDIT, Relation.REWRITE, Relation.MERGED))
+SUPERSEDING = frozenset((Relation.EDIT, Relation.REWRITE, Relation.MERGED, Relation.DELETE))
 
 
 def _relation(flags: int) -> Relation:
@@ -67,6 +70,14 @@ def _relation(flags: int) -> Relation:
 _RELATIONS = bytes(map(_relation, range(256)))
 
 
+def _with_deletion(flags: int, known: bytes) -> Relation:
+    """The relation of a pair of which at least one is a deletion."""
+    if flags & (flag.IDENTICAL | flag.BEFORE):
+        return Relation.STALE
+    is_later = flags & (flag.AFTER | flag.SAME_DOT) == flag.AFTER
+    return Relation.DELETE if is_later and known[KIND_AT] else Relation.OTHER
+
+
 class Comparison(NamedTuple):
     """A batch, and for each entry its `Relation` and the packed form of the entry that its path has, if that is known.
 
@@ -79,13 +90,18 @@ class Comparison(NamedTuple):
 
     @classmethod
     def of(cls, entries: PackedEntries, before: Sequence[bytes | None]) -> Comparison:
-        """``before`` has None for a path without an entry. Anything but a packed plain file unpacks its entry."""
+        """``before`` has None for a path without an entry. Anything but a packed plain entry unpacks its entry."""
         if not entries.has_packed:
             return cls(entries, before, bytes(len(entries)))
-        if before.count(None) == len(before):
+        if before.count(None) == len(before) and True not in entries.deleted:
             return cls(entries, before, bytes([isinstance(item, bytes) for item in entries.items]))
-        found = zip(compare_entries(entries.items, before).translate(_RELATIONS), entries.items, before, strict=True)
-        relations = bytes([isinstance(item, bytes) if old is None else one for one, item, old in found])
+        found = zip(compare_entries(entries.items, before), entries.items, entries.deleted, before, strict=True)
+        relations = bytes([
+            isinstance(item, bytes) and not deleted if old is None
+            else _with_deletion(flags, old) if flags and (deleted or not old[KIND_AT])
+            else _RELATIONS[flags]
+            for flags, item, deleted, old in found
+        ])  # fmt: skip
         return cls(entries.unpacking([not one for one in relations]), before, relations)
 
     def having(self, relations: Container[Relation]) -> list[bool]:
@@ -140,7 +156,7 @@ def compare_with(tree: ModTree, entries: Iterable[Entry]) -> Comparison:
 
 def _may_be_marked(packed: bytes) -> bool:
     """Whether the write was restricted on some node. A merge may have given it its wide mode back."""
-    return mark_of_dot(_DOT(packed)).to_bytes(8, "big") in packed
+    return mark_of_dot(packed_dot(packed)).to_bytes(8, "big") in packed
 
 
 def merge_concurrent(mine: Sequence[bytes], theirs: PackedEntries, deferring: Container[TreePath] = ()) -> list[bytes]:
@@ -158,7 +174,7 @@ def _precedences(files: list[bytes]) -> list[tuple[bool, tuple[int, int]]]:
     """What is left of `merge.precedence` between files of the same state."""
     authors = inspect_entries(files)[3]
     written = {author for author in set(authors) if host_of(author) == author}
-    return [(author in written, _DOT(file)) for author, file in zip(authors, files, strict=True)]
+    return [(author in written, packed_dot(file)) for author, file in zip(authors, files, strict=True)]
 
 
 def with_joined_versions(entries: Sequence[bytes], others: Sequence[bytes]) -> list[bytes]:

@@ -16,7 +16,7 @@ from blake3 import blake3
 
 from l2sync.native.batch_loops import by_directory
 
-from .codec import pack_entry
+from .codec import KIND_AT, pack_entry
 from .compact.block import Children, Row, each_bucket, name_hash
 from .compact.records import Records
 from .compact.sorted_block import NO_ENTRY, digest_input
@@ -392,7 +392,7 @@ class ModTree:
             if own.changed(names[0]):
                 self._touch(place)
         self._count += len(packed) - len(others)
-        self.alive += len(packed) - len(others)
+        self.alive += _count_alive(packed) - _count_alive(others)
         self.size += size
 
     def _records_at(self, paths: Sequence[TreePath]) -> list[bytes]:
@@ -479,6 +479,10 @@ class ModTree:
             path = place
 
 
+def _count_alive(packed: Sequence[bytes]) -> int:
+    return len(packed) - [one[KIND_AT] for one in packed].count(TOMBSTONE)
+
+
 # These work on whole batches. They are no methods, because `ModTree` is exported.
 
 
@@ -500,7 +504,7 @@ def put_packed(tree: ModTree, packed: Sequence[bytes]) -> None:
 
 
 def packed_at(tree: ModTree, paths: list[TreePath]) -> list[bytes | None]:
-    """The packed entry of each path; None if it has none, and empty if that is no regular file with a narrow record."""
+    """The packed entry of each path; None if it has none, and empty if `expand_records` can't make it."""
     records = tree._records_at(paths)  # noqa: SLF001
     if not any(records):
         return [None] * len(paths)

@@ -7,8 +7,11 @@ enum {
     KIND_AT = 1, MODE_AT = 2, UID_AT = 4, GID_AT = 8, SECONDS_AT = 12, NS_AT = 20, SIZE_AT = 24, RDEV_AT = 32,
     DOT_AT = 40, PATH_LENGTH_AT = 56, TARGET_LENGTH_AT = 58, AUTHOR_LENGTH_AT = 60, GROUP_LENGTH_AT = 61,
     DOTS_AT = 62, XATTRS_AT = 63, CHUNKS_AT = 65, HEAD_SIZE = 69,
-    DOT_SIZE = 16, FORMAT = 1, FILE_KIND = 1,
+    DOT_SIZE = 16, FORMAT = 1, TOMBSTONE_KIND = 0, FILE_KIND = 1,
 };
+/* The attribute of a tombstone that names the deleted content: see modtree/entry.py. */
+static const char BEFORE_NAME[] = "\0\023\0\0\0\020user.l2sync.content";
+enum { NAME_AT = sizeof BEFORE_NAME - 1, NAME_SIZE = 16, ATTRIBUTE_SIZE = NAME_AT + NAME_SIZE };
 /* The layouts of a record and of its common part: see modtree/compact/records.py. */
 enum {
     RECORD_TIME_AT = 2, RECORD_SIZE_AT = 14, RECORD_COUNTERS_AT = 18, MAX_REPLICAS = 4, NO_NUMBER = 0xFFFE,
@@ -16,7 +19,9 @@ enum {
 };
 enum { MAX_NAME = 255, MAX_PATH = 4095, MAX_DEPTH = 128, MAX_DOTS = 126, POINTER_STRIDE = 256 };
 
+/* A plain file, or its tombstone. Then `chunk` is the attribute, and `size` the time of the deletion. */
 struct plain_file {
+    int is_deleted;
     const uint8_t *packed, *path, *name, *author, *dots, *chunk;
     size_t length, path_length, name_length, author_length, dot_count, chunk_length;
     uint64_t size;
@@ -63,25 +68,31 @@ static int has_plain_version(const struct plain_file *file) {
     return write % POINTER_STRIDE && write <= included;
 }
 
-/* Whether an object is the packed entry of a plain file. It never sets an error. */
+static int has_plain_content(const struct plain_file *file) {
+    uint64_t xattrs = get_big_endian(file->packed + XATTRS_AT, 2), chunks = get_big_endian(file->packed + CHUNKS_AT, 4);
+    if (file->is_deleted)
+        return xattrs == 1 && !chunks && file->size <= UINT32_MAX && !memcmp(file->chunk, BEFORE_NAME, NAME_AT);
+    return file->packed[KIND_AT] == FILE_KIND && !xattrs && chunks == (file->size != 0) && file->size <= MAX_SMALL_FILE &&
+           (!file->size || get_big_endian(file->chunk + DIGEST_SIZE, 4) == file->size);
+}
+
+/* Whether an object is a plain entry in packed form. It never sets an error. */
 static int parse_plain(PyObject *object, struct plain_file *file) {
     if (!PyBytes_CheckExact(object) || PyBytes_Size(object) < HEAD_SIZE) return 0;
     const uint8_t *head = file->packed = (const uint8_t *)PyBytes_AsString(object);
     file->length = PyBytes_Size(object), file->size = get_big_endian(head + SIZE_AT, 8);
     file->path_length = get_big_endian(head + PATH_LENGTH_AT, 2), file->author_length = head[AUTHOR_LENGTH_AT];
-    file->dot_count = head[DOTS_AT], file->chunk_length = file->size ? CHUNK_RECORD_SIZE : 0;
+    file->dot_count = head[DOTS_AT], file->is_deleted = head[KIND_AT] == TOMBSTONE_KIND;
+    file->chunk_length = file->is_deleted ? ATTRIBUTE_SIZE : file->size ? CHUNK_RECORD_SIZE : 0;
     size_t tail = file->path_length + file->author_length + file->dot_count * DOT_SIZE + file->chunk_length;
-    if (head[0] != FORMAT || head[KIND_AT] != FILE_KIND || file->length != HEAD_SIZE + tail) return 0;
+    if (head[0] != FORMAT || file->length != HEAD_SIZE + tail) return 0;
     file->path = head + HEAD_SIZE, file->author = file->path + file->path_length;
     file->dots = file->author + file->author_length, file->chunk = file->dots + file->dot_count * DOT_SIZE;
     uint64_t mode = get_big_endian(head + MODE_AT, 2);
     return mode <= 0777 && (mode & 077 || file->dot_count == 1) && get_big_endian(head + UID_AT, 4) != UINT32_MAX &&
            get_big_endian(head + GID_AT, 4) != UINT32_MAX && get_big_endian(head + SECONDS_AT, 8) < MAX_SECONDS &&
-           get_big_endian(head + NS_AT, 4) < SECOND && file->size <= MAX_SMALL_FILE &&
-           !get_big_endian(head + RDEV_AT, 8) && !get_big_endian(head + TARGET_LENGTH_AT, 2) &&
-           !head[GROUP_LENGTH_AT] && !get_big_endian(head + XATTRS_AT, 2) &&
-           get_big_endian(head + CHUNKS_AT, 4) == (file->size != 0) &&
-           (!file->size || get_big_endian(file->chunk + DIGEST_SIZE, 4) == file->size) &&
+           get_big_endian(head + NS_AT, 4) < SECOND && !get_big_endian(head + RDEV_AT, 8) &&
+           !get_big_endian(head + TARGET_LENGTH_AT, 2) && !head[GROUP_LENGTH_AT] && has_plain_content(file) &&
            is_ascii(file->author, file->author_length) && file->dot_count <= MAX_DOTS && has_plain_version(file) &&
            has_plain_path(file);
 }
@@ -104,7 +115,8 @@ PyObject *inspect_entries(PyObject *Py_UNUSED(module), PyObject *sequence) {
         }
 #define COLUMN(number, value) append(PyTuple_GetItem(columns, number), is_plain ? (value) : Py_NewRef(Py_None))
         if (COLUMN(3, Py_XNewRef(author)) || COLUMN(0, new_bytes(file.path, file.path_length)) ||
-            COLUMN(1, PyLong_FromUnsignedLongLong(file.size)) || COLUMN(2, new_bytes(file.chunk, file.chunk_length)))
+            COLUMN(1, PyLong_FromUnsignedLongLong(file.is_deleted ? 0 : file.size)) ||
+            COLUMN(2, file.is_deleted ? Py_NewRef(Py_None) : new_bytes(file.chunk, file.chunk_length)))
             Py_CLEAR(columns);
     }
     Py_XDECREF(author);
@@ -158,7 +170,7 @@ static uint8_t compare_files(const struct plain_file *a, const struct plain_file
            BEFORE * (is_covered && !covers) |
            INDEPENDENT * !(includes(a, b->packed + DOT_AT, 1) || includes(b, a->packed + DOT_AT, 1)) |
            SAME_DOT * SAME(DOT_AT, DOT_SIZE) | SAME_TIME * SAME(SECONDS_AT, 12) |
-           SAME_CONTENT * (a->size == b->size && !memcmp(a->chunk, b->chunk, a->chunk_length)) |
+           SAME_CONTENT * (a->chunk_length == b->chunk_length && !memcmp(a->chunk, b->chunk, a->chunk_length)) |
            SAME_RIGHTS * SAME(KIND_AT, OWNERS_SIZE);
 }
 
@@ -168,7 +180,7 @@ static PyObject *flags_of(const struct plain_file *a, const struct plain_file *b
 
 static PyObject *joined(const struct plain_file *a, const struct plain_file *b) {
     if (!a) return Py_NewRef(Py_None);
-    uint8_t packed[HEAD_SIZE + MAX_PATH + 255 + 2 * MAX_DOTS * DOT_SIZE + CHUNK_RECORD_SIZE];
+    uint8_t packed[HEAD_SIZE + MAX_PATH + 255 + 2 * MAX_DOTS * DOT_SIZE + ATTRIBUTE_SIZE];
     uint8_t *dots = mempcpy(packed, a->packed, a->dots - a->packed), *to = dots;
     for (const uint8_t *x = a->dots, *y = b->dots; x < a->chunk || y < b->chunk;) {
         int order = x == a->chunk ? 1 : y == b->chunk ? -1 : memcmp(x, y, 8);
@@ -180,7 +192,7 @@ static PyObject *joined(const struct plain_file *a, const struct plain_file *b) 
     return new_bytes(packed, (uint8_t *)mempcpy(to, a->chunk, a->chunk_length) - packed);
 }
 
-/* The list of results for two sequences. `result` gets NULL for a pair that are not two plain files. */
+/* The list of results for two sequences. `result` gets NULL for a pair that are not two plain entries. */
 static PyObject *for_each_pair(PyObject *args,
                                PyObject *(*result)(const struct plain_file *, const struct plain_file *)) {
     PyObject *first, *second, *results = NULL;
@@ -254,7 +266,8 @@ static size_t split_entry(const struct plain_file *file, uint8_t *record, uint8_
         memcpy(common + COMMON_SIZE + 8 * at, dot, 8), memcpy(record + RECORD_COUNTERS_AT + 4 * at, dot + 12, 4);
     }
     size_t length = RECORD_COUNTERS_AT + 4 * count;
-    if (file->size) memcpy(record + length, file->chunk, DIGEST_SIZE), length += DIGEST_SIZE;
+    if (file->is_deleted) memcpy(record + length, file->chunk + NAME_AT, NAME_SIZE), length += NAME_SIZE;
+    else if (file->size) memcpy(record + length, file->chunk, DIGEST_SIZE), length += DIGEST_SIZE;
     return length;
 }
 
@@ -301,7 +314,7 @@ PyObject *make_records(PyObject *Py_UNUSED(module), PyObject *args) {
             continue;
         }
         put_big_endian(record, number, 2);
-        failed = add_record(runs, &file, record, length), size += file.size;
+        failed = add_record(runs, &file, record, length), size += file.is_deleted ? 0 : file.size;
     }
     if (!failed) result = Py_BuildValue("OKO", runs, size, others);
     Py_XDECREF(key);
@@ -323,26 +336,28 @@ static PyObject *expand_record(PyObject *path_object, PyObject *record_object, P
         return Py_NewRef(Py_None);
     if (PyBytes_AsStringAndSize(PyList_GetItem(commons, get_big_endian(record, 2)), &bytes, &common_length)) return NULL;
     const uint8_t *common = (const uint8_t *)bytes;
-    if (common_length < COMMON_SIZE || common[0] != FILE_KIND || common[WIDE_AT]) return Py_NewRef(Py_None);
+    if (common_length < COMMON_SIZE || common[0] > FILE_KIND || common[WIDE_AT]) return Py_NewRef(Py_None);
     Py_ssize_t count = common[REPLICAS_AT], author_length = common_length - COMMON_SIZE - 8 * count;
     uint64_t size = get_big_endian(record + RECORD_SIZE_AT, 4);
+    int is_deleted = common[0] == TOMBSTONE_KIND;
     if (count > MAX_REPLICAS || common[WRITER_AT] >= count || author_length < 0 || author_length > 255 ||
-        length != RECORD_COUNTERS_AT + 4 * count + (size ? DIGEST_SIZE : 0))
+        length != RECORD_COUNTERS_AT + 4 * count + (is_deleted ? NAME_SIZE : size ? DIGEST_SIZE : 0))
         return Py_NewRef(Py_None);
 
-    uint8_t packed[HEAD_SIZE + MAX_PATH + 255 + MAX_REPLICAS * DOT_SIZE + CHUNK_RECORD_SIZE], *to = packed + HEAD_SIZE;
+    uint8_t packed[HEAD_SIZE + MAX_PATH + 255 + MAX_REPLICAS * DOT_SIZE + ATTRIBUTE_SIZE], *to = packed + HEAD_SIZE;
     memset(packed, 0, HEAD_SIZE);
     packed[0] = FORMAT, packed[AUTHOR_LENGTH_AT] = author_length, packed[DOTS_AT] = count;
     memcpy(packed + KIND_AT, common, OWNERS_SIZE), memcpy(packed + SECONDS_AT, record + RECORD_TIME_AT, 12);
     put_big_endian(packed + SIZE_AT, size, 8), put_big_endian(packed + PATH_LENGTH_AT, path_length, 2);
-    put_big_endian(packed + CHUNKS_AT, size != 0, 4);
+    put_big_endian(packed + XATTRS_AT, is_deleted, 2), put_big_endian(packed + CHUNKS_AT, size && !is_deleted, 4);
     to = mempcpy(mempcpy(to, path, path_length), common + COMMON_SIZE + 8 * count, author_length);
     for (Py_ssize_t at = 0; at < count; at++) {
         to = mempcpy(to, common + COMMON_SIZE + 8 * at, 8);
         to = put_big_endian(to, get_big_endian(record + RECORD_COUNTERS_AT + 4 * at, 4), 8);
         if (at == common[WRITER_AT]) memcpy(packed + DOT_AT, to - DOT_SIZE, DOT_SIZE);
     }
-    if (size) to = put_big_endian(mempcpy(to, record + length - DIGEST_SIZE, DIGEST_SIZE), size, 4);
+    if (is_deleted) to = mempcpy(mempcpy(to, BEFORE_NAME, NAME_AT), record + length - NAME_SIZE, NAME_SIZE);
+    else if (size) to = put_big_endian(mempcpy(to, record + length - DIGEST_SIZE, DIGEST_SIZE), size, 4);
     return new_bytes(packed, to - packed);
 }
 

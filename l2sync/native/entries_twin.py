@@ -2,7 +2,8 @@
 
 A *plain file* is a valid entry that no rule of the protocol treats specially. It is a regular file of at most one small
 chunk, without extended attributes, hard links or set-id bits. It is no pointer, has no conflict copy's name, and can't
-have been restricted (`modtree.opened_directory`). The loops hand any other entry back.
+have been restricted (`modtree.opened_directory`). A *plain deletion* is the same but for its kind: a tombstone that is
+no move, and whose only attribute names the deleted content. Both are *plain entries*. The loops hand any other back.
 """
 
 from __future__ import annotations
@@ -30,6 +31,9 @@ _DOT = struct.Struct(">QQ")
 _RECORD = struct.Struct(">H12sI")
 _OWNERS, _TIME, _DOTS_AT = slice(1, 12), slice(12, 24), 62
 _FORMAT = _FILE = 1
+_TOMBSTONE, _NAME = 0, 16
+BEFORE_NAME = b"\0\x13\0\0\0\x10user.l2sync.content"
+"""The packed attribute of a tombstone that names the deleted content, up to its value."""
 _DIGEST, _CHUNK_RECORD, _COMMON = 32, 36, 14
 _MAX_NAME, _MAX_PATH, _MAX_DEPTH, _MAX_DOTS, _MAX_REPLICAS = 255, 4095, 128, 126, 4
 _POINTER_STRIDE, _NO_OWNER, _NO_NUMBER = 256, 0xFFFFFFFF, 0xFFFE
@@ -37,6 +41,9 @@ _NO_NAMES = frozenset((b"", b".", b".."))
 
 
 class _PlainFile(NamedTuple):
+    """If ``is_deleted``, ``chunks`` is the attribute, and ``size`` the time of the deletion."""
+
+    is_deleted: bool
     path: bytes
     size: int
     chunks: bytes
@@ -55,16 +62,21 @@ def _parse_plain(packed: object) -> _PlainFile | None:
     author_at = _HEAD.size + path_length
     dots_at = author_at + author_length
     chunk_at = dots_at + count * _DOT.size
-    if (version, kind, chunks, len(packed)) != (_FORMAT, _FILE, size > 0, chunk_at + _CHUNK_RECORD * (size > 0)):
+    is_deleted, tail = kind == _TOMBSTONE, packed[chunk_at:]
+    if is_deleted:
+        has_content = (xattrs, chunks, tail[:-_NAME]) == (1, 0, BEFORE_NAME) and not size >> 32
+    else:
+        has_size = int.from_bytes(tail[_DIGEST:], "big") == size <= MAX_SMALL_FILE
+        has_content = has_size and (kind, xattrs, chunks, len(tail)) == (_FILE, 0, size > 0, _CHUNK_RECORD * (size > 0))
+    if version != _FORMAT or chunk_at > len(packed) or not has_content:
         return None
-    if rdev or target_length or group_length or xattrs or _NO_OWNER in (uid, gid) or size > MAX_SMALL_FILE:
+    if rdev or target_length or group_length or _NO_OWNER in (uid, gid):
         return None
     if mode > 0o777 or not (mode & 0o077 or count == 1) or not 0 <= seconds < MAX_SECONDS or ns >= _SECOND:
         return None
     dots, author = list(_DOT.iter_unpack(packed[dots_at:chunk_at])), packed[author_at:dots_at]
-    file = _PlainFile(packed[_HEAD.size : author_at], size, packed[chunk_at:], author, (replica, counter), dots)
-    has_size = int.from_bytes(file.chunks[_DIGEST:], "big") == size
-    return file if has_size and author.isascii() and _has_plain_version(file) and _is_plain_path(file.path) else None
+    file = _PlainFile(is_deleted, packed[_HEAD.size : author_at], size, tail, author, (replica, counter), dots)
+    return file if author.isascii() and _has_plain_version(file) and _is_plain_path(file.path) else None
 
 
 def _has_plain_version(file: _PlainFile) -> bool:
@@ -89,18 +101,21 @@ def hash_each(buffers: Iterable[Buffer], /) -> list[bytes]:
 
 
 def inspect_entries(entries: Iterable[object], /) -> tuple[list[Any], list[Any], list[Any], list[Any]]:
-    """The paths, sizes, chunk lists and authors of packed entries. Each is None for anything but a plain file."""
+    """The paths, sizes, chunk lists and authors of packed entries. Each is None for anything but a plain entry.
+
+    A deletion has the size 0, and None as its chunk list.
+    """
     files = list(map(_parse_plain, entries))
     return (
         [file and file.path for file in files],
-        [file and file.size for file in files],
-        [file and file.chunks for file in files],
+        [file and file.size * (not file.is_deleted) for file in files],
+        [file.chunks if file and not file.is_deleted else None for file in files],
         [file and file.author.decode() for file in files],
     )
 
 
 def highest_counters(entries: Iterable[object], /) -> dict[int, int]:
-    """The highest counter of each replica in the versions of those entries that are packed plain files."""
+    """The highest counter of each replica in the versions of those entries that are packed and plain."""
     highest = dict[int, int]()
     for file in filter(None, map(_parse_plain, entries)):
         for replica, counter in file.dots:
@@ -109,10 +124,10 @@ def highest_counters(entries: Iterable[object], /) -> dict[int, int]:
 
 
 def compare_entries(entries: Iterable[object], others: Iterable[object], /) -> bytes:
-    """Compare two packed plain files at each position. Returns a byte of flags for each pair; 0 for any other pair.
+    """Compare two packed plain entries at each position. Returns a byte of flags for each pair; 0 for any other pair.
 
     `AFTER`: the entry's version vector includes the other's, and more. `BEFORE`: the reverse. `INDEPENDENT`: neither
-    includes the other's dot. `SAME_RIGHTS`: mode, user and group are equal. `IDENTICAL`: all bytes are.
+    includes the other's dot. `SAME_RIGHTS`: kind, mode, user and group are equal. `IDENTICAL`: all bytes are.
     """
     return bytes([_compare(*pair) for pair in zip(entries, others, strict=True)])
 
@@ -141,7 +156,7 @@ def _includes(file: _PlainFile, dots: list[tuple[int, int]]) -> bool:
 
 
 def join_versions(entries: Iterable[object], others: Iterable[object], /) -> list[bytes | None]:
-    """Each packed plain file with the join of its version vector and the other's; None for any other pair."""
+    """Each packed plain entry with the join of its version vector and the other's; None for any other pair."""
     return [_join(*pair) for pair in zip(entries, others, strict=True)]
 
 
@@ -163,9 +178,9 @@ def by_directory(paths: Iterable[bytes], /) -> list[tuple[bytes, list[bytes]]]:
 def make_records(
     entries: Iterable[bytes], numbers: Mapping[bytes, int | None], /
 ) -> tuple[list[Run], int, list[bytes]]:
-    """Make the narrow records (see modtree/compact/records) and the digests of plain files, in runs with one parent.
+    """Make the narrow records (see modtree/compact/records) and the digests of plain entries, in runs with one parent.
 
-    Also returns their total size, and the other entries. ``numbers``: that of each common part; None if it gets none.
+    Also returns the files' size, and the other entries. ``numbers``: that of each common part; None if it gets none.
     """
     runs, size, others = list[Run](), 0, list[bytes]()
     for packed in entries:
@@ -179,7 +194,7 @@ def make_records(
         runs[-1][1].append(name)
         runs[-1][2].append(record)
         runs[-1][3].append(blake3(packed).digest())
-        size += file.size
+        size += 0 if file.is_deleted else file.size
     return runs, size, others
 
 
@@ -192,13 +207,14 @@ def _record_of(packed: bytes, file: _PlainFile, numbers: Mapping[bytes, int | No
         return None
     if not 0 <= number < _NO_NUMBER:
         raise ValueError("a number beyond its bounds")
-    return _RECORD.pack(number, packed[_TIME], file.size) + struct.pack(f">{count}I", *counters) + file.chunks[:_DIGEST]
+    content = file.chunks[-_NAME:] if file.is_deleted else file.chunks[:_DIGEST]
+    return _RECORD.pack(number, packed[_TIME], file.size) + struct.pack(f">{count}I", *counters) + content
 
 
 def expand_records(paths: list[Any], records: list[bytes], commons: list[bytes], /) -> list[bytes | None]:
     """The packed entry of each path, by its record; None unless that is the narrow record of a regular file.
 
-    ``commons``: the common parts, by their numbers.
+    A tombstone that names the deleted content counts as one. ``commons``: the common parts, by their numbers.
     """
     return [_expand_record(path, record, commons) for path, record in zip(paths, records, strict=True)]
 
@@ -207,20 +223,23 @@ def _expand_record(path: bytes, record: bytes, commons: list[bytes]) -> bytes | 
     if len(path) > _MAX_PATH or len(record) < _RECORD.size:
         return None
     number, time, size = _RECORD.unpack_from(record)
-    if number >= len(commons) or len(common := commons[number]) < _COMMON or common[0] != _FILE:
+    if number >= len(commons) or len(common := commons[number]) < _COMMON or common[0] > _FILE:
         return None
     writer, wide, count = common[_COMMON - 3 : _COMMON]
     author_at, hash_at = _COMMON + 8 * count, _RECORD.size + 4 * count
     if wide or not writer < count <= _MAX_REPLICAS or not 0 <= len(common) - author_at <= _MAX_NAME:
         return None
-    if len(record) != hash_at + _DIGEST * (size > 0):
+    is_deleted = common[0] == _TOMBSTONE
+    if len(record) != hash_at + (_NAME if is_deleted else _DIGEST * (size > 0)):
         return None
     replicas = struct.unpack_from(f">{count}Q", common, _COMMON)
     dots = list(map(_DOT.pack, replicas, struct.unpack_from(f">{count}I", record, _RECORD.size)))
-    lengths = struct.pack(">HHBBBHI", len(path), 0, len(common) - author_at, 0, count, 0, size > 0)
+    lengths = struct.pack(
+        ">HHBBBHI", len(path), 0, len(common) - author_at, 0, count, is_deleted, size > 0 and not is_deleted
+    )
     head = bytes((_FORMAT,)), common[: _COMMON - 3], time, struct.pack(">QQ", size, 0), dots[writer], lengths
     chunk = record[hash_at:] + size.to_bytes(4, "big") if size else b""
-    return b"".join((*head, path, common[author_at:], *dots, chunk))
+    return b"".join((*head, path, common[author_at:], *dots, BEFORE_NAME + record[hash_at:] if is_deleted else chunk))
 
 
 def bucket_digests(names: Sequence[bytes], digests: bytes, /) -> bytes:

@@ -13,12 +13,12 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from l2sync.modtree.codec import CODED_HEAD, FORMAT, MalformedEntry, unpack_entry
-from l2sync.modtree.entry import CHUNK_RECORD, CONTENT_NAME, DELETED_NAME, TOMBSTONE, Entry, Kind
+from l2sync.modtree.entry import CHUNK_RECORD, CONTENT_NAME, TOMBSTONE, Entry, Kind
 from l2sync.modtree.packed_entries import Item
 from l2sync.modtree.paths import TreePath
 from l2sync.modtree.version import VersionVector
 from l2sync.native.batch_loops import expand_records, make_records
-from l2sync.native.entries_twin import Run
+from l2sync.native.entries_twin import BEFORE_NAME, Run
 
 from .packed import compact, expand
 
@@ -39,8 +39,6 @@ _SMALL = b"\xff\xfe"
 """The same, but after its head the entry is compressed."""
 _MOST_COMMON = 0xFFFE
 _HASH = 32
-_BEFORE_NAME = struct.pack(">HI", len(CONTENT_NAME), DELETED_NAME) + CONTENT_NAME
-"""The packed attribute of a tombstone that names the deleted content, up to its value."""
 
 
 class _Common(NamedTuple):
@@ -128,9 +126,9 @@ class Records:
         version = _DOTS[count].unpack_from(packed, after)
         digest = packed[after + count * _DOT :]
         if xattrs:
-            if fields[1] != TOMBSTONE or not digest.startswith(_BEFORE_NAME):
+            if fields[1] != TOMBSTONE or not digest.startswith(BEFORE_NAME):
                 return None
-            digest = digest[len(_BEFORE_NAME) :]
+            digest = digest[len(BEFORE_NAME) :]
         elif digest and int.from_bytes(digest[_HASH:], "big") != size:
             return None
         replicas, counters = version[::2], version[1::2]

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, MutableMapping
-from functools import partial
+from functools import cache, partial
 
 from l2sync.base.display_path import display_path
 from l2sync.base.wakeups import Wake
 from l2sync.frames import Done, Kind, Stage
 from l2sync.modtree import Entry, Order, Target, TreePath, as_written, directories_above
+from l2sync.modtree.codec import packed_dot
 from l2sync.modtree.merge import kept_directories
 from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.modtree.packed_merge import SUPERSEDING, Relation, compare_with
@@ -217,6 +218,10 @@ class BatchCommits:
         """
         taken, since = list[tuple[Entry, Entry | None]](), list[Entry]()
         applied = PackedEntries.of(applied).unpacking_at(shared.local_only.known)
+        if True in applied.deleted:
+            pairs, is_ours = zip(applied.items, applied.deleted, strict=True), cache(shared.write_counter.is_own)
+            mask = [deleted and isinstance(item, bytes) and is_ours(packed_dot(item)[0]) for item, deleted in pairs]
+            applied = applied.unpacking(mask)
         compared = compare_with(shared.tree, applied).unpacking_all_but(Relation.NEW, *SUPERSEDING)
         for entry in compared.entries.exceptions:
             mine = shared.tree.get(entry.path)

@@ -58,7 +58,7 @@ def closed_ancestors(shared: SharedTree, entries: Sequence[Entry]) -> list[Entry
     One that a joining tree withholds goes without its version, so that it replaces nothing.
     """
     entries = PackedEntries.of(entries)
-    above = directories_above(entries.alive_paths())
+    above = directories_above(entries.alive().paths)
     found = map(shared.tree.get, sorted(above.difference(one.path for one in entries.exceptions if one.kind is _DIR)))
     closed = (one for one in found if one is not None and is_closed(one) and one.version.dots)
     return [replace(one, version=VersionVector(), dot=(0, 0)) if shared.withholds(one.path) else one for one in closed]

@@ -78,10 +78,10 @@ class CommitQueue:
         """Whether this batch needs directories that an earlier, uncommitted batch of the same node brings."""
         if next(self._earlier(batch), None) is None:
             return False
-        above = parents(filter(None, batch.relevant.alive_paths()))
+        above = parents(filter(None, batch.relevant.alive().paths))
         above.difference_update(entry.path for entry in batch.relevant.exceptions if entry.kind is Kind.DIR)
         lacking = {path for path in above if not _is_directory(batch.shared.tree.get(path))}
-        coming = ((other.relevant + other.standing).alive_paths() for other in self._earlier(batch))
+        coming = ((other.relevant + other.standing).alive().paths for other in self._earlier(batch))
         return bool(lacking) and not all(map(lacking.isdisjoint, coming))
 
     def _earlier(self, batch: IncomingBatch) -> Iterator[IncomingBatch]:

@@ -213,8 +213,7 @@ class IncomingBatches(Component):
         others = [other for other in self.batches.values() if other.shared is batch.shared and other.relevant]
         if batch.has_pointers and batch.relevant:
             return [other for other in others if self._precedes(other, batch)]
-        deletes = any(entry.deleted for entry in batch.relevant.exceptions)
-        if deletes and not any(batch.key in other.follows for other in others):
+        if True in batch.relevant.deleted and not any(batch.key in other.follows for other in others):
             return [other for other in others if other.released and other.has_pointers]
         return []
 

@@ -74,11 +74,13 @@ class MergePlan:
     gave_way: set[TreePath] = field(default_factory=set)
     """Targets that other nodes may not know: files that gave way to a directory, their copies, and restricted files."""
     files: PackedEntries = NO_ENTRIES
-    """Packed files in living directories. They depend on no other target, and are not among ``targets``."""
+    """Packed files in living directories, and packed deletions. They depend on no target, and are not ``targets``."""
     expected: Sequence[bytes | None] = ()
     """The packed entry that the tree has at the path of each of the ``files``, if any."""
 
     _standing: dict[TreePath, Entry | None] = field(default_factory=dict)
+    _deleted: set[TreePath] = field(default_factory=set)
+    """The paths of the deletions among the ``files``."""
 
     def view(self, path: TreePath) -> Entry | None:
         return self.targets.get(path) or self.standing(path)
@@ -121,13 +123,18 @@ class MergePlan:
         paths = compared.entries.paths
         unusual = {path for path in parents(paths) if not _is_living_directory(self.view(path))}
         if unusual or not self.below.keys().isdisjoint(paths):
-            compared = compared.unpacking([path in self.below or parent(path) in unusual for path in paths])
+            unknown = {path for path in unusual if self.standing(path) is None}
+            pairs = zip(paths, compared.entries.deleted, strict=True)
+            compared = compared.unpacking(
+                [path in self.below or parent(path) in (unknown if deleted else unusual) for path, deleted in pairs]
+            )
         for entry in compared.entries.exceptions:
             self.take(entry)
         compared = compared.packed()
         if Relation.CONCURRENT in compared.relations:
             compared = self._resolve(compared)
         self.files, self.expected = compared.entries, compared.before
+        self._deleted = set(self.files.deleted_paths())
         if not self.below.keys().isdisjoint(self.files.paths):
             self.unpack()
 
@@ -167,7 +174,7 @@ class MergePlan:
         So a deletion that arrives in parts, in any order, ends as it was meant, and no node makes a version for it
         (decision 63).
         """
-        places = set(self.below)
+        places = parents(self._deleted).union(self.below)
         places.update(self.tree.with_children(self.targets))
         places.update(path for path, entry in self.targets.items() if entry.kind is _DIR and entry.lingers)
         waiting = [(-len(path), path) for path in places]
@@ -220,6 +227,8 @@ class MergePlan:
 
     def _lives(self, path: TreePath) -> bool:
         """Whether something exists at a path; or below it, if the path itself is unknown."""
+        if path in self._deleted:
+            return False
         entry = self.view(path)
         return self._has_living_children(path) if entry is None else not entry.deleted
 

@@ -81,7 +81,7 @@ def _superseding(shared: SharedTree, entries: Iterable[Entry]) -> list[Entry]:
     if shared.receives_only:
         return []
     is_new = shared.first_merge is not None or _has_lost_state(shared)
-    known = PackedEntries.of(entries).exceptions  # the others meet a file or nothing
+    known = PackedEntries.of(entries).exceptions  # the others meet nothing, or a file that they can't make obsolete
     candidates = known if is_new else (one for one in known if as_written(one).deleted)
     pairs = ((shared.tree.get(theirs.path), theirs) for theirs in candidates)
     return [theirs for mine, theirs in pairs if mine is not None and _goes_aside(shared, mine, theirs)]
@@ -128,7 +128,7 @@ def merge_rule(shared: SharedTree, wall: int | None = None) -> MergeRule:
         return MergeRule(after_loss, unpacks=frozenset((Relation.CONCURRENT,)))
     if shared.first_merge is None or shared.receives_only:
         return MergeRule(merge_stamped)
-    return MergeRule(first_merge, first_merge_packed, frozenset((Relation.EDIT, Relation.REWRITE)))
+    return MergeRule(first_merge, first_merge_packed, frozenset((Relation.EDIT, Relation.REWRITE, Relation.DELETE)))
 
 
 def _defers(shared: SharedTree, mine: Entry) -> bool:

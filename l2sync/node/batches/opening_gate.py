@@ -70,9 +70,8 @@ class OpeningGate(Component):
     def _cover(self, batch: IncomingBatch, entries: Iterable[Entry], now: int) -> dict[TreePath, Entry]:
         """Have a check for each opening among these entries. Returns the openings."""
         shared, checks = batch.shared, self._checks_of(batch.shared)
-        by_path = {
-            entry.path: entry for entry in PackedEntries.of(entries).exceptions if entry.kind in _DIRECTORY_OR_GONE
-        }
+        listed = PackedEntries.of(entries).unpacking_at({path for check in checks for path in check.openings})
+        by_path = {entry.path: entry for entry in listed.exceptions if entry.kind in _DIRECTORY_OR_GONE}
         found = {path: by_path[path] for path in shared.tree.with_children(by_path) if _opens(shared, by_path[path])}
         unchecked = dict(found)
         for check in checks:

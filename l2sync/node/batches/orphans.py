@@ -27,7 +27,7 @@ def without_orphans(batch: IncomingBatch, entries: Sequence[Entry], now: int) ->
     """
     shared, failures = batch.shared, batch.shared.path_failures
     entries = PackedEntries.of(entries)
-    above = parents(entries.alive_paths())
+    above = parents(entries.alive().paths)
     above.difference_update((ROOT,), entries.paths, batch.failed)
     absent = {path for path in above if shared.tree.get(path) is None and not _has_failed(shared, path)}
     if not absent:

@@ -319,7 +319,7 @@ class OutgoingBatches(Component):
             self._unlocked(batch)
             if batch.maybe_missed and batch.lane is not Lane.POINTERS:
                 pointers = batch.shared.unsent.pointers
-                pointers.maybe_missed.update(batch.entries.alive_paths())
+                pointers.maybe_missed.update(batch.entries.alive().paths)
                 pointers.regroup()
             batch.enter(OfferState.RELEASED)
             batch.released_at = self.released_at[batch.shared.name] = now

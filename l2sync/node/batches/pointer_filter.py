@@ -30,9 +30,10 @@ def without_early_pointers(ctx: Context, batch: IncomingBatch, entries: Sequence
         return entries
     if peer.pinged and not ctx.supports(peer, Feature.CATCH_UP):
         return entries
-    exceptions = PackedEntries.of(entries).exceptions
-    has_pointers = any(entry.is_pointer for entry in exceptions)
-    if not (has_pointers or peer.session in state.deferred or any(_removes(batch, entry) for entry in exceptions)):
+    listed = PackedEntries.of(entries)
+    has_pointers = any(entry.is_pointer for entry in listed.exceptions)
+    removes = (mine is not None and not mine.deleted for mine in map(batch.shared.tree.get, listed.deleted_paths()))
+    if not (has_pointers or peer.session in state.deferred or any(removes)):
         return entries
     directories, known = state.directories, len(state.directories)
     added = list[TreePath]()
@@ -46,10 +47,6 @@ def without_early_pointers(ctx: Context, batch: IncomingBatch, entries: Sequence
     if len(taken := [entry for entry in entries if entry.path not in batch.put_off]) < len(entries):
         state.defer(peer, batch.number if has_pointers else 0, ctx.now)
     return taken
-
-
-def _removes(batch: IncomingBatch, entry: Entry) -> bool:
-    return entry.deleted and (mine := batch.shared.tree.get(entry.path)) is not None and not mine.deleted
 
 
 def _precedes_content(batch: IncomingBatch, entry: Entry) -> bool:

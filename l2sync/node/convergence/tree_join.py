@@ -81,7 +81,7 @@ class TreeJoin(Component):
             # A found file that this node has only restricted has not met the cluster's yet.
             applied = PackedEntries.of(event.applied)
             applied = applied.filter_exceptions(lambda one: not (is_found_here(shared, one) and is_marked(one)))
-            alive = applied.filter_exceptions(lambda one: not one.deleted)
+            alive = applied.alive()
             hosts = zip(alive.paths, alive.hosts(), strict=True)
             merged = [path for path, host in hosts if host == self.ctx.name or shared.withholds(path)]
             shared.first_merge.compared(applied.paths)

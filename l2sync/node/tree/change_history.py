@@ -12,13 +12,12 @@ Pairs: TypeAlias = Sequence[tuple[Entry, Entry | None]]
 """New entries, each with the entry that its path had before."""
 Listener: TypeAlias = Callable[[Pairs, bool], None]
 """Called with changes as they become known; the flag tells if they were made on this node. Must not wait or raise."""
-_TOMBSTONE = Kind.TOMBSTONE
 _new = tuple.__new__
 """It saves the Python call in the constructor of a named tuple."""
 
 
 class PackedPairs(Sequence[tuple[Entry, Entry | None]]):
-    """`Pairs` whose entries may be packed. Those have replaced nothing, or a packed file of the same or other content.
+    """`Pairs` whose entries may be packed. Those have replaced nothing, or a packed file.
 
     ``same_state`` has the paths of those that look as before.
     """
@@ -56,13 +55,14 @@ def changes(pairs: Pairs) -> list[Change]:
     if not isinstance(pairs, PackedPairs):
         pairs = PackedPairs(PackedEntries.of(entry for entry, _ in pairs), [old for _, old in pairs])
     entries = pairs.entries
-    moved = _moves(pairs) if any(entry.deleted for entry in entries.exceptions) else {}
+    moved = _moves(pairs) if True in entries.deleted and any(entries.chunks) else {}
     sources, found = set(moved.values()), []
-    for entry, path, host, old in zip(entries.items, entries.paths, entries.hosts(), pairs.before, strict=True):
+    rows = zip(entries.items, entries.paths, entries.hosts(), entries.deleted, pairs.before, strict=True)
+    for entry, path, host, deleted, old in rows:
         lived = isinstance(old, bytes) or (old is not None and not old.deleted)
-        if not isinstance(entry, bytes) and entry.kind is _TOMBSTONE:
+        if deleted:
             if lived and path not in sources:
-                found.append(Change(path, "deleted", host))
+                found.append(_new(Change, (path, "deleted", host, None)))
         elif old is None or not lived:
             source = moved.get(path)
             found.append(_new(Change, (path, "added" if source is None else "moved", host, source)))

@@ -73,7 +73,7 @@ class FirstMerge:
         self.compared(set(paths).difference(news.paths))
         last = {entry.path: entry for entry in news.exceptions}
         directories = (path for path, entry in last.items() if entry.kind is Kind.DIR or entry.deleted)
-        self._directories.update(filter(self.withholds, directories))
+        self._directories.update(filter(self.withholds, (*directories, *news.packed().deleted_paths())))
 
     def compared(self, paths: Iterable[TreePath]) -> None:
         """These paths need no more comparison."""

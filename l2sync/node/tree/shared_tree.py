@@ -28,11 +28,11 @@ from l2sync.modtree import (
     merge,
     to_entry,
 )
-from l2sync.modtree.codec import pack_new_files
+from l2sync.modtree.codec import pack_deletions, pack_new_files
 from l2sync.modtree.generations import with_generation
 from l2sync.modtree.opened_directory import NOT_OWNER, admits_owner, can_be_restricted, lifted, opens, while_unreadable
 from l2sync.modtree.order import follows_pointer
-from l2sync.modtree.packed_entries import NO_ENTRIES, Item, PackedEntries
+from l2sync.modtree.packed_entries import NO_ENTRIES, Item, PackedEntries, is_deletion
 from l2sync.modtree.packed_merge import SAME_STATE, Comparison, with_joined_versions
 from l2sync.modtree.paths import parents
 from l2sync.modtree.renames import moved_content
@@ -266,14 +266,14 @@ class SharedTree:
         items, before = list[Item](), list[Item | None]()
         moved = moved_content(self.tree, observations)
         known = packed_at(self.tree, [seen.path for seen in observations])
-        is_new_content = self._new_content_among(observations, known, moved)
+        plain = self._plain_kinds(observations, known, moved)
         self.write_counter.end_scan()
-        for are_files, places in groupby(range(len(observations)), is_new_content.__getitem__):
+        for kind, places in groupby(range(len(observations)), plain.__getitem__):
             some = list(places)
             run = [observations[at] for at in some]
-            if are_files and not self._follow_pointers(paths := [seen.path for seen in run]):
+            if kind is not None and not self._follow_pointers(paths := [seen.path for seen in run], kind):
                 replaced = [known[at] for at in some]
-                items += self._write_files(run, paths, replaced, author)
+                items += self._write_plain(run, paths, replaced, author, wall)
                 before += replaced
                 continue
             for seen in run:
@@ -299,40 +299,56 @@ class SharedTree:
             made += self._restrict_unreadable({new.path: (old, new) for new, old in pairs if old and opens(old, new)})
         return made
 
-    def _new_content_among(
+    def _plain_kinds(
         self, observations: Sequence[Observation], known: list[bytes | None], moved: Set[bytes]
-    ) -> list[bool]:
-        """Which observations are of files that were just written, at unknown paths or over plain files.
+    ) -> list[Kind | None]:
+        """The kind of each observation that needs none of the rules of `_write`; None for any other.
 
+        Those are new content at an unknown path or over a plain file, and the deletion of a plain file.
         ``known``: see `packed_at`.
         """
         paths = [seen.path for seen in observations]
         if len(distinct := set(paths)) < len(paths):
-            return [False] * len(paths)
+            return [None] * len(paths)
         special = distinct & self.renamed | distinct & self.rewritten | self.local_only.overtaken.keys() & distinct
         rows = zip(observations, known, inspect_entries(known)[2], strict=True)
         return [
-            seen.kind is _FILE
-            and (old is None or chunks not in (None, seen.chunks))
+            seen.kind
+            if (
+                (old is None or chunks not in (None, seen.chunks))
+                if seen.kind is _FILE
+                else seen.kind is _TOMBSTONE and chunks is not None and not seen.size
+            )
             and not (seen.xattrs or seen.link_group or seen.path in special or seen.chunks in moved)
+            else None
             for seen, old, chunks in rows
         ]
 
-    def _follow_pointers(self, paths: list[TreePath]) -> bool:
-        """Whether `follows_pointer` holds for a file at any of these paths."""
+    def _follow_pointers(self, paths: list[TreePath], kind: Kind) -> bool:
+        """Whether `follows_pointer` may hold for a file or a deletion at any of these paths."""
         pointers = self.unsent.pointers
-        return pointers.pending and (any(map(pointers.has, paths)) or any(map(pointers.covers, parents(paths))))
+        if not pointers.pending or kind is _TOMBSTONE:
+            return pointers.pending
+        return any(map(pointers.has, paths)) or any(map(pointers.covers, parents(paths)))
 
-    def _write_files(
-        self, files: Sequence[Observation], paths: list[TreePath], replaced: list[bytes | None], author: str
+    def _write_plain(
+        self,
+        seen: list[Observation],
+        paths: list[TreePath],
+        replaced: list[bytes | None],
+        author: str,
+        wall: int | None,
     ) -> list[bytes]:
-        """As `_write` for files with new content that are no pointers. Returns their packed entries.
+        """As `_write` for observations of one of the `_plain_kinds` that are no pointers. Returns packed entries.
 
         The vectors that they replace are short, so `WriteCounter` needn't see them.
         """
-        counters = [self.write_counter.next_dot(path, None)[1] for path in paths]
-        packed = pack_new_files(files, self.replica, counters, author)
-        if old := list(filter(None, replaced)):
+        counters, old = [self.write_counter.next_dot(path, None)[1] for path in paths], list(filter(None, replaced))
+        if seen[0].deleted:
+            packed = pack_deletions(old, self.replica, counters, author, wall or 0)
+        else:
+            packed = pack_new_files(seen, self.replica, counters, author)
+        if old:
             edits = iter(with_joined_versions(list(compress(packed, replaced)), old))
             packed = [next(edits) if is_edit else new for new, is_edit in zip(packed, replaced, strict=True)]
             self.delta_bases.note_all(PackedEntries.of(old))
@@ -549,12 +565,8 @@ class SharedTree:
 
 def _born(pairs: PackedPairs) -> list[TreePath]:
     """The paths that exist by these entries, and did not before."""
-    return [
-        path
-        for path, new, old in zip(pairs.entries.paths, pairs.entries.items, pairs.before, strict=True)
-        if (old is None or (not isinstance(old, bytes) and old.deleted))
-        and (isinstance(new, bytes) or new.kind is not _TOMBSTONE)
-    ]
+    rows = zip(pairs.entries.paths, pairs.entries.deleted, pairs.before, strict=True)
+    return [path for path, deleted, old in rows if not deleted and (old is None or is_deletion(old))]
 
 
 def _says_nothing_new(seen: Observation, old: Entry | None) -> bool:

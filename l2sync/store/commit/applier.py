@@ -104,6 +104,7 @@ class Applier:
             beneath, self._directories, self.known, self._jobs, self._wanted_directories, note
         )
         self._new_files = NewFiles(batch, arrivals)
+        self._old_files = OldFiles(batch, self.outcomes, keeping, self._written.enter, self._new_files)
         self._forwarding = Forwarding(batch, self._written.enter)
         self._order = StepPlan(())
         self._kept_names = KeptNames(unplaced, (), self._result.failed)
@@ -144,6 +145,7 @@ class Applier:
             self._change_names()
             SharedInodes(self.outcomes, self._sources, self._links, self._batch, self._directories).separate()
             self._outdated.forget(job.entry for job in self._ended)
+            self._outdated.forget(self._old_files.applied())
             if unapplied := {*self._result.failed, *self._result.changed}:
                 self._outdated.note(entry for entry in entries if entry.path in unapplied)
             # Directories get their attributes last, because every change in them sets their times. They close from
@@ -167,7 +169,8 @@ class Applier:
             self._refresh()
         items = dict(zip(entries.paths, entries.items, strict=True)) if self._records and entries.has_packed else {}
         repacked = [(items.get(entry.path, entry), sig) for entry, sig in self._records]
-        signed = SignedEntries.of([*repacked, *self._packed_records, *records])
+        deleted = [(item, b"") for item in self._old_files.deleted]
+        signed = SignedEntries.of([*repacked, *self._packed_records, *records, *deleted])
         self._result.applied = signed.entries
         return self._result, signed
 
@@ -195,7 +198,7 @@ class Applier:
         # Hard links come before deletions, so that a renamed link is never missing under both names.
         self.outcomes.each(following, self._follow)
         deletions = [job for job in reversed(early) if job.entry.deleted]
-        self.outcomes.each(self._take_old_files(deletions, self._remove), self._remove)
+        self.outcomes.each(self._old_files.remove(self._remove) + deletions, self._remove)
         if self._hidden.top_of:
             self._written.sync()  # else a power failure could leave a revealed directory half filled
         for job in ordered:
@@ -209,20 +212,12 @@ class Applier:
                 self.outcomes.each([job], self._follow)
 
     def _place_all(self, jobs: list[Job]) -> None:
-        """Put these jobs' targets in place, and the new files that need no job."""
+        """Put these jobs' targets in place, and the files that need no job."""
         taken = self._new_files.place(self._written.enter)
         self._jobs.update((job.path, job) for job in taken)
-        if left := taken + self._take_old_files(jobs, self.place):
+        if left := taken + self._old_files.replace(self.place) + jobs:
             with contextlib.closing(self._forwarding.ahead_of(left)) as ready:
                 self.outcomes.each(ready, self.place)
-
-    def _take_old_files(self, jobs: list[Job], step: Callable[[Job], object]) -> list[Job]:
-        """Do those jobs together that replace or delete small files. Returns the others, which ``step`` has to do."""
-        if len(jobs) < 2 or self._order.needed:
-            return jobs
-        usual = [job for job in jobs if job.path not in self._reported]
-        done = OldFiles(self._batch, self.outcomes, self._keeping, self._written.enter, self._is_kept).take(usual, step)
-        return [job for job in jobs if job.path not in done]
 
     # --- beginning --------------------------------------------------------------------------------
 
@@ -240,7 +235,8 @@ class Applier:
         ordered = {entry.path for entry in entries if self._order.concerns(entry)} if self._order.needed else set()
         rewritten = list[Job]()
         if rows and entries.has_packed:
-            entries = self._take_same_state(compare_with_rows(entries, rows), rows)
+            compared = self._take_same_state(compare_with_rows(entries, rows), rows)
+            entries = compared.entries if self._order.needed else self._old_files.select(compared, rows, self._reported)
         for entry in self._new_files.take(entries, rows.keys() | ordered | gone if ordered or gone else rows):
             row = rows.get(entry.path)
             known = None if row is None else row.entry()
@@ -268,7 +264,7 @@ class Applier:
         directories = (one for one in entries.exceptions if one.kind is Kind.DIR)
         self._wanted_directories |= {one.path: one for one in directories if one.path not in done}
 
-    def _take_same_state(self, compared: Comparison, rows: Mapping[TreePath, Row]) -> PackedEntries:
+    def _take_same_state(self, compared: Comparison, rows: Mapping[TreePath, Row]) -> Comparison:
         """Take the packed files of which only the version is new, as `_make_jobs` would. Returns all other entries."""
         paths, items = compared.entries.paths, compared.entries.items
         taken = set(compress(paths, compared.having((Relation.MERGED,))))
@@ -277,7 +273,7 @@ class Applier:
         taken -= self._reported.keys() & taken
         pairs = zip(paths, items, strict=True)
         self._packed_records = [(item, rows[path].signature) for path, item in pairs if path in taken]
-        return compared.entries.without(taken)
+        return compared.select([path not in taken for path in paths]) if taken else compared
 
     def _take_rewritten(self, jobs: list[Job]) -> None:
         """Take new writes that equal the files here, unless a user has changed those.

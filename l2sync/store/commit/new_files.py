@@ -79,8 +79,13 @@ class NewFiles:
                     moved = rename_files(self._batch.fd, directory, names)
                 if not all(moved):
                     left += [_job(*files.pop(one)) for one, done in zip(list(files), moved, strict=True) if not done]
-                self._placed[above] = files
+                self.note(above, files)
         return left
+
+    def note(self, directory: TreePath, files: dict[bytes, tuple[Item, StagedFile]]) -> None:
+        """These files are in place in a directory, by their names."""
+        if files:
+            self._placed.setdefault(directory, {}).update(files)
 
     def paths(self) -> Iterator[TreePath]:
         """The paths of the files that are in place."""

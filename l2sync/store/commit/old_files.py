@@ -1,33 +1,46 @@
 """Takes away the small files that a commit replaces or deletes, a directory at a time (decision 144).
 
-The checks are those of `swap` and `Keeping`. A file that meets anything unusual is left to its job.
+The checks are those of `swap` and `Keeping`. A file that meets anything unusual becomes a job.
 """
 
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Container, Iterator, Mapping
 from functools import partial
 from itertools import islice
 from typing import NamedTuple
 
-from l2sync.modtree import Kind, TreePath, has_copy_name, name, parent
-from l2sync.native.batch_loops import take_files
-from l2sync.native.entries_twin import MAX_SMALL_FILE
+from l2sync.modtree import Entry, TreePath
+from l2sync.modtree.packed_entries import PackedEntries, unpack_sound
+from l2sync.modtree.packed_merge import Comparison, Relation
+from l2sync.native.batch_loops import inspect_entries, take_files
 from l2sync.native.take_twin import MOVED, NO_AREAS, TAKEN, UNTOUCHED, OldFile, Result
 from l2sync.store.fs import selinux
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.writers import current_test
 from l2sync.store.history.versions import Keeping
+from l2sync.store.index.index import Row
 from l2sync.store.staging.checked_directories import Checked
-from l2sync.store.staging.staging import StagedBatch
+from l2sync.store.staging.staging import StagedBatch, StagedFile
 from l2sync.store.staging.swap import Exchanged, finish_taking, is_diverting
 
 from .job import Job
+from .new_files import NewFiles
 from .outcomes import Outcomes
 
 MAX_RUN = 256
 """Files in one call. It bounds how much earlier a kept version's time is than its rename."""
+
+
+class _Old(NamedTuple):
+    """An old file, by its ``row``, and the packed entry that replaces it. A deletion has no ``staged`` file."""
+
+    item: bytes
+    path: TreePath
+    host: str
+    row: Row
+    staged: StagedFile | None
 
 
 class _Run(NamedTuple):
@@ -38,10 +51,9 @@ class _Run(NamedTuple):
 
 
 class OldFiles:
-    """The old files of one commit.
+    """The old plain files of one commit. ``enter`` checks a directory, and opens it for writing in it.
 
-    ``enter`` checks a directory, and opens it for writing in it. ``is_kept``: whether a job's old file becomes a kept
-    version.
+    The files that replace them are handed to ``new_files`` once they are in place.
     """
 
     def __init__(
@@ -50,59 +62,106 @@ class OldFiles:
         outcomes: Outcomes,
         keeping: Keeping | None,
         enter: Callable[[TreePath], Checked],
-        is_kept: Callable[[Job], bool],
+        new_files: NewFiles,
     ) -> None:
         self._batch, self._outcomes, self._keeping = batch, outcomes, keeping
-        self._enter, self._is_kept = enter, is_kept
-        self._tried: set[TreePath] = set()
+        self._enter, self._new_files = enter, new_files
+        self._edits: list[_Old] = []
+        self._deletions: list[_Old] = []
+        self._done: list[bytes] = []
+        self.deleted: list[bytes] = []
+        """The packed deletions that are in place."""
 
-    def take(self, jobs: Iterable[Job], step: Callable[[Job], object]) -> set[TreePath]:
-        """Do the usual jobs that share a directory with another. Returns their paths. ``step`` does a single job."""
-        if not self._batch.beneath.plain or selinux.policy is not None or not current_test().exact or is_diverting():
-            return self._tried
-        runs: dict[_Run, list[Job]] = {}
-        for job in jobs:
-            if job.path in self._outcomes.jobs and _is_usual(job):
-                with contextlib.suppress(Exception):  # the job meets the same error, and confines it (decision 52)
-                    runs.setdefault(_Run(parent(job.path), self._record(job)), []).append(job)
+    def select(self, compared: Comparison, rows: Mapping[TreePath, Row], skip: Container[TreePath]) -> PackedEntries:
+        """Take the packed edits and deletions among a commit's entries, and return all others.
+
+        A file whose content another entry has is left to a job, which can supply that.
+        """
+        chosen = compared.select(compared.having((Relation.EDIT, Relation.DELETE)))
+        if len(chosen.entries) < 2 or not self._is_possible():
+            return compared.entries
+        entries, needed = chosen.entries, set(compared.entries.chunks) - {b""}
+        columns = entries.as_bytes(), entries.paths, entries.hosts(), entries.deleted, inspect_entries(chosen.before)[2]
+        for item, path, host, deleted, chunks in zip(*columns, strict=True):
+            if path in skip or chunks in needed or not rows[path].signature:
+                continue
+            if deleted:
+                self._deletions.append(_Old(item, path, host, rows[path], None))
+            elif (file := self._batch.files.get(path)) and file.item == item and not file.left:
+                self._edits.append(_Old(item, path, host, rows[path], file))
+        return compared.entries.without({one.path for one in self._edits + self._deletions})
+
+    def _is_possible(self) -> bool:
+        return self._batch.beneath.plain and selinux.policy is None and current_test().exact and not is_diverting()
+
+    def replace(self, step: Callable[[Job], object]) -> list[Job]:
+        """Put the edits in place. Returns jobs for those that meet anything unusual. ``step`` does a single job."""
+        is_kept = self._keeping is not None and not self._keeping.deletions_only
+        return self._take(self._edits, self._keeping if is_kept else None, step)
+
+    def remove(self, step: Callable[[Job], object]) -> list[Job]:
+        """As `replace`, for the deletions."""
+        return self._take(self._deletions, self._keeping, step)
+
+    def applied(self) -> Iterator[Entry]:
+        """The entries that are in place without a job."""
+        return map(unpack_sound, self._done)
+
+    def _take(self, files: list[_Old], keeping: Keeping | None, step: Callable[[Job], object]) -> list[Job]:
+        runs, left = dict[_Run, list[_Old]](), list[_Old]()
+        for one in files:
+            above = TreePath(one.path.rpartition(b"/")[0])
+            try:
+                record = b"" if keeping is None else keeping.record_of(above, one.row.signature)
+            except Exception:  # its job meets the same error, and confines it (decision 52)
+                left.append(one)
+            else:
+                runs.setdefault(_Run(above, record), []).append(one)
         for run, some in runs.items():
-            waiting = iter(some if len(some) > 1 else ())
-            if run.record and self._keeping is not None and not self._keeping.has_record(run.record):
-                for job in islice(waiting, 1):  # it writes the record, to which the others link
-                    self._tried.add(job.path)
-                    self._outcomes.attempt(job, step)
+            waiting = iter(some)
+            if keeping is not None and not keeping.has_record(run.record):
+                self._outcomes.attempt(self._job(next(waiting)), step)  # it writes the record, to which the others link
             while part := list(islice(waiting, MAX_RUN)):
-                self._take_run(run, part)
-        return self._tried
+                left += self._take_run(run, part, keeping)
+        return list(map(self._job, left))
 
-    def _record(self, job: Job) -> bytes:
-        if self._keeping is None or job.row is None or not self._is_kept(job):
-            return b""
-        return self._keeping.record_of(parent(job.path), job.row.signature)
-
-    def _take_run(self, run: _Run, jobs: list[Job]) -> None:
-        keeping = self._keeping if run.record else None
+    def _take_run(self, run: _Run, files: list[_Old], keeping: Keeping | None) -> list[_Old]:
+        """Returns the files that are untouched."""
         if keeping is not None and not keeping.has_record(run.record):
-            return
-        files = [(job.path, job.entry.host, _signature(job)) for job in jobs]
+            return files
+        signed = [(one.path, one.host, one.row.signature) for one in files]
         try:
             directory = self._enter(run.directory)
-            plan = None if keeping is None else keeping.plan(run.directory, run.record, files)
+            plan = None if keeping is None else keeping.plan(run.directory, run.record, signed)
         except Exception:  # each job meets the same error, and confines it
-            return
-        names = [(b"", b"")] * len(jobs) if plan is None else plan.names
+            return files
+        names, start = (
+            [(b"", b"")] * len(files) if plan is None else plan.names,
+            len(run.directory) + bool(run.directory),
+        )
         old: list[OldFile] = [
-            (name(job.path), _signature(job), job.staged or self._batch.fresh_name(), job.staged is not None, *kept)
-            for job, kept in zip(jobs, names, strict=True)
+            (path[start:], row.signature, staged.name if staged else self._batch.fresh_name(), bool(staged), *kept)
+            for (_, path, _, row, staged), kept in zip(files, names, strict=True)
         ]
         results = take_files(directory, self._batch.fd, NO_AREAS if plan is None else plan.areas, old)
         if MOVED in (states := [state for state, _, _ in results]):  # first: a wrong file may have the path until then
             at = states.index(MOVED)
-            self._outcomes.attempt(jobs[at], partial(self._finish, old[at], directory, results[at], keeping))
+            finish = partial(self._finish, old[at], directory, results[at], keeping)
+            self._outcomes.attempt(self._job(files[at]), finish)
         if keeping is not None and plan is not None:
             keeping.note_kept(plan, [blocks if state == TAKEN else None for state, blocks, _ in results])
-        self._tried.update([job.path for job, state in zip(jobs, states, strict=True) if state != UNTOUCHED])
-        self._outcomes.ended += [job for job, state in zip(jobs, states, strict=True) if state == TAKEN]
+        taken = [one for one, state in zip(files, states, strict=True) if state == TAKEN]
+        self._done += [one.item for one in taken]
+        self.deleted += [one.item for one in taken if one.staged is None]
+        self._new_files.note(run.directory, {one.path[start:]: (one.item, one.staged) for one in taken if one.staged})
+        return [one for one, state in zip(files, states, strict=True) if state == UNTOUCHED]
+
+    def _job(self, old: _Old) -> Job:
+        """Make the open job of a file."""
+        job = self._outcomes.jobs[old.path] = Job(unpack_sound(old.item), old.row, old.row.entry())
+        if old.staged is not None:
+            job.staged, job.inode = old.staged.name, old.staged.inode
+        return job
 
     def _finish(self, file: OldFile, directory: Checked, result: Result, keeping: Keeping | None, job: Job) -> None:
         """Go on with a file at which the loop has stopped. Raises OSError or Raced."""
@@ -112,17 +171,3 @@ class OldFiles:
             ours = Exchanged(fd, 1, staged) if fd >= 0 else None
             finish_taking(spare, self._batch.fd, child, directory, signed, ours, keep)
         self._outcomes.ended.append(job)
-
-
-def _signature(job: Job) -> bytes:
-    return b"" if job.row is None else job.row.signature
-
-
-def _is_usual(job: Job) -> bool:
-    """Whether a job deletes a small file without links and attributes, or replaces it by a staged file."""
-    old, new = job.before, job.entry
-    if old is None or old.kind is not Kind.FILE or old.size > MAX_SMALL_FILE or old.link_group or old.xattrs:
-        return False
-    if has_copy_name(job.path) or not _signature(job):
-        return False
-    return new.deleted or (new.kind is Kind.FILE and not new.link_group and job.staged is not None)

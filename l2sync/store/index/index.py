@@ -45,6 +45,7 @@ _BAD_OF = 100
 """One entry in this many may be unreadable, and one in any case. More mean that the whole index is damaged."""
 _CANDIDATES = 4
 """Number of local places that are tried for one chunk."""
+_VISIBLE = NEW_CONTENT | {Relation.DELETE}
 _COUNTER_COPY = "counter_copy"
 """A key in the table ``meta``. Releases up to 0.2.0 advance the counter without it."""
 
@@ -370,7 +371,7 @@ class Index(Database):
             numbers = [next(unused) if row is None else row.id for row in map(old.get, files.entries.paths)]
             self._next_id = next(unused)
             change.add_packed(numbers, files, compress(signed.signatures, compared.relations))
-            changed += () if silent else compress(files.entries.paths, files.having(NEW_CONTENT))
+            changed += () if silent else compress(files.entries.paths, files.having(_VISIBLE))
         with self.transaction():
             if change.gone:
                 self._db.executemany("DELETE FROM chunk WHERE hash=? AND entry=? AND offset=?", change.gone)
@@ -388,7 +389,7 @@ class Index(Database):
             self.outbox.committed(told)
         if self.blind:
             others = (entry.path for entry in signed.entries.exceptions if entry.kind is not Kind.FILE)
-            self.set_blind(self.blind.difference(signed.signed_paths(), others))
+            self.set_blind(self.blind.difference(signed.signed_paths(), signed.entries.deleted_paths(), others))
 
     def changed(self, digests: Mapping[TreePath, bytes]) -> set[TreePath]:
         """The paths whose entries have other digests than these. That of a path without an entry is all zeros."""

@@ -8,7 +8,8 @@ from dataclasses import dataclass, field
 from itertools import chain, compress, repeat
 from typing import NamedTuple
 
-from l2sync.modtree import CHUNK_RECORD, Entry, Kind, TreePath
+from l2sync.modtree import CHUNK_RECORD, Entry, TreePath
+from l2sync.modtree.codec import KIND_AT
 from l2sync.modtree.packed_entries import Item, PackedEntries
 from l2sync.modtree.packed_merge import NEW_CONTENT, Comparison, Relation
 from l2sync.native.batch_loops import inspect_entries
@@ -66,11 +67,12 @@ class Change:
     def add_packed(self, numbers: list[int], files: Comparison, signatures: Iterable[bytes]) -> None:
         """Add all rows of packed entries, which are new or supersede their rows. ``numbers``: those of their rows."""
         entries, written = files.entries, files.having(NEW_CONTENT)
-        self.rows += zip(numbers, entries.paths, repeat(int(Kind.FILE)), entries.as_bytes(), signatures, strict=False)
+        packed = entries.as_bytes()
+        self.rows += zip(numbers, entries.paths, [one[KIND_AT] for one in packed], packed, signatures, strict=True)
         self.made += _small_chunk_rows(compress(numbers, written), list(compress(entries.chunks, written)))
-        if Relation.EDIT in files.relations:
-            edits = files.having((Relation.EDIT,))
-            self.gone += _small_chunk_rows(compress(numbers, edits), inspect_entries(compress(files.before, edits))[2])
+        if Relation.EDIT in files.relations or Relation.DELETE in files.relations:
+            lost = files.having((Relation.EDIT, Relation.DELETE))
+            self.gone += _small_chunk_rows(compress(numbers, lost), inspect_entries(compress(files.before, lost))[2])
 
     def _make(self, number: int, entry: Entry) -> None:
         if len(entry.chunks) == CHUNK_RECORD:

@@ -88,7 +88,7 @@ class Privileges:
         """The entries of other hosts that are refused here, with the reason. Raises OSError."""
         batch = PackedEntries.of(entries)
         found = {path: _OWN_FILE for path in batch.paths if path in self.withheld} if self.withheld else {}
-        if not self.privileged:  # only its owner can get a plain file refused
+        if not self.privileged:  # only its owner can get a plain entry refused
             batch = batch.unpacking([isinstance(one, bytes) and packed_attributes(one)[1] == 0 for one in batch.items])
         # In a privileged tree, few entries have to be checked at all.
         entries = [one for one in batch.exceptions if not self.privileged or not one.path or one.mode & stat.S_ISGID]

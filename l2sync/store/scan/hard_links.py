@@ -134,7 +134,7 @@ class LinkedNames:
             found |= self._spaces.beside(path, self._index.sharing(signed_inode(self._met[path].signature)))
         rows = list(self._index.rows(gone).values()) if gone else []
         plain = inspect_entries([row.packed for row in rows])[0]
-        former = [row for row, path in zip(rows, plain, strict=True) if path is None]  # a plain file has no label
+        former = [row for row, path in zip(rows, plain, strict=True) if path is None]  # a plain entry has no label
         for label in set(map(_label, (*former, *(sighting.row for sighting in self._met.values())))) - {b""}:
             found |= self._index.labelled(label)
         return {path: row for path, row in found.items() if path not in self._met and not self._beneath.closed(path)}

@@ -59,10 +59,10 @@ class RecentCommits:
             if path and ((row := known.get(path)) is None or not row.alive):
                 self._names[path] = set()
         self._signatures.update(zip(entries.paths, records.signatures, strict=True))
-        for path in [entry.path for entry in entries.exceptions if entry.deleted]:
+        for path in entries.deleted_paths():
             self._signatures.pop(path, None)
             self._names.get(parent(path), set()).discard(path)
-        paths, at = entries.alive_paths(), 0
+        paths, at = entries.alive().paths, 0
         for above, names in by_directory(paths):
             self._names.get(TreePath(above), set()).update(paths[at : (at := at + len(names))])
         self._commits.append(paths)

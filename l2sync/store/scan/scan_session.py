@@ -12,7 +12,7 @@ from l2sync.base.display_path import display_path
 from l2sync.modtree import Entry, Kind, Observation, TreePath, ancestors, link_targets, name
 from l2sync.modtree.codec import packed_attributes
 from l2sync.modtree.entry import TOMBSTONE
-from l2sync.modtree.packed_entries import Item, PackedEntries, as_entry
+from l2sync.modtree.packed_entries import Item, PackedEntries, as_entry, is_deletion
 from l2sync.store.fs.fsync import make_durable
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.stat import signed_inode
@@ -404,6 +404,8 @@ def _is_made_of(item: Item, chunks: bytes, seen: Observation) -> bool:
     """Whether an entry with this chunk list shows what was observed."""
     if not isinstance(item, bytes):
         return item.same_state(seen) or (item.deleted and seen.deleted)
+    if not chunks and is_deletion(item):
+        return seen.deleted
     is_plain = seen.kind is _FILE and not (seen.xattrs or seen.link_group)
     attributes = seen.mode, seen.uid, seen.gid, seen.mtime_ns
     return is_plain and seen.chunks == chunks and packed_attributes(item) == attributes

@@ -23,7 +23,7 @@ from l2sync.modtree import (
 )
 from l2sync.modtree.merge import has_replaced
 from l2sync.modtree.packed_entries import PackedEntries
-from l2sync.modtree.packed_merge import NEW_CONTENT, SAME_STATE, Comparison
+from l2sync.modtree.packed_merge import NEW_CONTENT, SAME_STATE, Comparison, Relation
 from l2sync.native.batch_loops import inspect_entries
 from l2sync.store.fs.chunker import READ
 from l2sync.store.fs.descriptor import opened
@@ -172,17 +172,20 @@ class Preparation:
             if before.path in standing or before.deleted or self._directories.seen(before.path) is not None:
                 paths.add(before.path)  # else its deletion is unsent
         staying |= replaced | self._linked([one for one in entries.exceptions if one.path not in replaced])
-        files = entries.filter_exceptions(lambda one: one.kind is file).without(staying)
+        files = entries.alive().filter_exceptions(lambda one: one.kind is file).without(staying)
         return files.select([chunks not in leaving for chunks in files.chunks])
 
     def _without_standing(self, compared: Comparison) -> PackedEntries:
         """The entries without the packed files that stand at their paths already.
 
-        Only those stay packed that have new content, and replace none that the batch needs.
+        Only deletions and new content stay packed, unless they replace content that the batch needs.
         """
         standing = self._directories.signatures(compress(compared.entries.paths, compared.having(SAME_STATE)))
         compared = compared.select([path not in standing for path in compared.entries.paths])
-        compared, needed = compared.unpacking_all_but(*NEW_CONTENT), set(compared.entries.chunks) - {b""}
+        compared, needed = (
+            compared.unpacking_all_but(Relation.DELETE, *NEW_CONTENT),
+            set(compared.entries.chunks) - {b""},
+        )
         return compared.entries.unpacking([chunks in needed for chunks in inspect_entries(compared.before)[2]])
 
     def _linked(self, entries: list[Entry]) -> set[TreePath]:

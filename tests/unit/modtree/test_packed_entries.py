@@ -39,7 +39,7 @@ def test_a_batch_is_the_sequence_of_its_entries(entries, paths):
     assert batch == entries == batch.unpacking_at(paths) and batch.paths == [one.path for one in entries]
     assert batch.without(paths) == [one for one in entries if one.path not in paths]
     assert batch.hosts() == [one.host for one in entries]
-    assert batch.alive_paths() == [one.path for one in entries if not one.deleted]
+    assert batch.alive().paths == [one.path for one in entries if not one.deleted]
     assert batch[:2] + batch[2:] == entries and chunk_table(batch) == chunk_table(entries)
     before = [None] * len(entries)
     assert changes(PackedPairs(batch, before)) == changes(list(zip(entries, before, strict=True)))

@@ -11,10 +11,11 @@ from msgspec.structs import replace
 
 from l2sync.modtree import MalformedEntry, Order, VersionVector, has_copy_name, pack_entry, refusal, unpack_entry
 from l2sync.modtree.compact.records import Records
+from l2sync.modtree.entry import CONTENT_NAME, MOVED, to_entry
 from l2sync.modtree.opened_directory import NOT_OWNER
 from l2sync.native import entries_twin, twin
 from l2sync.node.tree.first_merge import are_independent
-from tests.unit.modtree.make import entries, file, written
+from tests.unit.modtree.make import entries, file, nothing, written
 
 PARTS = [b"a", b"/", b".", b"..", b"\0", b"2", b"~1", b".l2sync", b"L2SYNC", b"\xef\xbb\xbf", b"n" * 254, b"d/" * 127]
 PARTS += [b"n" * 200 + b"/", b"f.conflict-web1-20260101-120000-0123abcd"]
@@ -23,9 +24,17 @@ counters = st.sampled_from([1, 2, 255, 256, 257, (1 << 32) - 1, (1 << 32) + 1, (
 PLAIN = pack_entry(written(file(b"d/f", b"text")))
 
 
+def deleted(entry, at=1000):
+    seen = replace(nothing(b"f"), path=entry.path, size=at)
+    return replace(to_entry(seen, entry, *entry.dot, entry.author), version=entry.version)
+
+
+DELETED = pack_entry(deleted(unpack_entry(PLAIN)[0]))
+
+
 @st.composite
 def files(draw):
-    """Packed entries that are plain files, or nearly."""
+    """Packed entries that are plain, or nearly."""
     dots = draw(st.dictionaries(st.sampled_from([1, 2, 3, 4, 5, (1 << 64) - 1]), counters, min_size=1))
     writer = draw(st.sampled_from(sorted(dots)))
     entry = replace(
@@ -38,7 +47,8 @@ def files(draw):
         version=VersionVector(dots.items()),
         dot=(writer, dots[writer] - draw(st.sampled_from([0, 0, 0, 1]))),
     )
-    return pack_entry(entry)
+    at = draw(st.none() | st.sampled_from([0, 1000, (1 << 32) - 1, 1 << 32, MOVED]))
+    return pack_entry(entry if at is None else deleted(entry, at))
 
 
 @st.composite
@@ -56,8 +66,10 @@ def check_columns(packed, path, size, chunks, author):
     """What a loop takes for a plain file is a valid entry of which no special rule has to know."""
     if path is not None:
         entry, end = unpack_entry(packed)
-        assert (end, entry.path, entry.size, entry.chunks, entry.author) == (len(packed), path, size, chunks, author)
-        assert not (entry.is_pointer or entry.xattrs or entry.link_group or has_copy_name(path))
+        content = (0, None) if entry.deleted else (entry.size, entry.chunks)
+        assert (end, entry.path, *content, entry.author) == (len(packed), path, size, chunks, author)
+        assert [name for name, _ in entry.xattrs] == [CONTENT_NAME] * entry.deleted
+        assert not (entry.is_pointer or entry.link_group or has_copy_name(path))
         assert entry.mode & NOT_OWNER or len(entry.version.dots) == 1
         assert refusal(entry, None) is None or entry.uid == 0
 
@@ -78,12 +90,13 @@ def test_both_find_the_same_plain_files(compiled, batch):
         check_columns(*row)
 
 
-def test_no_changed_byte_makes_a_malformed_entry_plain(native):
-    changed = [PLAIN[:at] + bytes((new,)) + PLAIN[at + 1 :] for at in range(len(PLAIN)) for new in b"\0\1\2./\x80\xff"]
-    changed += [PLAIN[:end] for end in range(len(PLAIN))] + [PLAIN + b"x"]
+@pytest.mark.parametrize("plain", [PLAIN, DELETED], ids=["file", "deletion"])
+def test_no_changed_byte_makes_a_malformed_entry_plain(native, plain):
+    changed = [plain[:at] + bytes((new,)) + plain[at + 1 :] for at in range(len(plain)) for new in b"\0\1\2./\x80\xff"]
+    changed += [plain[:end] for end in range(len(plain))] + [plain + b"x"]
     for row in zip(changed, *native.inspect_entries(changed), strict=True):
         check_columns(*row)
-    assert native.inspect_entries([PLAIN])[0] == [b"d/f"]
+    assert native.inspect_entries([plain])[0] == [b"d/f"]
 
 
 @pytest.mark.parametrize("path", [b"2026/f", b"release-2/.htaccess", b"d/.l2sync/f", b"\xc3\xa4/2"])
@@ -110,7 +123,7 @@ def test_both_make_the_records_that_are_made_one_by_one(compiled, batch):
     expected = [records.make(packed) for packed in taken]
     assert [record for run in runs for record in run[2]] == [record for _, record, _, _ in expected]
     assert [digest for run in runs for digest in run[3]] == [blake3(packed).digest() for packed in taken]
-    assert size == sum(one[3] for one in expected)
+    assert size == sum(size for _, _, kind, size in expected if kind)
     arguments = [one[0] for one in expected], [one[1] for one in expected], numbers.keys_by_number
     assert [run[:2] for run in runs] == compiled.by_directory(arguments[0])
     assert compiled.expand_records(*arguments) == twin.expand_records(*arguments) == taken
@@ -153,8 +166,10 @@ def test_both_compare_and_join_any_bytes_alike(compiled, batch):
     assert compiled.join_versions(*pairs) == twin.join_versions(*pairs)
 
 
-def test_the_longest_files_are_joined(native):
+@pytest.mark.parametrize("change", [lambda one: one, deleted], ids=["file", "deletion"])
+def test_the_longest_entries_are_joined(native, change):
     entry = replace(written(file(b"/".join([b"n" * 255] * 16), b"x")), author="w" * 255)
+    entry = change(entry)
     a, b = (replace(entry, version=VersionVector((n, 1) for n in range(k, 253, 2)), dot=(k, 1)) for k in (1, 2))
     joined = replace(a, version=a.version.join(b.version))
     assert native.join_versions([pack_entry(a)], [pack_entry(b)]) == [pack_entry(joined)]

@@ -7,7 +7,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from l2sync.modtree import ModTree, VersionVector, finder, pack_entry
+from l2sync.modtree import ModTree, VersionVector, finder, lingering, pack_entry
 from l2sync.modtree.opened_directory import owner_only
 from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.modtree.packed_merge import SUPERSEDING, Relation, compare_with
@@ -41,7 +41,9 @@ def versions(draw, path, writer):
     if draw(st.booleans()):
         dots |= draw(st.dictionaries(st.sampled_from([OWN, PEER, THIRD]), st.integers(1, 3)))
         writer = draw(st.sampled_from(sorted(dots)))
-    entry = replace(written(draw(observations(path)), writer, dots[writer]), version=VersionVector(dots.items()))
+    seen = draw(observations(path) | st.just(nothing(path)))
+    over = written(file(path, b"x")) if seen.deleted and draw(mostly) else None
+    entry = replace(written(seen, writer, dots[writer], over), version=VersionVector(dots.items()))
     return replace(entry, author=finder(entry.author)) if draw(st.booleans()) else entry
 
 
@@ -86,6 +88,9 @@ def test_the_usual_pairs_stay_packed():
         written(file(b"f", b"x"), PEER, over=old): Relation.REWRITE,
         replace(old, version=old.version.advance(PEER, 1)): Relation.MERGED,
         written(file(b"f", b"x"), PEER): Relation.CONCURRENT,
+        written(nothing(b"f"), PEER, over=old): Relation.DELETE,
+        written(nothing(b"f"), PEER, over=written(file(b"f"), THIRD)): Relation.OTHER,
+        written(nothing(b"new"), PEER, over=written(file(b"new"), PEER)): Relation.OTHER,
         written(file(b"f", b"y"), PEER): Relation.OTHER,
         written(file(b"f", b"y", mode=0o666), PEER, over=old): Relation.OTHER,
     }
@@ -93,6 +98,18 @@ def test_the_usual_pairs_stay_packed():
     assert {one: compare_with(tree, packed([one])).relations[0] for one in relations} == relations
     taken = [one for one in relations if make_plan(tree, packed([one])).files]
     assert {relations[one] for one in taken} == set(Relation) - {Relation.STALE, Relation.OTHER}
+
+
+@pytest.mark.parametrize("lingers", [False, True])
+@pytest.mark.parametrize("count", [1, 2])
+def test_a_deleted_directory_goes_with_its_last_packed_deletion(lingers, count):
+    files = [written(file(path, b"x"), OWN) for path in PATHS[1:]]
+    gone = written(nothing(b"d"), PEER, 9, DIRECTORIES[1])
+    shared = shared_tree(files + [lingering(gone)] * lingers)
+    theirs = [gone] * (not lingers) + [written(nothing(one.path), PEER, 3, one) for one in files[:count]]
+    assert len(make_plan(shared.tree, packed(theirs)).files) == count
+    [targets] = stages(shared, packed(theirs))
+    assert [targets] == stages(shared, theirs) and (targets[0].entry == gone) == (count == len(files))
 
 
 def test_a_joining_tree_stamps_its_own_later_version_that_a_member_sends():
@@ -127,12 +144,12 @@ def test_adopted_files_leave_the_same_tree_and_history(mine, theirs):
 
 
 @pytest.mark.slow
-@given(trees(OWN), st.tuples(*map(observations, PATHS)))
-def test_a_scan_gets_the_versions_that_it_gets_one_by_one(mine, seen):
+@given(trees(OWN), st.tuples(*(observations(path) | st.just(nothing(path)) for path in PATHS)), st.none() | st.just(9))
+def test_a_scan_gets_the_versions_that_it_gets_one_by_one(mine, seen, wall):
     def observe(observations):
         shared, history = shared_tree(mine), []
         shared.on_change = lambda pairs, _: history.extend(changes(pairs))
-        made = list(shared.observe(observations, "web1", 1))
+        made = list(shared.observe(observations, "web1", 1, wall))
         return made, history, shared.tree.root_digest, shared.unsent.named, vars(shared.delta_bases)
 
     twice = [nothing(b"unknown")] * 2  # a scan that repeats a path is taken one by one

@@ -54,7 +54,7 @@ def around_the_move(monkeypatch, before=None, after=None, together=True):
     monkeypatch.setattr(old_files, "take_files", take_twin.take_files)
     monkeypatch.setattr(module, function, rename)
     if not together:
-        monkeypatch.setattr(old_files.OldFiles, "take", lambda *_: set())
+        monkeypatch.setattr(old_files.OldFiles, "select", lambda _, compared, *__: compared.entries)
 
 
 def test_each_is_kept_with_the_record_and_the_cost_of_a_single_one(changed, monkeypatch):
