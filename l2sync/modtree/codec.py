@@ -75,12 +75,6 @@ ENTRY = Struct(
 """The declaration of a packed entry. Tests compare `pack_entry` and `unpack_entry` with it."""
 
 
-_PACKED = "packed"
-_CHECKED = "checked"
-"""A mark on entries that were checked when they were unpacked. Only those with a cached packed form get it."""
-_MOST_HELD = 1024
-"""Packed entries up to this size (bytes) are cached in the entry. Larger ones belong to large files, for which packing
-takes no time compared with reading them."""
 _KINDS = {int(kind): kind for kind in Kind}
 
 
@@ -89,20 +83,10 @@ class MalformedEntry(ValueError):
 
 
 def pack_entry(entry: Entry) -> bytes:
-    """Pack an entry. The result is cached, because the tree, the journal, the index and frames all need it.
+    """Pack an entry.
 
     Raises MalformedEntry if a value doesn't fit its field. Use `fault` to check whether it can be unpacked again.
     """
-    beside = entry.__dict__
-    packed: bytes | None = beside.get(_PACKED)
-    if packed is None:
-        packed = _pack(entry)
-        if len(packed) <= _MOST_HELD:
-            beside[_PACKED] = packed
-    return packed
-
-
-def _pack(entry: Entry) -> bytes:
     seconds, ns = divmod(entry.mtime_ns, SECOND)
     dots = entry.version.dots
     try:
@@ -205,8 +189,6 @@ def unpack_entry(data: bytes, offset: int = 0, sound: bool = False) -> tuple[Ent
         entry, end = _unpack(data, offset)
         if not sound:
             _check(entry)
-            if end - offset <= _MOST_HELD:
-                entry.__dict__[_CHECKED] = True
     except MalformedEntry:
         raise
     except (struct.error, ValueError) as error:
@@ -244,9 +226,6 @@ def _unpack(data: bytes, offset: int) -> tuple[Entry, int]:
         TreePath(path), _KINDS[kind], mode, uid, gid, seconds * SECOND + ns, size, target, rdev, tuple(attributes),
         group, packed, VersionVector(vector), author, (replica, counter),
     )  # fmt: skip
-    # The bytes can be cached as they are, because each entry has only one packed form.
-    if at - offset <= _MOST_HELD:
-        entry.__dict__[_PACKED] = bytes(data[offset:at])
     return entry, at
 
 
@@ -265,8 +244,6 @@ def unfit(seen: Observation) -> str | None:
 
 def fault(entry: Entry) -> str | None:
     """The reason why `unpack_entry` would refuse this entry; None if it wouldn't. Call it before an entry is stored."""
-    if _CHECKED in entry.__dict__:
-        return None
     try:
         _check(entry)
     except MalformedEntry as error:

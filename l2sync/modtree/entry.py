@@ -168,7 +168,7 @@ class Observation(msgspec.Struct, frozen=True):
 class Entry(Observation, frozen=True, dict=True):
     """An observation with its version: who wrote it (``author``, ``dot``), and which writes it includes.
 
-    An entry may also cache its packed form (see `codec`), which comparisons ignore.
+    Its ``__dict__``, which comparisons ignore, is for `OwnerMap`.
     """
 
     version: VersionVector = _NOTHING

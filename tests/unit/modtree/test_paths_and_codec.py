@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 from random import Random
-from types import SimpleNamespace
 
 import pytest
 from hypothesis import given
@@ -25,7 +24,6 @@ from l2sync.modtree import (
     ancestors,
     child_path,
     cleared,
-    codec,
     compact,
     conflict_path,
     copy_of,
@@ -111,25 +109,9 @@ def test_a_path_comes_apart_into_its_directory_and_its_name_and_together_again(r
     assert child_path(above, child) == join_path(above, child) == path
 
 
-def test_an_entry_is_packed_once_and_what_is_read_is_not_packed_again(monkeypatch: pytest.MonkeyPatch) -> None:
-    packings: list[object] = []
-    head = codec.CODED_HEAD
-    noted = SimpleNamespace(size=head.size, unpack_from=head.unpack_from)
-    noted.pack = lambda *fields: packings.append(fields) or head.pack(*fields)
-    monkeypatch.setattr(codec, "CODED_HEAD", noted)
-    made = written(file(b"a/b", b"data"))
-    packed = pack_entry(made)
-    read, _ = unpack_entry(b"??" + packed, 2)
-    assert pack_entry(made) == pack_entry(read) == packed and len(packings) == 1
-    assert read == made and hash(read) == hash(made), "what is held beside it counts for nothing"
-    other = replace(read, mode=0o600)
-    assert unpack_entry(pack_entry(other))[0] == other and len(packings) == 2
-
-
-def test_of_a_large_file_nothing_is_held_beside_its_entry() -> None:
-    large = replace(written(file(b"a")), size=100 << 15, chunks=pack_chunks([Chunk(bytes(32), 1 << 15)] * 100))
-    pack_entry(large)
-    assert not large.__dict__ and not unpack_entry(pack_entry(large))[0].__dict__
+def test_nothing_is_held_beside_an_entry() -> None:
+    made = written(file(b"a", b"data"))
+    assert not (unpack_entry(pack_entry(made))[0].__dict__ or made.__dict__)
 
 
 @pytest.mark.system
