@@ -6,6 +6,7 @@ import time
 from collections.abc import Callable, Collection, Container, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Future
 from contextlib import suppress
+from functools import partial
 from typing import Any, TypeAlias
 
 from l2sync.base.bounded_dict import BoundedDict
@@ -34,6 +35,7 @@ from .scan.scan_session import ScanSession
 from .staging.deferred_free import DeferredFree
 from .staging.free_space import Reservations
 from .staging.io_threads import IoThreads
+from .staging.pending_io import sync_overlapped
 from .staging.prepare import Preparation, StagingResult
 from .staging.reusable_staging import ReusableStaging
 from .staging.spare_files import SpareFiles
@@ -85,6 +87,8 @@ class Batches:
         self.arrivals = OwnArrivals()
         self.threads: IoThreads | None = None
         """If set, staging may go on after `prepare` and `store` have returned: see `pending`."""
+        self.is_syncing = False
+        """Whether a commit waits for its sync. Other batches may be staged then, and nothing else is done."""
 
     @property
     def any_staged(self) -> bool:
@@ -177,7 +181,7 @@ class Batches:
                 applier = Applier(
                     beneath, index, rules, special, batch, note, outdated, own, keeping, freeing, scans, unplaced
                 )
-                result, records = applier.run(admitted)
+                result, records = applier.run(admitted, partial(self._sync, beneath))
             refreshed = applier.refreshed
             if tick := beneath.long_tick:
                 records = records._replace(signatures=[flag_if_racy(sig, started, tick) for sig in records.signatures])
@@ -216,6 +220,17 @@ class Batches:
         self._reusable_staging.committed(beneath, records.entries)
         self._versions.thin(beneath, time.time_ns())
         return result
+
+    def _sync(self, beneath: Beneath) -> None:
+        """Make all that a commit has changed durable. Raises OSError."""
+        if self.threads is None or not beneath.plain:
+            beneath.sync()
+            return
+        self.is_syncing = True
+        try:
+            sync_overlapped(beneath.sync, self.threads)
+        finally:
+            self.is_syncing = False
 
     def note_unmapped(self, key: BatchKey, entries: Iterable[Entry], refused: Mapping[TreePath, str]) -> None:
         """Some of these portable entries are refused because of their owners, each for its reason."""
@@ -279,7 +294,7 @@ class Batches:
 
     def _check_room(self, batch: StagedBatch) -> None:
         """After a file was given up because the disk was full: raise Paused if no other file would fit."""
-        if batch.ran_out is not None:
+        if batch.ran_out is not None and not self.is_syncing:  # the check may close the root, which the commit uses
             self._guard.note(batch.ran_out)
             batch.ran_out = None
             self._guard.check()

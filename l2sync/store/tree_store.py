@@ -43,7 +43,7 @@ from .scan.scan_result import Deferral, Delay, ScanResult
 from .scan.scan_session import ScanSession
 from .scan.stat_sweep import differing
 from .staging.free_space import margin_of
-from .staging.io_threads import IoThreads
+from .staging.io_threads import IoThreads, Meanwhile
 from .staging.prepare import StagingResult
 from .tree_access import TreeAccess
 from .tree_history import TreeHistory
@@ -488,7 +488,7 @@ class TreeStore:
 
         def step() -> StagingResult | None:
             nonlocal begun
-            self.freeing.finish()
+            self._free()
             with self._access.trusted() as beneath:
                 if begun is None:
                     local, unmapped = self.index.owners.incoming(entries, self.index.entry)
@@ -505,9 +505,13 @@ class TreeStore:
 
         They are durable once the batch is complete. An unknown batch is ignored.
         """
-        self.freeing.finish()
+        self._free()
         with self._access.trusted() as beneath:
             self._batches.store(beneath, key, chunks)
+
+    def _free(self) -> None:
+        if not self._batches.is_syncing:  # else the commit has yet to say which replaced files become spares
+            self.freeing.finish()
 
     def commit(self, key: BatchKey, targets: Iterable[Target], last: bool = True) -> CommitResult:
         """Put the targets in place on disk, and record them in the index. The ``last`` commit of a batch ends it."""
@@ -581,9 +585,12 @@ def unclosed_directories(store: TreeStore) -> UnclosedDirectories:
     return store._batches.unclosed  # noqa: SLF001
 
 
-def stage_in_background(store: TreeStore) -> Callable[[BatchKey], list[Future[Any]]]:
-    """Let other threads write and sync staged files. Returns `Batches.pending`, which is for the tree's thread."""
-    store._batches.threads = IoThreads()  # noqa: SLF001
+def stage_in_background(store: TreeStore, meanwhile: Meanwhile) -> Callable[[BatchKey], list[Future[Any]]]:
+    """Let other threads write and sync staged files. Returns `Batches.pending`, which is for the tree's thread.
+
+    ``meanwhile``: see `IoThreads`. Each commit has to be in `TreeStore.checked_once` then, which keeps the root open.
+    """
+    store._batches.threads = IoThreads(meanwhile)  # noqa: SLF001
     return store._batches.pending  # noqa: SLF001
 
 

@@ -6,7 +6,9 @@ import os
 from collections import Counter
 from collections.abc import Awaitable, Callable
 from contextvars import ContextVar
+from enum import Enum
 from functools import partial
+from itertools import takewhile
 from typing import Any, Protocol, TypeVar
 
 import outcome
@@ -53,25 +55,45 @@ class SimulatedWorker:
         self._process = PROCESS.get()
         self._last: Callable[[], Any] | None = None
         self._begun_at = self._delivered_at = 0
+        self._queued: list[tuple[str, Callable[[bool], None]]] = []
 
-    def post(self, job: Callable[[], T], done: Callable[[outcome.Outcome[T]], None], urgency: object = None) -> None:
-        self._post(job, done, commanded=False)
+    def post(
+        self,
+        job: Callable[[], T],
+        done: Callable[[outcome.Outcome[T]], None],
+        urgency: object = None,
+        order: Enum | None = None,
+    ) -> None:
+        self._post(job, done, False, order.name if order else "STRICT")
 
-    def _post(self, job: Callable[[], T], done: Callable[[outcome.Outcome[T]], None], commanded: bool) -> None:
+    def _post(
+        self, job: Callable[[], T], done: Callable[[outcome.Outcome[T]], None], commanded: bool, order: str = "STRICT"
+    ) -> None:
         if self.closed:
             raise RuntimeError("this worker was told to end")
         process, timeline = self._process, self._process.timeline
 
-        def work() -> None:
+        def work(overtakes: bool = False) -> None:
+            if (order, work) not in self._queued:
+                return
+            self._queued.remove((order, work))
             if process.alive:
-                skipped = self._last not in (None, job)
-                result = outcome.Error(self._ending("the agent ends")) if skipped else process.do_job(job, commanded)
+                if self._last not in (None, job):
+                    result = outcome.Error(self._ending("the agent ends"))
+                else:
+                    result = outcome.capture(job) if overtakes else process.do_job(job, commanded)
                 self._delivered_at = max(self._delivered_at, timeline.now + process.job_delay())
                 timeline.at(self._delivered_at, partial(self._deliver, done, result))
 
         self.waiting += 1
+        self._queued.append((order, work))
         self._begun_at = timeline.now + process.job_delay(max(self._begun_at - timeline.now, 0))
         timeline.at(self._begun_at, work)
+
+    def meanwhile(self, awaited: object) -> None:
+        for order, work in list(takewhile(lambda one: one[0] != "STRICT", self._queued)):
+            if order == "OVERTAKING":
+                work(True)
 
     def _deliver(self, done: Callable[[T], None], result: T) -> None:
         self.waiting -= 1

@@ -17,7 +17,7 @@ from l2sync.store import Paused, TreeStore
 from l2sync.store.tree_store import stage_in_background
 
 from .crash_marker import CrashMarker, Work
-from .worker import Ending, Worker
+from .worker import Ending, Order, Worker
 
 T = TypeVar("T")
 Report = Callable[[api.DiskEvent], None]
@@ -38,7 +38,7 @@ class DiskJobs:
         self._held = False
         self.report: Report = lambda event: at_work.do(Work.TELL, partial(report, event))
         """Called with each event for the node."""
-        self.pending_io = stage_in_background(store)
+        self.pending_io = stage_in_background(store, worker.meanwhile)
         """Returns the unfinished writes and syncs of a batch. In the tree's thread."""
         self._at_work = at_work
         self.log = structlog.get_logger().bind(tree=name)
@@ -69,9 +69,10 @@ class DiskJobs:
         job: Callable[[], T],
         finish: Callable[[outcome.Outcome[T]], None],
         urgency: Urgency = Urgency.AT_ONCE,
+        order: Order = Order.STRICT,
     ) -> None:
         """Queue a job after all earlier ones. ``finish`` is called with its result or its error."""
-        self.worker.post(partial(self._at_work.do, kind, job), finish, urgency)
+        self.worker.post(partial(self._at_work.do, kind, job), finish, urgency, order)
 
     def attempt(self, what: str, job: Callable[[], None]) -> None:
         """Queue a job whose result isn't reported to the node. ``what`` names it in the log if it fails."""
@@ -91,6 +92,7 @@ class DiskJobs:
         fail: Callable[[str], api.DiskEvent | None],
         urgency: Urgency = Urgency.AT_ONCE,
         kind: Work = Work.STAGE,
+        order: Order = Order.STRICT,
     ) -> None:
         """Queue a job, and report its end: ``succeed`` makes the event from the result, ``fail`` from the reason."""
 
@@ -102,7 +104,7 @@ class DiskJobs:
             if event is not None:
                 self.report(event)
 
-        self.post(kind, job, finish, urgency)
+        self.post(kind, job, finish, urgency, order)
 
     def report_after(self, pending: Sequence[Future[Any]], event: api.DiskEvent) -> None:
         """Report an event when this work of other threads has ended, whatever its results."""

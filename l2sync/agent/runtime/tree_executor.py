@@ -35,7 +35,7 @@ from .disk_jobs import DiskJobs
 from .last_final import LastFinalFile
 from .long_preparations import LongPreparations
 from .tree_scans import TreeScans
-from .worker import Worker
+from .worker import Order, Worker
 
 _MAX_LOGGED = 20
 """Paths of one restore that the log names for each kind of warning."""
@@ -54,7 +54,10 @@ def kept_back(store: TreeStore) -> api.KeptBack | None:
 
 
 class TreeExecutor:
-    """Carries out disk work for one tree, in the order in which it was requested."""
+    """Carries out disk work for one tree, in the order in which it was requested.
+
+    Only the staging of other batches may overtake: while a commit waits for its sync (decision 145).
+    """
 
     def __init__(
         self,
@@ -275,7 +278,7 @@ class TreeExecutor:
             event = step.work()
             return [] if isinstance(event, api.Prepared) and event.missing else self.jobs.pending_io(key), event
 
-        self.jobs.do(work, lambda begun: self.jobs.report_after(*begun), step.fail, urgency)
+        self.jobs.do(work, lambda begun: self.jobs.report_after(*begun), step.fail, urgency, order=Order.OVERTAKING)
 
     def _commit(self, effect: api.Commit) -> None:
         """Queue a commit, as one job with the staging that waits for it: the tree is then checked once."""

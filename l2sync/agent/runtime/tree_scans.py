@@ -21,6 +21,7 @@ from l2sync.store.tree_store import run_scan
 
 from .crash_marker import Work
 from .disk_jobs import DiskJobs
+from .worker import Order
 
 AfterEvents = Callable[[Callable[[], None]], None]
 """Calls its argument when the watcher has reported all events up to now."""
@@ -87,14 +88,17 @@ class TreeScans:
     def _carry_out(self, effect: Effect) -> None:
         match effect:
             case ScanRequest() if not self._jobs.worker.closed:
-                request = replace(effect, being_sent=self._being_sent())
-                self._jobs.post(Work.SCAN, lambda: (self.run_scan(request), self._store.take_adopted()), self._scanned)
+                scan = partial(self._scan, replace(effect, being_sent=self._being_sent()))
+                self._jobs.post(Work.SCAN, scan, self._scanned, order=Order.YIELDING)
             case ReadEvents():
                 self.after_events(partial(self._events_read, effect))
             case Reply(done, result):
                 done(result)
             case api.Observed():
                 self._jobs.report(effect)
+
+    def _scan(self, request: ScanRequest) -> tuple[ScanReport, tuple[Entry, ...]]:
+        return self.run_scan(request), self._store.take_adopted()
 
     def _scanned(self, result: outcome.Outcome[tuple[ScanReport, tuple[Entry, ...]]]) -> None:
         report: ScanReport | Exception

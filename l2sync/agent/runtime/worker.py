@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import queue
 import threading
+from collections import deque
 from collections.abc import Callable
+from concurrent.futures import Future
 from contextlib import suppress
-from typing import Any, TypeVar
+from enum import Enum, auto
+from typing import Any, NamedTuple, TypeVar
 
 import outcome
 import structlog
@@ -16,8 +19,29 @@ from l2sync.base.wakeups import Urgency, Wake
 
 T = TypeVar("T")
 Done = Callable[[outcome.Outcome[Any]], None]
-Job = tuple[Callable[[], Any], Done, Urgency]
 Result = tuple[Done, outcome.Outcome[Any]]
+
+
+class Order(Enum):
+    """What becomes of a queued job while an earlier one is in `Worker.meanwhile`."""
+
+    STRICT = auto()
+    """It waits, and so do all later ones."""
+    YIELDING = auto()
+    """It waits, and may be overtaken."""
+    OVERTAKING = auto()
+    """It is done meanwhile, unless a strict one precedes it."""
+
+
+class Job(NamedTuple):
+    work: Callable[[], Any]
+    done: Done
+    urgency: Urgency
+    order: Order
+
+
+_WAKE = Job(lambda: None, lambda _: None, Urgency.AT_ONCE, Order.YIELDING)
+"""No job: it ends a wait for one."""
 
 
 class Ending(Exception):
@@ -29,14 +53,18 @@ def _log_error(error: Exception) -> None:
 
 
 class Worker:
-    """A thread with a queue of jobs, done one after another.
+    """A thread with a queue of jobs, done one after another, except in `meanwhile`.
 
-    Call its methods in the thread of trio's loop. ``done`` callbacks run there, too.
+    Call its other methods in the thread of trio's loop. ``done`` callbacks run there, too.
     """
 
     def __init__(self, name: str, failed: Callable[[Exception], None] = _log_error) -> None:
         self._token = trio.lowlevel.current_trio_token()
         self._jobs: queue.SimpleQueue[Job | None] = queue.SimpleQueue()
+        self._overtaken = deque[Job | None]()
+        """Jobs that `meanwhile` has taken from the queue, and not done. They precede the queue."""
+        self._held: list[Result] = []
+        """Results that have not been passed to the loop yet."""
         self._last: Callable[[], Any] | None = None
         """Set by `finish`: from then on, this is the only job that is still begun."""
         self.waiting = 0
@@ -53,6 +81,7 @@ class Worker:
         job: Callable[[], T],
         done: Callable[[outcome.Outcome[T]], None],
         urgency: Urgency = Urgency.AT_ONCE,
+        order: Order = Order.STRICT,
     ) -> None:
         """Queue a job after all earlier ones. ``done`` is called with its result or its error.
 
@@ -62,7 +91,19 @@ class Worker:
         if self.closed:
             raise RuntimeError("this worker was told to end")
         self.waiting += 1
-        self._jobs.put((job, done, urgency))
+        self._jobs.put(Job(job, done, urgency, order))
+
+    def meanwhile(self, awaited: Future[Any]) -> None:
+        """Within a job that waits for another thread: do later jobs that may overtake. It may return before the end."""
+        awaited.add_done_callback(lambda _: self._jobs.put(_WAKE))
+        while not awaited.done() and all(job and job.order is Order.YIELDING for job in self._overtaken):
+            job = self._jobs.get()
+            if job is not None and job.order is Order.OVERTAKING:
+                self._do(job)
+                with suppress(trio.RunFinishedError):  # the waiting job has to be finished
+                    self._tell()
+            elif job is not _WAKE:
+                self._overtaken.append(job)
 
     def call_in_loop(self, call: Callable[[T], None], argument: T) -> None:
         """From any thread: have a function called in the thread of trio's loop, unless the worker is ending."""
@@ -108,38 +149,46 @@ class Worker:
             await trio.to_thread.run_sync(self._thread.join)
 
     def _work(self) -> None:
-        held: list[Result] = []
         try:
             urgency = Urgency.AT_ONCE
-            while (job := self._next(held, urgency is Urgency.WITH_NEXT)) is not None:
-                work, done, urgency = job
-                held.append((done, outcome.capture(work if self._last in (None, work) else _not_begun)))
-                if urgency is Urgency.AT_ONCE:
-                    self._tell(held)
-                # Free the result now, as it may hold megabytes, and the next job may be long in coming.
-                del job, work, done
-            self._tell(held)
+            while (job := self._next(urgency is Urgency.WITH_NEXT)) is not None:
+                self._do(job)
+                if (urgency := job.urgency) is Urgency.AT_ONCE:
+                    self._tell()
+                del job  # it may hold megabytes, and the next one may be long in coming
+            self._tell()
         except trio.RunFinishedError:
             return
 
-    def _next(self, held: list[Result], with_next: bool) -> Job | None:
+    def _do(self, job: Job) -> None:
+        result = outcome.capture(job.work if self._last in (None, job.work) else _not_begun)
+        self._held.append((job.done, result))
+
+    def _next(self, with_next: bool) -> Job | None:
         """Wait for a job; None at the end. Held results go first if somebody waits for it, or if none comes soon.
 
         ``with_next``: they are of no use before the next job is done, so they go with its result.
         """
-        if held:
+        if self._held:
             with suppress(queue.Empty):
-                job = self._jobs.get(timeout=Wake.COMMITTED.delay_s)
-                if job is not None and job[2] is Urgency.AT_ONCE and not with_next:
-                    self._tell(held)
+                job = self._take(Wake.COMMITTED.delay_s)
+                if job is not None and job.urgency is Urgency.AT_ONCE and not with_next:
+                    self._tell()
                 return job
-            self._tell(held)
-        return self._jobs.get()
+            self._tell()
+        return self._take(None)
 
-    def _tell(self, held: list[Result]) -> None:
-        if held:
-            self._token.run_sync_soon(self._hand_over, held[:])
-            held.clear()
+    def _take(self, timeout_s: float | None) -> Job | None:
+        """Raises queue.Empty."""
+        job = self._overtaken.popleft() if self._overtaken else _WAKE
+        while job is _WAKE:
+            job = self._jobs.get(timeout=timeout_s)
+        return job
+
+    def _tell(self) -> None:
+        if self._held:
+            held, self._held = self._held, []
+            self._token.run_sync_soon(self._hand_over, held)
 
     def _hand_over(self, results: list[Result]) -> None:
         for done, result in results:

@@ -133,8 +133,11 @@ class Applier:
             self._beneath, self._directories, self._links, self._sources, self._ignore, self._special
         )
 
-    def run(self, entries: PackedEntries) -> tuple[CommitResult, SignedEntries]:
-        """Put the entries in place. Returns the result, and the entries with their signatures for the index."""
+    def run(self, entries: PackedEntries, sync_all: Callable[[], None]) -> tuple[CommitResult, SignedEntries]:
+        """Put the entries in place. Returns the result, and the entries with their signatures for the index.
+
+        ``sync_all``: as `Beneath.sync`, for the end of a large commit.
+        """
         with self._directories:
             self._make_jobs(entries)
             self._plan()
@@ -155,9 +158,8 @@ class Applier:
             suspended = self._commit_directories.suspended
             self.outcomes.each((job for job in directories if job.path in suspended), self._finish_directory)
             self._written.restore({job.path for job in self._ended})
-            if self._keeping is not None:
-                self._keeping.sync()
-            self._written.sync()
+            if (self._keeping is not None and not self._keeping.sync_each()) or not self._written.sync_each():
+                sync_all()
             # Signatures are read after the sync: the index names only what is durable (decision 32).
             records, unusual = self._new_files.records(self._directories)
             signatures = signatures_of(self._ended, self._directories)
@@ -199,8 +201,8 @@ class Applier:
         self.outcomes.each(following, self._follow)
         deletions = [job for job in reversed(early) if job.entry.deleted]
         self.outcomes.each(self._old_files.remove(self._remove) + deletions, self._remove)
-        if self._hidden.top_of:
-            self._written.sync()  # else a power failure could leave a revealed directory half filled
+        if self._hidden.top_of and not self._written.sync_each():
+            self._beneath.sync()  # else a power failure could leave a revealed directory half filled
         for job in ordered:
             self.outcomes.each([job] if self.outcomes.lacks_file else (), self.outcomes.change)
             if job.entry.kind is Kind.DIR:

@@ -106,14 +106,13 @@ class TouchedDirectories:
             except OSError as error:
                 self._note(error)
 
-    def sync(self) -> None:
-        """Make all changes durable.
+    def sync_each(self) -> bool:
+        """Make all changes durable if they are few. Returns False if the whole file system has to be synced instead.
 
         Else, after a power failure, the old files would look like a user's change. Raises OSError.
         """
         one_by_one = not self.needs_full_sync and len(self._times) <= _FEW
-        if not one_by_one or not sync_directories(self._times, self._directories):
-            self._beneath.sync()
+        return one_by_one and sync_directories(self._times, self._directories)
 
 
 def _as_wanted(wanted: Entry, row: Row | None, status: os.stat_result) -> bool:

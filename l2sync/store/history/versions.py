@@ -342,6 +342,11 @@ class Keeping:
 
     def sync(self) -> None:
         """Make the kept files durable, except those that are kept for some minutes only. Raises OSError."""
+        if not self.sync_each():
+            sync_file_system(self._beneath.fd)
+
+    def sync_each(self) -> bool:
+        """As `sync`, if they are few. Returns False if the whole file system has to be synced instead."""
         if self._versions.brief:
             self._touched.clear()
             self._new_records.clear()
@@ -352,13 +357,13 @@ class Keeping:
                 opened(self._beneath.open(RECORD_AREA + b"/" + child, READ)) as fd,
             ):
                 os.fsync(fd)
-        if many or not sync_directories(self._touched, self._directories):
-            sync_file_system(self._beneath.fd)
+        is_synced = not many and sync_directories(self._touched, self._directories)
         self._touched.clear()
         self._new_records.clear()
         while self._planned:
             with contextlib.suppress(OSError):
                 _prune(self._planned.pop(), self._directories)
+        return is_synced
 
     def _directory(self, path: TreePath) -> int:
         missing = list[TreePath]()

@@ -7,12 +7,13 @@ import threading
 from collections import deque
 from collections.abc import Callable
 from concurrent.futures import Future
-from typing import Any, TypeVar
+from typing import Any, TypeAlias, TypeVar
 
 MAX_WRITERS = 4
 MAX_SYNCERS = 4
 MAX_QUEUED_BYTES = 32 << 20
 """Whoever submits more content than this waits. Received content has the same limit in the node."""
+Meanwhile: TypeAlias = Callable[[Future[Any]], None]
 _T = TypeVar("_T")
 
 
@@ -61,8 +62,12 @@ class ThreadPool:
 
 
 class IoThreads:
-    """The pools of one tree. They are separate, because a sync may take seconds, and waits for its batch's writes."""
+    """The pools of one tree. They are separate, because a sync may take seconds, and waits for its batch's writes.
 
-    def __init__(self) -> None:
+    ``meanwhile`` may stage other batches in the tree's thread while a commit waits for its sync.
+    """
+
+    def __init__(self, meanwhile: Meanwhile) -> None:
+        self.meanwhile = meanwhile
         self.writers = ThreadPool("l2sync-write", min(MAX_WRITERS, len(os.sched_getaffinity(0))))
         self.syncers = ThreadPool("l2sync-sync", MAX_SYNCERS)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from concurrent.futures import Future, wait
 from functools import partial
 from typing import Any, Generic, NamedTuple, TypeAlias, TypeVar
@@ -108,6 +108,16 @@ class PendingIo(Generic[_Tag]):
         """Wait until no other thread works for the batch."""
         if running := self.running():
             wait(running)
+
+
+def sync_overlapped(sync: Callable[[], None], threads: IoThreads) -> None:
+    """Have another thread make a sync, and let other batches be staged until it has ended. Raises its error."""
+    result = threads.syncers.submit(sync)
+    try:
+        threads.meanwhile(result)
+    finally:
+        wait([result])
+    result.result()
 
 
 def _write(area: int, files: list[NewFile]) -> list[Written]:

@@ -264,8 +264,21 @@ class Preparation:
             try:
                 fd = os.open(file.name, READ, dir_fd=file.area)
             except OSError:
-                continue  # a commit has moved it into the tree
-            self._copy_from(fd, wanted, chunks, taking)
+                pass
+            else:
+                self._copy_from(fd, wanted, chunks, taking)
+            if any(self._batch.awaits(number) for _, number in wanted):
+                self._copy_placed(file.path, wanted, chunks, taking)
+
+    def _copy_placed(
+        self, path: TreePath, wanted: list[tuple[int, int]], chunks: list[Chunk], taking: LocalCopier
+    ) -> None:
+        """Copy from a file that a commit has moved into the tree. While that waits for its sync, the index lacks it."""
+        try:
+            fd = os.open(name(path), READ, dir_fd=self._directories.holder(path))
+        except OSError:
+            return
+        self._copy_from(fd, [one for one in wanted if self._batch.awaits(one[1])], chunks, taking)
 
     def _copy_from(self, fd: int, wanted: list[tuple[int, int]], chunks: list[Chunk], taking: LocalCopier) -> None:
         """Copy chunks (offset, number) from an open file if their hashes are right, and close it."""

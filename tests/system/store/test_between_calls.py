@@ -100,13 +100,17 @@ def test_a_file_put_in_the_place_of_a_new_link_is_noticed(pair: Pair, monkeypatc
         os.utime(a.root / name, ns=(5, 5))
     b.mirror(a)
     os.link(a.root / "one", a.root / "two")
-    real, paths = touched_directories.TouchedDirectories.sync, [os.fsencode(b.root / name) for name in ("two", "like")]
+    real, paths = (
+        touched_directories.TouchedDirectories.sync_each,
+        [os.fsencode(b.root / one) for one in ("two", "like")],
+    )
 
-    def sync(self: touched_directories.TouchedDirectories) -> None:
-        real(self)
+    def sync(self: touched_directories.TouchedDirectories) -> bool:
+        is_synced = real(self)
         rename_beneath(paths[0], -100, paths[1], -100, RENAME_EXCHANGE)
+        return is_synced
 
-    monkeypatch.setattr(touched_directories.TouchedDirectories, "sync", sync)
+    monkeypatch.setattr(touched_directories.TouchedDirectories, "sync_each", sync)
     b.mirror(a)
     monkeypatch.undo()
     assert TreePath(b"two") in {entry.path for entry in b.scan()}

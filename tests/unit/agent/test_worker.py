@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import threading
 from collections.abc import AsyncIterator
+from concurrent.futures import Future
 from contextlib import asynccontextmanager
 from typing import cast
 
 import outcome
+import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from l2sync.agent.runtime.worker import Ending, Worker
+from l2sync.agent.runtime.worker import Ending, Order, Worker
 from l2sync.base.wakeups import Urgency
 
 from .fakes import until
@@ -26,7 +28,7 @@ class Bench:
         self.told: list[str] = []
         self.begun, self.held_up = threading.Event(), threading.Event()
 
-    def post(self, name: str, urgency: Urgency = Urgency.AT_ONCE, held_up: bool = False) -> None:
+    def post(self, name: str, urgency: Urgency = Urgency.AT_ONCE, held_up: bool = False, order=Order.STRICT) -> None:
         def job() -> str:
             self.begun.set()
             if held_up:
@@ -37,7 +39,7 @@ class Bench:
         def done(result: outcome.Outcome[str]) -> None:
             self.told.append(result.unwrap())
 
-        self.worker.post(job, done, urgency)
+        self.worker.post(job, done, urgency, order)
 
 
 @asynccontextmanager
@@ -103,3 +105,19 @@ async def test_the_end_leaves_nothing_undone():
         b.post("prepare", Urgency.SOON)
         b.post("store", Urgency.SOON)
     assert b.did == ["prepare", "store"]
+
+
+@pytest.mark.parametrize("barrier", [False, True])
+async def test_jobs_overtake_one_that_waits_but_no_strict_one(barrier: bool) -> None:
+    async with bench() as b:
+        sync = Future()
+        b.worker.post(lambda: (b.worker.meanwhile(sync), sync.result(60)), lambda _: b.told.append("commit"))
+        b.post("scan", order=Order.YIELDING)
+        b.post("first", order=Order.OVERTAKING)
+        b.post("discard", order=Order.STRICT if barrier else Order.YIELDING)
+        b.post("second", order=Order.OVERTAKING)
+        early = ["first"] if barrier else ["first", "second"]
+        await until(lambda: b.told == early)
+        sync.set_result(None)
+        await until(lambda: len(b.told) == 5)
+        assert b.told == [*early, "commit", "scan", "discard", *["second"] * barrier]

@@ -33,7 +33,7 @@ def fail_with_eio(*_: object) -> None:
 
 
 def error_of_the_disk(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(TouchedDirectories, "sync", fail_with_eio)
+    monkeypatch.setattr(TouchedDirectories, "sync_each", fail_with_eio)
 
 
 def fault_of_our_own(monkeypatch: pytest.MonkeyPatch) -> None:

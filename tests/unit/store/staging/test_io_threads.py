@@ -39,7 +39,8 @@ class Gate:
 def hosts(pair):
     a, b = pair
     b.mirror(a)
-    b.pending = stage_in_background(b.store)
+    b.meanwhile = []
+    b.pending = stage_in_background(b.store, lambda _: b.meanwhile and b.meanwhile.pop()())
     return a, b
 
 
@@ -69,6 +70,20 @@ def test_another_batch_is_committed_meanwhile(hosts, monkeypatch, call):
     assert not wait(b.pending(key), TIMEOUT_S).not_done
     assert len(b.commit(key, entries).applied) == FILES
     assert not differences(a, b)
+
+
+def test_a_batch_is_staged_from_the_files_of_a_commit_that_waits_for_its_sync(hosts):
+    a, b = hosts
+    for number in range(FILES):
+        (a.root / f"d{number}").mkdir()
+    key, entries = stage(a, b, many(a))
+    copies, staged = many(a, "copy"), []
+    b.meanwhile.append(lambda: staged.append((b.prepare(copies), b.missing, b.store.index.row(b"f0"))))
+    with b.store.checked_once():
+        assert not b.commit(key, entries).failed
+    [(batch, missing, row)] = staged
+    assert (missing, row) == ([], None)
+    assert len(b.commit(*batch).applied) == FILES and not differences(a, b)
 
 
 def test_no_file_gets_its_name_before_the_sync_has_ended(hosts, monkeypatch):
