@@ -123,6 +123,7 @@ def test_whatever_one_path_brings_about_the_others_go_on(
         b.mirror(a)
         for name in ("alice", "bob"):
             (a.root / name).write_text(text or name)
+    (a.root / "alice").chmod(0o640)  # with other rights, it gets a job
     place = applier.Applier.supply
 
     def supply(self: applier.Applier, job: applier.Job) -> None:
