@@ -369,7 +369,7 @@ def test_one_member_that_lacks_a_file_does_not_speak_for_one_that_has_deleted_it
     assert b"brief" not in deleter.disk.files and b"brief" in new.disk.aside
 
 
-def seed_and_absent_deleter(known: str) -> tuple[World, Host, Host]:
+def seed_and_absent_deleter(known: str, renames: bool = True) -> tuple[World, Host, Host]:
     """A cluster, its stopped host that has deleted ``dir/x`` and renamed ``old``, and a seeded host that has joined.
 
     ``known``: what the member that is online has at these paths.
@@ -388,7 +388,8 @@ def seed_and_absent_deleter(known: str) -> tuple[World, Host, Host]:
     world.run(5 * SECOND)
     new = seeded(world)
     world.delete(deleter, b"dir/x")
-    world.rename(deleter, b"old", b"new")
+    if renames:
+        world.rename(deleter, b"old", b"new")
     world.run(5 * SECOND)
     start_alone(world, behind, new)
     settled(world)
@@ -410,6 +411,15 @@ def test_a_deletion_that_only_an_absent_host_knows_holds_when_that_returns(known
     assert plain(new) == LIVE | {b"new/f": b"f"} and b"old" not in new.disk.files
     brought = {b"dir/x", b"old/f"} if known in ("an earlier deletion", "nothing") else set()
     assert [set(host.disk.aside) for host in world.hosts] == [set(), set(), brought]
+
+
+def test_a_found_file_goes_aside_if_a_batch_of_plain_entries_revokes_it() -> None:
+    world, deleter, new = seed_and_absent_deleter("nothing", renames=False)
+    stop(world, new)
+    world.start(deleter)
+    settled(world)
+    start_all(world)
+    assert b"dir/x" not in new.disk.files and set(new.disk.aside) == {b"dir/x"}
 
 
 def test_an_absent_host_s_deletion_beats_no_edit_of_a_found_file() -> None:

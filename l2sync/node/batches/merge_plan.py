@@ -157,6 +157,7 @@ class MergePlan:
     def unpack(self) -> None:
         """Move the packed ``files`` to the ``targets``, for a rule that has to see them all."""
         files, self.files, self.expected = self.files, NO_ENTRIES, ()
+        self._deleted = set()
         for entry in files:
             self._set_target(entry)
 

@@ -6,12 +6,14 @@ from collections.abc import Iterable, Sequence
 
 from l2sync.base.display_path import display_path
 from l2sync.modtree import Entry, Kind, Resolution, TreePath, as_written
+from l2sync.modtree.entry import host_of
 from l2sync.modtree.generations import writes
 from l2sync.modtree.opened_directory import mark_of, root_mark_of
 from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.modtree.packed_merge import Relation, merge_concurrent
 from l2sync.modtree.renames import likeness
-from l2sync.native.batch_loops import highest_counters
+from l2sync.modtree.tree import packed_at
+from l2sync.native.batch_loops import highest_counters, inspect_entries
 from l2sync.node.api import SetAside
 from l2sync.node.base.context import Context
 from l2sync.node.tree.first_merge import is_obsolete, merge_deferring
@@ -81,7 +83,11 @@ def _superseding(shared: SharedTree, entries: Iterable[Entry]) -> list[Entry]:
     if shared.receives_only:
         return []
     is_new = shared.first_merge is not None or _has_lost_state(shared)
-    known = PackedEntries.of(entries).exceptions  # the others meet nothing, or a file that they can't make obsolete
+    listed = PackedEntries.of(entries)
+    deleted = listed.packed().deleted_paths()
+    authors = zip(deleted, inspect_entries(packed_at(shared.tree, deleted))[3], strict=True)
+    found = {path for path, author in authors if author is None or host_of(author) != author}
+    known = listed.unpacking_at(found).exceptions  # the others meet nothing, or a file that they can't make obsolete
     candidates = known if is_new else (one for one in known if as_written(one).deleted)
     pairs = ((shared.tree.get(theirs.path), theirs) for theirs in candidates)
     return [theirs for mine, theirs in pairs if mine is not None and _goes_aside(shared, mine, theirs)]

@@ -112,6 +112,13 @@ def test_a_deleted_directory_goes_with_its_last_packed_deletion(lingers, count):
     assert [targets] == stages(shared, theirs) and (targets[0].entry == gone) == (count == len(files))
 
 
+def test_a_packed_deletion_does_not_hide_a_new_file_below_it():
+    old = written(file(b"d/f", b"x"), OWN)
+    theirs = [written(nothing(one.path), PEER, 3, one) for one in (DIRECTORIES[1], old)]
+    theirs.append(written(file(b"d/f/x"), PEER, 4))
+    assert stages(shared_tree([old]), packed(theirs)) == stages(shared_tree([old]), theirs)
+
+
 def test_a_joining_tree_stamps_its_own_later_version_that_a_member_sends():
     mine = replace(written(file(b"f", b"x"), OWN), author=finder("web1"))
     theirs = [replace(written(file(b"f", b"y"), OWN, 2, mine), author=mine.author)]
