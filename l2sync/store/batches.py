@@ -87,8 +87,8 @@ class Batches:
         self.arrivals = OwnArrivals()
         self.threads: IoThreads | None = None
         """If set, staging may go on after `prepare` and `store` have returned: see `pending`."""
-        self.is_syncing = False
-        """Whether a commit waits for its sync. Other batches may be staged then, and nothing else is done."""
+        self.syncing: Container[TreePath] | None = None
+        """The paths of a commit that waits for its sync. Other batches may be staged then, and nothing else is done."""
 
     @property
     def any_staged(self) -> bool:
@@ -113,7 +113,7 @@ class Batches:
         preparation = Preparation(
             self._index, batch, directories, self._reusable_staging, self.spares, self.reservations
         )
-        steps = preparation.steps(entries, chunks, lambda: self._others(batch))
+        steps = preparation.steps(entries, chunks, lambda: self._others(batch), self.syncing or ())
 
         def step(now: Beneath) -> StagingResult | None:
             if self._of(key, now) is not batch:
@@ -181,7 +181,7 @@ class Batches:
                 applier = Applier(
                     beneath, index, rules, special, batch, note, outdated, own, keeping, freeing, scans, unplaced
                 )
-                result, records = applier.run(admitted, partial(self._sync, beneath))
+                result, records = applier.run(admitted, partial(self._sync, beneath, admitted.paths))
             refreshed = applier.refreshed
             if tick := beneath.long_tick:
                 records = records._replace(signatures=[flag_if_racy(sig, started, tick) for sig in records.signatures])
@@ -221,16 +221,16 @@ class Batches:
         self._versions.thin(beneath, time.time_ns())
         return result
 
-    def _sync(self, beneath: Beneath) -> None:
-        """Make all that a commit has changed durable. Raises OSError."""
+    def _sync(self, beneath: Beneath, paths: Iterable[TreePath]) -> None:
+        """Make all that a commit has changed at these paths durable. Raises OSError."""
         if self.threads is None or not beneath.plain:
             beneath.sync()
             return
-        self.is_syncing = True
+        self.syncing = set(paths)
         try:
             sync_overlapped(beneath.sync, self.threads)
         finally:
-            self.is_syncing = False
+            self.syncing = None
 
     def note_unmapped(self, key: BatchKey, entries: Iterable[Entry], refused: Mapping[TreePath, str]) -> None:
         """Some of these portable entries are refused because of their owners, each for its reason."""
@@ -294,7 +294,7 @@ class Batches:
 
     def _check_room(self, batch: StagedBatch) -> None:
         """After a file was given up because the disk was full: raise Paused if no other file would fit."""
-        if batch.ran_out is not None and not self.is_syncing:  # the check may close the root, which the commit uses
+        if batch.ran_out is not None and self.syncing is None:  # the check may close the root, which the commit uses
             self._guard.note(batch.ran_out)
             batch.ran_out = None
             self._guard.check()

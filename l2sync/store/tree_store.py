@@ -510,7 +510,7 @@ class TreeStore:
             self._batches.store(beneath, key, chunks)
 
     def _free(self) -> None:
-        if not self._batches.is_syncing:  # else the commit has yet to say which replaced files become spares
+        if self._batches.syncing is None:  # else the commit has yet to say which replaced files become spares
             self.freeing.finish()
 
     def commit(self, key: BatchKey, targets: Iterable[Target], last: bool = True) -> CommitResult:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
-from collections.abc import Callable, Generator, Iterable, Iterator
+from collections.abc import Callable, Container, Generator, Iterable, Iterator
 from dataclasses import dataclass, field
 from itertools import accumulate, compress, groupby
 from typing import TypeVar
@@ -74,15 +74,20 @@ class Preparation:
         self._failed: dict[TreePath, str] = {}
 
     def steps(
-        self, entries: PackedEntries, chunks: list[Chunk], others: Callable[[], Iterable[StagedBatch]]
+        self,
+        entries: PackedEntries,
+        chunks: list[Chunk],
+        others: Callable[[], Iterable[StagedBatch]],
+        syncing: Container[TreePath],
     ) -> Generator[None, None, StagingResult]:
         """Stage the batch. Raises OSError if the whole tree has a problem (full, read-only).
 
         It yields after each `STEP`. Any work may be done in between, except that nothing is written to this batch.
-        ``others``: gives the other batches under way, whose staged chunks are used too.
+        ``others``: gives the other batches under way, whose staged chunks are used too. ``syncing``: the paths of a
+        commit that waits for its sync. Their rows are outdated, and a power failure may put their spares back.
         """
         numbers = self._batch.numbers = {chunk.hash: number for number, chunk in enumerate(chunks)}
-        needing = self._needing_content(entries)
+        needing = self._needing_content(entries, syncing)
         self._failed.update(self._reserve(needing))
         needing = needing.without(self._failed)
         for entry in (*needing.exceptions, *self._batch.expect_packed(needing.packed(), numbers)):
@@ -99,7 +104,7 @@ class Preparation:
                 self._failed[entry.path] = self._reason(error, entry)
         self._batch.listed = True
         self._spares.check_access(entries)
-        yield from self._recycle([entry for entry in needing.exceptions if self._spares.has(entry.path)])
+        yield from self._recycle([one for one in needing.without(syncing).exceptions if self._spares.has(one.path)])
         for number in self._batch.parts:
             if is_zeros(chunks[number]):
                 self._batch.write(number, None)
@@ -152,9 +157,9 @@ class Preparation:
             found.update(self._reservations.reserve(self._batch, area, some))
         return found
 
-    def _needing_content(self, entries: PackedEntries) -> PackedEntries:
+    def _needing_content(self, entries: PackedEntries, outdated: Container[TreePath]) -> PackedEntries:
         """The files to stage: their content is needed, and neither at their path nor in a file that the batch frees."""
-        rows = self._index.rows(entries.paths)
+        rows = self._index.rows(entries.without(outdated).paths)
         if rows and entries.has_packed:
             entries = self._without_standing(compare_with_rows(entries, rows))
         leaving, staying, replaced, file = set[bytes](), set[TreePath](), set[TreePath](), Kind.FILE

@@ -86,6 +86,21 @@ def test_a_batch_is_staged_from_the_files_of_a_commit_that_waits_for_its_sync(ho
     assert len(b.commit(*batch).applied) == FILES and not differences(a, b)
 
 
+def test_a_file_s_former_content_is_staged_while_its_commit_waits_for_its_sync(hosts):
+    a, b = hosts
+    (a.root / "f").write_text("one")
+    b.mirror(a)
+    for number in range(FILES):
+        (a.root / f"d{number}").mkdir()
+    (a.root / "f").write_text("other")
+    first, staged = b.stage(a, a.scan()), []
+    (a.root / "f").write_text("one")
+    b.meanwhile.append(lambda: staged.append(b.stage(a, a.scan())))
+    with b.store.checked_once():
+        b.commit(*first)
+    assert not b.commit(*staged[0]).changed and (b.root / "f").read_text() == "one"
+
+
 def test_no_file_gets_its_name_before_the_sync_has_ended(hosts, monkeypatch):
     a, b = hosts
     gate, seen = Gate(monkeypatch, "sync_file_system"), []

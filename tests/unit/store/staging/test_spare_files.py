@@ -11,6 +11,7 @@ import pytest
 
 from l2sync.modtree import TreePath
 from l2sync.store.staging import deferred_free, prepare, spare_files
+from l2sync.store.tree_store import stage_in_background
 from tests.rig.replica import Replica, chunk_table
 
 CHUNK = 128 << 10
@@ -171,3 +172,17 @@ def test_a_spare_that_is_given_up_while_the_root_is_closed_goes_later(busy: Pair
     next_version(a, b)
     assert b.store.health() is None
     assert not spares(b)
+
+
+def test_a_spare_is_not_written_before_the_rename_that_freed_it_is_durable(busy: Pair) -> None:
+    (a, b), staged = busy, []
+    for number in range(6):
+        (a.root / f"enough for syncfs {number}").mkdir()
+    write(a, 0, b"second")
+    first, old = b.stage(a, a.scan()), image(b).read_bytes()
+    write(a, 0, b"third")
+    later = a.scan()
+    stage_in_background(b.store, lambda _: staged or staged.append(b.stage(a, later)))
+    with b.store.checked_once():
+        b.commit(*first)
+    assert staged and [spare.read_bytes() for spare in spares(b)] == [old]
