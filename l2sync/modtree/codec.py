@@ -13,7 +13,7 @@ from construct import Array, Bytes, Const, Int8ub, Int16ub, Int32ub, Int64sb, In
 
 from l2sync.base.time_units import SECOND
 from l2sync.native.batch_loops import hash_each, inspect_entries
-from l2sync.native.entries_twin import BEFORE_NAME
+from l2sync.native.entries_twin import BEFORE_NAME, NO_DOT
 
 from .bounds import excess
 from .chunk_lengths import MOST_CHUNK
@@ -29,7 +29,7 @@ KIND_AT = 1
 _DOT = struct.Struct(">QQ")
 _ATTRIBUTES = struct.Struct(">2xHIIqI")
 _AFTER_ATTRIBUTES = struct.Struct(">QQQQHHBBBHI")
-_DOT_AT = 40
+_DOT_AT, _PATH_LENGTH, _COUNTS = 40, slice(56, 58), slice(61, CODED_HEAD.size)
 _XATTR = struct.Struct(">HI")
 _LENGTHS = struct.Struct(">32xI")
 """The length in a chunk's record, without the hash."""
@@ -131,20 +131,45 @@ def pack_entry(entry: Entry) -> bytes:
     return b"".join(parts)
 
 
-def pack_new_files(files: Iterable[Observation], replica: int, counters: Iterable[int], author: str) -> list[bytes]:
-    """Pack the first versions of regular files without extended attributes or hard links. Raises MalformedEntry."""
-    head, dot = CODED_HEAD.pack, _DOT.pack
+def pack_scanned(file: Observation) -> bytes:
+    """Pack a regular file without extended attributes or hard links as a scan's loop does. Raises MalformedEntry."""
+    attributes = file.mode, file.uid, file.gid, *divmod(file.mtime_ns, SECOND)
+    lengths = len(file.path), 0, 0, 0, 1, 0, len(file.chunks) // CHUNK_RECORD
     try:
-        name = author.encode()
-        return [
-            head(
-                FORMAT, FILE, one.mode, one.uid, one.gid, one.mtime_ns // SECOND, one.mtime_ns % SECOND, one.size, 0,
-                replica, counter, len(one.path), 0, len(name), 0, 1, 0, len(one.chunks) // CHUNK_RECORD,
-            ) + one.path + name + dot(replica, counter) + one.chunks
-            for one, counter in zip(files, counters, strict=True)
-        ]  # fmt: skip
+        head = CODED_HEAD.pack(FORMAT, FILE, *attributes, file.size, 0, *NO_DOT, *lengths)
+    except struct.error as error:
+        raise MalformedEntry(f"an entry that cannot be packed: {error}") from error
+    return head + file.path + _DOT.pack(*NO_DOT) + file.chunks
+
+
+def unpack_scanned(packed: bytes) -> Observation:
+    """The reverse of `pack_scanned`."""
+    _, _, mode, uid, gid, seconds, ns, size, _, _, _, length, *_ = CODED_HEAD.unpack_from(packed)
+    path, chunks = TreePath(packed[CODED_HEAD.size : (end := CODED_HEAD.size + length)]), packed[end + _DOT.size :]
+    return Observation(path, FILE, mode, uid, gid, seconds * SECOND + ns, size, b"", 0, (), b"", chunks)
+
+
+def with_dots(
+    scanned: Iterable[bytes], paths: Iterable[bytes], replica: int, counters: Iterable[int], author: str
+) -> list[bytes]:
+    """Make packed entries of scanned files, each with only its dot as its version. Raises MalformedEntry."""
+    try:
+        by, head = author.encode(), CODED_HEAD.size
+        lengths, dots = struct.pack(">HB", 0, len(by)), [_DOT.pack(replica, counter) for counter in counters]
     except (struct.error, UnicodeError) as error:
         raise MalformedEntry(f"an entry that cannot be packed: {error}") from error
+    return [
+        b"".join((
+            file[:_DOT_AT], dot, file[_PATH_LENGTH], lengths, file[_COUNTS], path, by, dot,
+            file[head + len(path) + _DOT.size :],
+        ))
+        for file, path, dot in zip(scanned, paths, dots, strict=True)
+    ]  # fmt: skip
+
+
+def is_made_of(packed: bytes, chunks: bytes, scanned: bytes) -> bool:
+    """Whether a packed plain entry with this chunk list shows a scanned file at its path."""
+    return packed[:_DOT_AT] == scanned[:_DOT_AT] and scanned.endswith(chunks)
 
 
 def pack_deletions(

@@ -7,11 +7,12 @@ a path that vanished is not lost if the same thing appears elsewhere, even as a 
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Collection, Container, Iterable, Mapping
+from collections.abc import Callable, Collection, Container, Iterable, Mapping, Sequence
 from itertools import islice, takewhile
 from typing import TypeAlias, TypeVar
 
 from .entry import MOVED, Entry, Observation
+from .packed_observations import PackedObservations
 from .paths import ROOT, TreePath, name, parent
 from .tree import ModTree
 
@@ -114,7 +115,7 @@ class Moves:
     def came(self, seen: Collection[Observation]) -> list[TreePath]:
         """These observations are new paths. Returns the paths that they were moved from, as far as those are known."""
         taken = self._gone.take(seen)
-        self._come.add([one for one in seen if one.path not in taken])
+        self._come.add(PackedObservations.of(seen).without(taken))
         return list(taken.values())
 
     def went(self, *gone: Mapping[TreePath, Observation]) -> Collection[TreePath]:
@@ -146,12 +147,12 @@ class _Places:
         self._noted: dict[TreePath, tuple[int, int]] = {}
         self._alike: dict[int, dict[bytes, dict[TreePath, None]]] = {}
         """By what identifies the thing, then by name: the paths."""
-        self._unsorted = deque[tuple[list[Observation], int]]()
+        self._unsorted = deque[tuple[Sequence[Observation], int]]()
         """Later additions, with their times. Mostly nothing is looked for before they expire."""
         self._unsorted_count = 0
 
     def add(self, seen: Iterable[Observation]) -> None:
-        if some := list(islice(seen, max(0, _REMEMBERED - len(self._noted) - self._unsorted_count))):
+        if some := PackedObservations.of(seen)[: max(0, _REMEMBERED - len(self._noted) - self._unsorted_count)]:
             self._unsorted.append((some, self.now))
             self._unsorted_count += len(some)
 
@@ -169,7 +170,8 @@ class _Places:
         found: dict[TreePath, TreePath] = {}
         if wanted and self._unsorted:
             self._sort()
-        for by_name in (True, False) if self._noted else ():
+        wanted = list(wanted) if self._noted else ()
+        for by_name in True, False:
             for one in wanted:
                 alike = self._alike.get(likeness(one)) if one.path not in found else None
                 if alike:

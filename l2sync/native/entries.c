@@ -101,6 +101,25 @@ static int has_bytes(PyObject *object, const uint8_t *data, size_t length) {
     return object && (size_t)PyBytes_Size(object) == length && !memcmp(PyBytes_AsString(object), data, length);
 }
 
+PyObject *pack_scanned(const char *prefix, const char *name, const struct stat *status, const uint8_t *chunk) {
+    size_t prefix_length = strlen(prefix), name_length = strlen(name);
+    if (prefix_length + name_length > MAX_PATH) return Py_NewRef(Py_None);
+    uint8_t packed[HEAD_SIZE + MAX_PATH + DOT_SIZE + CHUNK_RECORD_SIZE], *to;
+    memset(packed, 0, HEAD_SIZE);
+    packed[0] = FORMAT, packed[KIND_AT] = FILE_KIND, packed[DOT_AT + DOT_SIZE - 1] = packed[DOTS_AT] = 1;
+    to = put_big_endian(packed + MODE_AT, status->st_mode & 07777, 2);
+    to = put_big_endian(put_big_endian(to, status->st_uid, 4), status->st_gid, 4);
+    to = put_big_endian(put_big_endian(to, status->st_mtim.tv_sec, 8), status->st_mtim.tv_nsec, 4);
+    put_big_endian(to, status->st_size, 8), put_big_endian(packed + CHUNKS_AT, status->st_size != 0, 4);
+    put_big_endian(packed + PATH_LENGTH_AT, prefix_length + name_length, 2);
+    to = mempcpy(mempcpy(packed + HEAD_SIZE, prefix, prefix_length), name, name_length);
+    to = mempcpy(mempcpy(to, packed + DOT_AT, DOT_SIZE), chunk, status->st_size ? CHUNK_RECORD_SIZE : 0);
+    PyObject *entry = new_bytes(packed, to - packed);
+    if (!entry || parse_plain(entry, &(struct plain_file){0})) return entry;
+    Py_DECREF(entry);
+    return Py_NewRef(Py_None);
+}
+
 /* --- inspect_entries, highest_counters --- */
 
 PyObject *inspect_entries(PyObject *Py_UNUSED(module), PyObject *sequence) {

@@ -26,6 +26,8 @@ MAX_SECONDS = ((1 << 63) - 1) // _SECOND
 """Earlier times fit 64 bits of ns."""
 IDENTICAL, AFTER, BEFORE, INDEPENDENT, SAME_DOT, SAME_CONTENT, SAME_TIME, SAME_RIGHTS = (1 << bit for bit in range(8))
 """The flags of `compare_entries`."""
+NO_DOT = (0, 1)
+"""Stands for the dot of a scanned file until the node has given it one."""
 _HEAD = struct.Struct(">BBHIIqIQQQQHHBBBHI")
 _DOT = struct.Struct(">QQ")
 _RECORD = struct.Struct(">H12sI")
@@ -93,6 +95,16 @@ def _is_plain_path(path: bytes) -> bool:
     first = names[0]  # each spelling of the private directory's name has a 2, and one of the three other marks
     is_public = b"2" not in first or (not first.startswith(b".") and b"~" not in first and first.isascii())
     return is_public and max(map(len, names)) <= _MAX_NAME and b".conflict-" not in names[-1]
+
+
+def pack_scanned(path: bytes, mode: int, uid: int, gid: int, mtime_ns: int, size: int, chunks: bytes) -> bytes | None:
+    """A scanned file as a packed entry with `NO_DOT` as its version, and no author; None if that is not plain."""
+    if len(path) > _MAX_PATH:
+        return None
+    attributes = mode, uid, gid, *divmod(mtime_ns, _SECOND)
+    head = _HEAD.pack(_FORMAT, _FILE, *attributes, size, 0, *NO_DOT, len(path), 0, 0, 0, 1, 0, bool(chunks))
+    packed = head + path + _DOT.pack(*NO_DOT) + chunks
+    return packed if _parse_plain(packed) else None
 
 
 def hash_each(buffers: Iterable[Buffer], /) -> list[bytes]:

@@ -7,7 +7,6 @@
 #include <linux/openat2.h>
 #include <signal.h>
 #include <stdio.h>
-#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/xattr.h>
 #include <unistd.h>
@@ -17,7 +16,7 @@ enum { READ = O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC, HOLD = O_PATH | O_
 
 /* One file of a call: its arguments and its result. Each function uses some of the fields. */
 struct item {
-    const char *name, *new_name, *signature, *version, *record;
+    const char *name, *new_name, *signature, *version, *record, *prefix;
     Py_buffer data;
     long long mode, uid, gid, mtime_ns;
     int done, exchange, ours;
@@ -29,7 +28,7 @@ struct item {
 struct call {
     int directory, target, leases, versions, records, *stopped;
     long long recent_ns, young_ns, max_blocks;
-    const char *label, *source;
+    const char *label, *source, *prefix;
 };
 
 struct operation {
@@ -306,9 +305,10 @@ static int read_and_hash(int fd, struct item *file, off_t size, uint8_t chunk[CH
 
 static int scan_file(const struct call *call, struct item *file) {
     const struct stat *status = &file->status;
+    file->prefix = call->prefix;
     if (!stat_child(call, file) || !S_ISREG(status->st_mode) || status->st_nlink != 1 || status->st_size < 0 ||
         status->st_size > MAX_SMALL_FILE || status->st_mtim.tv_sec < 0 || status->st_mtim.tv_sec >= MAX_SECONDS ||
-        is_since(status->st_ctim, call->young_ns))
+        status->st_mode & 07000 || is_since(status->st_ctim, call->young_ns))
         return 0;
     int fd = open_beneath(call->directory, file->name, READ | O_NOATIME);
     if (fd < 0) return 0;
@@ -321,19 +321,19 @@ static int scan_file(const struct call *call, struct item *file) {
 }
 
 static PyObject *scanned(const struct item *file) {
-    const struct stat *status = &file->status;
-    if (!file->done) return Py_NewRef(Py_None);
-    return Py_BuildValue("NIIILLy#y#", signature_of(file), status->st_mode & 07777, status->st_uid, status->st_gid,
-                         (long long)status->st_mtim.tv_sec * SECOND + status->st_mtim.tv_nsec,
-                         (long long)status->st_size, file->chunk, (Py_ssize_t)(status->st_size ? CHUNK_RECORD_SIZE : 0),
-                         file->content, (Py_ssize_t)status->st_size);
+    PyObject *packed =
+        file->done ? pack_scanned(file->prefix, file->name, &file->status, file->chunk) : Py_NewRef(Py_None);
+    if (!packed || packed == Py_None) return packed;
+    return Py_BuildValue("NNy#y#", signature_of(file), packed, file->chunk,
+                         (Py_ssize_t)(file->status.st_size ? CHUNK_RECORD_SIZE : 0), file->content,
+                         (Py_ssize_t)file->status.st_size);
 }
 
 PyObject *scan_files(PyObject *Py_UNUSED(module), PyObject *args) {
     struct call call = {0};
     PyObject *names;
-    if (!PyArg_ParseTuple(args, "iOLLpy", &call.directory, &names, &call.young_ns, &call.recent_ns, &call.leases,
-                          &call.label))
+    if (!PyArg_ParseTuple(args, "iOyLLpy", &call.directory, &names, &call.prefix, &call.young_ns, &call.recent_ns,
+                          &call.leases, &call.label))
         return NULL;
     return for_each(&(struct operation){parse_name, scan_file, scanned}, &call, names);
 }

@@ -19,12 +19,12 @@ from typing import TypeAlias
 
 from blake3 import blake3
 
-from .entries_twin import MAX_SECONDS, MAX_SMALL_FILE
+from .entries_twin import MAX_SECONDS, MAX_SMALL_FILE, pack_scanned
 
 NewFile: TypeAlias = tuple[bytes, int, int, int, int, bytes | memoryview]
 """Name, permission bits, user, group, modification time (ns since 1970), and content."""
-ScannedFile: TypeAlias = tuple[bytes, int, int, int, int, int, bytes, bytes]
-"""Signature, mode, user, group, modification time (ns since 1970), size, chunk list, and content."""
+ScannedFile: TypeAlias = tuple[bytes, bytes, bytes, bytes]
+"""Signature, packed entry (see `pack_scanned`), chunk list, and content."""
 
 _READ = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
 _LISTING_SIZE = 32 << 10
@@ -210,12 +210,14 @@ def read_directory(directory: int) -> list[tuple[bytes, bool]]:
 
 
 def scan_files(
-    directory: int, names: Sequence[bytes], young_ns: int, recent_ns: int, leases: bool, label: bytes
+    directory: int, names: Sequence[bytes], prefix: bytes, young_ns: int, recent_ns: int, leases: bool, label: bytes
 ) -> list[ScannedFile | None]:
-    """Read and hash small regular files with one name. None for any other, and for one that changes meanwhile.
+    """Read and hash plain files with one name. None for any other, and for one that changes meanwhile.
 
     None also for a mounted file, one whose ctime is ``young_ns`` or later, or one with any extended attribute but
     ``label``.
+
+    ``prefix``: the directory's path, with a slash unless it is empty.
 
     One whose mtime is ``recent_ns`` or later is read only if ``leases`` is set, and a lease shows no writer.
     """
@@ -228,14 +230,16 @@ def scan_files(
             is_small = stat.S_ISREG(status.st_mode) and status.st_nlink == 1 and status.st_size <= MAX_SMALL_FILE
             is_old = 0 <= status.st_mtime_ns < MAX_SECONDS * _SECOND and status.st_ctime_ns < young_ns
             needs_lease = status.st_mtime_ns >= recent_ns
-            wanted = is_small and is_old and (leases or not needs_lease)
-            found.append(_scan_file(directory, name, status, needs_lease, label) if wanted else None)
+            wanted = is_small and is_old and not status.st_mode & 0o7000 and (leases or not needs_lease)
+            found.append(_scan_file(directory, prefix, name, status, needs_lease, label) if wanted else None)
         except OSError:
             found.append(None)
     return found
 
 
-def _scan_file(directory: int, name: bytes, status: os.stat_result, lease: bool, label: bytes) -> ScannedFile | None:
+def _scan_file(
+    directory: int, prefix: bytes, name: bytes, status: os.stat_result, lease: bool, label: bytes
+) -> ScannedFile | None:
     fd, signed, size = open_beneath(directory, name, _READ | os.O_NOATIME), signature(status), status.st_size
     try:
         if (opened := os.fstat(fd)).st_dev != status.st_dev or signature(opened) != signed:
@@ -249,8 +253,9 @@ def _scan_file(directory: int, name: bytes, status: os.stat_result, lease: bool,
             return None
     finally:
         os.close(fd)
-    mode, chunks = stat.S_IMODE(status.st_mode), _chunk_record(content) if size else b""
-    return signed, mode, status.st_uid, status.st_gid, status.st_mtime_ns, size, chunks, content
+    attributes = stat.S_IMODE(status.st_mode), status.st_uid, status.st_gid, status.st_mtime_ns
+    packed = pack_scanned(prefix + name, *attributes, size, chunks := _chunk_record(content) if size else b"")
+    return None if packed is None else (signed, packed, chunks, content)
 
 
 def take_lease(fd: int) -> None:

@@ -14,6 +14,7 @@ from typing import Any
 
 from l2sync.modtree import Chunk, Entry, Kind, ModTree, Observation, Target, TreePath, ancestors, covers, unpack_entry
 from l2sync.modtree.packed_entries import PackedEntries, PackedTargets
+from l2sync.modtree.packed_observations import PackedObservations
 
 from .batches import Batches, BatchKey
 from .commit.outcomes import CommitResult
@@ -39,7 +40,7 @@ from .root.privileges import Privileges
 from .root.root_guard import Paused, RootGuard
 from .scan.explain import Seen, look_at
 from .scan.scan_request import ScanReport, ScanRequest
-from .scan.scan_result import Deferral, Delay, ScanResult
+from .scan.scan_result import Deferral, Delay, ScanResult, unpack_files
 from .scan.scan_session import ScanSession
 from .scan.stat_sweep import differing
 from .staging.free_space import margin_of
@@ -427,7 +428,7 @@ class TreeStore:
         report = self._scan(replace(request, deferred=before, logs=self._last.logs))
         left: dict[TreePath, Deferral] = {} if scanned is None else {p: before[p] for p in before.keys() - scanned}
         self._last = report._replace(deferred={**left, **report.deferred})
-        return report.observations, report.more
+        return list(report.observations), report.more
 
     def _scan(self, request: ScanRequest) -> ScanReport:
         if request.paths is None and request.in_parts and not request.continues:
@@ -440,7 +441,7 @@ class TreeStore:
     def take_scan_result(self) -> ScanResult:
         """All that the last scan, or its last portion, has found, beyond its observations. It is returned once."""
         details, self._last = self._last.details, self._last._replace(details=ScanResult())
-        return details
+        return unpack_files(details)
 
     def take_adopted(self) -> tuple[Entry, ...]:
         """The entries of interrupted commits that scans have adopted since the last call (decision 82).
@@ -577,7 +578,7 @@ class TreeStore:
 def run_scan(store: TreeStore, request: ScanRequest) -> ScanReport:
     """Scan a tree, in its thread. Raises Paused, OSError. It is no method, because `TreeStore` is exported."""
     report = store._scan(request)  # noqa: SLF001
-    store.note_databases([*[one.path for one in report.observations], *report.deferred])
+    store.note_databases([*PackedObservations.of(report.observations).paths, *report.deferred])
     return report
 
 
@@ -625,7 +626,7 @@ def own_arrivals(store: TreeStore) -> OwnArrivals:
 def unreported_paths(store: TreeStore) -> set[TreePath] | None:
     """The paths at which a scan of the whole tree could find something new; None if only that scan can tell."""
     with suppress(Paused), store._access.trusted() as beneath, suppress(OSError):  # noqa: SLF001
-        return differing(beneath, store.index, store._scans.seen) if beneath.plain else None  # noqa: SLF001
+        return differing(beneath, store.index, store._scans.seen.packed) if beneath.plain else None  # noqa: SLF001
     return None
 
 

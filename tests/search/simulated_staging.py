@@ -9,6 +9,7 @@ from typing import Any
 
 from l2sync.node.batches import incoming_batch
 from l2sync.store.commit import new_files
+from l2sync.store.scan import scan_session
 from l2sync.store.staging import io_threads, pending_io, prepare, staging
 
 from .kernel import MS
@@ -29,7 +30,7 @@ class SimulatedStaging:
         pending_io.wait = self._wait
         if self._max_delay:
             staging.MIN_CHUNKS = prepare.MIN_CHUNKS = new_files.MIN_ENTRIES = incoming_batch.FEW_ENTRIES = 1
-            pending_io.LARGE = 0
+            pending_io.LARGE = scan_session.FEW = 0
 
     def _submit(self, job: Callable[[], Any], size: int = 0) -> Future[Any]:
         process, future = self._working(), Future[Any]()

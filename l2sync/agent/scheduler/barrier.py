@@ -12,6 +12,7 @@ from dataclasses import dataclass, field, replace
 
 from l2sync.modtree import Kind, TreePath, ancestors, parent
 from l2sync.modtree.order import Change, changes_in_order
+from l2sync.modtree.packed_observations import PackedObservations
 from l2sync.node import api
 
 
@@ -39,15 +40,17 @@ class HeldResults:
         return bool(self.changes or self.events)
 
     def sort_in(self, event: api.Observed, changes: list[Change], opened: Set[TreePath]) -> api.Observed | None:
-        """Hold a result as far as its order matters; returns the rest. ``changes``: its observations."""
+        """Hold a result as far as its order matters; returns the rest. ``changes``: see `classify`."""
         rest = None
+        if self.changes:
+            changes = _with_all(event, changes)
         if event.more:
             waits = [
                 (self._must_take(change) if self.changes else change.moment is not None) or change.seen.path in opened
                 for change in changes
             ]
-            free = tuple([change.seen for change, wait in zip(changes, waits, strict=True) if not wait])
             changes = [change for change, wait in zip(changes, waits, strict=True) if wait]
+            free = PackedObservations.of(event.observations).without({change.seen.path for change in changes})
             rest = replace(event, observations=free)
         elif (
             (event.looked is None and self.changes)
@@ -55,6 +58,7 @@ class HeldResults:
             or any(map(self._must_take, changes))
         ):
             self.events.append(replace(event, observations=()))
+            changes = _with_all(event, changes)
         else:
             self.events[:] = [replace(one, unreadable=event.unreadable) for one in self.events]
             return event
@@ -120,3 +124,11 @@ class HeldResults:
             renamed=frozenset(change.seen.path for change in changes if change.renamed),
             rewritten=frozenset(self._rewritten & self.changes.keys()),
         )
+
+
+def _with_all(event: api.Observed, changes: list[Change]) -> list[Change]:
+    """The changes of all observations, also of the packed files, which have no moment."""
+    if len(changes) == len(event.observations):
+        return changes
+    known = {change.seen.path: change for change in changes}
+    return [known.get(seen.path) or Change(seen) for seen in event.observations]

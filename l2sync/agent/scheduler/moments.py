@@ -6,12 +6,13 @@ from collections.abc import Iterable, Mapping
 
 from l2sync.modtree import ROOT, Kind, Observation, TreePath, ancestors, parent
 from l2sync.modtree.order import Change, Moment
-from l2sync.native.batch_loops import by_directory
+from l2sync.modtree.packed_observations import PackedObservations
+from l2sync.modtree.paths import parents
 from l2sync.store import Naming, ScanResult
 
 from .records import NameEvent, Record
 
-_FILE, _LINK, _DIR, _TOMBSTONE = Kind.FILE, Kind.LINK, Kind.DIR, Kind.TOMBSTONE
+_LINK, _DIR, _TOMBSTONE = Kind.LINK, Kind.DIR, Kind.TOMBSTONE
 
 
 def classify(
@@ -19,20 +20,16 @@ def classify(
 ) -> list[Change]:
     """Give the pointers and deletions of a scan their moments. The records must have all events up to the scan's end.
 
-    ``epoch``: the wall-clock time at which the monotonic clock was 0 (ns).
+    Packed files are left out unless they were renamed. ``epoch``: the wall-clock time at which the monotonic clock was
+    0 (ns).
     """
-    classifier, observations = _Classifier(records, found, now, epoch), list(observations)
-    paths, changes = [seen.path for seen in observations], list[Change]()
-    named = {path for path in paths if path in records or path in found.moved}
-    for directory, names in by_directory(paths):
-        in_place = classifier.last_rename(TreePath(directory)) is None
-        changes += [
-            tuple.__new__(Change, (seen, None, False, 0))
-            if in_place and seen.kind is _FILE and seen.path not in named
-            else classifier.change(seen)
-            for seen in observations[len(changes) : len(changes) + len(names)]
-        ]
-    return changes
+    classifier, seen = _Classifier(records, found, now, epoch), PackedObservations.of(observations)
+    if seen.has_packed:
+        moved = {path for path in parents(seen.paths) if classifier.last_rename(path) is not None}
+        named = {path for path in records.keys() & seen.paths if classifier.was_renamed(path)} | found.moved
+        if moved or named:
+            seen = seen.unpacking([path in named or parent(path) in moved for path in seen.paths])
+    return list(map(classifier.change, seen.exceptions))
 
 
 class _Classifier:
@@ -60,6 +57,10 @@ class _Classifier:
     def _event(self, path: TreePath) -> NameEvent | None:
         return None if (record := self._records.get(path)) is None else record.name_event
 
+    def was_renamed(self, path: TreePath) -> bool:
+        """Whether the kernel has last reported a rename to this path."""
+        return (event := self._event(path)) is not None and event.naming is Naming.RENAMED
+
     def last_rename(self, directory: TreePath) -> Moment | None:
         unknown = []
         while directory not in self._renames:
@@ -72,9 +73,8 @@ class _Classifier:
 
     def _renamed_at(self, path: TreePath) -> Moment | None:
         """The moment of a rename that the kernel has reported, or that `modtree.renames` has recognised."""
-        event = self._event(path)
-        if event is not None and event.naming is Naming.RENAMED:
-            return self._moment(path, event)
+        if self.was_renamed(path):
+            return self._moment(path, self._event(path))
         if path not in self._found.moved:
             return None
         if self._found.ctime(path) == self._found.signatures[path][1].mtime_ns:

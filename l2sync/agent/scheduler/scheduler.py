@@ -18,6 +18,7 @@ from l2sync.base.transitions import Transitions
 from l2sync.base.wakeups import Wake
 from l2sync.modtree import TreePath
 from l2sync.modtree.order import Change
+from l2sync.modtree.packed_observations import PackedObservations
 from l2sync.node.api import Observed
 from l2sync.store import Debouncer, Touched
 from l2sync.store.scan.scan_request import ScanReport, ScanRequest
@@ -229,8 +230,9 @@ class Scheduler:
         stale, since = self.held.changes.keys() & paths, self.held.began
         self.held.discard(stale)
         if self._scan is not None and (report := self._scan.report) is not None:
-            stale.update(seen.path for seen in report.observations if seen.path in paths)
-            report.observations[:] = [seen for seen in report.observations if seen.path not in stale]
+            seen = PackedObservations.of(report.observations)
+            stale.update(path for path in seen.paths if path in paths)
+            self._scan.report = report._replace(observations=seen.without(stale))
         for path in sorted(stale):  # what a listing has found has results of its own
             record = self.pending.records.get(path)
             self.pending.again([path], since if record is None else min(since, record.since), attributes_only=True)
@@ -401,7 +403,7 @@ class Scheduler:
         self.unreadable = dict(report.unreadable)
         event = Observed(
             self._tree,
-            tuple(report.observations),
+            observations := PackedObservations.of(report.observations),
             scan.paths is None and not report.more,
             report.unreadable,
             report.more,
@@ -415,7 +417,7 @@ class Scheduler:
         elif (rest := self.held.sort_in(event, changes, found.opened)) is not None:
             self._pass_on(rest, scan)
         if self.held:
-            scan.held.update(self.held.changes.keys() & [seen.path for seen in event.observations])
+            scan.held.update(self.held.changes.keys() & observations.paths)
 
     def _awaited(self, reported: _Scan | None) -> frozenset[TreePath]:
         """`Observed.deferred`. ``reported``: a scan whose outcomes its records don't have yet."""

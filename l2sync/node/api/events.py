@@ -20,7 +20,7 @@ class Observed:
     """
 
     tree: str
-    observations: tuple[Observation, ...]
+    observations: Sequence[Observation]
     whole: bool = False
     unreadable: Mapping[TreePath, str] = field(default_factory=dict)
     more: bool = False

@@ -11,6 +11,7 @@ from l2sync.base.time_units import SECOND
 from l2sync.modtree import ROOT, Entry, Kind, Observation, TreePath, ancestors, finder, looks_new
 from l2sync.modtree.opened_directory import is_marked
 from l2sync.modtree.packed_entries import NO_ENTRIES, PackedEntries
+from l2sync.modtree.packed_observations import PackedObservations
 from l2sync.modtree.tree import known_paths
 from l2sync.node.api import ContinueScan, DiskEvent, JoinMark, Observed, Persist, Rescan, ScanParts
 from l2sync.node.api.scan_parts import SCAN_PARTS
@@ -32,7 +33,7 @@ _PATIENCE = 5 * SECOND
 
 def _in_order(shared: SharedTree, seen: Sequence[Observation]) -> Sequence[Observation]:
     """Order the observations so that a directory's deletion comes after those of its content."""
-    if len(seen) <= _VERSIONS_AT_ONCE or Kind.TOMBSTONE not in [one.kind for one in seen]:
+    if len(seen) <= _VERSIONS_AT_ONCE or not any(one.deleted for one in PackedObservations.of(seen).exceptions):
         return seen  # all of them become versions at once
     closed = {one.path for one in seen if one.deleted and shared.tree.has_children(one.path)}
     last = sorted((one for one in seen if one.path in closed), key=lambda one: one.path, reverse=True)
@@ -135,7 +136,7 @@ class LocalChanges(Component):
             shared.still_unread = {path for path, entry in known if entry is None or entry.kind is Kind.DIR}
             shared.unread |= shared.still_unread
 
-    def _observe(self, shared: SharedTree, some: list[Observation], author: str, now: int) -> PackedEntries:
+    def _observe(self, shared: SharedTree, some: PackedObservations, author: str, now: int) -> PackedEntries:
         day = self.ctx.day(now)
         if not shared.unread:
             return shared.observe(some, author, now, day)
@@ -153,7 +154,7 @@ class LocalChanges(Component):
         holds = shared.holds
         if not shared.joining or shared.setup.last_in_sync_s is not None or holds.whole_tree or holds.deletions:
             return False
-        known = (shared.tree.get(one.path) for one in event.observations)
+        known = map(shared.tree.get, PackedObservations.of(event.observations).paths)
         author = finder(self.ctx.name)
         return all(old is None or (old.author == author and shared.withholds(old.path)) for old in known)
 
@@ -206,11 +207,11 @@ class LocalChanges(Component):
         """Make versions of the next portion of what scans found. The rest follows after other work that is due."""
         if (author := self._author(shared, now)) is None:
             return
-        some = [shared.found.popleft() for _ in range(min(len(shared.found), _VERSIONS_AT_ONCE))]
+        some = shared.found.take(_VERSIONS_AT_ONCE)
         if shared.receives_only:
             shared.local_only.note(shared.tree, some)
         else:
-            paths = known_paths(shared.tree, [one.path for one in some]) if shared.first else ()
+            paths = known_paths(shared.tree, some.paths) if shared.first else ()
             known = {path: shared.tree.get(path) for path in paths}
             if made := self._observe(shared, some, author, now):
                 # A file may be changed while the first scan goes on. Its whole portion is told then.

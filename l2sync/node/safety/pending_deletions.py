@@ -18,6 +18,7 @@ from l2sync.modtree import MOVED, Entry, Kind, Observation, Target, TreePath, co
 from l2sync.modtree.entry import TOMBSTONE
 from l2sync.modtree.opened_directory import opens
 from l2sync.modtree.order import links_to
+from l2sync.modtree.packed_observations import PackedObservations
 from l2sync.node.api import AwaitScans, Commit, Committed, KeptBack, Persist, RememberKept, ScanParts
 from l2sync.node.base.context import Context
 from l2sync.node.base.per_tree import PerTree
@@ -93,7 +94,8 @@ class PendingDeletions:
         moves, known = shared.deletion_guard.moves, shared.local_only.known
         resting = shared.holds.deletions is not None and shared.holds.deletions.loss is None
         moves.look(now, shared.scan_parts is not ScanParts.NONE or resting)
-        moves.stand([one.path for one in seen if one.kind is not TOMBSTONE])
+        listed = PackedObservations.of(seen)
+        moves.stand(listed.without({one.path for one in listed.exceptions if one.kind is TOMBSTONE}).paths)
         paths = moves.came(lost.fresh) if not shared.first else []
         return [_moved(path) for path in paths if known.pop(path, None) is not None]
 

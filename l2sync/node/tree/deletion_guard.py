@@ -21,10 +21,13 @@ from l2sync.modtree import (
     parent,
     tombstone_xattrs,
 )
+from l2sync.modtree.codec import packed_attributes
 from l2sync.modtree.entry import lingering, tombstone_mode
 from l2sync.modtree.opened_directory import opens
+from l2sync.modtree.packed_entries import is_deletion
+from l2sync.modtree.packed_observations import PackedObservations
 from l2sync.modtree.renames import Moves
-from l2sync.modtree.tree import known_paths
+from l2sync.modtree.tree import packed_at
 
 from .deletion_window import WINDOW, LossWindow
 from .repacks import Repacks
@@ -187,7 +190,7 @@ class Losses:
 
     vanished: dict[TreePath, Entry]
     older: dict[TreePath, Observation]
-    fresh: list[Observation]
+    fresh: Sequence[Observation]
     """Paths that exist now and did not before."""
 
 
@@ -198,21 +201,34 @@ def losses(
 
     Nor is a deleted path whose directory is ``renamed``: each deployment may move the same files to the same old name.
     """
-    gone, older, fresh = dict[TreePath, Entry](), dict[TreePath, Observation](), list[Observation]()
-    seen, tombstone = list(seen), Kind.TOMBSTONE
-    known = known_paths(tree, [one.path for one in seen])
-    for one in seen:
+    gone, older, fresh = dict[TreePath, Entry](), dict[TreePath, Observation](), set[TreePath]()
+    seen, tombstone = PackedObservations.of(seen), Kind.TOMBSTONE
+    before = packed_at(tree, seen.paths)
+    known = {path for path, old in zip(seen.paths, before, strict=True) if old is not None}
+    if seen.has_packed and known:
+        pairs = zip(seen.items, before, strict=True)
+        seen = seen.unpacking([isinstance(item, bytes) and _may_fall_back(item, old) for item, old in pairs])
+    for one in seen.exceptions:
         old = tree.get(one.path) if one.path in known else None
         if one.kind is tombstone:
             if old is not None and not old.deleted:
                 gone[one.path] = old
         elif old is None or (old.deleted and one.path in renamed and parent(one.path) in renamed):
-            fresh.append(one)
+            fresh.add(one.path)
         elif fell_back(one, old) and one.path not in restored:
             older[one.path] = one
         elif old.deleted:
-            fresh.append(one)
-    return Losses(gone, older, fresh)
+            fresh.add(one.path)
+    rows = zip(seen.items, seen.paths, strict=True)
+    is_fresh = [path not in known if isinstance(item, bytes) else path in fresh for item, path in rows]
+    return Losses(gone, older, seen.select(is_fresh))
+
+
+def _may_fall_back(scanned: bytes, old: bytes | None) -> bool:
+    """False if a path is unknown, or has a packed file that is no newer than the scanned one."""
+    if old is None:
+        return False
+    return not old or is_deletion(old) or packed_attributes(scanned)[3] < packed_attributes(old)[3]
 
 
 def fell_back(seen: Observation, old: Entry) -> bool:

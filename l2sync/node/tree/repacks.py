@@ -17,6 +17,7 @@ from itertools import islice
 
 from l2sync.base.bounded_dict import BoundedDict
 from l2sync.modtree import Entry, Kind, ModTree, Observation, TreePath, ancestors, child_path, name, parent
+from l2sync.modtree.packed_observations import PackedObservations
 
 RECENT = 600_000_000_000
 """ns for which a new pack accounts for losses."""
@@ -78,7 +79,10 @@ class Repacks:
         packs, found = self._packs, False
         while packs and packs[oldest := next(iter(packs))].seen_at < now - RECENT:
             del packs[oldest]
-        for one in seen:
+        seen = PackedObservations.of(seen)
+        if seen.has_packed:
+            seen = seen.unpacking([path in packs or _PACK(path[path.rfind(b"/") + 1 :]) for path in seen.paths])
+        for one in seen.exceptions:
             if one.size < _MIN_SIZE or one.kind is not Kind.FILE:
                 if packs:
                     packs.pop(one.path, None)

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections import deque
-from collections.abc import Callable, Iterable, Mapping, Sequence, Set
+from collections.abc import Callable, Iterable, Mapping, Set
 from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 from itertools import compress, groupby
@@ -28,12 +27,13 @@ from l2sync.modtree import (
     merge,
     to_entry,
 )
-from l2sync.modtree.codec import pack_deletions, pack_new_files
+from l2sync.modtree.codec import pack_deletions, pack_scanned, with_dots
 from l2sync.modtree.generations import with_generation
 from l2sync.modtree.opened_directory import NOT_OWNER, admits_owner, can_be_restricted, lifted, opens, while_unreadable
 from l2sync.modtree.order import follows_pointer
 from l2sync.modtree.packed_entries import NO_ENTRIES, Item, PackedEntries, is_deletion
 from l2sync.modtree.packed_merge import SAME_STATE, Comparison, with_joined_versions
+from l2sync.modtree.packed_observations import ObservationQueue, PackedObservations, Seen
 from l2sync.modtree.paths import parents
 from l2sync.modtree.renames import moved_content
 from l2sync.modtree.repeats import as_repeat
@@ -118,7 +118,7 @@ class SharedTree:
     """Whether the index was empty at the start."""
     initial_scan: InitialScan = InitialScan.SCANNING
     scan_parts: ScanParts = ScanParts.NONE
-    found: deque[Observation] = field(default_factory=deque)
+    found: ObservationQueue = field(default_factory=ObservationQueue)
     """Observations that have no version yet. They get theirs in portions: a million at once would block the node."""
     renamed: set[TreePath] = field(default_factory=set)
     """Those of ``found`` that have got their names by a rename."""
@@ -260,21 +260,20 @@ class SharedTree:
         return finder(host) if self.joining and not self.sends_only else host
 
     def observe(
-        self, observations: Sequence[Observation], author: str, now: int, wall: int | None = None
+        self, observations: Iterable[Observation], author: str, now: int, wall: int | None = None
     ) -> PackedEntries:
         """Make new versions of what a scan found. Returns the new entries. ``wall``: seconds since 1970."""
         items, before = list[Item](), list[Item | None]()
-        moved = moved_content(self.tree, observations)
-        known = packed_at(self.tree, [seen.path for seen in observations])
-        plain = self._plain_kinds(observations, known, moved)
+        scanned = PackedObservations.of(observations)
+        moved, known = moved_content(self.tree, scanned.exceptions), packed_at(self.tree, scanned.paths)
         self.write_counter.end_scan()
-        for kind, places in groupby(range(len(observations)), plain.__getitem__):
-            some = list(places)
-            run = [observations[at] for at in some]
-            if kind is not None and not self._follow_pointers(paths := [seen.path for seen in run], kind):
-                replaced = [known[at] for at in some]
-                items += self._write_plain(run, paths, replaced, author, wall)
-                before += replaced
+        end = 0
+        for kind, same in groupby(self._plain_kinds(scanned, known, moved)):
+            start, end = end, end + len(list(same))
+            run = scanned[start:end]
+            if kind is not None and not self._follow_pointers(run.paths, kind):
+                items += self._write_plain(run, kind, known[start:end], author, wall)
+                before += known[start:end]
                 continue
             for seen in run:
                 old = self.tree.get(seen.path)
@@ -300,28 +299,20 @@ class SharedTree:
         return made
 
     def _plain_kinds(
-        self, observations: Sequence[Observation], known: list[bytes | None], moved: Set[bytes]
+        self, scanned: PackedObservations, known: list[bytes | None], moved: Set[bytes]
     ) -> list[Kind | None]:
         """The kind of each observation that needs none of the rules of `_write`; None for any other.
 
         Those are new content at an unknown path or over a plain file, and the deletion of a plain file.
         ``known``: see `packed_at`.
         """
-        paths = [seen.path for seen in observations]
-        if len(distinct := set(paths)) < len(paths):
-            return [None] * len(paths)
+        if len(distinct := set(scanned.paths)) < len(scanned):
+            return [None] * len(scanned)
         special = distinct & self.renamed | distinct & self.rewritten | self.local_only.overtaken.keys() & distinct
-        rows = zip(observations, known, inspect_entries(known)[2], strict=True)
+        new, former = inspect_entries(scanned.items)[2], inspect_entries(known)[2]
         return [
-            seen.kind
-            if (
-                (old is None or chunks not in (None, seen.chunks))
-                if seen.kind is _FILE
-                else seen.kind is _TOMBSTONE and chunks is not None and not seen.size
-            )
-            and not (seen.xattrs or seen.link_group or seen.path in special or seen.chunks in moved)
-            else None
-            for seen, old, chunks in rows
+            None if path in special else _plain_kind(item, chunks, old is not None, replaced, moved)
+            for path, item, chunks, old, replaced in zip(scanned.paths, scanned.items, new, known, former, strict=True)
         ]
 
     def _follow_pointers(self, paths: list[TreePath], kind: Kind) -> bool:
@@ -332,22 +323,19 @@ class SharedTree:
         return any(map(pointers.has, paths)) or any(map(pointers.covers, parents(paths)))
 
     def _write_plain(
-        self,
-        seen: list[Observation],
-        paths: list[TreePath],
-        replaced: list[bytes | None],
-        author: str,
-        wall: int | None,
+        self, run: PackedObservations, kind: Kind, replaced: list[bytes | None], author: str, wall: int | None
     ) -> list[bytes]:
         """As `_write` for observations of one of the `_plain_kinds` that are no pointers. Returns packed entries.
 
         The vectors that they replace are short, so `WriteCounter` needn't see them.
         """
-        counters, old = [self.write_counter.next_dot(path, None)[1] for path in paths], list(filter(None, replaced))
-        if seen[0].deleted:
+        paths, old = run.paths, list(filter(None, replaced))
+        counters = [self.write_counter.next_dot(path, None)[1] for path in paths]
+        if kind is _TOMBSTONE:
             packed = pack_deletions(old, self.replica, counters, author, wall or 0)
         else:
-            packed = pack_new_files(seen, self.replica, counters, author)
+            scanned = [item if isinstance(item, bytes) else pack_scanned(item) for item in run.items]
+            packed = with_dots(scanned, paths, self.replica, counters, author)
         if old:
             edits = iter(with_joined_versions(list(compress(packed, replaced)), old))
             packed = [next(edits) if is_edit else new for new, is_edit in zip(packed, replaced, strict=True)]
@@ -561,6 +549,17 @@ class SharedTree:
             self.tree.remove(path)
             self.unsent.discard(path)
         return digests
+
+
+def _plain_kind(item: Seen, chunks: bytes, is_known: bool, replaced: bytes | None, moved: Set[bytes]) -> Kind | None:
+    """See `SharedTree._plain_kinds`. ``chunks``: those of a packed item; ``replaced``: of the known plain file."""
+    if not isinstance(item, bytes):
+        if item.kind is _TOMBSTONE and replaced is not None and not item.size:
+            return _TOMBSTONE
+        if item.kind is not _FILE or item.xattrs or item.link_group:
+            return None
+        chunks = item.chunks
+    return _FILE if (not is_known or replaced not in (None, chunks)) and chunks not in moved else None
 
 
 def _born(pairs: PackedPairs) -> list[TreePath]:

@@ -35,6 +35,7 @@ from l2sync.store.history.versions import Keeping
 from l2sync.store.ignore.matcher import IgnoreMatcher
 from l2sync.store.index.index import Index, Row, compare_with_rows
 from l2sync.store.index.index_rows import SignedEntries
+from l2sync.store.scan.reported_paths import ReportedPaths
 from l2sync.store.scan.scan_session import ScanSession
 from l2sync.store.staging.checked_directories import indexed_access
 from l2sync.store.staging.deferred_free import DeferredFree
@@ -85,7 +86,7 @@ class Applier:
         unplaced: UnplacedFiles,
     ) -> None:
         self._unplaced = unplaced
-        self._receive, self._reported = scans.receive, {} if scans.receive else scans.seen
+        self._receive, self._reported = scans.receive, ReportedPaths() if scans.receive else scans.seen
         self._beneath = beneath
         self._outdated = outdated
         self._keeping = keeping

@@ -51,6 +51,9 @@ class NoAccount(OSError):
 class OwnerMap:
     """The translation for ``owners = "number"``: both forms are the same."""
 
+    is_numeric = True
+    """Whether entries need no translation."""
+
     def begin(self) -> None:
         """An operation begins: from now on, accounts count as they are now."""
 
@@ -109,6 +112,8 @@ class NamedOwners(OwnerMap):
     Entries from before the option was set have numbers. Those of the host ``author`` get the local id `NO_OWNER`. So
     they differ from their files, and the next scan gives them new versions with names.
     """
+
+    is_numeric = False
 
     def __init__(self, author: str | None) -> None:
         self._author = author

@@ -15,7 +15,7 @@ from l2sync.store.index.index import Index
 
 from .hard_links import Sighting
 from .scan_options import ScanOptions
-from .scan_result import Deferral, Delay, ScanResult, defer, rewritten_paths
+from .scan_result import Deferral, Delay, ScanResult, defer, packed_files, rewritten_paths, unpack_files
 
 PASSING = (*NOT_THERE, errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.EAGAIN, errno.EINTR)
 """Errors that are likely to pass soon."""
@@ -32,7 +32,7 @@ class Conclusions:
         self._beneath = beneath
         self._index = index
         self._ahead, self._discarded = options.ahead, options.discarded
-        self._overdue = options.overdue
+        self._overdue, self._packs = options.overdue, options.packs
         self._identities = options.identities
         self.found = ScanResult()
         """The result so far."""
@@ -78,6 +78,11 @@ class Conclusions:
         self.concluded.update(signed)
         self.found.observations += [seen for _, seen in signed.values()]
         self.found.signatures.update(signed)
+
+    def conclude_packed(self, files: Mapping[TreePath, tuple[bytes, bytes]]) -> None:
+        """As `conclude_new`, for packed plain files."""
+        self.concluded.update(files)
+        packed_files(self.found).update(files)
 
     def reported_otherwise(self, path: TreePath) -> bool:
         """Whether an earlier scan reported something else at this path than the index has. Then even an unchanged path
@@ -161,7 +166,7 @@ class Conclusions:
             self.found.withhold(opened)
         self.found.opened = frozenset(self.opened)
         self.found.observations.sort(key=attrgetter("path"))
-        return self.found
+        return self.found if self._packs else unpack_files(self.found)
 
     def take_portion(self) -> ScanResult:
         """Return what was found since the last call. The index has it before the scan goes on."""

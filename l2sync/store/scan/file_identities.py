@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from itertools import chain
+
 from l2sync.modtree import TreePath
 from l2sync.modtree.entry import TOMBSTONE
 from l2sync.modtree.renames import Identity, RenameTargets, renamed_by_inode
@@ -11,7 +13,7 @@ from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.ignore.matcher import IgnoreMatcher
 from l2sync.store.index.index import Index
 
-from .scan_result import ScanResult
+from .scan_result import ScanResult, packed_files, unpack_files
 
 
 class FileIdentities:
@@ -33,11 +35,12 @@ class FileIdentities:
     def scanned(self, found: ScanResult, complete: bool) -> set[TreePath]:
         """End a scan, and return its renamed paths. ``complete``: no path is left to a later scan."""
         deleted = {seen.path for seen in found.observations if seen.kind is TOMBSTONE}
-        signed = found.signatures
+        signed = (unpack_files(found) if deleted else found).signatures
         standing = {_identity(sig): path for path, (sig, _) in signed.items() if deleted and signed_inode(sig)}
         rows = self._index.signatures(deleted) if standing or (deleted and not complete) else ()
         gone = {path: _identity(sig) for path, _, sig in rows}
-        self._targets.scanned(gone.values(), (_identity(sig) for sig, _ in signed.values() if sig), complete)
+        present = chain(signed.values(), packed_files(found).values())
+        self._targets.scanned(gone.values(), (_identity(sig) for sig, _ in present if sig), complete)
         return renamed_by_inode(gone, standing, self._is_new) & signed.keys()
 
     def _is_new(self, path: TreePath) -> bool:

@@ -18,7 +18,7 @@ from l2sync.store.index.index import Index
 
 from .link_spool import links_last
 from .scan_options import ScanOptions
-from .scan_result import ScanResult
+from .scan_result import ScanResult, packed_files
 from .scanner import Scanner
 
 PORTION = 2000
@@ -71,7 +71,8 @@ class _Portioned(Scanner):
     """Whether the walk that is under way may return portions."""
 
     def _portion_is_full(self) -> bool:
-        return self._in_portions and len(self._conclusions.found.observations) >= PORTION
+        found = self._conclusions.found
+        return self._in_portions and len(found.observations) + len(packed_files(found)) >= PORTION
 
     def _walk_in_portions(self, top: TreePath, seen: Owned) -> Iterator[ScanResult]:
         for _ in self._walking(top, seen):

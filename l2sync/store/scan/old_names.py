@@ -46,6 +46,11 @@ class OldNames:
         self.retracted: frozenset[TreePath] = frozenset()
         """The names that the last call has begun to hold, although an earlier scan has reported them."""
 
+    @property
+    def is_active(self) -> bool:
+        """Whether an earlier scan has left a failure or an old name."""
+        return bool(self._failing or self.held)
+
     def hold(
         self,
         beneath: Beneath,
@@ -60,7 +65,7 @@ class OldNames:
         it. ``reported``: earlier results that the index lacks. A scan may have met the old name alone.
         """
         self.retracted = frozenset()
-        if not (unreadable or self._failing or self.held):
+        if not (unreadable or self.is_active):
             return {}
         with Directories(beneath) as directories:
             has_news = self._note_failures(directories, found, unnamed, unreadable)

@@ -46,3 +46,5 @@ class ScanOptions:
     """Recognises renames onto files of equal state; None: they are not reported."""
     content: ScannedContent | None = None
     """Keeps what is read of small files; None: no peer is likely to ask for it soon."""
+    packs: bool = False
+    """Whether the result may have `packed_files`."""

@@ -37,7 +37,7 @@ class ScanRequest:
 class ScanReport(NamedTuple):
     """The outcome of a scan, or of a part of one (``more``). Paths that it doesn't name are as the index has them."""
 
-    observations: list[Observation]
+    observations: Sequence[Observation]
     """What differs from the index, in its portable form: parents first, and durable on disk."""
     more: bool
     deferred: Mapping[TreePath, Deferral]

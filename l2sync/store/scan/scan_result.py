@@ -5,9 +5,12 @@ from __future__ import annotations
 from collections.abc import Mapping, Set
 from dataclasses import dataclass, field
 from enum import Enum, auto
+from operator import attrgetter
 from typing import NamedTuple, TypeAlias
 
 from l2sync.modtree import Observation, TreePath, ancestors
+from l2sync.modtree.codec import unpack_scanned
+from l2sync.modtree.packed_observations import PackedObservations, Seen
 from l2sync.store.fs.stat import signed_ctime
 
 Logs: TypeAlias = Mapping[TreePath, int]
@@ -77,20 +80,48 @@ class ScanResult:
     """See `defer`."""
     _logs: set[TreePath] = field(default_factory=set, init=False)
     """See `met_logs`."""
+    _files: dict[TreePath, tuple[bytes, bytes]] = field(default_factory=dict, init=False)
+    """See `packed_files`."""
 
     def ctime(self, path: TreePath) -> int | None:
         """The ctime of an observed path, in ns since 1970; None for any other."""
-        signed = self.signatures.get(path)
+        signed = self.signatures.get(path) or self._files.get(path)
         return None if signed is None else signed_ctime(signed[0])
 
     def withhold(self, tops: Set[TreePath]) -> None:
         """Remove these directories, and all below them, from the result. They are to be scanned again."""
+        unpack_files(self)
         for path in tops:
             defer(self, path, Deferral(Delay.WITHHELD))
         self.observations = [seen for seen in self.observations if tops.isdisjoint((seen.path, *ancestors(seen.path)))]
         told = {seen.path for seen in self.observations}
         self.signatures = {path: seen for path, seen in self.signatures.items() if path in told}
         self._rewritten &= told
+
+
+def packed_files(found: ScanResult) -> dict[TreePath, tuple[bytes, bytes]]:
+    """The signature and packed form of the plain files that are not among the observations, as the result's own map."""
+    return found._files  # noqa: SLF001
+
+
+def unpack_files(found: ScanResult) -> ScanResult:
+    """Move the `packed_files` of a result to its observations, for a rule that has to see them all. Returns it."""
+    if files := packed_files(found):
+        found.signatures |= {path: (sig, unpack_scanned(packed)) for path, (sig, packed) in files.items()}
+        found.observations += [found.signatures[path][1] for path in files]
+        found.observations.sort(key=attrgetter("path"))
+        files.clear()
+    return found
+
+
+def with_packed_files(observations: list[Observation], found: ScanResult) -> PackedObservations:
+    """These observations and the `packed_files` of a result, parents first."""
+    if not (files := packed_files(found)):
+        return PackedObservations.of(observations)
+    items: dict[TreePath, Seen] = {one.path: one for one in observations}
+    items |= {path: packed for path, (_, packed) in files.items()}
+    paths = sorted(items)
+    return PackedObservations([items[path] for path in paths], paths)
 
 
 def rewritten_paths(found: ScanResult) -> set[TreePath]:

@@ -10,10 +10,11 @@ from dataclasses import replace
 
 from l2sync.base.display_path import display_path
 from l2sync.modtree import Entry, Kind, Observation, TreePath, ancestors, link_targets, name
-from l2sync.modtree.codec import packed_attributes
+from l2sync.modtree.codec import is_made_of, packed_attributes
 from l2sync.modtree.entry import TOMBSTONE
 from l2sync.modtree.packed_entries import Item, PackedEntries, as_entry, is_deletion
-from l2sync.store.fs.fsync import make_durable
+from l2sync.modtree.packed_observations import Seen, as_observation
+from l2sync.store.fs.fsync import FEW, make_durable
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.stat import signed_inode
 from l2sync.store.fs.timestamp_granularity import flag_if_racy
@@ -36,9 +37,10 @@ from .inode_spaces import recheck_old_links
 from .old_names import OldNames
 from .open_files import OpenFiles, logs_after
 from .recent_commits import RecentCommits
+from .reported_paths import ReportedPaths
 from .scan_options import ScanOptions
 from .scan_request import ScanReport, ScanRequest
-from .scan_result import ScanResult, deferrals
+from .scan_result import ScanResult, deferrals, met_logs, packed_files, unpack_files, with_packed_files
 from .scanned_content import ScannedContent
 from .scanner import Scanner
 
@@ -65,13 +67,13 @@ class ScanSession:
         """Namespaces of extended attributes that the file system can't store. They are carried in the index instead."""
         self.ignored = IgnoredDirectories(ignore)
         """The ignored directories."""
-        self.seen: dict[TreePath, tuple[bytes, Observation]] = {}
+        self.seen = ReportedPaths()
         """Signature and observation of each path that was reported, until the index has the entry."""
         self._discarded: set[TreePath] = set()
         """Those of them that the node did not get, until they are reported again."""
         self.placed = RecentCommits()
         """What recent commits have put in place."""
-        self.open_files = OpenFiles(index, lambda path: self.seen.get(path, (b"",))[0])
+        self.open_files = OpenFiles(index, lambda path: self.seen.packed.get(path, (b"",))[0])
         """Tells which open files wait."""
         self.hashing = Hashing()
         """Busy files, and readings in the background."""
@@ -146,7 +148,7 @@ class ScanSession:
         self._report_gone(None, found, beneath)
         report = self._recorded(beneath, request, None, found)
         self._index.set_blind(blind)
-        place_all_copies(beneath, self._index, (path for path, (_, seen) in self.seen.items() if not seen.deleted))
+        place_all_copies(beneath, self._index, self.seen.alive())
         return report
 
     def _first_part(self, beneath: Beneath, request: ScanRequest, paths: Set[TreePath], settle_ns: int) -> ScanReport:
@@ -198,7 +200,7 @@ class ScanSession:
         """
         if not (inodes := found.unmatched_links):
             return set()
-        return {path for path, (sig, _) in self.seen.items() if sig and signed_inode(sig) in inodes}
+        return {path for path, (sig, _) in self.seen.packed.items() if sig and signed_inode(sig) in inodes}
 
     def begin(self) -> None:
         """End the scan that is under way. The next one covers the whole tree."""
@@ -219,7 +221,7 @@ class ScanSession:
         rows = self._index.rows(written)
         signatures, kept = [], set()
         for path, item, chunks in zip(batch.paths, batch.items, batch.chunks, strict=True):
-            sig, seen = self.seen.get(path, (b"", None))
+            sig, seen = self.seen.packed.get(path, (b"", None))
             if seen is None or not _is_made_of(item, chunks, seen):
                 if seen is not None and not self.receive:
                     kept.add(path)  # a later report may be on its way: scans must still compare with it
@@ -227,14 +229,15 @@ class ScanSession:
                 sig = row.signature if row is not None and row.alive and row.entry().same_state(as_entry(item)) else b""
             signatures.append(sig)
         yield SignedEntries(batch, signatures), rows
-        for path in written.keys() - kept:
-            self.seen.pop(path, None)
+        self.seen.discard(written.keys() - kept)
 
     def committed(self, records: SignedEntries, known: Mapping[TreePath, Row]) -> None:
         """Drop the reports that a commit has outdated. One that only gave a path a new version outdates none."""
-        for entry in records.entries.select([path in self.seen for path in records.entries.paths]) if self.seen else ():
+        for entry in (
+            records.entries.select([path in self.seen.packed for path in records.entries.paths]) if self.seen else ()
+        ):
             if self.receive or not ((row := known.get(entry.path)) and row.alive and row.entry().same_state(entry)):
-                self.seen.pop(entry.path, None)
+                self.seen.discard([entry.path])
         self.placed.note(records, known)
         self.placed.forget(self.seen.keys())
 
@@ -264,10 +267,13 @@ class ScanSession:
             open_files=None if self.receive else self.open_files,
             identities=None if self.receive else self._identities,
             content=None if self.receive or request.paths is None else self.content,
+            packs=True,
         )
 
     def _note_errors(self, paths: Set[TreePath], found: ScanResult) -> None:
         # A file may also be read with its directory. Else an opening of that would restrict what has just been read.
+        if self.unreadable:
+            unpack_files(found)
         signed = (found.signatures[path][1] for path in self.unreadable if path in found.signatures)
         read = {seen.path for seen in signed if seen.kind is Kind.FILE}
         kept = {path: why for path, why in self.unreadable.items() if path not in paths and path not in read}
@@ -286,8 +292,8 @@ class ScanSession:
         """
         if self.receive or not self.seen:
             return
-        owed = (path for path, (_, seen) in self.seen.items() if not seen.deleted or path in self._discarded)
-        unmet = (path for path in owed if path not in found.signatures)
+        owed = {*self.seen.alive(), *self.seen.keys() & self._discarded}
+        unmet = sorted(owed.difference(found.signatures, packed_files(found)))
         covered = [path for path in unmet if paths is None or path in paths or not paths.isdisjoint(ancestors(path))]
         rows = self._index.rows(covered) if covered else {}
         early = [path for path in covered if (row := rows.get(path)) is None or not row.alive]
@@ -359,6 +365,8 @@ class ScanSession:
     def _recorded(
         self, beneath: Beneath, request: ScanRequest, paths: Set[TreePath] | None, found: ScanResult, more: bool = False
     ) -> ScanReport:
+        if len(packed_files(found)) <= FEW or self._needs_all(beneath, request, found):
+            unpack_files(found)
         logs = logs_after(request.logs, self.open_files.logs_in(found, request.logs), paths, beneath)
         if tick := beneath.long_tick:
             since = self._reading_since
@@ -383,10 +391,15 @@ class ScanSession:
             with contextlib.suppress(OSError), Directories(beneath) as directories:
                 clear_transit(beneath.system(path), name(path), directories.holder(path))
         place_copies(beneath, found.signatures)
-        make_durable(fresh, beneath)
-        self.seen.update(found.signatures)
-        self.placed.forget(found.signatures)  # else no scan would correct the report of a path that is moved back
-        self._discarded.difference_update(found.signatures)
+        if files := packed_files(found):
+            beneath.sync()
+        else:
+            make_durable(fresh, beneath)
+        for reported in found.signatures, files:
+            self.seen.packed.update(reported)
+            self.placed.forget(reported)  # else no scan would correct the report of a path that is moved back
+            self._discarded.difference_update(reported)
+        observations = with_packed_files(portable, found)
         self._index.set_signatures(found.refreshed)
         deferred = deferrals(found, request.deferred, time.monotonic_ns())
         waits = deferred or (paths is not None and request.deferred.keys() - paths)
@@ -394,14 +407,23 @@ class ScanSession:
         missing = deleted if beneath.copies_aside else set()
         unwitnessed = self._unwitnessed(found) | lost_with_area(beneath, self._index, missing)
         retracted = self._old_names.retracted
-        return ScanReport(portable, more, deferred, dict(self.unreadable), unwitnessed, found, logs, retracted)
+        return ScanReport(observations, more, deferred, dict(self.unreadable), unwitnessed, found, logs, retracted)
+
+    def _needs_all(self, beneath: Beneath, request: ScanRequest, found: ScanResult) -> bool:
+        """Whether a rule has to see the plain files of a result, too."""
+        if self.receive or beneath.long_tick or not self._index.owners.is_numeric:
+            return True
+        return bool(request.logs or met_logs(found) or self.unreadable or self._withheld or self._old_names.is_active)
 
     def _update_carried(self, beneath: Beneath) -> None:
         self.carried = sorted({one for system in beneath.systems for one in system.xattrs.lacking})
 
 
-def _is_made_of(item: Item, chunks: bytes, seen: Observation) -> bool:
+def _is_made_of(item: Item, chunks: bytes, reported: Seen) -> bool:
     """Whether an entry with this chunk list shows what was observed."""
+    if isinstance(item, bytes) and isinstance(reported, bytes):
+        return is_made_of(item, chunks, reported)
+    seen = as_observation(reported)
     if not isinstance(item, bytes):
         return item.same_state(seen) or (item.deleted and seen.deleted)
     if not chunks and is_deletion(item):

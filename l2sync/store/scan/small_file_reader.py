@@ -8,13 +8,13 @@ from __future__ import annotations
 
 import time
 from collections.abc import Mapping
-from typing import TypeAlias
 
 from msgspec.structs import replace
 
-from l2sync.modtree import Kind, Observation, TreePath
-from l2sync.modtree.codec import packed_attributes
+from l2sync.modtree import TreePath
+from l2sync.modtree.codec import packed_attributes, unpack_scanned
 from l2sync.native.batch_loops import inspect_entries, scan_files
+from l2sync.native.files_twin import ScannedFile
 from l2sync.store.fs.timestamp_granularity import start_of_tick
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.fs.writers import current_test
@@ -28,8 +28,6 @@ _AT_ONCE = 128
 """The content of so many files is in memory at a time: 16 MiB at most."""
 _NEVER = (1 << 63) - 1
 _LABEL = b"security.selinux"
-_FILE = Kind.FILE
-_Signed: TypeAlias = dict[TreePath, tuple[bytes, Observation]]
 
 
 class SmallFileReader:
@@ -51,36 +49,34 @@ class SmallFileReader:
         for at in range(0, len(paths), _AT_ONCE):
             some = paths[at : at + _AT_ONCE]
             try:
-                found = scan_files(directory, [files[path] for path in some], *self._conditions())
+                prefix = some[0][: -len(files[some[0]])]
+                found = scan_files(directory, [files[path] for path in some], prefix, *self._conditions())
+                read = {path: one for path, one in zip(some, found, strict=True) if one is not None}
+                sightings = self._sightings(read, rows, known) if rows else []
             except Exception:  # reading them one by one confines the error to its path, and reports it (decision 52)
                 continue
-            read = [(path, one) for path, one in zip(some, found, strict=True) if one is not None]
-            signed = {
-                path: (sig, Observation(path, _FILE, mode, uid, gid, mtime_ns, size, b"", 0, (), b"", chunks))
-                for path, (sig, mode, uid, gid, mtime_ns, size, chunks, _) in read
-            }
-            signed = self._with_known_times(signed, rows) if rows else signed
-            done += signed
-            for path in [path for path, (_, seen) in signed.items() if known.get(path) == seen.chunks] if rows else ():
-                sig, seen = signed.pop(path)
-                self._conclusions.conclude(Sighting(seen, sig, rows[path], rows[path].entry()))
-            self._conclusions.conclude_new(signed)
-            self._conclusions.list_bytes += sum([len(one[-2]) for _, one in read])
+            done += read
+            self._conclusions.list_bytes += sum([len(chunks) for _, _, chunks, _ in read.values()])
+            for sighting in sightings:
+                self._conclusions.conclude(sighting)
+                del read[sighting.seen.path]
+            self._conclusions.conclude_packed({path: one[:2] for path, one in read.items()})
             if content is not None:
-                content.add({one[-2]: one[-1] for path, one in read if path in signed})
+                content.add({chunks: data for _, _, chunks, data in read.values()})
         return done
 
-    def _with_known_times(self, signed: _Signed, rows: Mapping[TreePath, Row]) -> _Signed:
-        """Give each file the time in its row if it shows the nearest one that it can. After an error, none is left."""
-        times = self._beneath.home.times
-        try:
-            for path in signed.keys() & rows.keys():
-                sig, seen = signed[path]
-                if (mtime_ns := times.seen(seen.mtime_ns, packed_attributes(rows[path].packed)[3])) != seen.mtime_ns:
-                    signed[path] = sig, replace(seen, mtime_ns=mtime_ns)
-        except OSError:
-            return {}
-        return signed
+    def _sightings(
+        self, read: Mapping[TreePath, ScannedFile], rows: Mapping[TreePath, Row], known: Mapping[TreePath, bytes]
+    ) -> list[Sighting]:
+        """The files that have the content of their rows, or show the nearest time to theirs. Raises OSError."""
+        sightings = list[Sighting]()
+        for path in filter(rows.__contains__, read):
+            (sig, packed, chunks, _), row = read[path], rows[path]
+            shown = packed_attributes(packed)[3]
+            mtime_ns = self._beneath.home.times.seen(shown, packed_attributes(row.packed)[3])
+            if mtime_ns != shown or chunks == known[path]:
+                sightings.append(Sighting(replace(unpack_scanned(packed), mtime_ns=mtime_ns), sig, row, row.entry()))
+        return sightings
 
     def _conditions(self) -> tuple[int, int, bool, bytes]:
         """The further arguments of `scan_files`."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Mapping
 
-from l2sync.modtree import PRIVATE, ROOT, Observation, TreePath, directories_above
+from l2sync.modtree import PRIVATE, ROOT, TreePath, directories_above
 from l2sync.native import lstat_signatures
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.openat import DIRECTORY
@@ -22,7 +22,7 @@ def signatures_in(directory: TreePath, fd: int) -> dict[TreePath, bytes]:
     return dict(zip([TreePath(prefix + name) for name in names], lstat_signatures(fd, names), strict=True))
 
 
-def differing(beneath: Beneath, index: Index, seen: Mapping[TreePath, tuple[bytes, Observation]]) -> set[TreePath]:
+def differing(beneath: Beneath, index: Index, seen: Mapping[TreePath, tuple[bytes, object]]) -> set[TreePath]:
     """The known paths that have another signature or none, and the directories with unknown children. Raises OSError.
 
     ``seen``: what was reported, and is not in the index yet. Nothing may be mounted within the tree.

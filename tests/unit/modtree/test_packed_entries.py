@@ -5,7 +5,7 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from l2sync.modtree import ModTree, lingering, pack_entry
-from l2sync.modtree.codec import pack_new_files
+from l2sync.modtree.codec import pack_scanned, unpack_scanned, with_dots
 from l2sync.modtree.packed_entries import PackedEntries, PackedTargets
 from l2sync.modtree.tree import entries_at, known_paths, put_packed
 from l2sync.node.batches.merge_plan import make_plan
@@ -81,4 +81,6 @@ def test_a_plan_is_that_of_the_unpacked_entries(known, entries):
 def test_new_files_are_packed_as_their_entries():
     files = [file(b"a"), replace(file(b"d/b", b"text", mtime=-5, mode=0o4711), uid=7, gid=8)]
     expected = [pack_entry(written(seen, 3, count)) for count, seen in enumerate(files, 1)]
-    assert pack_new_files(files, 3, [1, 2], "web3") == expected
+    scanned = list(map(pack_scanned, files))
+    assert list(map(unpack_scanned, scanned)) == files
+    assert with_dots(scanned, [one.path for one in files], 3, [1, 2], "web3") == expected

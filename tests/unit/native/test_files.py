@@ -12,6 +12,8 @@ from blake3 import blake3
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from l2sync.modtree import Kind, Observation
+from l2sync.modtree.codec import pack_scanned
 from l2sync.native import twin
 from l2sync.store.fs.stat import signature
 
@@ -174,8 +176,8 @@ def test_a_closed_directory_fails_each_file(native):
 NEVER = (1 << 63) - 1
 
 
-def scan(native, directory, *names, young=NEVER, recent=NEVER, leases=True, label=b""):
-    return native.scan_files(directory, names, young, recent, leases, label)
+def scan(native, directory, *names, prefix=b"", young=NEVER, recent=NEVER, leases=True, label=b""):
+    return native.scan_files(directory, names, prefix, young, recent, leases, label)
 
 
 def chunk(data):
@@ -196,15 +198,23 @@ def test_a_directory_is_read_to_its_end(native, tmp_path, directory):
 @pytest.mark.parametrize("size", [0, 1, 5000, 128 << 10])
 def test_a_small_file_is_scanned(native, tmp_path, directory, size):
     (path := tmp_path / "f").write_bytes(data := os.urandom(size))
-    path.chmod(0o2640)
-    now = path.lstat()
-    expected = signature(now), 0o2640, *OWNER, now.st_mtime_ns, size, chunk(data) if size else b"", data
-    assert scan(native, directory, b"f") == [expected]
+    path.chmod(0o640)
+    now, chunks = path.lstat(), chunk(data) if size else b""
+    packed = pack_scanned(Observation(b"d/f", Kind.FILE, 0o640, *OWNER, now.st_mtime_ns, size, chunks=chunks))
+    assert scan(native, directory, b"f", prefix=b"d/") == [(signature(now), packed, chunks, data)]
+
+
+@pytest.mark.parametrize("length", [4094, 4095, 5000])
+def test_a_path_that_is_too_long_is_handed_back(native, tmp_path, directory, length):
+    (tmp_path / "f").write_text("x")
+    [found] = scan(native, directory, b"f", prefix=((b"d" * 200 + b"/") * 25)[-length:])
+    assert (found is None) == (length > 4094)
 
 
 def test_anything_else_is_handed_back(native, tmp_path, directory):
-    for name in ("linked", "old", "labelled", "target"):
+    for name in ("linked", "old", "labelled", "target", "setgid", "L2SYNC~1"):
         (tmp_path / name).write_text("x")
+    (tmp_path / "setgid").chmod(0o2640)
     (tmp_path / "large").write_bytes(bytes((128 << 10) + 1))
     (tmp_path / "second").hardlink_to(tmp_path / "linked")
     (tmp_path / "link").symlink_to("target")
@@ -212,7 +222,7 @@ def test_anything_else_is_handed_back(native, tmp_path, directory):
     os.mkfifo(tmp_path / "fifo")
     os.utime(tmp_path / "old", ns=(0, -1))
     os.setxattr(tmp_path / "labelled", b"user.label", b"")
-    names = b"linked old labelled large link directory fifo missing".split()
+    names = b"linked old labelled large link directory fifo missing setgid L2SYNC~1".split()
     assert scan(native, directory, *names) == [None] * len(names)
     assert scan(native, directory, b"labelled", label=b"user.label") != [None]
     os.setxattr(tmp_path / "labelled", b"user.other", b"")

@@ -66,7 +66,7 @@ class Given:
 
     def _tell(self) -> None:
         self._write(self.shared.found)
-        self.shared.found.clear()
+        self.shared.found.take(len(self.shared.found))
 
     def _write(self, found: Iterable[Observation]) -> None:
         self.shared.observe(found, "a", self.now)

@@ -78,7 +78,7 @@ class Node:
         """A user has the held deletions sent."""
         self._pending_deletions.let_go(self.shared, 0, "approved", approved=True)
         self.shared.observe(self.shared.found, "a user", 0)
-        self.shared.found.clear()
+        self.shared.found.take(len(self.shared.found))
         self._work()
 
     def commit(self, entry: Entry) -> None:

@@ -7,16 +7,19 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from l2sync.modtree import ModTree, VersionVector, finder, lingering, pack_entry
+from l2sync.modtree import Kind, ModTree, VersionVector, finder, lingering, pack_entry
+from l2sync.modtree.codec import pack_scanned
 from l2sync.modtree.opened_directory import owner_only
 from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.modtree.packed_merge import SUPERSEDING, Relation, compare_with
+from l2sync.modtree.packed_observations import PackedObservations
 from l2sync.node.api import JoinMark, NodeSettings, TreeSetup
 from l2sync.node.batches.closed_ancestors import protect_survivors
 from l2sync.node.batches.commit_stages import CommitStages
 from l2sync.node.batches.merge_plan import make_plan
 from l2sync.node.batches.obsolete_entries import merge_rule
 from l2sync.node.tree.change_history import changes
+from l2sync.node.tree.deletion_guard import losses
 from l2sync.node.tree.shared_tree import SharedTree
 from tests.unit.modtree.make import file, folder, nothing, written
 
@@ -160,4 +163,16 @@ def test_a_scan_gets_the_versions_that_it_gets_one_by_one(mine, seen, wall):
         return made, history, shared.tree.root_digest, shared.unsent.named, vars(shared.delta_bases)
 
     twice = [nothing(b"unknown")] * 2  # a scan that repeats a path is taken one by one
-    assert observe(list(seen)) == observe([*seen, *twice])
+    assert observe(list(seen)) == observe(scanned(seen)) == observe([*seen, *twice])
+
+
+def scanned(seen):
+    items = [pack_scanned(one) if one.kind is Kind.FILE else one for one in seen]
+    return PackedObservations(items, [one.path for one in seen])
+
+
+@pytest.mark.slow
+@given(trees(OWN), st.tuples(*map(observations, [*PATHS, b"new"])))
+def test_a_packed_scan_has_the_same_losses(mine, seen):
+    tree = shared_tree(mine).tree
+    assert losses(tree, scanned(seen)) == losses(tree, seen)
