@@ -29,7 +29,7 @@ enum { DIGEST_SIZE = 32, CHUNK_RECORD_SIZE = 36, MAX_SMALL_FILE = 128 << 10, SEC
 #define MAX_SECONDS (INT64_MAX / SECOND) /* earlier times fit 64 bits of ns */
 
 void blake3(const void *input, size_t size, uint8_t digest[DIGEST_SIZE]);
-/* A scanned file as a packed entry; None if it is not plain. `prefix`: its directory's path, with the slash. */
+/* A scanned file as a packed entry; None if its path is too long. `prefix`: its directory's path, with the slash. */
 PyObject *pack_scanned(const char *prefix, const char *name, const struct stat *status, const uint8_t *chunk);
 
 PyObject *seal_symbols(PyObject *module, PyObject *args);

@@ -114,10 +114,7 @@ PyObject *pack_scanned(const char *prefix, const char *name, const struct stat *
     put_big_endian(packed + PATH_LENGTH_AT, prefix_length + name_length, 2);
     to = mempcpy(mempcpy(packed + HEAD_SIZE, prefix, prefix_length), name, name_length);
     to = mempcpy(mempcpy(to, packed + DOT_AT, DOT_SIZE), chunk, status->st_size ? CHUNK_RECORD_SIZE : 0);
-    PyObject *entry = new_bytes(packed, to - packed);
-    if (!entry || parse_plain(entry, &(struct plain_file){0})) return entry;
-    Py_DECREF(entry);
-    return Py_NewRef(Py_None);
+    return new_bytes(packed, to - packed);
 }
 
 /* --- inspect_entries, highest_counters --- */

@@ -98,13 +98,12 @@ def _is_plain_path(path: bytes) -> bool:
 
 
 def pack_scanned(path: bytes, mode: int, uid: int, gid: int, mtime_ns: int, size: int, chunks: bytes) -> bytes | None:
-    """A scanned file as a packed entry with `NO_DOT` as its version, and no author; None if that is not plain."""
+    """A scanned file as a packed entry with `NO_DOT` as its version, and no author; None if the path is too long."""
     if len(path) > _MAX_PATH:
         return None
     attributes = mode, uid, gid, *divmod(mtime_ns, _SECOND)
     head = _HEAD.pack(_FORMAT, _FILE, *attributes, size, 0, *NO_DOT, len(path), 0, 0, 0, 1, 0, bool(chunks))
-    packed = head + path + _DOT.pack(*NO_DOT) + chunks
-    return packed if _parse_plain(packed) else None
+    return head + path + _DOT.pack(*NO_DOT) + chunks
 
 
 def hash_each(buffers: Iterable[Buffer], /) -> list[bytes]:

@@ -308,7 +308,7 @@ static int scan_file(const struct call *call, struct item *file) {
     file->prefix = call->prefix;
     if (!stat_child(call, file) || !S_ISREG(status->st_mode) || status->st_nlink != 1 || status->st_size < 0 ||
         status->st_size > MAX_SMALL_FILE || status->st_mtim.tv_sec < 0 || status->st_mtim.tv_sec >= MAX_SECONDS ||
-        status->st_mode & 07000 || is_since(status->st_ctim, call->young_ns))
+        is_since(status->st_ctim, call->young_ns))
         return 0;
     int fd = open_beneath(call->directory, file->name, READ | O_NOATIME);
     if (fd < 0) return 0;

@@ -212,7 +212,7 @@ def read_directory(directory: int) -> list[tuple[bytes, bool]]:
 def scan_files(
     directory: int, names: Sequence[bytes], prefix: bytes, young_ns: int, recent_ns: int, leases: bool, label: bytes
 ) -> list[ScannedFile | None]:
-    """Read and hash plain files with one name. None for any other, and for one that changes meanwhile.
+    """Read and hash small regular files with one name. None for any other, and for one that changes meanwhile.
 
     None also for a mounted file, one whose ctime is ``young_ns`` or later, or one with any extended attribute but
     ``label``.
@@ -230,7 +230,7 @@ def scan_files(
             is_small = stat.S_ISREG(status.st_mode) and status.st_nlink == 1 and status.st_size <= MAX_SMALL_FILE
             is_old = 0 <= status.st_mtime_ns < MAX_SECONDS * _SECOND and status.st_ctime_ns < young_ns
             needs_lease = status.st_mtime_ns >= recent_ns
-            wanted = is_small and is_old and not status.st_mode & 0o7000 and (leases or not needs_lease)
+            wanted = is_small and is_old and (leases or not needs_lease)
             found.append(_scan_file(directory, prefix, name, status, needs_lease, label) if wanted else None)
         except OSError:
             found.append(None)

@@ -101,6 +101,7 @@ class Conclusions:
         if path in self.gone or self._beneath.out_of_sight(path):
             return
         self.gone.add(path)
+        packed_files(self.found).pop(path, None)
         seen = Observation(path=path, kind=Kind.TOMBSTONE)
         self.found.observations.append(seen)
         self.found.signatures[path] = (b"", seen)

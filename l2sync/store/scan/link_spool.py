@@ -13,7 +13,7 @@ from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.stat import signature, signed_ctime
 from l2sync.store.fs.tree_root import Beneath
 
-from .scan_result import ScanResult
+from .scan_result import ScanResult, unpack_files
 
 Portions: TypeAlias = Generator[ScanResult, None, ScanResult]
 """Yields the portions of a scan, and returns the last one."""
@@ -61,6 +61,8 @@ def _take_links(found: ScanResult, spool: list[bytes]) -> None:
 
 def _put_links(found: ScanResult, spool: list[bytes], count: int, beneath: Beneath) -> None:
     """Move the oldest links into a portion. One that has changed since it was read is left to another scan."""
+    if spool:
+        unpack_files(found)  # they would be sorted in later, and the links with them
     with Directories(beneath) as directories:
         for _ in range(min(count, len(spool))):
             sig, path, *rest = marshal.loads(spool.pop()[_KEY:])

@@ -60,10 +60,18 @@ class SmallFileReader:
             for sighting in sightings:
                 self._conclusions.conclude(sighting)
                 del read[sighting.seen.path]
-            self._conclusions.conclude_packed({path: one[:2] for path, one in read.items()})
+            self._conclude({path: one[:2] for path, one in read.items()})
             if content is not None:
                 content.add({chunks: data for _, _, chunks, data in read.values()})
         return done
+
+    def _conclude(self, files: dict[TreePath, tuple[bytes, bytes]]) -> None:
+        """Report files by their signatures and packed forms. Only the plain ones stay packed."""
+        plain = inspect_entries([packed for _, packed in files.values()])[0]
+        for path in [path for path, found in zip(files, plain, strict=True) if found is None]:
+            sig, packed = files.pop(path)
+            self._conclusions.conclude_new({path: (sig, unpack_scanned(packed))})
+        self._conclusions.conclude_packed(files)
 
     def _sightings(
         self, read: Mapping[TreePath, ScannedFile], rows: Mapping[TreePath, Row], known: Mapping[TreePath, bytes]

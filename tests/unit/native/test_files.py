@@ -198,9 +198,9 @@ def test_a_directory_is_read_to_its_end(native, tmp_path, directory):
 @pytest.mark.parametrize("size", [0, 1, 5000, 128 << 10])
 def test_a_small_file_is_scanned(native, tmp_path, directory, size):
     (path := tmp_path / "f").write_bytes(data := os.urandom(size))
-    path.chmod(0o640)
+    path.chmod(0o2640)
     now, chunks = path.lstat(), chunk(data) if size else b""
-    packed = pack_scanned(Observation(b"d/f", Kind.FILE, 0o640, *OWNER, now.st_mtime_ns, size, chunks=chunks))
+    packed = pack_scanned(Observation(b"d/f", Kind.FILE, 0o2640, *OWNER, now.st_mtime_ns, size, chunks=chunks))
     assert scan(native, directory, b"f", prefix=b"d/") == [(signature(now), packed, chunks, data)]
 
 
@@ -212,9 +212,8 @@ def test_a_path_that_is_too_long_is_handed_back(native, tmp_path, directory, len
 
 
 def test_anything_else_is_handed_back(native, tmp_path, directory):
-    for name in ("linked", "old", "labelled", "target", "setgid", "L2SYNC~1"):
+    for name in ("linked", "old", "labelled", "target"):
         (tmp_path / name).write_text("x")
-    (tmp_path / "setgid").chmod(0o2640)
     (tmp_path / "large").write_bytes(bytes((128 << 10) + 1))
     (tmp_path / "second").hardlink_to(tmp_path / "linked")
     (tmp_path / "link").symlink_to("target")
@@ -222,7 +221,7 @@ def test_anything_else_is_handed_back(native, tmp_path, directory):
     os.mkfifo(tmp_path / "fifo")
     os.utime(tmp_path / "old", ns=(0, -1))
     os.setxattr(tmp_path / "labelled", b"user.label", b"")
-    names = b"linked old labelled large link directory fifo missing setgid L2SYNC~1".split()
+    names = b"linked old labelled large link directory fifo missing".split()
     assert scan(native, directory, *names) == [None] * len(names)
     assert scan(native, directory, b"labelled", label=b"user.label") != [None]
     os.setxattr(tmp_path / "labelled", b"user.other", b"")

@@ -50,6 +50,11 @@ def many(a, prefix="f"):
     return [entry for entry in a.scan() if entry.path]
 
 
+def are_equal(a, b):
+    """But for the time of the root, which `many` leaves out."""
+    return set(differences(a, b)) <= {".d..t...... ./"}
+
+
 def stage(a, b, entries):
     key, entries = b.prepare(entries)
     table, places = chunk_table(entries)
@@ -69,7 +74,7 @@ def test_another_batch_is_committed_meanwhile(hosts, monkeypatch, call):
     gate.opened.set()
     assert not wait(b.pending(key), TIMEOUT_S).not_done
     assert len(b.commit(key, entries).applied) == FILES
-    assert not differences(a, b)
+    assert are_equal(a, b)
 
 
 def test_a_batch_is_staged_from_the_files_of_a_commit_that_waits_for_its_sync(hosts):
@@ -83,7 +88,7 @@ def test_a_batch_is_staged_from_the_files_of_a_commit_that_waits_for_its_sync(ho
         assert not b.commit(key, entries).failed
     [(batch, missing, row)] = staged
     assert (missing, row) == ([], None)
-    assert len(b.commit(*batch).applied) == FILES and not differences(a, b)
+    assert len(b.commit(*batch).applied) == FILES and are_equal(a, b)
 
 
 def test_a_file_s_former_content_is_staged_while_its_commit_waits_for_its_sync(hosts):
