@@ -11,24 +11,14 @@ from l2sync.frames import Repair, SymbolSpan
 from l2sync.native import Buffer
 
 from .chunk_table import ChunkTable
-from .fec import (
-    HEAD_SIZE,
-    MOST_SOURCE,
-    MOST_SYMBOLS,
-    RECORD_SIZE,
-    is_compressed,
-    pack_records,
-    source_count,
-    symbols_of,
-)
+from .compression import Compression
+from .fec import HEAD_SIZE, MOST_SOURCE, MOST_SYMBOLS, RECORD_SIZE, source_count, symbols_of
 
 _MOST_OPEN = 96
 """The most generations from the oldest that a receiver lacks to the newest. Receivers keep a few more."""
 _MOST_CONTENT = 512 << 10
 _NEARLY_FULL = 8
 """With less than this part of a generation left, no chunk is split: receivers would have to copy its halves."""
-_RETRY_EVERY = 8
-"""Of incompressible generations, so many are sampled for each that is tried whole: samples miss distant repeats."""
 _GATHER = 4 * MS
 _PROBE_FIRST = 40 * MS
 _PROBE_MOST = 500 * MS
@@ -80,9 +70,7 @@ class BatchSender:
         """``audience``: the receivers that were told of the batch, and may yet ask."""
         self.batch, self.table, self.room = batch, table, room
         self._to_ask = set(audience)
-        self._compress = compress
-        self._incompressible = 0
-        """How many generations in a row have proved incompressible."""
+        self._compression = Compression(compress)
         self._wanted: OrderedDict[int, None] = OrderedDict()
         self.left = 0
         """Bytes of the wanted chunks that were not sent yet."""
@@ -216,8 +204,13 @@ class BatchSender:
         """As `next_spans`, but returns the bodies of the data frames."""
         return [body for span in self.next_spans(now, budget, first_serial, new_data) for body in span.bodies()]
 
-    def next_spans(self, now: int, budget: int, first_serial: int, new_data: bool = True) -> list[SymbolSpan]:
-        """Symbols for the next serials, about ``budget`` bytes: repair symbols first, then new data."""
+    def next_spans(
+        self, now: int, budget: int, first_serial: int, new_data: bool = True, app_limited: bool = False
+    ) -> list[SymbolSpan]:
+        """Symbols for the next serials, about ``budget`` bytes: repair symbols first, then new data.
+
+        ``app_limited``: the sender, not the link, is the limit, so data is compressed only if that saves CPU time.
+        """
         spans: list[SymbolSpan] = []
         offered = budget
         for generation in list(self._open.values()):
@@ -230,7 +223,7 @@ class BatchSender:
                 if count:
                     budget -= self._emit(generation, count, spans, first_serial)
         while new_data and budget > 0:
-            current = self._current or self._new_generation()
+            current = self._current or self._new_generation(app_limited)
             if current is None:
                 break
             self._current = current
@@ -255,7 +248,7 @@ class BatchSender:
             self._current = None
         return count * generation.symbol_size
 
-    def _new_generation(self) -> Generation | None:
+    def _new_generation(self, app_limited: bool) -> Generation | None:
         if self._full:
             return None
         room = capacity = min(MOST_SOURCE * self.room, _MOST_CONTENT) - HEAD_SIZE
@@ -279,8 +272,7 @@ class BatchSender:
             return None
         for index in finished:
             self._drop(index)
-        content = pack_records(records, self._compress, self.room, doubtful=self._incompressible % _RETRY_EVERY != 0)
-        self._incompressible = 0 if is_compressed(content) else self._incompressible + 1
+        content = self._compression.pack(records, self.room, app_limited)
         k = source_count(len(content), self.room)
         generation = Generation(self.next_generation, content, k, frozenset([index for index, _, _ in records]))
         self.next_generation += 1

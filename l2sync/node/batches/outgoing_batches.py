@@ -391,14 +391,16 @@ class OutgoingBatches(Component):
         first = self.ctx.cluster.cluster_state.serial
         batch.batch_sender.room = self.room
         left = batch.batch_sender.left
-        spans = batch.batch_sender.next_spans(now, budget, first, new_data)
+        # A wide link is dearer than CPU time, and its rate is known only roughly.
+        app_limited = not batch.far and self.pacing.near.app_limited
+        spans = batch.batch_sender.next_spans(now, budget, first, new_data, app_limited)
         self.sent[batch.shared.name] += left - batch.batch_sender.left
         if spans:
             for span in spans:
                 self._send_data(span, batch.current_pass is Pass.NEAR)
             frames, size = sum(span.frames for span in spans), sum(span.body_bytes for span in spans)
             for pacer in pacers:
-                pacer.on_sent(batch.number, first + frames - 1, frames, size)
+                pacer.on_sent(batch.number, first + frames - 1, frames, size, batch.batch_sender.unsent)
             self._read(batch)
 
     def _remind(self, batch: OutgoingBatch, now: int) -> None:
