@@ -24,6 +24,8 @@ from .xattrs import remove_default_acl
 PREFIX = b".l2sync-transit."
 HIDDEN = b"hidden-"
 """Begins the name of something staged to which no user has had access, so that it may be removed."""
+HOLDS_STRAY = stat.S_ISUID
+"""In the mode of a staging or transit directory: one of its files is a user's, and could not be renamed to say so."""
 _OWN = b"own-%d"
 """Name of a staged inode that is to be exchanged. If another inode has this name, it came out of the tree."""
 _MODE = stat.S_ISVTX | 0o700
@@ -94,11 +96,11 @@ def is_transit(name: bytes, status: os.stat_result) -> bool:
 
 def remove_own(transit: int) -> list[bytes]:
     """Remove what the agent has staged in an open transit directory. Returns the other names. Raises OSError."""
-    others = []
+    others, holds_stray = [], os.fstat(transit).st_mode & HOLDS_STRAY
     for child in map(os.fsencode, os.listdir(rewound(transit))):
         status = stat_beneath(transit, child)
         hidden = child.startswith(HIDDEN)
-        if not hidden and child != _OWN % status.st_ino:
+        if not hidden and (holds_stray or child != _OWN % status.st_ino):
             others.append(child)
         elif not stat.S_ISDIR(status.st_mode):
             os.unlink(child, dir_fd=transit)

@@ -17,13 +17,13 @@ from l2sync.modtree import name
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.openat import DIRECTORY
 from l2sync.store.fs.stat import signature, without_ctime
-from l2sync.store.fs.transit import HIDDEN
+from l2sync.store.fs.transit import HIDDEN, HOLDS_STRAY
 from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.index.index import Index
 from l2sync.store.private_area import STAGING_AREA
 from l2sync.store.staging.aside import bring_aside
 from l2sync.store.staging.staging import staged_name
-from l2sync.store.staging.swap import HOLDS_STRAY, STRAY
+from l2sync.store.staging.swap import STRAY
 
 
 def rescue(index: Index, beneath: Beneath, busy: Collection[str] = ()) -> set[str]:

@@ -20,7 +20,7 @@ from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.file_handle import give_open, set_time
 from l2sync.store.fs.openat import DIRECTORY, rewound, start_writeback
 from l2sync.store.fs.sparse import copy_all, has_holes, write_all
-from l2sync.store.fs.transit import HIDDEN
+from l2sync.store.fs.transit import HIDDEN, HOLDS_STRAY
 from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.index.journal import Noted
 from l2sync.store.private_area import _STAGING, STAGING_AREA
@@ -30,7 +30,7 @@ from l2sync.store.staging.aside import bring_aside
 
 from .io_threads import IoThreads
 from .pending_io import NewFile, PendingIo
-from .swap import HOLDS_STRAY, STRAY
+from .swap import STRAY
 
 FILE_OVERHEAD = 8192
 """Bytes that a file may take besides its content: the rest of its last block, its name, and its inode."""

@@ -32,7 +32,7 @@ from l2sync.store.fs.in_use import check_all_unused, check_moved_unused, check_u
 from l2sync.store.fs.openat import NO_RENAME_FLAGS, RENAME_EXCHANGE, RENAME_NOREPLACE, CrossDevice, rename_beneath
 from l2sync.store.fs.stat import signature, without_ctime
 from l2sync.store.fs.statx import refresh_status
-from l2sync.store.fs.transit import Transit
+from l2sync.store.fs.transit import HOLDS_STRAY, Transit
 
 from .checked_directories import Checked, same_place
 from .deferred_free import DeferredFree
@@ -41,8 +41,6 @@ PARTIAL = b".l2sync-partial"
 """Name of an unfinished copy in a directory of the private area."""
 STRAY = b"stray-"
 """Begins the name of a stray."""
-HOLDS_STRAY = stat.S_ISVTX
-"""In the mode of a staging directory: one of its files is a stray, and could not be renamed."""
 _SPARE = b"taken"
 
 Keep: TypeAlias = Callable[[bytes, int], bool]
@@ -350,7 +348,7 @@ def _make_stray(spare: bytes, area: int, child: bytes) -> bool:
     except FileNotFoundError:
         return False
     except OSError:
-        os.fchmod(area, HOLDS_STRAY | 0o700)
+        os.fchmod(area, stat.S_IMODE(os.fstat(area).st_mode) | HOLDS_STRAY)
     return True
 
 
