@@ -30,10 +30,15 @@ class Utilization:
     _unused: int = 0
     _backlog_at: int = 0
 
+    def reset(self) -> None:
+        """Take the link for the limit, until a whole new sample shows otherwise."""
+        self.app_limited, self._total, self._unused = False, 0, 0
+
     def add(self, now: int, elapsed: int, unused: int, backlog: bool) -> None:
         """Count an interval, in ``unused`` ns of which the token bucket overflowed."""
         if now - self._backlog_at > _IDLE_RESET:
-            self.app_limited, self._total, self._unused = False, 0, 0
+            self.reset()
+            elapsed = unused = 0
         if not backlog:
             return
         self._backlog_at = now

@@ -347,6 +347,11 @@ class Pacer:
             self._ready_at = self._refilled()
         return max(0, min(int(self._tokens), left)) if self._refilled() <= now else 0
 
+    def on_link_full(self) -> None:
+        """The link has refused a frame. The time that the sender waits for it is not unused."""
+        self._utilization.reset()
+        self._window_room = 0
+
     @property
     def app_limited(self) -> bool:
         """Whether the sender has lately left more than half of the rate unused, although it had data to send."""

@@ -20,6 +20,7 @@ from l2sync.base.wakeups import Urgency, Wake
 from l2sync.consensus import Send as SendToQuorum
 from l2sync.node import Node, api
 
+from .backpressure import Backpressure
 from .effect_runner import EffectHandlers, EffectRunner, any_slow
 from .frame_reader import FrameReader
 from .interfaces import SocketLink
@@ -62,8 +63,10 @@ class Driver:
         self.tree_executors: dict[str, TreeExecutor] = {}
         self.reader = FrameReader(node, link, clock, self._run_timers, self._frame_failed)
         """Reads the incoming frames."""
-        self.effect_runner = EffectRunner(link, self.tree_executors, handlers, self._answered, self._contain)
-        backpressure = self.effect_runner.backpressure
+        backpressure = Backpressure(link, node.outgoing_batches.pacing.near.on_link_full)
+        self.effect_runner = EffectRunner(
+            link, backpressure, self.tree_executors, handlers, self._answered, self._contain
+        )
         self._send_monitor = SendMonitor(link, node.cluster.audibility, backpressure, self.reader.set_mute)
         self._failure: Exception | None = None
         self._clock = clock

@@ -53,6 +53,7 @@ class EffectRunner:
     def __init__(
         self,
         link: SocketLink,
+        backpressure: Backpressure,
         tree_executors: Mapping[str, TreeExecutor],
         handlers: EffectHandlers,
         answered: Callable[[api.Answer], None],
@@ -64,7 +65,7 @@ class EffectRunner:
         """
         self.stuck: str | None = None
         """The reason why the next effects wait, if an index can't be written."""
-        self.backpressure = Backpressure(link)
+        self.backpressure = backpressure
         self._link = link
         self._tree_executors = tree_executors
         self._handlers = handlers

@@ -83,3 +83,14 @@ def test_a_sender_is_not_the_limit_for_ever():
     pacer.on_sent(1, pacer.sent_frames + 1, 1, 1000, backlog=False)
     pacer.budget(now + 2 * SECOND)
     assert not pacer.app_limited
+
+
+def test_neither_a_wait_for_the_link_nor_an_abandoned_backlog_counts_as_unused():
+    pacer = Pacer(PacerSettings(first_rate=RATE, most_rate=RATE))
+    now = send(pacer, 0, 20 * MS)
+    pacer.on_link_full()
+    pacer.budget(now + 300 * MS)
+    assert not pacer.app_limited
+    pacer.on_sent(1, pacer.sent_frames + 1, 1, 1000, backlog=True)
+    pacer.budget(now + 60 * SECOND)
+    assert not pacer.app_limited
