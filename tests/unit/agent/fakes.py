@@ -5,6 +5,7 @@ from __future__ import annotations
 import socket
 from collections.abc import Callable, Collection, Iterable, Sequence
 from random import Random
+from types import SimpleNamespace
 
 import trio
 
@@ -17,6 +18,7 @@ from l2sync.node import api
 from l2sync.node.tree.conflict_copies import Conflict
 from l2sync.node.tree.local_only import LocalChange
 from l2sync.schema.status import NodeInfo, PeerInfo, Status, TreeInfo
+from l2sync.transfer import Pacer
 
 
 class FakeLink:
@@ -119,6 +121,7 @@ class FakeNode:
 
     def __init__(self) -> None:
         self.cluster = Cluster(name="me", session=1, nonce=bytes(8), room=1400, registry={}, rng=Random(0))
+        self.outgoing_batches = SimpleNamespace(pacing=SimpleNamespace(near=Pacer()))
         self.seen: list[object] = []
         self.effects: list[api.Effect] = []
         self.deadline: int | None = None
