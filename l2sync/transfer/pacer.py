@@ -163,9 +163,9 @@ class Pacer:
     _sent_at: int = field(default=0, init=False)
     cuts: int = 0
     _utilization: Utilization = field(default_factory=Utilization, init=False)
-    _backlog: bool = field(default=False, init=False)
+    _backlog: bool = False
     """Whether data has waited to be sent since `_filled`."""
-    _window_room: int = field(default=0, init=False)
+    _window_room: int = 0
     """The bytes that the window has had room for since `_filled`, at least."""
 
     def __post_init__(self) -> None:
