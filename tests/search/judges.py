@@ -150,7 +150,8 @@ class Loss(Judge):
                     survives = any(act.after.content in host.disk.kept_contents() for host in self.world.hosts)
                 if not survives and self.record.void.get(act) == UNDONE:
                     survives = any(act.after.content in host.disk.kept_contents() for host in self.world.hosts)
-                    survives |= act.moved and act.after in self.record.disks[0].view.values()  # at its old path
+                if not survives and self.record.void.get(act) in (UNDONE, *DESTROYED):
+                    survives = act.moved and act.after in self.record.disks[0].view.values()  # at its old path
                 self.check(survives, f"{act} is lost", self.record.perished.get(act) or self._swept(act))
 
     def _is_crowded_out(self, act: Act) -> bool:
