@@ -622,6 +622,8 @@ class Grant:
     host: Host
     path: str
     since: int
+    is_recorded: bool
+    """Whether its agent keeps a record of its locks. 0.2.0 does not."""
     released: bool = False
     lost_at: int | None = None
     """When its agent ended."""
@@ -644,15 +646,15 @@ class Locks(Judge):
         for old in self._grants:
             if not old.released and (old.path in (*ancestors(path), path) or path in ancestors(old.path)):
                 self._check(old, host)
-        self._grants.append(Grant(host, path, self.world.now))
+        self._grants.append(Grant(host, path, self.world.now, not host.released))
         return self._grants[-1]
 
     def _was_alone(self, host: Host) -> bool:
-        """Whether the host, or each current agent, was cut off or down too recently for them to have met."""
+        """Whether the host, or each other current agent, was cut off or down too recently for them to have met."""
         world = self.world
         restarts = (one.end or 0 for one in world.troubles if one.host is host and one.kind == "down")
         since = max(world.now - 3 * SECOND, *restarts)
-        current = (one for one in world.hosts if not one.released)
+        current = (one for one in world.hosts if not one.released and one is not host)
         return world.troubled(host, since, "cut") or all(world.troubled(one, since, "cut", "down") for one in current)
 
     def _check(self, old: Grant, host: Host) -> None:
@@ -665,7 +667,8 @@ class Locks(Judge):
         has_record = host is old.host and not self.world.troubled(host, old.since, "replaced")
         has_forgotten = not has_record and self.world.troubled(host, old.since, "down")
         doubt = "the second holder has restarted" if has_forgotten else None
-        if host.released and has_record and self.world.troubled(host, old.since, "down") and self._was_alone(host):
+        has_restarted = has_record and self.world.troubled(host, old.since, "down")
+        if not old.is_recorded and has_restarted and self._was_alone(host):
             doubt = "0.2.0 records no locks, and heard no stand-in"
         fault = f"{host.name} gets a lock {ago / SECOND:.1f} s after the vanishing of {old.host.name}, which holds it"
         self.check(ago >= self.GRACE, fault if vanished else f"{host.name} and {old.host.name} hold one lock", doubt)
