@@ -19,8 +19,6 @@ from l2sync.base.bounded_dict import BoundedDict
 from l2sync.base.time_units import MS, SECOND
 from l2sync.frames import Repair
 
-from .compression import Utilization
-
 _MIN_QUANTUM, _SAFE_QUANTUM, _MAX_QUANTUM = 4096, 64 << 10, 1536 << 10
 _QUANTUM_TIME, _BUCKET_TIME = 2 * MS, 5 * MS
 """Data is sent in quanta: the bytes of the first time (ns), or of the second as far as any switch's queue holds them.
@@ -162,11 +160,6 @@ class Pacer:
     _ready_at: int = 0
     _sent_at: int = field(default=0, init=False)
     cuts: int = 0
-    _utilization: Utilization = field(default_factory=Utilization, init=False)
-    _backlog: bool = False
-    """Whether data has waited to be sent since `_filled`."""
-    _window_room: int = 0
-    """The bytes that the window has had room for since `_filled`, at least."""
 
     def __post_init__(self) -> None:
         self.rate = float(min(self.settings.first_rate, self.settings.most_rate))
@@ -177,13 +170,8 @@ class Pacer:
         self.settings = replace(self.settings, most_rate=most)
         self.rate = min(self.rate, most)
 
-    def on_sent(self, batch: int, last_serial: int, frames: int, size: int, backlog: bool = False) -> None:
-        """Record that ``frames`` frames of a batch were sent, ``size`` bytes together, the last with this serial.
-
-        ``backlog``: more data waits to be sent.
-        """
-        self._backlog = backlog
-        self._window_room -= size
+    def on_sent(self, batch: int, last_serial: int, frames: int, size: int) -> None:
+        """Record that ``frames`` frames of a batch were sent, ``size`` bytes together, the last with this serial."""
         self.sent_bytes += size
         self.sent_frames += frames
         self._tokens -= size
@@ -329,13 +317,12 @@ class Pacer:
         if self._filled is None:
             self._filled = now
             self._tokens = float(self.settings.burst)
-        elapsed, self._filled = now - self._filled, now
-        tokens = self._tokens + self.rate * elapsed / SECOND
-        self._tokens = min(tokens, max(self.settings.burst, self.rate * _BUCKET_TIME / SECOND))
-        overflow = min(elapsed, int((tokens - self._tokens) * SECOND / self.rate))
-        self._utilization.add(now, elapsed, overflow if self._window_room > 0 else 0, self._backlog)
+        self._tokens = min(
+            self._tokens + self.rate * (now - self._filled) / SECOND,
+            max(self.settings.burst, self.rate * _BUCKET_TIME / SECOND),
+        )
+        self._filled = now
         left = self.settings.burst if urgent else self._window_left(now)
-        self._window_room = 0 if urgent else left
         if left <= 0 and now - self._sent_at >= _PROBE_AFTER:
             left = 1
             for receiver in self._receivers.values():
@@ -346,16 +333,6 @@ class Pacer:
         else:
             self._ready_at = self._refilled()
         return max(0, min(int(self._tokens), left)) if self._refilled() <= now else 0
-
-    def on_link_full(self) -> None:
-        """The link has refused a frame. The time that the sender waits for it is not unused."""
-        self._utilization.reset()
-        self._window_room = 0
-
-    @property
-    def app_limited(self) -> bool:
-        """Whether the sender has lately left more than half of the rate unused, although it had data to send."""
-        return self._utilization.app_limited
 
     def _refilled(self) -> int:
         """When there are tokens for a quantum (ns)."""

@@ -70,7 +70,7 @@ class BatchSender:
         """``audience``: the receivers that were told of the batch, and may yet ask."""
         self.batch, self.table, self.room = batch, table, room
         self._to_ask = set(audience)
-        self._compression = Compression(compress)
+        self.compression = Compression(compress)
         self._wanted: OrderedDict[int, None] = OrderedDict()
         self.left = 0
         """Bytes of the wanted chunks that were not sent yet."""
@@ -204,13 +204,8 @@ class BatchSender:
         """As `next_spans`, but returns the bodies of the data frames."""
         return [body for span in self.next_spans(now, budget, first_serial, new_data) for body in span.bodies()]
 
-    def next_spans(
-        self, now: int, budget: int, first_serial: int, new_data: bool = True, app_limited: bool = False
-    ) -> list[SymbolSpan]:
-        """Symbols for the next serials, about ``budget`` bytes: repair symbols first, then new data.
-
-        ``app_limited``: the sender, not the link, is the limit, so data is compressed only if that saves CPU time.
-        """
+    def next_spans(self, now: int, budget: int, first_serial: int, new_data: bool = True) -> list[SymbolSpan]:
+        """Symbols for the next serials, about ``budget`` bytes: repair symbols first, then new data."""
         spans: list[SymbolSpan] = []
         offered = budget
         for generation in list(self._open.values()):
@@ -223,7 +218,7 @@ class BatchSender:
                 if count:
                     budget -= self._emit(generation, count, spans, first_serial)
         while new_data and budget > 0:
-            current = self._current or self._new_generation(app_limited)
+            current = self._current or self._new_generation()
             if current is None:
                 break
             self._current = current
@@ -248,7 +243,7 @@ class BatchSender:
             self._current = None
         return count * generation.symbol_size
 
-    def _new_generation(self, app_limited: bool) -> Generation | None:
+    def _new_generation(self) -> Generation | None:
         if self._full:
             return None
         room = capacity = min(MOST_SOURCE * self.room, _MOST_CONTENT) - HEAD_SIZE
@@ -272,7 +267,7 @@ class BatchSender:
             return None
         for index in finished:
             self._drop(index)
-        content = self._compression.pack(records, self.room, app_limited)
+        content = self.compression.pack(records, self.room)
         k = source_count(len(content), self.room)
         generation = Generation(self.next_generation, content, k, frozenset([index for index, _, _ in records]))
         self.next_generation += 1

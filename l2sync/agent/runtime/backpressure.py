@@ -24,8 +24,8 @@ _NO_RETRY_S = 1.0
 class Backpressure:
     """Holds up a sender while its link is full. While the link has long taken nothing, nobody waits for it."""
 
-    def __init__(self, link: SocketLink, on_full: Callable[[], None] = lambda: None) -> None:
-        """``on_full`` is called before each wait."""
+    def __init__(self, link: SocketLink, on_full: Callable[[], None] | None) -> None:
+        """``on_full`` is called before each wait. None: no pacer feeds this link."""
         self.refused_for = 0.0
         """The time from the first to the last refusal since the link has taken a frame (s)."""
         self._link, self._on_full = link, on_full
@@ -38,7 +38,8 @@ class Backpressure:
 
     async def wait(self) -> bool:
         """Wait after a refusal. Returns whether to try again; if not, the frames are lost, as on any segment."""
-        self._on_full()
+        if self._on_full is not None:
+            self._on_full()
         now = trio.current_time()
         if self._refused_since is None:
             self._refused_since = now

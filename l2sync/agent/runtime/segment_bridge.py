@@ -201,7 +201,7 @@ class SegmentBridge:
             except LinkDown:
                 await trio.sleep(_RETRY_S)
                 continue
-            self._taps[tap] = Backpressure(tap)
+            self._taps[tap] = Backpressure(tap, None)
             self._link.mac = next(iter(self._taps)).mac
             try:
                 async with trio.open_nursery() as nursery:

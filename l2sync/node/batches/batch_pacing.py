@@ -13,6 +13,7 @@ from l2sync.cluster import FanOut
 from l2sync.node.base.context import Context
 from l2sync.node.tree.unsent_changes import MAX_URGENT
 from l2sync.transfer import FarPacer, Pacer
+from l2sync.transfer.near_pacer import NearPacer
 
 from .outgoing_batch import OutgoingBatch, Pass
 
@@ -27,7 +28,7 @@ class BatchPacing:
 
     def __init__(self, context: Context, batches: Mapping[int, OutgoingBatch]) -> None:
         self.ctx = context
-        self.near, self.far = Pacer(), FarPacer()
+        self.near, self.far = NearPacer(), FarPacer()
         self._batches = batches
         self.limit(context.settings.most_rate)
 

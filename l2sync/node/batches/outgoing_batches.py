@@ -392,15 +392,16 @@ class OutgoingBatches(Component):
         batch.batch_sender.room = self.room
         left = batch.batch_sender.left
         # A wide link is dearer than CPU time, and its rate is known only roughly.
-        app_limited = not batch.far and self.pacing.near.app_limited
-        spans = batch.batch_sender.next_spans(now, budget, first, new_data, app_limited)
+        batch.batch_sender.compression.app_limited = not batch.far and self.pacing.near.app_limited
+        spans = batch.batch_sender.next_spans(now, budget, first, new_data)
         self.sent[batch.shared.name] += left - batch.batch_sender.left
         if spans:
             for span in spans:
                 self._send_data(span, batch.current_pass is Pass.NEAR)
             frames, size = sum(span.frames for span in spans), sum(span.body_bytes for span in spans)
             for pacer in pacers:
-                pacer.on_sent(batch.number, first + frames - 1, frames, size, batch.batch_sender.unsent)
+                pacer.on_sent(batch.number, first + frames - 1, frames, size)
+            self.pacing.near.backlog = not batch.far and batch.batch_sender.unsent
             self._read(batch)
 
     def _remind(self, batch: OutgoingBatch, now: int) -> None:

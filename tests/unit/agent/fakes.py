@@ -18,7 +18,7 @@ from l2sync.node import api
 from l2sync.node.tree.conflict_copies import Conflict
 from l2sync.node.tree.local_only import LocalChange
 from l2sync.schema.status import NodeInfo, PeerInfo, Status, TreeInfo
-from l2sync.transfer import Pacer
+from l2sync.transfer.near_pacer import NearPacer
 
 
 class FakeLink:
@@ -121,7 +121,7 @@ class FakeNode:
 
     def __init__(self) -> None:
         self.cluster = Cluster(name="me", session=1, nonce=bytes(8), room=1400, registry={}, rng=Random(0))
-        self.outgoing_batches = SimpleNamespace(pacing=SimpleNamespace(near=Pacer()))
+        self.outgoing_batches = SimpleNamespace(pacing=SimpleNamespace(near=NearPacer()))
         self.seen: list[object] = []
         self.effects: list[api.Effect] = []
         self.deadline: int | None = None

@@ -6,9 +6,10 @@ import pytest
 
 from l2sync.base.time_units import MS, SECOND
 from l2sync.frames import Repair
-from l2sync.transfer import Pacer, PacerSettings
+from l2sync.transfer import PacerSettings
 from l2sync.transfer.compression import Compression
 from l2sync.transfer.fec import is_compressed, unpack_records
+from l2sync.transfer.near_pacer import NearPacer
 
 ROOM, JUMBO_ROOM, RATE = 1430, 8930, 100_000_000
 
@@ -20,7 +21,8 @@ def shrinking_by(share):
 
 
 def compressed(compression, data, room, app_limited, generations=16):
-    contents = [compression.pack([(0, 0, data)], room, app_limited) for _ in range(generations)]
+    compression.app_limited = app_limited
+    contents = [compression.pack([(0, 0, data)], room) for _ in range(generations)]
     assert all(next(unpack_records(content))[2] == data for content in contents)
     return sum(map(is_compressed, contents))
 
@@ -53,7 +55,8 @@ def send(pacer, start, every, backlog=True, acknowledged=True):
     pacer.begin(1, start)
     for now in range(start, start + SECOND, every):
         if budget := pacer.budget(now):
-            pacer.on_sent(1, pacer.sent_frames + 1, 1, budget, backlog)
+            pacer.on_sent(1, pacer.sent_frames + 1, 1, budget)
+            pacer.backlog = backlog
         if acknowledged:
             pacer.on_report(1, Repair(1, pacer.sent_frames, pacer.sent_frames, ()), now)
     return start + SECOND
@@ -69,28 +72,27 @@ def send(pacer, start, every, backlog=True, acknowledged=True):
     ],
 )
 def test_the_pacer_tells_whether_the_sender_is_the_limit(every, backlog, acknowledged, app_limited):
-    pacer = Pacer(PacerSettings(first_rate=RATE, most_rate=RATE))
+    pacer = NearPacer(PacerSettings(first_rate=RATE, most_rate=RATE))
     send(pacer, 0, every, backlog, acknowledged)
     assert pacer.app_limited is app_limited
 
 
 def test_a_sender_is_not_the_limit_for_ever():
-    pacer = Pacer(PacerSettings(first_rate=RATE, most_rate=RATE))
+    pacer = NearPacer(PacerSettings(first_rate=RATE, most_rate=RATE))
     now = send(pacer, send(pacer, 0, 20 * MS), 2 * MS)
     assert not pacer.app_limited
     now = send(pacer, now, 20 * MS)
     assert pacer.app_limited
-    pacer.on_sent(1, pacer.sent_frames + 1, 1, 1000, backlog=False)
+    pacer.backlog = False
     pacer.budget(now + 2 * SECOND)
     assert not pacer.app_limited
 
 
 def test_neither_a_wait_for_the_link_nor_an_abandoned_backlog_counts_as_unused():
-    pacer = Pacer(PacerSettings(first_rate=RATE, most_rate=RATE))
+    pacer = NearPacer(PacerSettings(first_rate=RATE, most_rate=RATE))
     now = send(pacer, 0, 20 * MS)
     pacer.on_link_full()
     pacer.budget(now + 300 * MS)
     assert not pacer.app_limited
-    pacer.on_sent(1, pacer.sent_frames + 1, 1, 1000, backlog=True)
     pacer.budget(now + 60 * SECOND)
     assert not pacer.app_limited
