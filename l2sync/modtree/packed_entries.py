@@ -11,6 +11,7 @@ from l2sync.native.batch_loops import inspect_entries
 from .codec import KIND_AT, pack_entry, unpack_entry
 from .entry import FILE, TOMBSTONE, Entry, host_of
 from .merge import Target
+from .packed_sequence import PackedSequence
 from .paths import TreePath
 
 Item: TypeAlias = bytes | Entry
@@ -37,14 +38,14 @@ def as_packed(item: Item) -> bytes:
     return item if isinstance(item, bytes) else pack_entry(item)
 
 
-class PackedEntries(Sequence[Entry]):
+class PackedEntries(PackedSequence[Entry]):
     """A sequence of entries. Iterating over it unpacks them all, so the data path reads its columns instead.
 
     Invariant: what is packed is a plain file or deletion. The ``exceptions`` are the others, and may be plain, too.
-    ``sizes`` has 0 for all but regular files. It equals any sequence of the same entries.
+    ``sizes`` has 0 for all but regular files.
     """
 
-    __slots__ = ("_deleted", "_unpacked", "chunks", "exceptions", "items", "paths", "sizes")
+    __slots__ = ("_deleted", "_unpacked", "chunks", "sizes")
 
     def __init__(self, items: list[Item], paths: list[TreePath], sizes: list[int], chunks: list[bytes]) -> None:
         self.items, self.paths, self.sizes, self.chunks = items, paths, sizes, chunks
@@ -64,9 +65,6 @@ class PackedEntries(Sequence[Entry]):
             entry = items[at] = unpack(item) if isinstance(item, bytes) else item
             paths[at], sizes[at], chunks[at] = entry.path, entry.size if entry.kind is FILE else 0, entry.chunks
         return cls(items, paths, sizes, [one or b"" for one in chunks] if None in chunks else chunks)
-
-    def __len__(self) -> int:
-        return len(self.items)
 
     def __iter__(self) -> Iterator[Entry]:
         if self._unpacked is None:
@@ -99,20 +97,6 @@ class PackedEntries(Sequence[Entry]):
         self._unpacked = None if self.has_packed else self.exceptions
         self._deleted = None
 
-    def __eq__(self, other: object) -> bool:
-        return isinstance(other, Sequence) and list(self) == list(other)
-
-    def __hash__(self) -> int:
-        return hash(tuple(self))
-
-    def __repr__(self) -> str:
-        return repr(tuple(self))
-
-    @property
-    def has_packed(self) -> bool:
-        """Whether any entry is packed."""
-        return len(self.exceptions) < len(self.items)
-
     def packed(self) -> PackedEntries:
         """The entries that are packed."""
         if not self.has_packed:
@@ -129,10 +113,6 @@ class PackedEntries(Sequence[Entry]):
             return self
         items, paths = list(compress(self.items, mask)), list(compress(self.paths, mask))
         return PackedEntries(items, paths, list(compress(self.sizes, mask)), list(compress(self.chunks, mask)))
-
-    def without(self, paths: Container[TreePath]) -> PackedEntries:
-        """The entries at all other paths."""
-        return self.select([path not in paths for path in self.paths]) if paths else self
 
     def filter_exceptions(self, keep: Callable[[Entry], object]) -> PackedEntries:
         """The packed entries, and the exceptions that pass a test."""

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Container, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import compress
 from typing import TypeAlias, overload
 
 from .codec import unpack_scanned
 from .entry import Observation
+from .packed_sequence import PackedSequence
 from .paths import TreePath
 
 Seen: TypeAlias = bytes | Observation
@@ -20,14 +21,13 @@ def as_observation(item: Seen) -> Observation:
     return unpack_scanned(item) if isinstance(item, bytes) else item
 
 
-class PackedObservations(Sequence[Observation]):
+class PackedObservations(PackedSequence[Observation]):
     """A sequence of observations. Iterating over it unpacks them, so the data path reads its columns instead.
 
-    ``exceptions``: those that are not packed, among which are all but regular files. It equals any sequence of the same
-    observations.
+    ``exceptions``: those that are not packed, among which are all but regular files.
     """
 
-    __slots__ = ("exceptions", "items", "paths")
+    __slots__ = ()
 
     def __init__(self, items: list[Seen], paths: list[TreePath]) -> None:
         self.items, self.paths = items, paths
@@ -39,9 +39,6 @@ class PackedObservations(Sequence[Observation]):
             return observations
         listed = list(observations)
         return cls([*listed], [one.path for one in listed])
-
-    def __len__(self) -> int:
-        return len(self.items)
 
     def __iter__(self) -> Iterator[Observation]:
         return map(as_observation, self.items) if self.has_packed else iter(self.exceptions)
@@ -55,29 +52,11 @@ class PackedObservations(Sequence[Observation]):
             return PackedObservations(self.items[at], self.paths[at])
         return as_observation(self.items[at])
 
-    def __eq__(self, other: object) -> bool:
-        return isinstance(other, Sequence) and list(self) == list(other)
-
-    def __hash__(self) -> int:
-        return hash(tuple(self))
-
-    def __repr__(self) -> str:
-        return repr(tuple(self))
-
-    @property
-    def has_packed(self) -> bool:
-        """Whether any observation is packed."""
-        return len(self.exceptions) < len(self.items)
-
     def select(self, mask: Sequence[object]) -> PackedObservations:
         """The observations for which ``mask`` is true."""
         if all(mask):
             return self
         return PackedObservations(list(compress(self.items, mask)), list(compress(self.paths, mask)))
-
-    def without(self, paths: Container[TreePath]) -> PackedObservations:
-        """The observations at all other paths."""
-        return self.select([path not in paths for path in self.paths]) if paths else self
 
     def unpacking(self, mask: Sequence[object]) -> PackedObservations:
         """The same observations, with those as exceptions for which ``mask`` is true."""
