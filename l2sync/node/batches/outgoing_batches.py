@@ -401,7 +401,8 @@ class OutgoingBatches(Component):
             frames, size = sum(span.frames for span in spans), sum(span.body_bytes for span in spans)
             for pacer in pacers:
                 pacer.on_sent(batch.number, first + frames - 1, frames, size)
-            self.pacing.near.backlog = not batch.far and batch.batch_sender.unsent
+            if pacers[0] is self.pacing.near:
+                self.pacing.near.backlog = batch.batch_sender.unsent
             self._read(batch)
 
     def _remind(self, batch: OutgoingBatch, now: int) -> None:
