@@ -10,6 +10,7 @@ from l2sync.modtree import TreePath
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.in_use import InUse, check_all_unused
 from l2sync.store.fs.openat import DIRECTORY, open_beneath, rewound, stat_beneath
+from l2sync.store.fs.transit import PREFIX
 from l2sync.store.ignore.matcher import IgnoreMatcher
 from l2sync.store.scan.listing import names_in
 from l2sync.store.staging.swap import Raced, take
@@ -29,13 +30,17 @@ def clear(path: TreePath, directory: int, ignore: IgnoreMatcher, spare: tuple[by
     removed; InUse if a file is open for writing; Raced.
     """
     owner = os.fstat(directory).st_uid
-    found = list(names_in(rewound(directory)))
-    if not all(ignore.expendable(TreePath(path + b"/" + child), below) for child, below in found):
+
+    def is_expendable(child: bytes, below: bool) -> bool:
+        # A user's file may wait in a transit directory.
+        return not child.startswith(PREFIX) and ignore.expendable(TreePath(path + b"/" + child), below)
+
+    if not all(is_expendable(*one) for one in list(names_in(rewound(directory)))):
         return False
     check_all_unused(b".", directory)
     for child, below in list(names_in(rewound(directory))):
         # Checked again, because another thing may have taken the name.
-        if ignore.expendable(TreePath(path + b"/" + child), below):
+        if is_expendable(child, below):
             _remove(child, below, directory, owner, spare)
     return True
 

@@ -18,16 +18,13 @@ import struct
 from .copy import Copy
 from .descriptor import opened
 from .file_handle import FileHandle
+from .in_use import has_writer
 from .openat import DIRECTORY, RENAME_NOREPLACE, Swapped, open_beneath, rename_beneath, rewound, stat_beneath
 from .xattrs import remove_default_acl
 
 PREFIX = b".l2sync-transit."
 HIDDEN = b"hidden-"
 """Begins the name of something staged to which no user has had access, so that it may be removed."""
-HOLDS_STRAY = stat.S_ISUID
-"""In the mode of a staging or transit directory: one of its files is a user's, and could not be renamed to say so."""
-_OWN = b"own-%d"
-"""Name of a staged inode that is to be exchanged. If another inode has this name, it came out of the tree."""
 _MODE = stat.S_ISVTX | 0o700
 """The sticky bit marks a transit directory: a user can give the name to a directory of root, but not the mode."""
 _FS_IOC_FSGETXATTR = 0x801C581F
@@ -78,7 +75,7 @@ class Transit:
         status = stat_beneath(self.fd, hidden)
         if not exchange:
             return hidden, status
-        rename_beneath(hidden, self.fd, name := _OWN % status.st_ino, self.fd, RENAME_NOREPLACE)
+        rename_beneath(hidden, self.fd, name := _own_name(status), self.fd, RENAME_NOREPLACE)
         return name, status
 
     def close(self) -> None:
@@ -96,11 +93,11 @@ def is_transit(name: bytes, status: os.stat_result) -> bool:
 
 def remove_own(transit: int) -> list[bytes]:
     """Remove what the agent has staged in an open transit directory. Returns the other names. Raises OSError."""
-    others, holds_stray = [], os.fstat(transit).st_mode & HOLDS_STRAY
+    others = []
     for child in map(os.fsencode, os.listdir(rewound(transit))):
         status = stat_beneath(transit, child)
         hidden = child.startswith(HIDDEN)
-        if not hidden and (holds_stray or child != _OWN % status.st_ino):
+        if not hidden and not _is_own(child, transit, status):
             others.append(child)
         elif not stat.S_ISDIR(status.st_mode):
             os.unlink(child, dir_fd=transit)
@@ -112,6 +109,25 @@ def remove_own(transit: int) -> list[bytes]:
             except OSError:  # it was in the tree for a moment, and a user has put something into it
                 others.append(child)
     return others
+
+
+def _own_name(status: os.stat_result) -> bytes:
+    """The name of a staged inode that is to be exchanged. What has this name and doesn't match it is a user's.
+
+    That is another inode, which came out of the tree, or this one after a write: an exchange may be undone.
+    """
+    content = b"-%d-%d" % (status.st_size, status.st_mtime_ns) if _is_only_name(status) else b""
+    return b"own-%d" % status.st_ino + content
+
+
+def _is_only_name(status: os.stat_result) -> bool:
+    return stat.S_ISREG(status.st_mode) and status.st_nlink == 1
+
+
+def _is_own(child: bytes, transit: int, status: os.stat_result) -> bool:
+    if _is_only_name(status) and has_writer(child, transit):
+        return False
+    return child == _own_name(stat_beneath(transit, child))  # after the test: a writer may have come and gone
 
 
 def remove_transit(transit: int) -> None:

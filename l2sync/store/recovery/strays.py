@@ -17,12 +17,13 @@ from l2sync.modtree import name
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.openat import DIRECTORY
 from l2sync.store.fs.stat import signature, without_ctime
-from l2sync.store.fs.transit import HIDDEN, HOLDS_STRAY
+from l2sync.store.fs.transit import HIDDEN
 from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.index.index import Index
 from l2sync.store.private_area import STAGING_AREA
 from l2sync.store.staging.aside import bring_aside
 from l2sync.store.staging.staging import staged_name
+from l2sync.store.staging.stray_mark import is_marked
 from l2sync.store.staging.swap import STRAY
 
 
@@ -53,7 +54,7 @@ def rescue(index: Index, beneath: Beneath, busy: Collection[str] = ()) -> set[st
 
 def _is_ours(child: bytes, area: int, sizes: Collection[int], known: Collection[bytes]) -> bool:
     """Whether the agent has staged this, or a commit was meant to replace it. Raises OSError."""
-    if child.startswith((HIDDEN, STRAY)) or os.fstat(area).st_mode & HOLDS_STRAY:
+    if child.startswith((HIDDEN, STRAY)) or is_marked(area):
         return child.startswith(HIDDEN)
     status = os.stat(child, dir_fd=area, follow_symlinks=False)
     if stat.S_ISDIR(status.st_mode):

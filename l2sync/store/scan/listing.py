@@ -132,6 +132,11 @@ class Listing:
         for name, directory in names:
             child = TreePath(prefix + name)
             try:
+                # Before the ignore rules: a user's file may wait in it.
+                if directory and name.startswith(PREFIX) and is_transit(name, _lstat(name, fd)):
+                    self._conclusions.found.transits.add(child)
+                    self._conclusions.skip(child)
+                    continue
                 if self._ignore(child, directory):
                     self._conclusions.skip(child)
                     continue
@@ -148,10 +153,6 @@ class Listing:
                 status = top or _lstat(name, self.holder(child, fd) if has_copy_name(name) else fd)
                 replaced = stat.S_ISDIR(status.st_mode) != directory  # since its name was read
                 if self.is_private(status) or (replaced and self._ignore(child, not directory)):
-                    self._conclusions.skip(child)
-                    continue
-                if directory and is_transit(name, status):
-                    self._conclusions.found.transits.add(child)
                     self._conclusions.skip(child)
                     continue
             except OSError as error:

@@ -20,7 +20,7 @@ from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.file_handle import give_open, set_time
 from l2sync.store.fs.openat import DIRECTORY, rewound, start_writeback
 from l2sync.store.fs.sparse import copy_all, has_holes, write_all
-from l2sync.store.fs.transit import HIDDEN, HOLDS_STRAY
+from l2sync.store.fs.transit import HIDDEN
 from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.index.journal import Noted
 from l2sync.store.private_area import _STAGING, STAGING_AREA
@@ -28,6 +28,7 @@ from l2sync.store.root.marker import make_private
 from l2sync.store.root.root_guard import no_room, pausing
 from l2sync.store.staging.aside import bring_aside
 
+from . import stray_mark
 from .io_threads import IoThreads
 from .pending_io import NewFile, PendingIo
 from .swap import STRAY
@@ -522,7 +523,7 @@ def _clear(fd: int, label: str, system: System | None, keep: bool) -> bool:
     Returns False after an error. ``system``: its file system; None if that is no longer mounted.
     """
     try:
-        has_unnamed_stray = bool(os.fstat(fd).st_mode & HOLDS_STRAY)
+        has_unnamed_stray = stray_mark.is_marked(fd)
         left = set(map(os.fsencode, os.listdir(rewound(fd))))
     except OSError:
         return False
@@ -537,6 +538,7 @@ def _clear(fd: int, label: str, system: System | None, keep: bool) -> bool:
         return False
     if not keep:
         with contextlib.suppress(OSError), opened(os.open(b"..", DIRECTORY, dir_fd=fd)) as area:
+            stray_mark.forget(fd)
             os.rmdir(label, dir_fd=area)
     return True
 

@@ -32,8 +32,9 @@ from l2sync.store.fs.in_use import check_all_unused, check_moved_unused, check_u
 from l2sync.store.fs.openat import NO_RENAME_FLAGS, RENAME_EXCHANGE, RENAME_NOREPLACE, CrossDevice, rename_beneath
 from l2sync.store.fs.stat import signature, without_ctime
 from l2sync.store.fs.statx import refresh_status
-from l2sync.store.fs.transit import HOLDS_STRAY, Transit
+from l2sync.store.fs.transit import Transit
 
+from . import stray_mark
 from .checked_directories import Checked, same_place
 from .deferred_free import DeferredFree
 
@@ -348,7 +349,7 @@ def _make_stray(spare: bytes, area: int, child: bytes) -> bool:
     except FileNotFoundError:
         return False
     except OSError:
-        os.fchmod(area, stat.S_IMODE(os.fstat(area).st_mode) | HOLDS_STRAY)
+        stray_mark.mark(area)
     return True
 
 

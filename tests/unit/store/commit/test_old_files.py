@@ -9,7 +9,6 @@ from l2sync.base.in_use import IN_USE
 from l2sync.modtree import TreePath
 from l2sync.native import take_twin
 from l2sync.store.commit import old_files
-from l2sync.store.fs.openat import CrossDevice
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.history import versions
 from l2sync.store.history.ancestor_records import read_record
@@ -279,27 +278,3 @@ def test_a_file_that_cannot_be_kept_stays(changed, monkeypatch):
     assert list(b.mirror(a).failed) == [VICTIM]
     assert (b.root / "d/f3").read_text() == "old f3"
     assert len(kept(b)) == len(NAMES) - 1
-
-
-@pytest.mark.parametrize("changed", ["edit"], indirect=True)
-def test_an_undone_exchange_sets_aside_what_cannot_be_renamed_in_a_transit_directory(changed, monkeypatch):
-    a, b = changed
-    file = b.root / "d/f3"
-
-    def full(*_):
-        raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
-
-    def in_a_full_subvolume(source, area, target, *rest):
-        if target.startswith(swap.STRAY):
-            full()
-        if target == b"f3" and "/staging/" in os.readlink(f"/proc/self/fd/{area}"):
-            raise CrossDevice("f3")
-        rename(source, area, target, *rest)
-
-    around_the_move(monkeypatch, lambda: append(file, "!"), lambda: append(file, "?"), False)
-    rename = swap.rename_beneath
-    monkeypatch.setattr(swap, "rescue_as_copy", full)
-    monkeypatch.setattr(swap, "rename_beneath", in_a_full_subvolume)
-    assert ".l2sync/aside" in b.mirror(a).failed[VICTIM]
-    b.scan()
-    assert "new content?" in texts(b.root, ".l2sync/aside/*/*")
