@@ -146,8 +146,9 @@ class Applier:
             for job in self.outcomes.in_order():
                 if job.entry.kind is Kind.DIR or job.was_directory:
                     self.outcomes.attempt(job, self._check_directory)
-            self._change_names()
-            SharedInodes(self.outcomes, self._sources, self._links, self._batch, self._directories).separate()
+            with self._batch.exchanging():
+                self._change_names()
+                SharedInodes(self.outcomes, self._sources, self._links, self._batch, self._directories).separate()
             self._outdated.forget(job.entry for job in self._ended)
             self._outdated.forget(self._old_files.applied())
             if unapplied := {*self._result.failed, *self._result.changed}:

@@ -10,8 +10,7 @@ from __future__ import annotations
 import contextlib
 import os
 import stat
-from collections.abc import Collection
-from itertools import chain
+from collections.abc import Collection, Mapping
 
 from l2sync.modtree import name
 from l2sync.store.fs.descriptor import opened
@@ -22,8 +21,8 @@ from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.index.index import Index
 from l2sync.store.private_area import STAGING_AREA
 from l2sync.store.staging.aside import bring_aside
+from l2sync.store.staging.marks import holds_stray, was_exchanging
 from l2sync.store.staging.staging import staged_name
-from l2sync.store.staging.stray_mark import is_marked
 from l2sync.store.staging.swap import STRAY
 
 
@@ -37,32 +36,40 @@ def rescue(index: Index, beneath: Beneath, busy: Collection[str] = ()) -> set[st
     found = [(system, label) for system in beneath.systems for label in _batches(system) if label not in busy]
     if not found:
         return set()
-    entries = [*index.journal.entries(), *chain.from_iterable(index.journal.kept().values())]
-    sizes, names = {entry.size for entry in entries}, {staged_name(entry.path): entry.path for entry in entries}
-    known = {without_ctime(sig) for _, sig in index.seen()}
+    kept, known = index.journal.kept(), {without_ctime(sig) for _, sig in index.seen()}
     left = set[str]()
     for system, label in found:
+        entries = [*index.journal.entries([label]), *kept.get(label, ())]
+        names, times = {staged_name(entry.path): entry.path for entry in entries}, dict[int, set[int]]()
+        for entry in entries:
+            times.setdefault(entry.size, set()).add(entry.mtime_ns)
         try:
             with opened(system.open(STAGING_AREA + b"/" + label.encode(), DIRECTORY)) as area:
                 for child in map(os.fsencode, os.listdir(area)):
-                    if not _is_ours(child, area, sizes, known):
+                    if not _is_ours(child, area, times, known, system.long_tick):
                         bring_aside(system, area, child, name(names[child]) if child in names else child)
         except OSError:
             left.add(label)
     return left
 
 
-def _is_ours(child: bytes, area: int, sizes: Collection[int], known: Collection[bytes]) -> bool:
-    """Whether the agent has staged this, or a commit was meant to replace it. Raises OSError."""
-    if child.startswith((HIDDEN, STRAY)) or is_marked(area):
+def _is_ours(child: bytes, area: int, times: Mapping[int, set[int]], known: Collection[bytes], tick: int) -> bool:
+    """Whether the agent has staged this, or a commit was meant to replace it. Raises OSError.
+
+    ``times``: the mtimes of the batch's entries, by size. ``tick``: the granularity of time stamps (ns).
+    """
+    if child.startswith((HIDDEN, STRAY)) or holds_stray(area):
         return child.startswith(HIDDEN)
     status = os.stat(child, dir_fd=area, follow_symlinks=False)
     if stat.S_ISDIR(status.st_mode):
         with opened(os.open(child, DIRECTORY, dir_fd=area)) as fd:
             return not os.listdir(fd)  # those that are staged are empty
-    if not stat.S_ISREG(status.st_mode) or status.st_nlink > 1:
+    if not stat.S_ISREG(status.st_mode) or status.st_nlink > 1 or without_ctime(signature(status)) in known:
         return True
-    return status.st_size in sizes or without_ctime(signature(status)) in known
+    wanted = times.get(status.st_size, set())
+    if not was_exchanging(area):
+        return bool(wanted)  # a staged file gets its time last
+    return status.st_mtime_ns in wanted or any(abs(status.st_mtime_ns - time) <= tick for time in wanted)
 
 
 def _batches(system: System) -> list[str]:

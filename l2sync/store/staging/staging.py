@@ -8,7 +8,7 @@ import os
 import secrets
 from binascii import hexlify
 from collections import OrderedDict
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from itertools import takewhile
 from typing import NamedTuple, TypeAlias
 
@@ -28,7 +28,7 @@ from l2sync.store.root.marker import make_private
 from l2sync.store.root.root_guard import no_room, pausing
 from l2sync.store.staging.aside import bring_aside
 
-from . import stray_mark
+from . import marks
 from .io_threads import IoThreads
 from .pending_io import NewFile, PendingIo
 from .swap import STRAY
@@ -140,6 +140,7 @@ class StagedBatch:
         self.io = PendingIo[tuple[int, StagedFile]](threads)
         """A write's tag is the number of its chunk, and its file."""
         self._count = 0
+        self._exchanging = False
         self._births: dict[int, _Birth] = {}
 
     def at(self, path: TreePath) -> int:
@@ -153,7 +154,23 @@ class StagedBatch:
         if known is not None:
             self._left.append((system.top, known[1]))
         self._nested[system.top] = system.device, fd
+        if self._exchanging:
+            marks.set_exchanging(fd, True)
         return fd
+
+    @contextlib.contextmanager
+    def exchanging(self) -> Iterator[None]:
+        """A block in which staged files are exchanged. After a kill in it, the next start looks for users' files."""
+        self._set_exchanging(True)
+        try:
+            yield
+        finally:
+            self._set_exchanging(False)
+
+    def _set_exchanging(self, on: bool) -> None:
+        self._exchanging = on
+        for area in (self.fd, *(fd for _, fd in self._nested.values())):
+            marks.set_exchanging(area, on)
 
     def reserve(self, device: int, size: int, files: int) -> None:
         before = self.reserved.get(device, (0, 0))
@@ -523,7 +540,7 @@ def _clear(fd: int, label: str, system: System | None, keep: bool) -> bool:
     Returns False after an error. ``system``: its file system; None if that is no longer mounted.
     """
     try:
-        has_unnamed_stray = stray_mark.is_marked(fd)
+        has_unnamed_stray = marks.holds_stray(fd)
         left = set(map(os.fsencode, os.listdir(rewound(fd))))
     except OSError:
         return False
@@ -538,7 +555,7 @@ def _clear(fd: int, label: str, system: System | None, keep: bool) -> bool:
         return False
     if not keep:
         with contextlib.suppress(OSError), opened(os.open(b"..", DIRECTORY, dir_fd=fd)) as area:
-            stray_mark.forget(fd)
+            marks.forget(fd)
             os.rmdir(label, dir_fd=area)
     return True
 

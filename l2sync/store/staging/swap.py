@@ -34,7 +34,7 @@ from l2sync.store.fs.stat import signature, without_ctime
 from l2sync.store.fs.statx import refresh_status
 from l2sync.store.fs.transit import Transit
 
-from . import stray_mark
+from . import marks
 from .checked_directories import Checked, same_place
 from .deferred_free import DeferredFree
 
@@ -349,7 +349,7 @@ def _make_stray(spare: bytes, area: int, child: bytes) -> bool:
     except FileNotFoundError:
         return False
     except OSError:
-        stray_mark.mark(area)
+        marks.mark_stray(area)
     return True
 
 

@@ -34,7 +34,7 @@ NAMES_IN = {
     "openat": {"renameat2", "rename_beneath"},  # is rename_beneath
     "file_handle": {"link", "symlink", "mkdir", "mknod"},  # fresh, in an area of our own; a link of what is held open
     "swap": {"rename_beneath", "unlink", "rmdir"},  # moves, then judges what it has moved
-    "stray_mark": {"fchmod"},  # of our own area
+    "marks": {"fchmod"},  # of our own area
     "transit": {"mkdir", "rmdir", "unlink", "rmtree", "rename_beneath"},  # a random name, judged when open; and in it
     "copy": {"mkdir", "mknod", "symlink", "unlink", "rmdir", "rmtree"},  # in our own area; removes what it has copied
     "new_files": {"rename_files"},  # from our own area, to free names only

@@ -86,24 +86,49 @@ def test_a_file_in_a_transit_directory_waits_for_its_writer(edited, monkeypatch)
     assert aside(b) == [WRITTEN]
 
 
-@pytest.mark.parametrize("transit", [False, True])
-def test_it_survives_a_kill(edited, monkeypatch, transit):
-    a, b = edited()
+def mirror_until_killed(a, b, arrange):
+    """``arrange`` is given the function that kills the agent. Both are started again."""
     a.store.close()
     b.store.close()
     if (child := os.fork()) == 0:
         try:
             a.open()
             b.open()
-            undo_on_a_full_disk(monkeypatch, b, transit)
-            monkeypatch.setattr(swap, "rescue_as_copy", lambda *_: os._exit(0))
+            arrange(lambda *_: os._exit(0))
             b.mirror(a)
         finally:
             os._exit(1)
     assert os.waitpid(child, 0)[1] == 0
     a.open()
     b.open()
+
+
+@pytest.mark.parametrize("transit", [False, True])
+def test_it_survives_a_kill(edited, monkeypatch, transit):
+    a, b = edited()
+
+    def arrange(kill):
+        undo_on_a_full_disk(monkeypatch, b, transit)
+        monkeypatch.setattr(swap, "rescue_as_copy", kill)
+
+    mirror_until_killed(a, b, arrange)
     assert aside(b) == [WRITTEN]
+
+
+@pytest.mark.parametrize("together", [False, True])
+@pytest.mark.parametrize("by_rename", [False, True])
+@pytest.mark.parametrize("mode", [0o644, 0o600])
+def test_a_save_of_the_received_size_survives_a_kill_after_the_exchange(edited, monkeypatch, together, by_rename, mode):
+    a, b = edited()
+
+    def save():
+        file = b.root / ("d/new" if by_rename else "d/f3")
+        file.write_text("same length")
+        file.chmod(mode)
+        file.rename(b.root / "d/f3")
+
+    mirror_until_killed(a, b, lambda kill: around_the_move(monkeypatch, save, kill, together))
+    assert aside(b) == ["same length"]
 
 
 @pytest.mark.parametrize("named", [False, True])
