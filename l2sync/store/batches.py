@@ -193,7 +193,9 @@ class Batches:
             self.waiting.note(beneath, applier.outcomes.blocked)
             # The content of waiting paths stays staged, so that it need not be sent again.
             waiting = [path for path in self.waiting.paths if path in batch.files]
-            closed = batch.label if last and not waiting and batch.label not in interrupted else None
+            batch.targeted.update(entries.without(changed := set(result.changed)).chunks)
+            unused = _unused(batch) if last and not waiting else []
+            closed = batch.label if last and not (waiting or unused or batch.label in interrupted) else None
             # After the files are durable: else the index would name what a power failure undoes. Closes the journal.
             self._index.put(records, batch=closed, known=applier.known, noted=batch.journaled)
         except BaseException:
@@ -203,8 +205,7 @@ class Batches:
         self.unplaced.forget(result.applied)
         for one in self._outdated.values():
             one.forget(result.applied)
-        self._note_unapplied(key, entries, (changed := set(result.changed)).union(result.failed))
-        batch.targeted.update(entries.without(changed).chunks)
+        self._note_unapplied(key, entries, changed.union(result.failed))
         result.failed.update(refused)
         self._scans.committed(records, applier.known)
         self.arrivals.unconfirmed -= set(records.signed_paths())
@@ -215,8 +216,11 @@ class Batches:
         if last and waiting:
             self._reusable_staging.forget(beneath, waiting)
             self._end(key, keep=True)
+        elif unused:
+            batch.files = {path: batch.files[path] for path in unused}
+            self._end(key, keep=True)
         elif last:
-            self._close_committed(self._staged.pop(key))
+            self._staged.pop(key).close()
         self._reusable_staging.committed(beneath, records.entries)
         self._versions.thin(beneath, time.time_ns())
         return result
@@ -250,16 +254,6 @@ class Batches:
     def _outdated_for(self, key: BatchKey) -> OutdatedFiles:
         self._outdated[key[0]] = found = self._outdated.get(key[0]) or OutdatedFiles(self._index)
         return found
-
-    def _close_committed(self, batch: StagedBatch) -> None:
-        """Content is kept if its entry was withdrawn, deferred, or met a change: it or its successor comes again."""
-        unused = batch.by_content.keys() - batch.targeted
-        files = batch.files.items() if unused or not batch.complete else ()
-        unfinished = [path for path, file in files if file.made and (file.left or file.chunks in unused)]
-        batch.close(keep=batch.received and bool(unfinished))
-        if batch.received and unfinished:
-            batch.files = {path: batch.files[path] for path in unfinished}
-            self._reusable_staging.keep(batch)
 
     def discard(self, key: BatchKey) -> None:
         """Forget a batch. Its received chunks are kept for a while, in case another batch needs the same content."""
@@ -313,6 +307,16 @@ class Batches:
                 self._reusable_staging.keep(batch)
             if batch.label not in self.interrupted.journals:
                 self._index.journal.close(batch.label)
+
+
+def _unused(batch: StagedBatch) -> list[TreePath]:
+    """The paths whose received content outlasts the last commit.
+
+    Their entries were withdrawn, deferred, or met a change: they or their successors come again.
+    """
+    untargeted = batch.by_content.keys() - batch.targeted
+    files = batch.files.items() if batch.received and (untargeted or not batch.complete) else ()
+    return [path for path, file in files if file.made and (file.left or file.chunks in untargeted)]
 
 
 def _without(targets: PackedTargets, paths: Container[TreePath]) -> Iterator[Target]:
