@@ -146,8 +146,9 @@ class Applier:
             for job in self.outcomes.in_order():
                 if job.entry.kind is Kind.DIR or job.was_directory:
                     self.outcomes.attempt(job, self._check_directory)
+            jobs = self._supply_all()
             with self._batch.exchanging():
-                self._change_names()
+                self._change_names(jobs)
                 SharedInodes(self.outcomes, self._sources, self._links, self._batch, self._directories).separate()
             self._outdated.forget(job.entry for job in self._ended)
             self._outdated.forget(self._old_files.applied())
@@ -178,8 +179,8 @@ class Applier:
         self._result.applied = signed.entries
         return self._result, signed
 
-    def _change_names(self) -> None:
-        """Make, replace and remove all names."""
+    def _supply_all(self) -> list[Job]:
+        """Stage the content that is still lacking. Returns the jobs that are left, in order."""
         jobs = self.outcomes.in_order()
         standing = [job for job in jobs if job.entry.kind not in (Kind.DIR, Kind.TOMBSTONE)]
         # Content is durable in the staging area before any name changes: a crash leaves no half file.
@@ -189,6 +190,10 @@ class Applier:
             self.outcomes.each(late, self.outcomes.change)
             jobs = self.outcomes.in_order()
         self._batch.sync()
+        return jobs
+
+    def _change_names(self, jobs: list[Job]) -> None:
+        """Make, replace and remove all names."""
         if self._order.needed:
             self._hidden = HiddenDirectories(self._batch, self._directories, self.outcomes, jobs)
         with contextlib.closing(self._hidden):

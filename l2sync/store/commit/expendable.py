@@ -10,7 +10,7 @@ from l2sync.modtree import TreePath
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.in_use import InUse, check_all_unused
 from l2sync.store.fs.openat import DIRECTORY, open_beneath, rewound, stat_beneath
-from l2sync.store.fs.transit import PREFIX
+from l2sync.store.fs.transit import is_transit
 from l2sync.store.ignore.matcher import IgnoreMatcher
 from l2sync.store.scan.listing import names_in
 from l2sync.store.staging.swap import Raced, take
@@ -30,17 +30,13 @@ def clear(path: TreePath, directory: int, ignore: IgnoreMatcher, spare: tuple[by
     removed; InUse if a file is open for writing; Raced.
     """
     owner = os.fstat(directory).st_uid
-
-    def is_expendable(child: bytes, below: bool) -> bool:
-        # A user's file may wait in a transit directory.
-        return not child.startswith(PREFIX) and ignore.expendable(TreePath(path + b"/" + child), below)
-
-    if not all(is_expendable(*one) for one in list(names_in(rewound(directory)))):
+    found = list(names_in(rewound(directory)))
+    if not all(ignore.expendable(TreePath(path + b"/" + child), below) for child, below in found):
         return False
     check_all_unused(b".", directory)
     for child, below in list(names_in(rewound(directory))):
         # Checked again, because another thing may have taken the name.
-        if is_expendable(child, below):
+        if ignore.expendable(TreePath(path + b"/" + child), below):
             _remove(child, below, directory, owner, spare)
     return True
 
@@ -58,7 +54,9 @@ def _remove(child: bytes, is_directory: bool, above: int, owner: int, spare: tup
     if depth > _DEEPEST:
         raise OSError(errno.ENAMETOOLONG, "ignored directories in it are nested too deeply to be removed")
     with opened(open_beneath(above, child, DIRECTORY)) as directory:  # of no other file system
-        if os.fstat(directory).st_uid != owner:
+        if is_transit(child, status := os.fstat(directory)):
+            raise OSError(errno.EBUSY, f"a user's file may wait in its directory {os.fsdecode(child)}")
+        if status.st_uid != owner:
             raise OSError(errno.EPERM, "an ignored directory in it belongs to another user")
         for one, below in list(names_in(rewound(directory))):
             _remove(one, below, directory, owner, spare, depth + 1)

@@ -15,6 +15,7 @@ import shutil
 import stat
 import struct
 
+from . import marks
 from .copy import Copy
 from .descriptor import opened
 from .file_handle import FileHandle
@@ -93,11 +94,11 @@ def is_transit(name: bytes, status: os.stat_result) -> bool:
 
 def remove_own(transit: int) -> list[bytes]:
     """Remove what the agent has staged in an open transit directory. Returns the other names. Raises OSError."""
-    others = []
+    others, holds_stray = [], marks.holds_stray(transit)
     for child in map(os.fsencode, os.listdir(rewound(transit))):
         status = stat_beneath(transit, child)
         hidden = child.startswith(HIDDEN)
-        if not hidden and not _is_own(child, transit, status):
+        if not hidden and (holds_stray or not _is_own(child, transit, status)):
             others.append(child)
         elif not stat.S_ISDIR(status.st_mode):
             os.unlink(child, dir_fd=transit)
@@ -135,6 +136,7 @@ def remove_transit(transit: int) -> None:
     name = os.path.basename(os.readlink(b"/proc/self/fd/%d" % transit))
     with opened(os.open(b"..", DIRECTORY, dir_fd=transit)) as above:
         if os.path.samestat(stat_beneath(above, name), os.fstat(transit)):
+            marks.forget(transit)
             os.rmdir(name, dir_fd=above)
 
 

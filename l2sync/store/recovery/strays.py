@@ -14,6 +14,7 @@ from collections.abc import Collection, Mapping
 
 from l2sync.modtree import name
 from l2sync.store.fs.descriptor import opened
+from l2sync.store.fs.marks import holds_stray, was_exchanging
 from l2sync.store.fs.openat import DIRECTORY
 from l2sync.store.fs.stat import signature, without_ctime
 from l2sync.store.fs.transit import HIDDEN
@@ -21,7 +22,6 @@ from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.index.index import Index
 from l2sync.store.private_area import STAGING_AREA
 from l2sync.store.staging.aside import bring_aside
-from l2sync.store.staging.marks import holds_stray, was_exchanging
 from l2sync.store.staging.staging import staged_name
 from l2sync.store.staging.swap import STRAY
 
@@ -46,17 +46,17 @@ def rescue(index: Index, beneath: Beneath, busy: Collection[str] = ()) -> set[st
         try:
             with opened(system.open(STAGING_AREA + b"/" + label.encode(), DIRECTORY)) as area:
                 for child in map(os.fsencode, os.listdir(area)):
-                    if not _is_ours(child, area, times, known, system.long_tick):
+                    if not _is_ours(child, area, times, known, system):
                         bring_aside(system, area, child, name(names[child]) if child in names else child)
         except OSError:
             left.add(label)
     return left
 
 
-def _is_ours(child: bytes, area: int, times: Mapping[int, set[int]], known: Collection[bytes], tick: int) -> bool:
+def _is_ours(child: bytes, area: int, times: Mapping[int, set[int]], known: Collection[bytes], system: System) -> bool:
     """Whether the agent has staged this, or a commit was meant to replace it. Raises OSError.
 
-    ``times``: the mtimes of the batch's entries, by size. ``tick``: the granularity of time stamps (ns).
+    ``times``: the mtimes of the batch's entries, by size.
     """
     if child.startswith((HIDDEN, STRAY)) or holds_stray(area):
         return child.startswith(HIDDEN)
@@ -69,7 +69,9 @@ def _is_ours(child: bytes, area: int, times: Mapping[int, set[int]], known: Coll
     wanted = times.get(status.st_size, set())
     if not was_exchanging(area):
         return bool(wanted)  # a staged file gets its time last
-    return status.st_mtime_ns in wanted or any(abs(status.st_mtime_ns - time) <= tick for time in wanted)
+    if (shown := status.st_mtime_ns) in wanted:
+        return True
+    return any(system.times.same(time, shown) for time in sorted(wanted, key=lambda time: abs(time - shown)))
 
 
 def _batches(system: System) -> list[str]:

@@ -16,6 +16,7 @@ from l2sync.modtree import CHUNK_RECORD, SHORTEST_CHUNK, Entry, TreePath
 from l2sync.modtree.codec import packed_attributes
 from l2sync.modtree.packed_entries import Item, PackedEntries, as_entry
 from l2sync.native.batch_loops import hash_each
+from l2sync.store.fs import marks
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.file_handle import give_open, set_time
 from l2sync.store.fs.openat import DIRECTORY, rewound, start_writeback
@@ -28,7 +29,6 @@ from l2sync.store.root.marker import make_private
 from l2sync.store.root.root_guard import no_room, pausing
 from l2sync.store.staging.aside import bring_aside
 
-from . import marks
 from .io_threads import IoThreads
 from .pending_io import NewFile, PendingIo
 from .swap import STRAY
@@ -161,6 +161,11 @@ class StagedBatch:
     @contextlib.contextmanager
     def exchanging(self) -> Iterator[None]:
         """A block in which staged files are exchanged. After a kill in it, the next start looks for users' files."""
+        for file in () if self.complete else self.files.values():
+            if file.left and file.made:  # by its time, the next start knows it for the agent's
+                with contextlib.suppress(OSError, OverflowError):
+                    fd = self.descriptor(file)
+                    os.utime(fd, ns=(file.entry.mtime_ns, file.entry.mtime_ns))
         self._set_exchanging(True)
         try:
             yield

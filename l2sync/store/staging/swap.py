@@ -24,7 +24,7 @@ from functools import partial
 from typing import NamedTuple, TypeAlias
 
 from l2sync.modtree import Entry, Kind, TreePath, conflict_path, has_copy_name
-from l2sync.store.fs import selinux
+from l2sync.store.fs import marks, selinux
 from l2sync.store.fs.copy import Copy
 from l2sync.store.fs.copy_area import has_child, rescue_as_copy
 from l2sync.store.fs.file_handle import FileHandle, same_thing
@@ -34,7 +34,6 @@ from l2sync.store.fs.stat import signature, without_ctime
 from l2sync.store.fs.statx import refresh_status
 from l2sync.store.fs.transit import Transit
 
-from . import marks
 from .checked_directories import Checked, same_place
 from .deferred_free import DeferredFree
 

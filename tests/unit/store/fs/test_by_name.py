@@ -26,6 +26,8 @@ ATTRIBUTES_IN = {
     "file_handle": ATTRIBUTES,  # on descriptors, and on /proc/self/fd/N
     "xattrs": {"setxattr", "removexattr"},  # the same; and to try out what is kept, on the private directory, open
     "timestamp_granularity": {"utime"},  # to measure it, on the private directory, open
+    "marks": {"fchmod"},  # our own area, open
+    "staging": {"utime"},  # an unfinished file in it, open
     "lease_probe": {"fchown"},  # its own empty scratch file, open
     "timestamp_range": {"utime"},  # to try out what is kept, on the private directory, open
     "marker": {"utime", "removexattr"},  # the root, open: the private directory is made in it; that, open
@@ -34,7 +36,6 @@ NAMES_IN = {
     "openat": {"renameat2", "rename_beneath"},  # is rename_beneath
     "file_handle": {"link", "symlink", "mkdir", "mknod"},  # fresh, in an area of our own; a link of what is held open
     "swap": {"rename_beneath", "unlink", "rmdir"},  # moves, then judges what it has moved
-    "marks": {"fchmod"},  # of our own area
     "transit": {"mkdir", "rmdir", "unlink", "rmtree", "rename_beneath"},  # a random name, judged when open; and in it
     "copy": {"mkdir", "mknod", "symlink", "unlink", "rmdir", "rmtree"},  # in our own area; removes what it has copied
     "new_files": {"rename_files"},  # from our own area, to free names only

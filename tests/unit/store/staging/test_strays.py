@@ -1,15 +1,18 @@
-"""A user's write to the agent's file survives an undone exchange, whatever else fails then."""
+"""A user's write survives an exchange that is undone or killed, and the agent's own files are not taken for one."""
 
 import errno
 import os
 import shutil
 import stat
 
+import msgspec
 import pytest
 
-from l2sync.store.commit import forwarding
+from l2sync.store.commit import new_files
+from l2sync.store.fs import sparse
 from l2sync.store.fs.openat import CrossDevice
 from l2sync.store.staging import swap
+from tests.rig.replica import chunk_table
 from tests.unit.store.commit.test_old_files import NAMES, VICTIM, append, around_the_move, texts
 
 WRITTEN = "new content?"
@@ -35,7 +38,7 @@ def edited(replica):
     return make
 
 
-def undo_on_a_full_disk(monkeypatch, b, transit, after=None, unplaced=()):
+def undo_on_a_full_disk(monkeypatch, b, transit, after=None):
     """The victim's exchange is undone, and then no new name can be made. ``transit``: `d` is another subvolume."""
     file = b.root / "d/f3"
     around_the_move(monkeypatch, lambda: append(file, "!"), after or (lambda: append(file, "?")), False)
@@ -44,7 +47,7 @@ def undo_on_a_full_disk(monkeypatch, b, transit, after=None, unplaced=()):
     def failing(source, area, target, *rest):
         if transit and target.startswith(b"f") and "/staging/" in os.readlink(f"/proc/self/fd/{area}"):
             raise CrossDevice(os.fsdecode(target))
-        (full if target.startswith(swap.STRAY) or target in unplaced else rename)(source, area, target, *rest)
+        (full if target.startswith(swap.STRAY) else rename)(source, area, target, *rest)
 
     monkeypatch.setattr(swap, "rescue_as_copy", full)
     monkeypatch.setattr(swap, "rename_beneath", failing)
@@ -66,36 +69,33 @@ def test_it_is_set_aside(edited, monkeypatch, transit, chmod_fails):
     assert WRITTEN in aside(b)
 
 
-def test_the_unplaced_files_of_a_transit_directory_are_not_set_aside(edited, monkeypatch):
-    a, b = edited()
-    undo_on_a_full_disk(monkeypatch, b, True, unplaced=(b"f4", b"f5"))
-    monkeypatch.setattr(forwarding, "is_other_domain", lambda *_: True)
-    assert len(b.mirror(a).failed) == 3
-    b.scan()
-    assert aside(b) == [WRITTEN]
-
-
 def test_a_file_in_a_transit_directory_waits_for_its_writer(edited, monkeypatch):
     (a, b), writers = edited(), []
-    undo_on_a_full_disk(monkeypatch, b, True, lambda: writers.append((b.root / "d/f3").open("a")))
+    undo_on_a_full_disk(monkeypatch, b, True, lambda: writers.append((b.root / "d/f3").open("r+")))
     b.mirror(a)
     b.scan()
     with writers[0] as writer:
-        writer.write("?")
+        before = os.fstat(writer.fileno())
+        writer.write("NEW")
+        writer.flush()
+        os.utime(writer.fileno(), ns=(before.st_atime_ns, before.st_mtime_ns))
     b.scan()
-    assert aside(b) == [WRITTEN]
+    assert aside(b) == ["NEW content"]
 
 
-def mirror_until_killed(a, b, arrange):
-    """``arrange`` is given the function that kills the agent. Both are started again."""
+def kill(*_):
+    os._exit(0)
+
+
+def until_killed(a, b, work):
+    """Do the work in a child, which has to end by `kill`. Then both stores are opened again."""
     a.store.close()
     b.store.close()
     if (child := os.fork()) == 0:
         try:
             a.open()
             b.open()
-            arrange(lambda *_: os._exit(0))
-            b.mirror(a)
+            work()
         finally:
             os._exit(1)
     assert os.waitpid(child, 0)[1] == 0
@@ -107,11 +107,12 @@ def mirror_until_killed(a, b, arrange):
 def test_it_survives_a_kill(edited, monkeypatch, transit):
     a, b = edited()
 
-    def arrange(kill):
+    def work():
         undo_on_a_full_disk(monkeypatch, b, transit)
         monkeypatch.setattr(swap, "rescue_as_copy", kill)
+        b.mirror(a)
 
-    mirror_until_killed(a, b, arrange)
+    until_killed(a, b, work)
     assert aside(b) == [WRITTEN]
 
 
@@ -127,7 +128,7 @@ def test_a_save_of_the_received_size_survives_a_kill_after_the_exchange(edited, 
         file.chmod(mode)
         file.rename(b.root / "d/f3")
 
-    mirror_until_killed(a, b, lambda kill: around_the_move(monkeypatch, save, kill, together))
+    until_killed(a, b, lambda: (around_the_move(monkeypatch, save, kill, together), b.mirror(a)))
     assert aside(b) == ["same length"]
 
 
@@ -151,3 +152,70 @@ def test_a_transit_directory_is_never_expendable(edited, monkeypatch):
     b.receive(a, a.scan())
     b.scan()
     assert aside(b) == [WRITTEN]
+
+
+def test_nor_is_one_below_an_expendable_directory(edited, monkeypatch):
+    a, b = edited(ignore=("# l2sync: expendable", ".*"))
+    (a.root / "p").mkdir()
+    b.receive(a, a.scan(b"p"))
+    with monkeypatch.context() as patch:
+        undo_on_a_full_disk(patch, b, True)
+        b.mirror(a)
+    (b.root / "d").rename(b.root / "p/.old")
+    b.scan()
+    (a.root / "p").rmdir()
+    assert ".l2sync-transit." in b.mirror(a).failed[b"p"]
+    assert texts(b.root, "p/.old/.l2sync-transit.*/*") == [WRITTEN]
+
+
+class TestTheAgentsOwnFilesStayStaged:
+    BIG = 3 << 20
+
+    @pytest.fixture
+    def pair(self, replica):
+        a, b = replica("a"), replica("b")
+        b.scan()
+        (a.root / "big").write_bytes(os.urandom(self.BIG))
+        (a.root / "small").write_text("small")
+        return a, b
+
+    @pytest.mark.parametrize("killed", [False, True])
+    def test_if_one_was_withdrawn_before_it_was_complete(self, pair, monkeypatch, killed):
+        a, b = pair
+
+        def work():
+            key, entries = b.prepare(a.scan())
+            places = chunk_table(entries)[1]
+            b.missing.remove([number for number in b.missing if places[number][0] == b"big"][-1])
+            b.deliver(a, key, entries)
+            if killed:
+                monkeypatch.setattr(new_files.NewFiles, "place", kill)
+            b.commit(key, [entry for entry in entries if entry.path != b"big"])
+            kill()
+
+        until_killed(a, b, work)
+        assert self.BIG in [file.stat().st_size for file in b.root.glob(".l2sync/staging/*/*")]
+
+    def test_after_a_kill_during_a_local_copy(self, pair, monkeypatch):
+        a, b = pair
+        b.mirror(a)
+        shutil.copyfile(a.root / "big", a.root / "copy")
+        (a.root / "big").unlink()
+
+        def work():
+            key, entries = b.stage(a, a.scan())
+            monkeypatch.setattr(sparse, "_copy_range", kill)
+            b.commit(key, entries)
+
+        until_killed(a, b, work)
+        assert not list(b.root.glob(".l2sync/aside/*/*"))
+
+    def test_if_the_file_system_changes_their_times(self, pair, monkeypatch):
+        a, b = pair
+
+        def work():
+            monkeypatch.setattr(new_files.NewFiles, "place", kill)
+            b.receive(a, [msgspec.structs.replace(one, mtime_ns=-3 * 10**18) if one.size else one for one in a.scan()])
+
+        until_killed(a, b, work)
+        assert not list(b.root.glob(".l2sync/aside/*/*"))

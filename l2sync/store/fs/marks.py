@@ -1,4 +1,4 @@
-"""Marks in the mode of a staging directory, which say that a staged name may have a user's file.
+"""Marks in the mode of a staging or transit directory, which say that a staged name may have a user's file.
 
 Setting one needs no descriptor and no space.
 """
@@ -38,12 +38,12 @@ def forget(area: int) -> None:
 
 
 def set_exchanging(area: int, on: bool) -> None:
-    """Begin or end the time in which a commit exchanges the files of an open directory. Never raises OSError."""
+    """Begin or end the time in which a commit exchanges the files of a staging directory. Never raises OSError."""
     with contextlib.suppress(OSError):
         mode = stat.S_IMODE(os.fstat(area).st_mode)
         os.fchmod(area, mode | _EXCHANGING if on else mode & ~_EXCHANGING)
 
 
 def was_exchanging(area: int) -> bool:
-    """Whether the agent was killed while it exchanged the files of an open directory. Raises OSError."""
+    """Whether the agent was killed while it exchanged the files of a staging directory. Raises OSError."""
     return bool(os.fstat(area).st_mode & _EXCHANGING)
