@@ -139,7 +139,7 @@ SEEDS = {
     "inode-not-compared": 192,
     "links-not-counted": 3,
     "directories-by-path": 62,
-    "directories-given-away": 983,
+    "directories-given-away": 6694,
     "always-in-place": 5036,
     "closed-too-late": 124,
     "put-into-what-stays-open": 289,
