@@ -144,7 +144,10 @@ class Loss(Judge):
             if act.after is None or act.after.kind == "dir" or same_content(act.before, act.after):
                 continue
             is_destroyed = self.record.perished.get(act) in DESTROYED
-            if not is_destroyed and not any(self._removes(other, act) for other in removals):
+            removers = [] if is_destroyed else [other for other in removals if self._removes(other, act)]
+            if removers and all(other.moved and self.record.is_destroyed(other) for other in removers):
+                self._check_unmoved(act, removals)
+            if not is_destroyed and not removers:
                 survives = any(disk.holds(act) for disk in self.record.disks)
                 if not survives and self._is_crowded_out(act):
                     survives = any(act.after.content in host.disk.kept_contents() for host in self.world.hosts)
@@ -153,6 +156,14 @@ class Loss(Judge):
                 if not survives and self.record.void.get(act) in (UNDONE, *DESTROYED):
                     survives = act.moved and act.after in self.record.disks[0].view.values()  # at its old path
                 self.check(survives, f"{act} is lost", self.record.perished.get(act) or self._swept(act))
+
+    def _check_unmoved(self, act: Act, removals: list[Act]) -> None:
+        """A rename that was destroyed with its disk leaves the content under one of its names, if a peer had it."""
+        if act not in self.record.void and all(
+            other.moved for other in removals if same_content(other.before, act.after)
+        ):
+            survives = any(same_content(state, act.after) for state in self.record.disks[0].view.values())
+            self.check(survives, f"{act} is lost after its rename was destroyed", self.record.perished.get(act))
 
     def _is_crowded_out(self, act: Act) -> bool:
         """Whether its path has had so many writes that `max_conflicts` may have made its copy a kept version."""

@@ -1,0 +1,27 @@
+"""Judges on made-up histories, for faults that no agent has shown."""
+
+from collections import Counter
+from types import SimpleNamespace
+
+import pytest
+
+from tests.search.disk import State
+from tests.search.judges import Loss
+from tests.search.record import ROLLED_BACK, Record
+
+FILE = State("file", "x/20000", 0o644, 0, 0, 5)
+
+
+@pytest.mark.parametrize(("left", "is_lost"), [(["old"], False), (["new"], False), ([], True)])
+def test_a_rename_that_a_rollback_destroys_leaves_its_file(left, is_lost):
+    record, faults = Record(2), []
+    record.user_changed(0, 1, {"old": FILE}, set(), set())
+    record.agent_changed(1, {"old": FILE})
+    snapshot = record.disks[1].copy()
+    record.user_changed(1, 2, {"new": FILE}, {"old", "new"}, set())
+    record.disk_replaced(1, snapshot, ROLLED_BACK)
+    for host in 0, 1:
+        record.agent_changed(host, dict.fromkeys(left, FILE))
+    counters = {name: Counter() for name in ("exempt", "excused", "judged")}
+    Loss(SimpleNamespace(record=record, fail=lambda _, fault: faults.append(fault), **counters)).converged()
+    assert bool(faults) == is_lost
