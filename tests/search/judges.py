@@ -912,10 +912,12 @@ class Cost(Judge):
     def mounted(self, path: str) -> None:
         self._touched.add(path)
 
-    def job_done(self, host: Host, inodes: set[int]) -> None:
-        """``inodes``: the files of which one job has asked the status."""
+    def job_done(self, host: Host, files: set[tuple[int, int]]) -> None:
+        """``files``: device and inode of those of which one job has asked the status."""
         world, view = self.world, self.record.disks[host.number].view
-        if inodes and not world.may_scan_all:
+        if files and not world.may_scan_all:
+            device = host.disk.root.stat().st_dev  # the state directory has inodes of the same numbers
+            inodes = {inode for on, inode in files if on == device}
             paths = (path for path, inode in host.disk.inodes.items() if inode in inodes and view[path].kind == "file")
             for path in paths:
                 is_touched = is_copy(path) or not self._touched.isdisjoint((path, *ancestors(path)))

@@ -66,12 +66,13 @@ def impersonate(path: str, inode: int, ctime_ns: int, birth_ns: int) -> None:
 
 
 @contextmanager
-def stat_calls() -> Iterator[set[int]]:
-    """After the block, the set has the inode numbers of the regular files whose status it has got."""
-    inodes, count = set[int](), ctypes.c_int.in_dll(_libc, "search_seen_count")
+def stat_calls() -> Iterator[set[tuple[int, int]]]:
+    """After the block, the set has device and inode of the regular files whose status it has got."""
+    inodes, count = set[tuple[int, int]](), ctypes.c_int.in_dll(_libc, "search_seen_count")
     count.value = 0
     yield inodes
-    inodes.update((ctypes.c_uint64 * count.value).in_dll(_libc, "search_seen"))
+    numbers = (ctypes.c_uint64 * (2 * count.value)).in_dll(_libc, "search_seen")
+    inodes.update(zip(numbers[::2], numbers[1::2], strict=True))
 
 
 class Timeline(trio.abc.Clock, trio.abc.Instrument):

@@ -33,7 +33,7 @@ static struct inode { uint64_t dev, ino, alias; int64_t real[TIMES], shown[TIMES
 static int interval_count, inode_count, scratch = -1, has_aliases;
 static uint64_t random_state;
 int64_t search_now, search_wake_at;
-uint64_t search_seen[SEEN];
+struct seen { uint64_t dev, ino; } search_seen[SEEN];
 int search_seen_count;
 
 static int64_t touch(void) {
@@ -104,7 +104,8 @@ static int64_t shown(struct inode *one, int which, int64_t real) {
     }
 
 static uint64_t seen(struct inode *one, mode_t mode) {
-    if (S_ISREG(mode) && search_seen_count < SEEN) search_seen[search_seen_count++] = one->alias;
+    if (S_ISREG(mode) && search_seen_count < SEEN)
+        search_seen[search_seen_count++] = (struct seen){one->dev, one->alias};
     return one->alias;
 }
 
