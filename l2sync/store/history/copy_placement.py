@@ -59,11 +59,12 @@ def place_all_copies(beneath: Beneath, index: Index, reported: Iterable[TreePath
 
 
 def lost_with_area(beneath: Beneath, index: Index, missing: Set[TreePath]) -> set[TreePath]:
-    """Those of the missing paths that are copies which vanished with the whole copy area, while their directory stays.
+    """Those of the missing paths that are copies which vanished with the whole copy area.
 
-    A command over the root has done that, such as `rsync --delete`, or the tree was copied. Nobody chose against them.
+    A command over the root has done that, such as `rsync --delete`, or the tree was copied. Nobody chose against them,
+    nor could they follow a renamed directory or be set aside with a removed one. So they keep their directory.
     """
-    copies = [path for path in missing if has_copy_name(path) and parent(path) not in missing]
+    copies = [path for path in missing if has_copy_name(path)]
     lost = set[TreePath]()
     for path, row in index.rows(copies).items() if beneath.copies_aside and copies else ():
         try:
