@@ -389,7 +389,7 @@ class Faults:
                 disk.put_image(self._disk.root, snapshot.tree, exact=not op.n)
                 disk.put_image(self._disk.state, snapshot.state, exact=not op.n)
                 self._replaced(snapshot.knowledge.copy(), ROLLED_BACK)
-                host.in_doubt |= not (self._disk.root / disk.PRIVATE / "id").exists()  # taken just after a wipe
+                host.in_doubt |= bool(op.n) and not (self._disk.root / disk.PRIVATE / "id").exists()  # after a wipe
                 world.record.may_count_as_new(host.number, world.now, snapshot.unsettled, "unsent in a snapshot")
                 world.record.unconfirmed.update(dict.fromkeys(snapshot.replaced_unsent, world.now))
 

@@ -12,7 +12,7 @@ import stat
 from collections.abc import Iterable, Set
 from pathlib import Path
 
-from l2sync.modtree import COPY_MARK, TreePath, child_path, has_copy_name, name, parent
+from l2sync.modtree import COPY_MARK, PRIVATE, Kind, TreePath, child_path, has_copy_name, name, parent
 from l2sync.store.fs.copy_area import folder_name, holder_of_copy, make_folder
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.file_handle import set_time
@@ -67,12 +67,16 @@ def lost_with_area(beneath: Beneath, index: Index, missing: Set[TreePath]) -> se
     copies = [path for path in missing if has_copy_name(path)]
     lost = set[TreePath]()
     for path, row in index.rows(copies).items() if beneath.copies_aside and copies else ():
+        if not row.alive or row.kind is Kind.DIR:
+            continue
+        # The area alone may be newer than a copy that a scan has just moved into it. That must not revive a directory.
+        place = PRIVATE if parent(path) in missing else COPY_AREA
         try:
-            with opened(beneath.system(path).open(COPY_AREA, DIRECTORY)) as area:
+            with opened(beneath.system(path).open(place, DIRECTORY)) as area:
                 is_lost = 0 < (signed_ctime(row.signature) or 0) < birth_time(area)
         except OSError:
             is_lost = True
-        if is_lost and row.alive:
+        if is_lost:
             lost.add(path)
     return lost
 

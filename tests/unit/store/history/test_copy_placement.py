@@ -6,6 +6,7 @@ import dataclasses
 import os
 import re
 import shutil
+import time
 from collections.abc import Callable
 from pathlib import Path
 
@@ -205,3 +206,23 @@ def test_the_store_finds_no_file_by_its_parent_directory_alone() -> None:
     by_parent = re.compile(r"name\(([\w.]+)\), (?:dir_fd=)?[\w.]+\.get\(parent\(\1\)\)")
     modules = Path(l2sync.store.__file__).parent.rglob("*.py")
     assert [one.name for one in modules if by_parent.search(one.read_text())] == ["versions.py"], "only in .l2sync"
+
+
+@pytest.mark.parametrize("history", ["none", "wipe", "switch", "directory"])
+def test_only_a_wiped_copy_outlasts_the_removal_of_its_directory(replica: Make, history: str) -> None:
+    host, copy = in_conflict(replica, aside=history != "switch")
+    time.sleep(0.05)  # time stamps are coarse
+    host.scan()
+    if history == "wipe":
+        shutil.rmtree(host.root / ".l2sync")
+    elif history == "switch":
+        host.options = dataclasses.replace(host.options, copies_aside=True)
+        host.reopen()
+        host.scan()
+    elif history == "directory":
+        (host.root / "sites" / LOOKALIKE).mkdir()
+        host.scan()
+        shutil.rmtree(host.root / ".l2sync")
+    shutil.rmtree(host.root / "sites")
+    host.store.scan([TreePath(b"sites")])
+    assert set(host.store.unwitnessed) == ({copy.path} if history in ("wipe", "directory") else set())
