@@ -9,7 +9,6 @@ import msgspec
 import pytest
 
 from l2sync.store.commit import new_files
-from l2sync.store.fs import sparse
 from l2sync.store.fs.openat import CrossDevice
 from l2sync.store.staging import swap
 from tests.rig.replica import chunk_table
@@ -204,7 +203,7 @@ class TestTheAgentsOwnFilesStayStaged:
 
         def work():
             key, entries = b.stage(a, a.scan())
-            monkeypatch.setattr(sparse, "_copy_range", kill)
+            monkeypatch.setattr(os, "copy_file_range", kill, raising=False)
             b.commit(key, entries)
 
         until_killed(a, b, work)
