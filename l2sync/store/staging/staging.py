@@ -164,8 +164,7 @@ class StagedBatch:
         for file in () if self.complete else self.files.values():
             if file.left and file.made:  # by its time, the next start knows it for the agent's
                 with contextlib.suppress(OSError, OverflowError):
-                    fd = self.descriptor(file)
-                    os.utime(fd, ns=(file.entry.mtime_ns, file.entry.mtime_ns))
+                    set_time(self.descriptor(file), file.entry.mtime_ns)
         self._set_exchanging(True)
         try:
             yield

@@ -27,7 +27,6 @@ ATTRIBUTES_IN = {
     "xattrs": {"setxattr", "removexattr"},  # the same; and to try out what is kept, on the private directory, open
     "timestamp_granularity": {"utime"},  # to measure it, on the private directory, open
     "marks": {"fchmod"},  # our own area, open
-    "staging": {"utime"},  # an unfinished file in it, open
     "lease_probe": {"fchown"},  # its own empty scratch file, open
     "timestamp_range": {"utime"},  # to try out what is kept, on the private directory, open
     "marker": {"utime", "removexattr"},  # the root, open: the private directory is made in it; that, open
