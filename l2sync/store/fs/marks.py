@@ -16,7 +16,7 @@ _unwritten: set[tuple[int, int]] = set()
 
 
 def mark_stray(area: int) -> None:
-    """A file in this open directory is a user's, and could not be renamed to say so."""
+    """A file in this open directory may be a user's, and its name doesn't say so. Raises OSError."""
     status = os.fstat(area)
     try:
         os.fchmod(area, stat.S_IMODE(status.st_mode) | _STRAY)
@@ -24,8 +24,15 @@ def mark_stray(area: int) -> None:
         _unwritten.add((status.st_dev, status.st_ino))
 
 
+def unmark_stray(area: int) -> None:
+    """Undo `mark_stray`. Never raises OSError: a mark that stays only sends the agent's own files aside."""
+    with contextlib.suppress(OSError):
+        forget(area)
+        os.fchmod(area, stat.S_IMODE(os.fstat(area).st_mode) & ~_STRAY)
+
+
 def holds_stray(area: int) -> bool:
-    """Whether `mark_stray` was called for an open directory. Raises OSError."""
+    """Whether an open directory has the mark of `mark_stray`. Raises OSError."""
     status = os.fstat(area)
     return bool(status.st_mode & _STRAY) or (status.st_dev, status.st_ino) in _unwritten
 

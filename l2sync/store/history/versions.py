@@ -41,7 +41,7 @@ from l2sync.store.fs.copy import Copy
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.file_handle import keep_private
 from l2sync.store.fs.fsync import sync_directories
-from l2sync.store.fs.in_use import check_unused
+from l2sync.store.fs.in_use import check_unused, has_writer
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import DIRECTORY, RENAME_NOREPLACE, CrossDevice, rename_beneath, sync_file_system
 from l2sync.store.fs.stat import kind_of, signature, signed_mtime, signed_owner, signed_size, without_ctime
@@ -169,7 +169,7 @@ class Versions:
     def salvage(self, beneath: Beneath, index: Index) -> None:
         """After a crash: keep the replaced files that are still in the staging area. Never raises OSError.
 
-        They are known by their signatures, which the index still has for their paths.
+        They are known by their signatures, which the index still has for their paths. One that has a writer stays.
         """
         with contextlib.suppress(OSError), self.keeping(beneath) as keeping:
             aside = lying_aside(beneath) if keeping is not None else []
@@ -182,7 +182,8 @@ class Versions:
             for system, batch, child, sig in aside:
                 if (path := before.get(without_ctime(sig))) is not None:
                     with opened(system.open(STAGING + b"/" + batch, DIRECTORY)) as area:
-                        keeping.move(child, area, path, authors.get(path, ""))
+                        if not has_writer(child, area):
+                            keeping.move(child, area, path, authors.get(path, ""))
             keeping.sync()
 
 

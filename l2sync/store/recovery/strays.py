@@ -14,6 +14,7 @@ from collections.abc import Collection, Mapping
 
 from l2sync.modtree import name
 from l2sync.store.fs.descriptor import opened
+from l2sync.store.fs.in_use import has_writer
 from l2sync.store.fs.marks import holds_stray, was_exchanging
 from l2sync.store.fs.openat import DIRECTORY
 from l2sync.store.fs.stat import signature, without_ctime
@@ -60,14 +61,18 @@ def _is_ours(child: bytes, area: int, times: Mapping[int, set[int]], known: Coll
     """
     if child.startswith((HIDDEN, STRAY)) or holds_stray(area):
         return child.startswith(HIDDEN)
+    exchanging = was_exchanging(area)
+    in_use = exchanging and has_writer(child, area)  # before the status is read: a writer may come and go
     status = os.stat(child, dir_fd=area, follow_symlinks=False)
     if stat.S_ISDIR(status.st_mode):
         with opened(os.open(child, DIRECTORY, dir_fd=area)) as fd:
             return not os.listdir(fd)  # those that are staged are empty
-    if not stat.S_ISREG(status.st_mode) or status.st_nlink > 1 or without_ctime(signature(status)) in known:
+    if not stat.S_ISREG(status.st_mode) or status.st_nlink > 1:
         return True
+    if in_use or without_ctime(signature(status)) in known:
+        return not in_use
     wanted = times.get(status.st_size, set())
-    if not was_exchanging(area):
+    if not exchanging:
         return bool(wanted)  # a staged file gets its time last
     if (shown := status.st_mtime_ns) in wanted:
         return True

@@ -329,27 +329,34 @@ def _move_whole(spare: bytes, area: int, child: bytes, directory: int) -> None:
 
 @contextlib.contextmanager
 def _else_stray(spare: bytes, area: int, child: bytes) -> Iterator[None]:
-    """If the block fails, make a stray of what has the name ``spare``, and say so in the OSError."""
+    """If the block fails, make a stray of what has the name ``spare``, and say so in the OSError.
+
+    ``area`` is marked throughout, since after a kill the file's status can't show that it is a user's.
+    """
+    if has_copy_name(spare):  # a conflict copy is safe where it is
+        yield
+        return
+    unmark = False
+    with contextlib.suppress(OSError):
+        unmark = not marks.holds_stray(area)
+        marks.mark_stray(area)
     try:
         yield
     except (OSError, Raced) as error:
-        if has_copy_name(spare) or not _make_stray(spare, area, child):  # a conflict copy is safe where it is
-            raise
+        stray = STRAY + secrets.token_hex(4).encode() + b"-" + child[-_MAX_TOLD:]
+        try:
+            rename_beneath(spare, area, stray, area, RENAME_NOREPLACE)
+        except FileNotFoundError:
+            raise error from error.__cause__
+        except OSError:  # no space for the name
+            unmark = False
+            marks.mark_stray(area)
         code, reason = (error.errno, error.strerror) if isinstance(error, OSError) else (None, None)
         told = f"{reason or 'it keeps changing'}: a file that was at this path goes to .l2sync/aside"
         raise OSError(code or errno.EBUSY, told) from error
-
-
-def _make_stray(spare: bytes, area: int, child: bytes) -> bool:
-    """Returns False if nothing has the name. It needs no descriptor, and if there is no space, it marks ``area``."""
-    stray = STRAY + secrets.token_hex(4).encode() + b"-" + child[-_MAX_TOLD:]
-    try:
-        rename_beneath(spare, area, stray, area, RENAME_NOREPLACE)
-    except FileNotFoundError:
-        return False
-    except OSError:
-        marks.mark_stray(area)
-    return True
+    finally:
+        if unmark:
+            marks.unmark_stray(area)
 
 
 def _give_back(staged: bytes, area: int, child: bytes, directory: int, ours: Exchanged) -> None:

@@ -1,5 +1,6 @@
 """A user's write survives an exchange that is undone or killed, and the agent's own files are not taken for one."""
 
+import contextlib
 import errno
 import os
 import shutil
@@ -37,15 +38,27 @@ def edited(replica):
     return make
 
 
+def in_another_subvolume(monkeypatch):
+    """No rename from the staging area reaches `d`."""
+    rename = swap.rename_beneath
+
+    def failing(source, area, target, *rest):
+        if target.startswith(b"f") and "/staging/" in os.readlink(f"/proc/self/fd/{area}"):
+            raise CrossDevice(os.fsdecode(target))
+        rename(source, area, target, *rest)
+
+    monkeypatch.setattr(swap, "rename_beneath", failing)
+
+
 def undo_on_a_full_disk(monkeypatch, b, transit, after=None):
     """The victim's exchange is undone, and then no new name can be made. ``transit``: `d` is another subvolume."""
     file = b.root / "d/f3"
     around_the_move(monkeypatch, lambda: append(file, "!"), after or (lambda: append(file, "?")), False)
+    if transit:
+        in_another_subvolume(monkeypatch)
     rename = swap.rename_beneath
 
     def failing(source, area, target, *rest):
-        if transit and target.startswith(b"f") and "/staging/" in os.readlink(f"/proc/self/fd/{area}"):
-            raise CrossDevice(os.fsdecode(target))
         (full if target.startswith(swap.STRAY) else rename)(source, area, target, *rest)
 
     monkeypatch.setattr(swap, "rescue_as_copy", full)
@@ -86,7 +99,7 @@ def kill(*_):
     os._exit(0)
 
 
-def until_killed(a, b, work):
+def until_killed(a, b, work, before_restart=None):
     """Do the work in a child, which has to end by `kill`. Then both stores are opened again."""
     a.store.close()
     b.store.close()
@@ -98,6 +111,8 @@ def until_killed(a, b, work):
         finally:
             os._exit(1)
     assert os.waitpid(child, 0)[1] == 0
+    if before_restart:
+        before_restart()
     a.open()
     b.open()
 
@@ -112,7 +127,48 @@ def test_it_survives_a_kill(edited, monkeypatch, transit):
         b.mirror(a)
 
     until_killed(a, b, work)
-    assert aside(b) == [WRITTEN]
+    assert [text for text in aside(b) if text != "new content"] == [WRITTEN]  # the other staged files go with it
+
+
+@pytest.mark.parametrize("transit", [False, True])
+def test_a_write_that_keeps_size_and_time_survives_a_kill_during_the_undo(edited, monkeypatch, transit):
+    a, b = edited()
+
+    def work():
+        writers = []
+        undo_on_a_full_disk(monkeypatch, b, transit, lambda: writers.append((b.root / "d/f3").open("r+")))
+
+        def write_and_kill(*_):
+            before = os.fstat(fd := writers[0].fileno())
+            os.write(fd, b"NEW")
+            os.utime(fd, ns=(before.st_atime_ns, before.st_mtime_ns))
+            kill()
+
+        monkeypatch.setattr(swap, "rescue_as_copy", write_and_kill)
+        b.mirror(a)
+
+    until_killed(a, b, work)
+    assert "NEW content" in aside(b)
+
+
+@pytest.mark.parametrize("transit", [False, True])
+def test_a_replaced_file_with_a_writer_survives_a_kill_after_the_exchange(edited, monkeypatch, transit):
+    a, b = edited()
+    held = os.open(b.root / "d/f3", os.O_PATH)
+
+    def work():
+        around_the_move(monkeypatch, None, kill, False)
+        if transit:
+            in_another_subvolume(monkeypatch)
+        b.mirror(a)
+
+    with contextlib.ExitStack() as stack:
+        stack.callback(os.close, held)
+        writers = []
+        until_killed(a, b, work, lambda: writers.append(stack.enter_context(open(f"/proc/self/fd/{held}", "ab", 0))))
+        writers[0].write(b"!")
+    b.scan()
+    assert aside(b) == ["old!"]
 
 
 @pytest.mark.parametrize("together", [False, True])
