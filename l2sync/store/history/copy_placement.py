@@ -70,7 +70,7 @@ def lost_with_area(beneath: Beneath, index: Index, missing: Set[TreePath]) -> se
         if not row.alive or row.kind is Kind.DIR:
             continue
         # The area alone may be newer than a copy that a scan has just moved into it. That must not revive a directory.
-        place = PRIVATE if parent(path) in missing else COPY_AREA
+        place = COPY_AREA if parent(path) not in missing and _is_directory(beneath, parent(path)) else PRIVATE
         try:
             with opened(beneath.system(path).open(place, DIRECTORY)) as area:
                 is_lost = 0 < (signed_ctime(row.signature) or 0) < birth_time(area)
@@ -79,6 +79,14 @@ def lost_with_area(beneath: Beneath, index: Index, missing: Set[TreePath]) -> se
         if is_lost:
             lost.add(path)
     return lost
+
+
+def _is_directory(beneath: Beneath, path: TreePath) -> bool:
+    try:
+        os.close(beneath.open(path, DIRECTORY))
+    except OSError:
+        return False
+    return True
 
 
 def locate_copies(root: Path, mounts: View, paths: Iterable[TreePath]) -> dict[TreePath, bytes]:

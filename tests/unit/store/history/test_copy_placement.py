@@ -209,7 +209,8 @@ def test_the_store_finds_no_file_by_its_parent_directory_alone() -> None:
 
 
 @pytest.mark.parametrize("history", ["none", "wipe", "switch", "directory"])
-def test_only_a_wiped_copy_outlasts_the_removal_of_its_directory(replica: Make, history: str) -> None:
+@pytest.mark.parametrize("replaced", [False, True])
+def test_only_a_wiped_copy_outlasts_the_removal_of_its_directory(replica: Make, history: str, replaced: bool) -> None:
     host, copy = in_conflict(replica, aside=history != "switch")
     time.sleep(0.05)  # time stamps are coarse
     host.scan()
@@ -224,5 +225,7 @@ def test_only_a_wiped_copy_outlasts_the_removal_of_its_directory(replica: Make, 
         host.scan()
         shutil.rmtree(host.root / ".l2sync")
     shutil.rmtree(host.root / "sites")
+    if replaced:
+        (host.root / "sites").symlink_to(".")
     host.store.scan([TreePath(b"sites")])
     assert set(host.store.unwitnessed) == ({copy.path} if history in ("wipe", "directory") else set())
