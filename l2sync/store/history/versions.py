@@ -42,6 +42,7 @@ from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.file_handle import keep_private
 from l2sync.store.fs.fsync import sync_directories
 from l2sync.store.fs.in_use import check_unused, has_writer
+from l2sync.store.fs.marks import holds_stray
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import DIRECTORY, RENAME_NOREPLACE, CrossDevice, rename_beneath, sync_file_system
 from l2sync.store.fs.stat import kind_of, signature, signed_mtime, signed_owner, signed_size, without_ctime
@@ -169,7 +170,8 @@ class Versions:
     def salvage(self, beneath: Beneath, index: Index) -> None:
         """After a crash: keep the replaced files that are still in the staging area. Never raises OSError.
 
-        They are known by their signatures, which the index still has for their paths. One that has a writer stays.
+        They are known by their signatures, which the index still has for their paths. One that a user may have
+        written, or may yet write, stays.
         """
         with contextlib.suppress(OSError), self.keeping(beneath) as keeping:
             aside = lying_aside(beneath) if keeping is not None else []
@@ -182,7 +184,7 @@ class Versions:
             for system, batch, child, sig in aside:
                 if (path := before.get(without_ctime(sig))) is not None:
                     with opened(system.open(STAGING + b"/" + batch, DIRECTORY)) as area:
-                        if not has_writer(child, area):
+                        if not (holds_stray(area) or has_writer(child, area)):
                             keeping.move(child, area, path, authors.get(path, ""))
             keeping.sync()
 

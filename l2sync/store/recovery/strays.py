@@ -61,16 +61,19 @@ def _is_ours(child: bytes, area: int, times: Mapping[int, set[int]], known: Coll
     """
     if child.startswith((HIDDEN, STRAY)) or holds_stray(area):
         return child.startswith(HIDDEN)
-    exchanging = was_exchanging(area)
-    in_use = exchanging and has_writer(child, area)  # before the status is read: a writer may come and go
     status = os.stat(child, dir_fd=area, follow_symlinks=False)
     if stat.S_ISDIR(status.st_mode):
         with opened(os.open(child, DIRECTORY, dir_fd=area)) as fd:
             return not os.listdir(fd)  # those that are staged are empty
     if not stat.S_ISREG(status.st_mode) or status.st_nlink > 1:
         return True
-    if in_use or without_ctime(signature(status)) in known:
-        return not in_use
+    exchanging = was_exchanging(area)
+    if exchanging or without_ctime(signature(status)) in known:  # it may have been in the tree
+        if has_writer(child, area):
+            return False
+        status = os.stat(child, dir_fd=area, follow_symlinks=False)  # a writer may have come and gone
+        if without_ctime(signature(status)) in known:
+            return True
     wanted = times.get(status.st_size, set())
     if not exchanging:
         return bool(wanted)  # a staged file gets its time last

@@ -8,6 +8,7 @@ from collections.abc import Mapping
 
 from l2sync.modtree import Entry, TreePath, parent
 from l2sync.store.fs.in_use import check_all_unused
+from l2sync.store.fs.marks import holds_stray
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import rewound, stat_beneath
 from l2sync.store.fs.stat import signature, without_ctime
@@ -43,7 +44,8 @@ def clear_transits(index: Index, beneath: Beneath, versions: Versions) -> set[Tr
 def _dispose(replaced: Mapping[bytes, Entry], keeping: Keeping | None, child: bytes, transit: int) -> bool:
     """Keep or remove a file that the commit was meant to replace. Returns False for any other. Raises OSError."""
     check_all_unused(child, transit)  # first: its writer may yet change it
-    if (entry := replaced.get(without_ctime(signature(stat_beneath(transit, child))))) is None:
+    entry = replaced.get(without_ctime(signature(stat_beneath(transit, child))))
+    if entry is None or holds_stray(transit):
         return False
     if keeping is None or not keeping.move(child, transit, entry.path, entry.host):
         os.unlink(child, dir_fd=transit)

@@ -16,6 +16,7 @@ from tests.rig.replica import chunk_table
 from tests.unit.store.commit.test_old_files import NAMES, VICTIM, append, around_the_move, texts
 
 WRITTEN = "new content?"
+DAY = 86_400 * 10**9
 
 
 def full(*_):
@@ -65,6 +66,13 @@ def undo_on_a_full_disk(monkeypatch, b, transit, after=None):
     monkeypatch.setattr(swap, "rename_beneath", failing)
 
 
+def overwrite_unseen(fd):
+    """A write that keeps the file's size and mtime."""
+    before = os.fstat(fd)
+    os.write(fd, b"NEW")
+    os.utime(fd, ns=(before.st_atime_ns, before.st_mtime_ns))
+
+
 def aside(b):
     return texts(b.root, ".l2sync/aside/*/*")
 
@@ -87,10 +95,7 @@ def test_a_file_in_a_transit_directory_waits_for_its_writer(edited, monkeypatch)
     b.mirror(a)
     b.scan()
     with writers[0] as writer:
-        before = os.fstat(writer.fileno())
-        writer.write("NEW")
-        writer.flush()
-        os.utime(writer.fileno(), ns=(before.st_atime_ns, before.st_mtime_ns))
+        overwrite_unseen(writer.fileno())
     b.scan()
     assert aside(b) == ["NEW content"]
 
@@ -139,9 +144,7 @@ def test_a_write_that_keeps_size_and_time_survives_a_kill_during_the_undo(edited
         undo_on_a_full_disk(monkeypatch, b, transit, lambda: writers.append((b.root / "d/f3").open("r+")))
 
         def write_and_kill(*_):
-            before = os.fstat(fd := writers[0].fileno())
-            os.write(fd, b"NEW")
-            os.utime(fd, ns=(before.st_atime_ns, before.st_mtime_ns))
+            overwrite_unseen(writers[0].fileno())
             kill()
 
         monkeypatch.setattr(swap, "rescue_as_copy", write_and_kill)
@@ -169,6 +172,49 @@ def test_a_replaced_file_with_a_writer_survives_a_kill_after_the_exchange(edited
         writers[0].write(b"!")
     b.scan()
     assert aside(b) == ["old!"]
+
+
+def test_so_does_one_that_a_restore_replaced(edited, monkeypatch):
+    (a, b), writers = edited(keep_versions_ns=DAY), []
+    b.mirror(a)
+    held = os.open(b.root / "d/f3", os.O_PATH)
+
+    def work():
+        (a.root / "d/f3").write_text("third")
+        b.stage(a, a.scan())
+        around_the_move(monkeypatch, None, kill, False)
+        b.store.history.restore(VICTIM, None)
+
+    until_killed(a, b, work, lambda: writers.append(os.open(f"/proc/self/fd/{held}", os.O_WRONLY | os.O_APPEND)))
+    os.write(writers[0], b"?")
+    os.close(writers[0])
+    os.close(held)
+    assert aside(b) == [WRITTEN]
+
+
+@pytest.mark.parametrize("transit", [False, True])
+@pytest.mark.parametrize("keep_versions_ns", [0, DAY])
+def test_a_write_to_the_old_file_survives_a_kill_before_the_undo(edited, monkeypatch, transit, keep_versions_ns):
+    a, b = edited(keep_versions_ns=keep_versions_ns)
+
+    def work():
+        writers = []
+        around_the_move(monkeypatch, lambda: writers.append(os.open(b.root / "d/f3", os.O_RDWR)), None, False)
+        if transit:
+            in_another_subvolume(monkeypatch)
+        rename = swap.rename_beneath
+
+        def write_and_kill(*arguments):
+            if writers:
+                overwrite_unseen(writers[0])
+                kill()
+            rename(*arguments)
+
+        monkeypatch.setattr(swap, "rename_beneath", write_and_kill)
+        b.mirror(a)
+
+    until_killed(a, b, work)
+    assert "NEW" in aside(b)
 
 
 @pytest.mark.parametrize("together", [False, True])
