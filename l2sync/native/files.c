@@ -7,6 +7,7 @@
 #include <linux/openat2.h>
 #include <signal.h>
 #include <stdio.h>
+#include <sys/inotify.h>
 #include <sys/syscall.h>
 #include <sys/xattr.h>
 #include <unistd.h>
@@ -19,14 +20,14 @@ struct item {
     const char *name, *new_name, *signature, *version, *record, *prefix;
     Py_buffer data;
     long long mode, uid, gid, mtime_ns;
-    int done, exchange, ours;
+    int done, exchange, ours, watch;
     struct stat status;
     uint8_t *content, chunk[CHUNK_RECORD_SIZE], our_signature[SIGNATURE_SIZE];
 };
 
 /* The arguments of a call that hold for all its files. Each function uses some of the fields. */
 struct call {
-    int directory, target, leases, versions, records, *stopped;
+    int directory, target, leases, versions, records, inotify, *stopped;
     long long recent_ns, young_ns, max_blocks;
     const char *label, *source, *prefix;
 };
@@ -372,7 +373,8 @@ PyObject *read_files(PyObject *Py_UNUSED(module), PyObject *args) {
 
 /* --- take_files --- */
 
-enum { UNTOUCHED, TAKEN, MOVED };
+enum { UNTOUCHED, TAKEN, MOVED, SUSPECT };
+#define ANY_CHANGE (IN_MODIFY | IN_CLOSE_WRITE | IN_ATTRIB | IN_ONESHOT | IN_MASK_CREATE)
 
 static int parse_removed(PyObject *arguments, struct item *file) {
     PyObject *signed_as, *version, *record;
@@ -406,8 +408,11 @@ static int open_checked(const struct call *call, struct item *file) {
     if (held < 0) return -1;
     char path[32];
     snprintf(path, sizeof path, "/proc/self/fd/%d", held);
-    if (!fstat(held, &file->status) && has_signature(file, 1) && file->status.st_blocks <= call->max_blocks)
-        fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+    if ((file->watch = inotify_add_watch(call->inotify, path, ANY_CHANGE)) >= 0) {
+        if (!fstat(held, &file->status) && has_signature(file, 1) && file->status.st_blocks <= call->max_blocks)
+            fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+        if (fd < 0) inotify_rm_watch(call->inotify, file->watch);
+    }
     close(held);
     return fd;
 }
@@ -440,11 +445,12 @@ static int take_file(const struct call *call, struct item *file) {
     dev_t device = file->status.st_dev;
     int moved = gets_lease(fd) && move_out(call, file);
     /* The lease is first: after it, nobody can write the file. */
-    int done = moved && gets_lease(fd) && !fstatat(call->target, file->new_name, &file->status, AT_SYMLINK_NOFOLLOW) &&
+    int same = moved && gets_lease(fd) && !fstatat(call->target, file->new_name, &file->status, AT_SYMLINK_NOFOLLOW) &&
                file->status.st_dev == device && has_signature(file, 0);
+    same &= !inotify_rm_watch(call->inotify, file->watch); /* its first event has ended the watch */
     close(fd);
-    done = done && (call->versions < 0 ? !unlinkat(call->target, file->new_name, 0) : keep_file(call, file));
-    if ((*call->stopped = moved && !done)) return MOVED;
+    int done = same && (call->versions < 0 ? !unlinkat(call->target, file->new_name, 0) : keep_file(call, file));
+    if ((*call->stopped = moved && !done)) return same ? MOVED : SUSPECT;
     if (file->ours >= 0) close(file->ours);
     file->ours = -1;
     return done ? TAKEN : UNTOUCHED;
@@ -458,7 +464,8 @@ static PyObject *taken(const struct item *file) {
 PyObject *take_files(PyObject *Py_UNUSED(module), PyObject *args) {
     struct call call = {.stopped = &(int){0}};
     PyObject *areas, *source, *files;
-    if (!PyArg_ParseTuple(args, "iiOO", &call.directory, &call.target, &areas, &files) || !is_tuple(areas) ||
+    if (!PyArg_ParseTuple(args, "iiOOi", &call.directory, &call.target, &areas, &files, &call.inotify) ||
+        !is_tuple(areas) ||
         !PyArg_ParseTuple(areas, "iiOL", &call.versions, &call.records, &source, &call.max_blocks) ||
         (call.versions >= 0 && !child_name(source, &call.source)))
         return NULL;

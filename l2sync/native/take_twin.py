@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import ctypes
 import os
 import stat
 from collections.abc import Sequence
@@ -19,23 +20,29 @@ Result: TypeAlias = tuple[int, int, bytes]
 
 NO_AREAS: Areas = (-1, -1, b"", (1 << 63) - 1)
 """The files are removed, and the names of their versions and records are ignored."""
-UNTOUCHED, TAKEN, MOVED = range(3)
+UNTOUCHED, TAKEN, MOVED, SUSPECT = range(4)
 _SIGNATURE_SIZE, _CTIME_AT, _CTIME_END = 52, 28, 40
 _HOLD = os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC
 _DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
+_ANY_CHANGE = ctypes.c_uint32(0x9000000E)
+"""IN_MODIFY, IN_ATTRIB, IN_CLOSE_WRITE, IN_MASK_CREATE and IN_ONESHOT."""
+
+_libc = ctypes.CDLL(None)
 
 
-def take_files(directory: int, area: int, areas: Areas, files: Sequence[OldFile]) -> list[Result]:
+def take_files(directory: int, area: int, areas: Areas, files: Sequence[OldFile], inotify: int) -> list[Result]:
     """Move regular files with one name to the staging ``area``, check them again there, and keep or remove them.
 
-    A file is moved only if it has its signature and gets a lease. It is kept as ``NAME/VERSION``, after its record is
-    linked. The result for each file is one of these:
+    A file is moved only if it has its signature, and gets a lease and a watch of the instance ``inotify``, whose events
+    the caller drops. It is kept as ``NAME/VERSION``, after its record is linked. The result for each file is one of
+    these:
 
     - `TAKEN`, the number of its blocks, and no bytes.
     - `UNTOUCHED`, -1, and no bytes.
-    - `MOVED`: the second check or a later step has failed, and the caller must see to what is in the staging area.
+    - `MOVED`: a step after the second check has failed, and the caller must see to what is in the staging area.
       After an exchange, an O_PATH descriptor of the staged file follows, which the caller closes, and that file's
       signature before the exchange; else -1 and no bytes. All later files stay untouched.
+    - `SUSPECT`: likewise, but the second check has failed. A user may have changed the file.
     """
     if is_kept := areas[0] >= 0:
         check_name(areas[2])
@@ -46,17 +53,17 @@ def take_files(directory: int, area: int, areas: Areas, files: Sequence[OldFile]
             raise ValueError("no signature")
     results = list[Result]()
     for file in files:
-        results.append(_take_file(directory, area, areas, file))
-        if results[-1][0] == MOVED:
+        results.append(_take_file(directory, area, areas, file, inotify))
+        if results[-1][0] >= MOVED:
             break
     return results + [(UNTOUCHED, -1, b"")] * (len(files) - len(results))
 
 
-def _take_file(directory: int, area: int, areas: Areas, file: OldFile) -> Result:
+def _take_file(directory: int, area: int, areas: Areas, file: OldFile, inotify: int) -> Result:
     name, signed, spare, exchange, _, _ = file
     state, ours, staged = UNTOUCHED, -1, b""
     with contextlib.suppress(OSError):
-        fd, before = _open_checked(directory, name, signed, areas[3])
+        fd, before, watch = _open_checked(directory, name, signed, areas[3], inotify)
         try:
             take_lease(fd)
             if exchange:
@@ -65,19 +72,22 @@ def _take_file(directory: int, area: int, areas: Areas, file: OldFile) -> Result
                 _require(status.st_nlink == 1 and rename(area, spare, directory, name, RENAME_EXCHANGE))
             else:
                 _require(rename(directory, name, area, spare, RENAME_NOREPLACE))
-            state = MOVED
+            state = SUSPECT
             take_lease(fd)  # first: after it, nobody can write the file
             after = os.lstat(spare, dir_fd=area)
         finally:
+            is_quiet = not _libc.inotify_rm_watch(inotify, watch)  # its first event has ended the watch
             os.close(fd)
         _require(after.st_dev == before.st_dev and after.st_nlink == 1 and _but_ctime(signature(after), signed))
+        _require(is_quiet)
+        state = MOVED
         if areas[0] < 0:
             os.unlink(spare, dir_fd=area)
         else:
             _keep(area, areas, file)
         state = TAKEN
-    if state == MOVED:
-        return MOVED, ours, staged
+    if state >= MOVED:
+        return state, ours, staged
     if ours >= 0:
         os.close(ours)
     return state, after.st_blocks if state == TAKEN else -1, b""
@@ -92,14 +102,21 @@ def _but_ctime(one: bytes, other: bytes) -> bool:
     return one[:_CTIME_AT] == other[:_CTIME_AT] and one[_CTIME_END:] == other[_CTIME_END:]
 
 
-def _open_checked(directory: int, name: bytes, signed: bytes, max_blocks: int) -> tuple[int, os.stat_result]:
-    """Open a file for reading. By O_PATH first: the name may have become a device, and opening one has effects."""
+def _open_checked(
+    directory: int, name: bytes, signed: bytes, max_blocks: int, inotify: int
+) -> tuple[int, os.stat_result, int]:
+    """Open a file for reading, and watch it. By O_PATH first: the name may have become a device."""
     held = open_beneath(directory, name, _HOLD)
     try:
-        status = os.fstat(held)
-        _require(stat.S_ISREG(status.st_mode) and status.st_nlink == 1 and status.st_blocks <= max_blocks)
-        _require(signature(status) == signed)
-        return os.open(b"/proc/self/fd/%d" % held, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC), status
+        _require((watch := _libc.inotify_add_watch(inotify, path := b"/proc/self/fd/%d" % held, _ANY_CHANGE)) >= 0)
+        try:
+            status = os.fstat(held)
+            _require(stat.S_ISREG(status.st_mode) and status.st_nlink == 1 and status.st_blocks <= max_blocks)
+            _require(signature(status) == signed)
+            return os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC), status, watch
+        except OSError:
+            _libc.inotify_rm_watch(inotify, watch)
+            raise
     finally:
         os.close(held)
 

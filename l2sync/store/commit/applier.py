@@ -28,7 +28,7 @@ from l2sync.store.fs.access import Access
 from l2sync.store.fs.file_handle import FileHandle
 from l2sync.store.fs.in_use import InUse, has_writer
 from l2sync.store.fs.open_directories import Directories
-from l2sync.store.fs.stat import SPECIAL, kind_of, signature
+from l2sync.store.fs.stat import SPECIAL, kind_of
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.history.exposure import lets_more_through
 from l2sync.store.history.versions import Keeping
@@ -43,12 +43,13 @@ from l2sync.store.staging.staging import StagedBatch
 from l2sync.store.staging.swap import Keep, Raced, put, take
 from l2sync.store.watch.watcher import OwnArrivals
 
-from .content_sources import ContentSources, is_already
+from .content_sources import ContentSources
 from .directories import NOT_EMPTY, CommitDirectories, Unsynced
 from .forwarding import Forwarding
 from .hidden_directories import HiddenDirectories
 from .job import Job
 from .link_plan import LinkPlan
+from .masked_writes import MaskedWrites
 from .new_files import NewFiles, signatures_of
 from .old_files import OldFiles
 from .outcomes import CommitResult, Outcomes
@@ -101,8 +102,9 @@ class Applier:
         self.outcomes = Outcomes(beneath, self.known, note, scans)
         self._jobs, self._ended, self._result = self.outcomes.jobs, self.outcomes.ended, self.outcomes.result
         self._wanted_directories: dict[TreePath, Entry] = {}
+        self._writes = MaskedWrites(self._directories)
         self._written = TouchedDirectories(
-            beneath, self._directories, self.known, self._jobs, self._wanted_directories, note
+            beneath, self._directories, self.known, self._jobs, self._wanted_directories, note, self._writes
         )
         self._new_files = NewFiles(batch, arrivals)
         self._old_files = OldFiles(batch, self.outcomes, keeping, self._written.enter, self._new_files)
@@ -118,7 +120,7 @@ class Applier:
 
     def _plan(self) -> None:
         """Build the parts that depend on the jobs."""
-        self._links = LinkPlan(self._jobs, self._index, self._batch, self._directories, is_already)
+        self._links = LinkPlan(self._jobs, self._index, self._batch, self._directories, self._writes)
         self._commit_directories = CommitDirectories(
             self._beneath,
             self._index,
@@ -129,9 +131,11 @@ class Applier:
             self._ignore,
             self._special,
         )
-        self._sources = ContentSources(self._batch, self._index, self._directories, self._jobs, self._links)
+        self._sources = ContentSources(
+            self._batch, self._index, self._directories, self._jobs, self._links, self._writes
+        )
         self._judge = PreconditionCheck(
-            self._beneath, self._directories, self._links, self._sources, self._ignore, self._special
+            self._beneath, self._directories, self._links, self._sources, self._ignore, self._special, self._writes
         )
 
     def run(self, entries: PackedEntries, sync_all: Callable[[], None]) -> tuple[CommitResult, SignedEntries]:
@@ -139,7 +143,7 @@ class Applier:
 
         ``sync_all``: as `Beneath.sync`, for the end of a large commit.
         """
-        with self._directories:
+        with self._directories, contextlib.closing(self._writes):
             self._make_jobs(entries)
             self._plan()
             # Directories are checked before anything is put into them, because that changes their signatures.
@@ -161,21 +165,10 @@ class Applier:
             suspended = self._commit_directories.suspended
             self.outcomes.each((job for job in directories if job.path in suspended), self._finish_directory)
             self._written.restore({job.path for job in self._ended})
+            self._writes.note_last_change()
             if (self._keeping is not None and not self._keeping.sync_each()) or not self._written.sync_each():
                 sync_all()
-            # Signatures are read after the sync: the index names only what is durable (decision 32).
-            records, unusual = self._new_files.records(self._directories)
-            signatures = signatures_of(self._ended, self._directories)
-            for job in unusual + self._ended:
-                if (sig := signatures.get(job.path)) is None:
-                    self.record(job)
-                else:
-                    self._records.append((job.entry, sig))
-            self._refresh()
-        items = dict(zip(entries.paths, entries.items, strict=True)) if self._records and entries.has_packed else {}
-        repacked = [(items.get(entry.path, entry), sig) for entry, sig in self._records]
-        deleted = [(item, b"") for item in self._old_files.deleted]
-        signed = SignedEntries.of([*repacked, *self._packed_records, *records, *deleted])
+            signed = self._signed(entries)  # after the sync: the index names only what is durable (decision 32)
         self._result.applied = signed.entries
         return self._result, signed
 
@@ -429,6 +422,7 @@ class Applier:
         with FileHandle(name(job.path), directory, job.status) as held:
             if not self._links.known_names(job, held.status):
                 raise Raced
+            self._writes.change_in_place(job, held)
             held.give(job.entry, self._beneath.system(job.path).xattrs)
 
     def _keeps_name(self, job: Job) -> bool:
@@ -502,6 +496,23 @@ class Applier:
 
     # --- the end ----------------------------------------------------------------------------------
 
+    def _signed(self, entries: PackedEntries) -> SignedEntries:
+        """Those of the entries that are in place, with their signatures."""
+        self._writes.settle()
+        records, unusual = self._new_files.records(self._directories)
+        fresh = [job for job in self._ended if not self._writes.is_watched(job.inode)]
+        signatures = signatures_of(fresh, self._directories)
+        for job in unusual + self._ended:
+            if (sig := signatures.get(job.path)) is None:
+                self.record(job)
+            else:
+                self._records.append((job.entry, sig))
+        self._refresh()
+        items = dict(zip(entries.paths, entries.items, strict=True)) if self._records and entries.has_packed else {}
+        repacked = [(items.get(entry.path, entry), sig) for entry, sig in self._records]
+        deleted = [(item, b"") for item in self._old_files.deleted]
+        return self._writes.flagged(SignedEntries.of([*repacked, *self._packed_records, *records, *deleted]))
+
     def record(self, job: Job) -> None:
         """Note one target for the index, with its signature if the path still has it. Raises nothing."""
         sig = b""
@@ -509,7 +520,7 @@ class Applier:
             with contextlib.suppress(OSError):  # it can't be reached any more: the next scan reports it
                 status = self._directories.stat(job.path)
                 if status is not None and self._judge.is_so(job, status):
-                    sig = signature(status)
+                    sig = self._writes.signature_for(job, status)
         self._records.append((job.entry, sig))
 
     def _refresh(self) -> None:

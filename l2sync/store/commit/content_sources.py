@@ -7,53 +7,20 @@ from collections.abc import Mapping
 
 from l2sync.modtree import ROOT, Entry, Kind, TreePath, ancestors, name
 from l2sync.store.fs import selinux
-from l2sync.store.fs.chunker import READ, Read, Unsettled, hash_file
-from l2sync.store.fs.file_handle import FileHandle, make, same_thing
+from l2sync.store.fs.chunker import READ
+from l2sync.store.fs.file_handle import FileHandle, make
+from l2sync.store.fs.holdings import read_again
 from l2sync.store.fs.in_use import has_writer
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import CrossDevice, Swapped
 from l2sync.store.fs.stat import SPECIAL, kind_of, same_attributes, same_content
-from l2sync.store.fs.xattrs import Xattrs
 from l2sync.store.index.index import Index
 from l2sync.store.staging.staging import StagedBatch, StagedFile
 from l2sync.store.staging.swap import is_diverted
 
 from .job import Job
 from .link_plan import LinkPlan
-
-
-def is_already(entry: Entry, status: os.stat_result, directories: Directories) -> bool:
-    """Whether the entry's path already holds the entry, content included. Raises OSError."""
-    system = directories.system(entry.path)
-    if not same_attributes(entry, status, system):
-        return False
-    xattrs = system.xattrs
-    wanted = xattrs.kept(entry.xattrs)
-    if entry.path == ROOT:
-        return xattrs.read(directories.get(ROOT)) == wanted
-    directory = directories.holder(entry.path)
-    if entry.kind is Kind.FILE:
-        read = read_again(name(entry.path), directory, entry, xattrs)
-        if read is None or not same_thing(read.status, status):
-            return False
-        return (read.chunks, read.xattrs) == (entry.chunks, wanted)
-    if entry.kind is Kind.DIR and system.top == entry.path:
-        return xattrs.read(directories.get(entry.path)) == wanted
-    try:
-        with FileHandle(name(entry.path), directory, status) as held:
-            if held.attributes(xattrs) != wanted:
-                return False
-            return entry.kind is not Kind.LINK or held.target() == entry.target
-    except Swapped:
-        return False
-
-
-def read_again(child: bytes, directory: int, entry: Entry, xattrs: Xattrs, wait: bool = True) -> Read | None:
-    """Read a file, cut into chunks like the entry. None if it changes while it is read. Raises OSError."""
-    try:
-        return hash_file(child, directory, xattrs, like=entry, wait=wait)
-    except Unsettled:
-        return None
+from .masked_writes import MaskedWrites
 
 
 class ContentSources:
@@ -66,8 +33,10 @@ class ContentSources:
         directories: Directories,
         jobs: Mapping[TreePath, Job],
         links: LinkPlan,
+        writes: MaskedWrites,
     ) -> None:
         self._links = links
+        self._writes = writes
         self._batch = batch
         self._index = index
         self._directories = directories
@@ -139,10 +108,12 @@ class ContentSources:
                 with FileHandle(name(path), self._directories.holder(path), status) as held:
                     if selinux.policy is not None and not self._label_fits(held, job.path):
                         continue
+                    self._writes.watch_file(path, held, giver.row.signature)
                     held.link(staged, area)
             except (Swapped, CrossDevice):
                 continue
             self.linked[paths.pop(at)] = job
+            self._writes.note_source(job.path, status)
             job.staged, job.inode = staged, status.st_ino
             return True
         return False

@@ -18,6 +18,7 @@ from l2sync.modtree.opened_directory import FILES, NOT_OWNER, admits_owner, is_m
 from l2sync.store.fs.access import Access
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.file_handle import FileHandle, give_open, make, narrowed, restrict, same_thing, set_time
+from l2sync.store.fs.holdings import is_already
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import DIRECTORY, rewound, stat_beneath
 from l2sync.store.fs.stat import kind_of, owner_of, signature, signed_ctime, signed_inode, signed_owner, without_ctime
@@ -31,7 +32,6 @@ from l2sync.store.staging.checked_directories import Checked
 from l2sync.store.staging.staging import StagedBatch
 from l2sync.store.staging.swap import Keep, Raced, put
 
-from .content_sources import is_already
 from .expendable import clear
 from .in_place import InPlace
 from .job import Job

@@ -6,11 +6,12 @@ import contextlib
 import errno
 import os
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import TypeAlias
 
 from l2sync.modtree import Entry, Kind, TreePath, name
 from l2sync.store.fs.file_handle import FileHandle
+from l2sync.store.fs.holdings import is_already
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import CrossDevice
 from l2sync.store.fs.stat import same_attributes, signature, without_ctime
@@ -22,9 +23,9 @@ from l2sync.store.staging.swap import Keep, Raced, put_link
 
 from .in_place import InPlace
 from .job import Job
+from .masked_writes import MaskedWrites
 
 _Key: TypeAlias = tuple[object, ...]
-_Holds: TypeAlias = Callable[[Entry, os.stat_result, Directories], bool]
 _APART = "its other names are on another file system, and hard links do not cross"
 
 
@@ -36,9 +37,14 @@ class LinkPlan:
     """
 
     def __init__(
-        self, jobs: Mapping[TreePath, Job], index: Index, batch: StagedBatch, directories: Directories, holds: _Holds
+        self,
+        jobs: Mapping[TreePath, Job],
+        index: Index,
+        batch: StagedBatch,
+        directories: Directories,
+        writes: MaskedWrites,
     ) -> None:
-        self._holds = holds
+        self._writes = writes
         self._jobs = jobs
         self._batch = batch
         self._directories = directories
@@ -49,6 +55,8 @@ class LinkPlan:
         for label in {e.link_group for job in jobs.values() for e in (job.entry, job.before) if e and e.link_group}:
             self._rows |= index.labelled(label)
         self._clean = {path for path, row in self._rows.items() if directories.unchanged(path, row.signature)}
+        for path in sorted(self._clean):
+            writes.watch_name(path, self._rows[path].signature)
         self._together: dict[_Key, set[TreePath]] = {}
         self.moved: set[tuple[int, int]] = set()
         """Inodes, as device and number, whose ctime this commit has changed by adding or removing links."""
@@ -112,6 +120,7 @@ class LinkPlan:
             if leader.status.st_ino != self._inode(path) or not same_attributes(job.entry, leader.status, system):
                 raise Raced
             self.moved.add(inode(leader.status))
+            self._writes.note_source(job.path, leader.status)
             job.inode = leader.status.st_ino
             yield leader
 
@@ -136,7 +145,9 @@ class LinkPlan:
             if status is not None and inode(status) in self.moved:
                 sig, known = signature(status), self._rows[path].signature
                 if sig != known and without_ctime(sig) == without_ctime(known):
-                    found[path] = sig
+                    with contextlib.suppress(OSError):
+                        if self._writes.is_intact(self._rows[path].entry(), status):
+                            found[path] = sig
         return found
 
     def can_move_inode(self, giver: Job, entry: Entry) -> bool:
@@ -205,7 +216,8 @@ class LinkPlan:
             with contextlib.suppress(OSError):
                 status = self._directories.unchanged(path, row.signature)
                 seen = status or self._directories.seen(path)
-                if seen and (status or self._holds(row.entry(), seen, self._directories)):
+                if seen and (status or is_already(row.entry(), seen, self._directories)):
+                    self._writes.watch_name(path, row.signature if status else signature(seen))
                     self._standing[path] = seen.st_ino
                     return path
         return None

@@ -18,6 +18,8 @@ from l2sync.native.batch_loops import inspect_entries, take_files
 from l2sync.native.take_twin import MOVED, NO_AREAS, TAKEN, UNTOUCHED, OldFile, Result
 from l2sync.store.fs import selinux
 from l2sync.store.fs.descriptor import opened
+from l2sync.store.fs.holdings import holds
+from l2sync.store.fs.write_watch import FILES
 from l2sync.store.fs.writers import current_test
 from l2sync.store.history.versions import Keeping
 from l2sync.store.index.index import Row
@@ -143,11 +145,12 @@ class OldFiles:
             (path[start:], row.signature, staged.name if staged else self._batch.fresh_name(), bool(staged), *kept)
             for (_, path, _, row, staged), kept in zip(files, names, strict=True)
         ]
-        results = take_files(directory, self._batch.fd, NO_AREAS if plan is None else plan.areas, old)
-        if MOVED in (states := [state for state, _, _ in results]):  # first: a wrong file may have the path until then
-            at = states.index(MOVED)
+        results = take_files(directory, self._batch.fd, NO_AREAS if plan is None else plan.areas, old, FILES.fileno())
+        if (stop := max(states := [state for state, _, _ in results])) >= MOVED:
+            at = states.index(stop)  # first: a wrong file may have the path until then
             finish = partial(self._finish, old[at], directory, results[at], keeping)
             self._outcomes.attempt(self._job(files[at]), finish)
+        FILES.collect()
         if keeping is not None and plan is not None:
             keeping.note_kept(plan, [blocks if state == TAKEN else None for state, blocks, _ in results])
         taken = [one for one, state in zip(files, states, strict=True) if state == TAKEN]
@@ -165,9 +168,10 @@ class OldFiles:
 
     def _finish(self, file: OldFile, directory: Checked, result: Result, keeping: Keeping | None, job: Job) -> None:
         """Go on with a file at which the loop has stopped. Raises OSError or Raced."""
-        (child, signed, spare), (_, fd, staged) = file[:3], result
+        (child, _, spare), (state, fd, staged) = file[:3], result
         with opened(fd) if fd >= 0 else contextlib.nullcontext():
             keep = None if keeping is None else keeping.of(job.path, job.entry.host, job.row)
-            ours = Exchanged(fd, 1, staged) if fd >= 0 else None
-            finish_taking(spare, self._batch.fd, child, directory, signed, ours, keep)
+            is_intact = partial(holds, entry=job.entry, xattrs=self._batch.beneath.system(job.path).xattrs)
+            ours = Exchanged(fd, 1, staged, is_intact) if fd >= 0 else None
+            finish_taking(spare, self._batch.fd, child, directory, state == MOVED, ours, keep)
         self._outcomes.ended.append(job)

@@ -12,6 +12,7 @@ import msgspec
 
 from l2sync.modtree import ROOT, Kind, name
 from l2sync.store.fs.access import Access
+from l2sync.store.fs.holdings import is_already, read_again
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.stat import as_racy, kind_of, same_attributes, signature, signed_inode, without_ctime
 from l2sync.store.fs.tree_root import Beneath
@@ -19,9 +20,10 @@ from l2sync.store.history.exposure import grants_more
 from l2sync.store.ignore.matcher import IgnoreMatcher
 from l2sync.store.staging.swap import Raced
 
-from .content_sources import ContentSources, is_already, read_again
+from .content_sources import ContentSources
 from .job import Job
 from .link_plan import LinkPlan, inode
+from .masked_writes import MaskedWrites
 
 
 class Precondition(Enum):
@@ -45,7 +47,9 @@ class PreconditionCheck:
         sources: ContentSources,
         ignore: IgnoreMatcher,
         special: bool,
+        writes: MaskedWrites,
     ) -> None:
+        self._writes = writes
         self._beneath = beneath
         self._directories = directories
         self._links = links
@@ -68,7 +72,8 @@ class PreconditionCheck:
             if as_racy(sig) == row.signature and is_already(job.before, status, self._directories):
                 return Precondition.FREE
             ours = job.path in self._sources.linked or inode(status) in self._links.moved
-            if ours and without_ctime(sig) == without_ctime(row.signature):
+            is_alike = ours and without_ctime(sig) == without_ctime(row.signature)
+            if is_alike and self._writes.is_intact(job.before, status):
                 return Precondition.FREE
         if not entry.deleted and is_already(entry, status, self._directories):
             return Precondition.DONE

@@ -10,12 +10,13 @@ import msgspec
 from l2sync.modtree import Entry, name
 from l2sync.store.fs.chunker import READ
 from l2sync.store.fs.file_handle import FileHandle, same_thing, with_attributes
+from l2sync.store.fs.holdings import read_again
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.staging.checked_directories import same_place
 from l2sync.store.staging.staging import StagedBatch
 from l2sync.store.staging.swap import Raced, put, take
 
-from .content_sources import ContentSources, read_again
+from .content_sources import ContentSources
 from .job import Job
 from .link_plan import LinkPlan
 from .outcomes import Outcomes

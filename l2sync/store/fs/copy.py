@@ -30,6 +30,8 @@ class Copy:
         self._name, self._area, self._durable, self._lossy = name, area, durable, lossy
         self._copied: dict[tuple[int, bytes], bytes] = {}
         """The path of each file's copy below the area, by `_identity`."""
+        self._ctimes: dict[tuple[int, bytes], int] = {}
+        """The ctime of each file when it was read, or when `remove_original` took one of its other names."""
 
     def make(self, child: bytes, directory: int) -> os.stat_result:
         """As `make_from`, for the child of an open directory."""
@@ -66,9 +68,11 @@ class Copy:
         """Remove what was copied. Raises OSError; Swapped at a file that is new or has changed since: that stays."""
         with FileHandle(child, directory) as source:
             if not stat.S_ISDIR(source.status.st_mode):
-                if _identity(source.status) not in self._copied:
+                if self._ctimes.get(identity := _identity(source.status)) != source.status.st_ctime_ns:
                     raise Swapped(os.fsdecode(child))
                 os.unlink(child, dir_fd=directory)
+                if source.status.st_nlink > 1:
+                    self._ctimes[identity] = os.fstat(source.fd).st_ctime_ns
                 return
             for below in _children(source, depth):
                 self.remove_original(below, source.fd, depth + 1)
@@ -97,6 +101,7 @@ class Copy:
             with FileHandle(name, target) as made:
                 give_like(source, made.path, self._lossy)
         self._copied.setdefault(_identity(status), path)
+        self._ctimes.setdefault(_identity(status), status.st_ctime_ns)
 
     def _copy_file(self, source: FileHandle, name: bytes, target: int, sync: bool) -> None:
         with opened(os.open(source.path, _READ)) as old, opened(os.open(name, _WRITE, 0o600, dir_fd=target)) as new:

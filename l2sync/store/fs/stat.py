@@ -87,6 +87,11 @@ def as_racy(signed: bytes) -> bytes:
     return signed[:_RACY_BYTE] + bytes([signed[_RACY_BYTE] | _RACY_BIT]) + signed[_RACY_BYTE + 1 :]
 
 
+def is_racy(signed: bytes) -> bool:
+    """Whether a signature that is not empty has the flag of `as_racy`."""
+    return bool(signed[_RACY_BYTE] & _RACY_BIT)
+
+
 def is_signature_of(signed: bytes, entry: Entry, inode: int) -> bool:
     """Whether a signature is that of this inode, as a regular file with exactly the entry's size and attributes."""
     return has_attributes(signed, inode, entry.size, (entry.mode, entry.uid, entry.gid, entry.mtime_ns))

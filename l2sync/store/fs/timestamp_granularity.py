@@ -17,6 +17,8 @@ from .stat import as_racy, signed_ctime
 
 _TICK_NS = 10_000_000
 """Length of a tick of the kernel's clock, in ns. Two writes within one tick may leave the same times."""
+_CLOCK_REALTIME_COARSE = 5
+_POLL_S = 0.0005
 _ROUNDS = 16
 _SECOND_NS = 1_000_000_000
 LONGEST_TICK_NS = 2 * _SECOND_NS
@@ -49,6 +51,17 @@ def wait_for_the_tick(status: os.stat_result) -> None:
     age = time.time_ns() - status.st_ctime_ns
     if 0 <= age < _TICK_NS:
         time.sleep((_TICK_NS - age) / 1e9)
+
+
+def current_tick() -> int:
+    """The time (ns since 1970) with which the kernel stamps files now, unless it has multigrain timestamps."""
+    return time.clock_gettime_ns(_CLOCK_REALTIME_COARSE)
+
+
+def wait_for_next_tick(tick: int) -> None:
+    """Wait until `current_tick` is another one."""
+    while current_tick() == tick:
+        time.sleep(_POLL_S)
 
 
 def start_of_tick() -> int:

@@ -4,15 +4,17 @@ from __future__ import annotations
 
 import os
 import stat
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
+from functools import partial
 
 from l2sync.base.display_path import display_path
 from l2sync.modtree import Entry, Kind, TreePath, name, parent, settled_path
+from l2sync.store.fs.holdings import is_already
 from l2sync.store.fs.in_use import InUse, has_writer
 from l2sync.store.fs.open_directories import Directories
-from l2sync.store.fs.stat import same_attributes
+from l2sync.store.fs.stat import same_attributes, signature
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.index.index import Index
 from l2sync.store.staging.checked_directories import Checked, CheckedDirectories, NotAsIndexed
@@ -75,8 +77,10 @@ class Resolver:
                     if expected is None and directories.stat(path) is not None:
                         raise CannotResolve("there is a new file now: see l2sync conflicts -l")
                     _check_owner(directory, expected, seen[winner.path])
-                with _aside(batch, directories, [one for one in copies if one is not winner], seen) as others:
+                current = partial(self._current, seen, directories)
+                with _aside(batch, directories, [one for one in copies if one is not winner], current) as others:
                     if winner is not standing:
+                        expected = None if standing is None else current(standing)
                         move(name(winner.path), directories.holder(winner.path), name(path), directory, expected, keep)
                         done.changed += [path, winner.path]
                 with ExitStack() as undoing:
@@ -126,11 +130,22 @@ class Resolver:
     def _seen(self, entry: Entry, directories: Directories) -> os.stat_result:
         """The status of what stands there. Raises CannotResolve if it isn't the version that the user was shown."""
         status = directories.stat(entry.path)
-        if status is None or not same_attributes(entry, status, directories.system(entry.path)):
+        if status is None or not self._holds(entry, status, directories):
             raise CannotResolve("it has changed meanwhile: see l2sync conflicts -l")
         if has_writer(name(entry.path), directories.holder(entry.path)):
             raise CannotResolve(f"{display_path(entry.path)} is open for writing: try again when it is closed")
         return status
+
+    def _holds(self, entry: Entry, status: os.stat_result, directories: Directories) -> bool:
+        if not same_attributes(entry, status, directories.system(entry.path)):
+            return False
+        if entry.kind is not Kind.FILE or ((row := self._index.row(entry.path)) and row.signature == signature(status)):
+            return True
+        return is_already(entry, status, directories)
+
+    def _current(self, seen: Mapping[TreePath, os.stat_result], directories: Directories, one: Entry) -> os.stat_result:
+        """As `_seen`, for one of those that were ``seen``. The move of a hard link sets the ctime of all its names."""
+        return self._seen(one, directories) if seen[one.path].st_nlink > 1 else seen[one.path]
 
     def _keep(self, path: TreePath, done: Settled) -> Keep | None:
         if self._keeping is None:
@@ -147,14 +162,14 @@ class Resolver:
 
 @contextmanager
 def _aside(
-    batch: StagedBatch, directories: Directories, copies: Iterable[Entry], seen: Mapping[TreePath, os.stat_result]
+    batch: StagedBatch, directories: Directories, copies: Iterable[Entry], current: Callable[[Entry], os.stat_result]
 ) -> Iterator[list[tuple[Entry, int, bytes, int]]]:
     """Move the copies to the staging area. They are moved back if that or the body fails."""
     moved: list[tuple[Entry, int, bytes, int]] = []
     try:
         for copy in copies:
             holder, spare, area = directories.holder(copy.path), batch.fresh_name(), batch.at(copy.path)
-            set_aside(name(copy.path), holder, spare, area, seen[copy.path])
+            set_aside(name(copy.path), holder, spare, area, current(copy))
             moved.append((copy, holder, spare, area))
         yield moved
     except BaseException:

@@ -41,7 +41,7 @@ from l2sync.store.fs.copy import Copy
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.file_handle import keep_private
 from l2sync.store.fs.fsync import sync_directories
-from l2sync.store.fs.in_use import check_unused, has_writer
+from l2sync.store.fs.in_use import check_unused
 from l2sync.store.fs.marks import holds_stray
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import DIRECTORY, RENAME_NOREPLACE, CrossDevice, rename_beneath, sync_file_system
@@ -51,6 +51,7 @@ from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.index.index import Index, Row
 from l2sync.store.private_area import RECORD_AREA
 from l2sync.store.private_area import STAGING_AREA as STAGING
+from l2sync.store.staging.swap import STRAY
 
 from .ancestor_records import RecordBuilder, RecordWriter, record_name, record_sizes, remove_records
 from .evictions import Evictions
@@ -170,8 +171,7 @@ class Versions:
     def salvage(self, beneath: Beneath, index: Index) -> None:
         """After a crash: keep the replaced files that are still in the staging area. Never raises OSError.
 
-        They are known by their signatures, which the index still has for their paths. One that a user may have
-        written, or may yet write, stays.
+        They are known by their signatures, which the index still has for their paths. Strays stay.
         """
         with contextlib.suppress(OSError), self.keeping(beneath) as keeping:
             aside = lying_aside(beneath) if keeping is not None else []
@@ -184,7 +184,7 @@ class Versions:
             for system, batch, child, sig in aside:
                 if (path := before.get(without_ctime(sig))) is not None:
                     with opened(system.open(STAGING + b"/" + batch, DIRECTORY)) as area:
-                        if not (holds_stray(area) or has_writer(child, area)):
+                        if not (holds_stray(area) or child.startswith(STRAY)):
                             keeping.move(child, area, path, authors.get(path, ""))
             keeping.sync()
 

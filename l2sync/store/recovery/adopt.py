@@ -8,8 +8,8 @@ import time
 from collections.abc import Collection
 
 from l2sync.modtree import Entry, TreePath, may_follow, name
-from l2sync.store.commit.content_sources import is_already
 from l2sync.store.fs.descriptor import opened
+from l2sync.store.fs.holdings import is_already
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import DIRECTORY
 from l2sync.store.fs.stat import signature, without_ctime

@@ -10,7 +10,7 @@ from l2sync.store.history.versions import Versions
 from l2sync.store.index.index import Index
 
 from .adopt import adopt, give_back
-from .strays import rescue
+from .strays import mark_written, rescue
 from .transits import clear_transits
 
 
@@ -45,6 +45,7 @@ class InterruptedCommits:
 
         ``busy``: the labels of the batches that are being staged now.
         """
+        mark_written(self._index, beneath, busy)
         self._versions.salvage(beneath, self._index)
         return rescue(self._index, beneath, busy)
 

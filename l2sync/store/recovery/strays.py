@@ -10,21 +10,57 @@ from __future__ import annotations
 import contextlib
 import os
 import stat
+from collections import Counter
 from collections.abc import Collection, Mapping
 
-from l2sync.modtree import name
+from l2sync.modtree import Entry, name
 from l2sync.store.fs.descriptor import opened
+from l2sync.store.fs.holdings import holds
 from l2sync.store.fs.in_use import has_writer
-from l2sync.store.fs.marks import holds_stray, was_exchanging
+from l2sync.store.fs.marks import holds_stray, mark_stray, was_exchanging
 from l2sync.store.fs.openat import DIRECTORY
 from l2sync.store.fs.stat import signature, without_ctime
 from l2sync.store.fs.transit import HIDDEN
 from l2sync.store.fs.tree_root import Beneath, System
+from l2sync.store.history.versions import lying_aside
 from l2sync.store.index.index import Index
 from l2sync.store.private_area import STAGING_AREA
 from l2sync.store.staging.aside import bring_aside
 from l2sync.store.staging.staging import staged_name
-from l2sync.store.staging.swap import STRAY
+from l2sync.store.staging.swap import STRAY, name_stray
+
+
+def mark_written(index: Index, beneath: Beneath, busy: Collection[str] = ()) -> None:
+    """Make a stray of each replaced file in a staging area that a user has written, or may yet. Never raises OSError.
+
+    Its move has set its ctime, and its watch has ended with the agent. So only its content shows a write that keeps
+    size and mtime. All later steps of a recovery go by the signature. ``busy``: see `rescue`.
+    """
+    aside = [one for one in lying_aside(beneath) if os.fsdecode(one[1]) not in busy]
+    if not (names := Counter(without_ctime(sig) for *_, sig in aside)):
+        return
+    paths = {without_ctime(sig): path for path, sig in index.seen() if without_ctime(sig) in names}
+    for system, batch, child, sig in aside:
+        path, count = paths.get(without_ctime(sig)), names[without_ctime(sig)]
+        if child.startswith((HIDDEN, STRAY)) or (path is None and count == 1):
+            continue
+        with contextlib.suppress(OSError), opened(system.open(STAGING_AREA + b"/" + batch, DIRECTORY)) as area:
+            if not _can_go(child, area, count, None if path is None else index.entry(path), system):
+                try:
+                    name_stray(child, area, child if path is None else name(path))
+                except OSError:  # no space for the name
+                    mark_stray(area)
+
+
+def _can_go(child: bytes, area: int, names: int, known: Entry | None, system: System) -> bool:
+    """Whether nothing is lost with a file that has so many ``names`` in staging areas. False if that can't be told."""
+    try:
+        status = os.stat(child, dir_fd=area, follow_symlinks=False)
+        if not stat.S_ISREG(status.st_mode) or status.st_nlink > names:
+            return True
+        return known is not None and not has_writer(child, area) and holds(child, area, known, system.xattrs)
+    except OSError:
+        return False
 
 
 def rescue(index: Index, beneath: Beneath, busy: Collection[str] = ()) -> set[str]:
@@ -67,13 +103,12 @@ def _is_ours(child: bytes, area: int, times: Mapping[int, set[int]], known: Coll
             return not os.listdir(fd)  # those that are staged are empty
     if not stat.S_ISREG(status.st_mode) or status.st_nlink > 1:
         return True
-    exchanging = was_exchanging(area)
-    if exchanging or without_ctime(signature(status)) in known:  # it may have been in the tree
+    if without_ctime(signature(status)) in known:
+        return True  # it has passed `mark_written`
+    if exchanging := was_exchanging(area):  # it may have been in the tree
         if has_writer(child, area):
             return False
         status = os.stat(child, dir_fd=area, follow_symlinks=False)  # a writer may have come and gone
-        if without_ctime(signature(status)) in known:
-            return True
     wanted = times.get(status.st_size, set())
     if not exchanging:
         return bool(wanted)  # a staged file gets its time last

@@ -5,15 +5,17 @@ from __future__ import annotations
 import contextlib
 import os
 from collections.abc import Mapping
+from functools import partial
 
-from l2sync.modtree import Entry, TreePath, parent
+from l2sync.modtree import Entry, Kind, TreePath, parent
+from l2sync.store.fs.holdings import holds
 from l2sync.store.fs.in_use import check_all_unused
 from l2sync.store.fs.marks import holds_stray
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import rewound, stat_beneath
 from l2sync.store.fs.stat import signature, without_ctime
 from l2sync.store.fs.transit import PREFIX
-from l2sync.store.fs.tree_root import Beneath
+from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.history.quarantine import clear_transit
 from l2sync.store.history.versions import Keeping, Versions
 from l2sync.store.index.index import Index
@@ -35,17 +37,22 @@ def clear_transits(index: Index, beneath: Beneath, versions: Versions) -> set[Tr
                     if child.startswith(PREFIX):
                         found.add(path)
                         system = beneath.system(path)
-                        clear_transit(system, child, directory, lambda *file: _dispose(replaced, keeping, *file))
+                        clear_transit(system, child, directory, partial(_dispose, index, system, replaced, keeping))
         if keeping is not None:
             keeping.sync()
     return found
 
 
-def _dispose(replaced: Mapping[bytes, Entry], keeping: Keeping | None, child: bytes, transit: int) -> bool:
+def _dispose(
+    index: Index, system: System, replaced: Mapping[bytes, Entry], keeping: Keeping | None, child: bytes, transit: int
+) -> bool:
     """Keep or remove a file that the commit was meant to replace. Returns False for any other. Raises OSError."""
     check_all_unused(child, transit)  # first: its writer may yet change it
     entry = replaced.get(without_ctime(signature(stat_beneath(transit, child))))
     if entry is None or holds_stray(transit):
+        return False
+    old = index.entry(entry.path)
+    if old is None or (old.kind is Kind.FILE and not holds(child, transit, old, system.xattrs)):
         return False
     if keeping is None or not keeping.move(child, transit, entry.path, entry.host):
         os.unlink(child, dir_fd=transit)

@@ -3,7 +3,7 @@
 Between a check and a rename, a user can save the file anew, and the rename would destroy that. So the two files are
 exchanged first. The old file is checked when nobody can reach it by name any more, and is put back if it isn't the
 expected one. A file that is open for writing is tested for both times: before, so that it keeps its name, and after,
-in case it was opened in between.
+in case it was opened in between. A `FileGuard` shows a writer that has come and gone.
 
 When that is undone, only the agent's own unused file is dropped. Any other gets its name back, or becomes a conflict
 copy, or else a *stray*: it gets a name in the staging area that no clean-up removes, and ends in `.l2sync/aside`.
@@ -27,8 +27,9 @@ from l2sync.modtree import Entry, Kind, TreePath, conflict_path, has_copy_name
 from l2sync.store.fs import marks, selinux
 from l2sync.store.fs.copy import Copy
 from l2sync.store.fs.copy_area import has_child, rescue_as_copy
+from l2sync.store.fs.file_guard import FileGuard
 from l2sync.store.fs.file_handle import FileHandle, same_thing
-from l2sync.store.fs.in_use import check_all_unused, check_moved_unused, check_unused, has_writer
+from l2sync.store.fs.in_use import InUse, check_all_unused, check_moved_unused, check_unused, has_writer
 from l2sync.store.fs.openat import NO_RENAME_FLAGS, RENAME_EXCHANGE, RENAME_NOREPLACE, CrossDevice, rename_beneath
 from l2sync.store.fs.stat import signature, without_ctime
 from l2sync.store.fs.statx import refresh_status
@@ -65,11 +66,47 @@ class Raced(Exception):
 
 
 class Exchanged(NamedTuple):
-    """A staged file that was exchanged with an old one: a descriptor, and its links and signature before that."""
+    """A staged file that was exchanged with an old one: a descriptor, and its links and signature before that.
+
+    ``is_intact``: whether a child of an open directory still has what was staged.
+    """
 
     fd: int
     links: int
     signature: bytes
+    is_intact: Callable[[bytes, int], bool]
+
+
+class _Old(NamedTuple):
+    """A file that is to lose its name: the status that was checked, and for a regular file its guard since then."""
+
+    status: os.stat_result
+    guard: FileGuard | None
+
+    def judge(self, child: bytes, directory: int) -> None:
+        """Raise Raced if a name no longer has this file as it was checked, and OSError if it has nothing."""
+        judge(child, directory, self.status)
+        if self.guard is not None and not self.guard.is_intact(child, directory):
+            raise Raced
+
+
+@contextlib.contextmanager
+def _guarding(child: bytes, directory: int, expected: os.stat_result) -> Iterator[_Old]:
+    """A block that takes the name from a file that was checked as ``expected``. Raises Raced, InUse, OSError."""
+    if not stat.S_ISREG(expected.st_mode):
+        yield _Old(expected, None)
+        return
+    check_unused(child, directory, expected)
+    try:
+        file = FileHandle(child, directory)
+    except FileNotFoundError as error:
+        raise Raced from error
+    with file:  # closed early: NFS and FUSE give a hidden name to a replaced file that is open
+        if not same_thing(file.status, expected):
+            raise Raced
+        guard = FileGuard(file)
+    with guard:
+        yield _Old(expected, guard)
 
 
 def put(
@@ -158,9 +195,11 @@ def _put_from(
     if _replace(staged, transit.fd, child, directory, expected, keep, freeing):
         return status
     # The old file belongs to another project than its own directory, so it can't be exchanged even from here.
-    if expected is None or not _put_over(staged, transit.fd, child, directory, expected, keep):
-        raise CrossDevice(os.fsdecode(child))
-    return status
+    if expected is not None:
+        with _guarding(child, directory, expected) as old:
+            if _put_over(staged, transit.fd, child, directory, old, keep):
+                return status
+    raise CrossDevice(os.fsdecode(child))
 
 
 def _replace(
@@ -181,8 +220,7 @@ def _replace(
         except CrossDevice:
             return False
         return True
-    check_unused(child, directory, expected)
-    with FileHandle(staged, area) as ours:
+    with _guarding(child, directory, expected) as old, FileHandle(staged, area) as ours, FileGuard(ours) as guard:
         try:
             rename_beneath(staged, area, child, directory, RENAME_EXCHANGE)
         except FileNotFoundError as error:
@@ -192,12 +230,13 @@ def _replace(
         except OSError as error:
             if error.errno not in NO_RENAME_FLAGS:
                 raise
-            return _put_over(staged, area, child, directory, expected, keep)
+            return _put_over(staged, area, child, directory, old, keep)
         try:
-            _check_moved(staged, area, expected)
+            _check_moved(staged, area, old)
             dispose(staged, area, expected, keep, freeing)
         except (OSError, Raced):
-            _give_back(staged, area, child, directory, Exchanged(ours.fd, ours.status.st_nlink, signature(ours.status)))
+            exchanged = Exchanged(ours.fd, ours.status.st_nlink, signature(ours.status), guard.is_intact)
+            _give_back(staged, area, child, directory, exchanged)
             raise
     return True
 
@@ -214,47 +253,41 @@ def take(
     """Remove a file or link that was checked as ``expected``: move it to the name ``spare``, check it again, then keep
     or free it. Raises Raced, InUse, OSError.
     """
-    check_unused(child, directory, expected)
-    if _take_into(child, directory, spare, area, expected, keep, freeing):
-        return
-    try:
-        transit = Transit(directory)
-    except OSError as error:
-        if error.errno not in (errno.ENOSPC, errno.EDQUOT):  # a full project must not stop a deletion
-            raise
-    else:
-        with transit:
-            if _take_into(child, directory, _SPARE, transit.fd, expected, keep, freeing):
-                return
-    judge(child, directory, expected)
-    if keep is not None and not is_diverted(expected):
-        keep = partial(_keep_in_place, keep, expected)
-    dispose(child, directory, expected, keep)
+    with _guarding(child, directory, expected) as old:
+        if _take_into(child, directory, spare, area, old, keep, freeing):
+            return
+        try:
+            transit = Transit(directory)
+        except OSError as error:
+            if error.errno not in (errno.ENOSPC, errno.EDQUOT):  # a full project must not stop a deletion
+                raise
+        else:
+            with transit:
+                if _take_into(child, directory, _SPARE, transit.fd, old, keep, freeing):
+                    return
+        old.judge(child, directory)
+        if keep is not None and not is_diverted(expected):
+            keep = partial(_keep_in_place, keep, old)
+        dispose(child, directory, expected, keep)
 
 
-def _keep_in_place(keep: Keep, expected: os.stat_result, child: bytes, directory: int) -> bool:
+def _keep_in_place(keep: Keep, old: _Old, child: bytes, directory: int) -> bool:
     """Keep a file that still has its name. If it is to be removed instead, check it again: a copy may take long."""
     if keep(child, directory):
         return True
-    check_unused(child, directory, expected)
-    judge(child, directory, expected)
+    check_unused(child, directory, old.status)
+    old.judge(child, directory)
     return False
 
 
 def _take_into(
-    child: bytes,
-    directory: int,
-    spare: bytes,
-    area: int,
-    expected: os.stat_result,
-    keep: Keep | None,
-    freeing: DeferredFree | None,
+    child: bytes, directory: int, spare: bytes, area: int, old: _Old, keep: Keep | None, freeing: DeferredFree | None
 ) -> bool:
     """As `take`, by a rename only. Returns False at EXDEV."""
-    if not _move_checked(child, directory, spare, area, expected):
+    if not _move_checked(child, directory, spare, area, old):
         return False
     try:
-        dispose(spare, area, expected, keep, freeing)
+        dispose(spare, area, old.status, keep, freeing)
     except (OSError, Raced):
         put_back(spare, area, child, directory)
         raise
@@ -262,18 +295,16 @@ def _take_into(
 
 
 def finish_taking(
-    spare: bytes, area: int, child: bytes, directory: int, signed: bytes, ours: Exchanged | None, keep: Keep | None
+    spare: bytes, area: int, child: bytes, directory: int, is_checked: bool, ours: Exchanged | None, keep: Keep | None
 ) -> None:
     """Go on as `put` or `take` would, with a file that `take_files` has only moved to the name ``spare``.
 
-    ``signed``: the signature that was checked. Raises Raced, InUse, OSError.
+    It gets its name back unless it has passed the check after its move. Raises Raced, InUse, OSError.
     """
     try:
-        status = os.stat(spare, dir_fd=area, follow_symlinks=False)
-        if without_ctime(signature(status)) != without_ctime(signed):
-            raise Raced
-        _check_moved(spare, area, status)
-        dispose(spare, area, status, keep)
+        if not is_checked:
+            raise InUse if has_writer(spare, area) else Raced
+        dispose(spare, area, os.stat(spare, dir_fd=area, follow_symlinks=False), keep)
     except (OSError, Raced):
         if ours is None:
             put_back(spare, area, child, directory)
@@ -287,9 +318,9 @@ def set_aside(child: bytes, directory: int, spare: bytes, area: int, expected: o
 
     Raises Raced, InUse and OSError; then all is as before.
     """
-    check_unused(child, directory, expected)
-    if _move_checked(child, directory, spare, area, expected):
-        return
+    with _guarding(child, directory, expected) as old:
+        if _move_checked(child, directory, spare, area, old):
+            return
     with FileHandle(child, directory, expected) as source:
         Copy(PARTIAL, area).make_from(source)
     try:
@@ -327,6 +358,12 @@ def _move_whole(spare: bytes, area: int, child: bytes, directory: int) -> None:
         raise OSError(errno.EXDEV, "only a copy of it could be put back")
 
 
+def name_stray(spare: bytes, area: int, child: bytes) -> None:
+    """Give a file in a staging directory a stray's name. ``child``: its name in the tree. Raises OSError."""
+    stray = STRAY + secrets.token_hex(4).encode() + b"-" + child[-_MAX_TOLD:]
+    rename_beneath(spare, area, stray, area, RENAME_NOREPLACE)
+
+
 @contextlib.contextmanager
 def _else_stray(spare: bytes, area: int, child: bytes) -> Iterator[None]:
     """If the block fails, make a stray of what has the name ``spare``, and say so in the OSError.
@@ -343,9 +380,8 @@ def _else_stray(spare: bytes, area: int, child: bytes) -> Iterator[None]:
     try:
         yield
     except (OSError, Raced) as error:
-        stray = STRAY + secrets.token_hex(4).encode() + b"-" + child[-_MAX_TOLD:]
         try:
-            rename_beneath(spare, area, stray, area, RENAME_NOREPLACE)
+            name_stray(spare, area, child)
         except FileNotFoundError:
             raise error from error.__cause__
         except OSError:  # no space for the name
@@ -403,7 +439,9 @@ def _hold(child: bytes, area: int, held: contextlib.ExitStack) -> os.stat_result
 def _was_used(staged: bytes, area: int, ours: Exchanged) -> bool:
     """Whether our file, back in the staging area, has a writer or was changed. True also if that can't be tested."""
     try:
-        return has_writer(staged, area) or without_ctime(signature(os.fstat(ours.fd))) != without_ctime(ours.signature)
+        if has_writer(staged, area) or without_ctime(signature(os.fstat(ours.fd))) != without_ctime(ours.signature):
+            return True
+        return not ours.is_intact(staged, area)
     except OSError:
         return True
 
@@ -419,23 +457,21 @@ def _put_beside(aside: bytes, area: int, child: bytes, directory: int) -> None:
         _move_whole(aside, area, copy, directory)
 
 
-def _put_over(
-    staged: bytes, area: int, child: bytes, directory: int, expected: os.stat_result, keep: Keep | None
-) -> bool:
+def _put_over(staged: bytes, area: int, child: bytes, directory: int, old: _Old, keep: Keep | None) -> bool:
     """Replace a file without an exchange. What a user saves after the check is lost. Returns False at EXDEV."""
-    judge(child, directory, expected)
-    old, new = stat.S_ISDIR(expected.st_mode), stat.S_ISDIR(os.stat(staged, dir_fd=area, follow_symlinks=False).st_mode)
-    if old != new:
+    expected, new = old.status, os.stat(staged, dir_fd=area, follow_symlinks=False)
+    old.judge(child, directory)
+    if (is_directory := stat.S_ISDIR(expected.st_mode)) != stat.S_ISDIR(new.st_mode):
         dispose(child, directory, expected, keep)
         return _replace(staged, area, child, directory, None, None, None)
     # A second name holds the file that is to be kept, so that the path is never missing.
-    spare, linked = b"old-" + staged[:64], keep is not None and not old and expected.st_nlink == 1
+    spare, linked = b"old-" + staged[:64], keep is not None and not is_directory and expected.st_nlink == 1
     if linked:
         _link_or_copy(child, directory, spare, area, expected)
     try:
         if linked:  # a copy may take long
             check_unused(child, directory, expected)
-            judge(child, directory, expected)
+            old.judge(child, directory)
         rename_beneath(staged, area, child, directory, 0)
     except (OSError, Raced) as error:
         if linked:
@@ -475,7 +511,7 @@ def _unshare(spare: bytes, area: int) -> None:
             rename_beneath(PARTIAL, area, spare, area, 0)
 
 
-def _move_checked(child: bytes, directory: int, spare: bytes, area: int, expected: os.stat_result) -> bool:
+def _move_checked(child: bytes, directory: int, spare: bytes, area: int, old: _Old) -> bool:
     """Move a file to a new name, and check it there. Returns False at EXDEV.
 
     Raises Raced, InUse and OSError; then all is as before.
@@ -487,18 +523,18 @@ def _move_checked(child: bytes, directory: int, spare: bytes, area: int, expecte
     except CrossDevice:
         return False
     try:
-        _check_moved(spare, area, expected)
+        _check_moved(spare, area, old)
     except (OSError, Raced):
         put_back(spare, area, child, directory)
         raise
     return True
 
 
-def _check_moved(spare: bytes, area: int, expected: os.stat_result) -> None:
+def _check_moved(spare: bytes, area: int, old: _Old) -> None:
     """Raise Raced or InUse unless a file that has lost its name is the expected one, and can't be written any more."""
-    judge(spare, area, expected)  # before it is opened: it may be a device
-    check_moved_unused(spare, area, expected)
-    judge(spare, area, expected)  # a writer may have written and closed it just before that test
+    judge(spare, area, old.status)  # before it is opened: it may be a device
+    check_moved_unused(spare, area, old.status)
+    old.judge(spare, area)  # a writer may have written and closed it just before that test
 
 
 def judge(child: bytes, directory: int, expected: os.stat_result) -> None:

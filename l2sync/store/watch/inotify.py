@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import errno
 import os
-import struct
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
@@ -14,6 +13,7 @@ from inotify_simple import INotify, flags
 from l2sync.base.bounded_dict import BoundedDict
 from l2sync.modtree import ROOT, TreePath, parent
 from l2sync.store.fs.openat import DIRECTORY
+from l2sync.store.fs.write_watch import Event, parse_events
 from l2sync.store.root.mounts import View, entered
 
 from .watcher import GONE, Names, Naming, Watcher
@@ -38,9 +38,6 @@ _MAX_MOVES = 1024
 _OPENS = flags.CREATE | flags.MODIFY
 _ALTERS = (flags.ISDIR | flags.ATTRIB, flags.ISDIR | flags.MODIFY)
 """Events of a directory's attributes. Setting its modification time alone is reported as MODIFY."""
-_HEAD = struct.Struct("iIII")
-_Event = tuple[int, int, int, bytes]
-"""Mask, watch descriptor, cookie and name."""
 
 
 class InotifyWatcher(Watcher):
@@ -128,17 +125,12 @@ class InotifyWatcher(Watcher):
         super().close()
         self._inotify.close()
 
-    def _read_events(self) -> list[_Event]:
+    def _read_events(self) -> list[Event]:
         """The queued events. The library would decode each name, which would have to be encoded again."""
         raw = os.read(self._events, size) if (size := self._queued_bytes()) else b""
-        events, at, end = list[_Event](), 0, len(raw)
-        while at < end:
-            number, mask, cookie, length = _HEAD.unpack_from(raw, at)
-            at += _HEAD.size + length
-            events.append((mask, number, cookie, raw[at - length : at].rstrip(b"\0")))
-        return events
+        return list(parse_events(raw))
 
-    def _take(self, event: _Event, own: Names) -> None:
+    def _take(self, event: Event, own: Names) -> None:
         mask, number, cookie, child = event
         if (directory := self._paths.get(number)) is None:
             return

@@ -1,6 +1,8 @@
 """The loop that takes old files away: what each implementation does, and that both do the same."""
 
 import os
+import subprocess
+import sys
 import tempfile
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -10,8 +12,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from l2sync.native import twin
-from l2sync.native.take_twin import MOVED, NO_AREAS, TAKEN, UNTOUCHED
+from l2sync.native.take_twin import MOVED, NO_AREAS, SUSPECT, TAKEN, UNTOUCHED
 from l2sync.store.fs.stat import signature
+from l2sync.store.fs.write_watch import FILES
 
 from .test_files import BAD_NAMES, opened
 
@@ -33,6 +36,12 @@ class Site:
             (self.root / "area" / name).write_text("new")
         child = name.encode()
         return child, signature((self.root / "tree" / name).stat()), child, exchange, b"id", child
+
+    def take(self, native, areas, files, inotify=None):
+        try:
+            return native.take_files(self.tree, self.area, areas, files, inotify or FILES.fileno())
+        finally:
+            FILES.collect()
 
     def contents(self):
         return {str(one.relative_to(self.root)): one.read_text() for one in self.root.rglob("*") if one.is_file()}
@@ -73,7 +82,7 @@ STOPS = {
 def test_a_file_is_kept_or_removed(native, exchange, keeps):
     with new_site() as site:
         file, blocks = site.add("f", exchange), (site.root / "tree/f").stat().st_blocks
-        results = native.take_files(site.tree, site.area, site.areas if keeps else NO_AREAS, [file])
+        results = site.take(native, site.areas if keeps else NO_AREAS, [file])
         assert results == [(TAKEN, blocks, b"")]
         wanted = {"records/source": "record"} | ({"tree/f": "new"} if exchange else {})
         assert site.contents() == wanted | ({"versions/f/id": "old", "records/f": "record"} if keeps else {})
@@ -85,14 +94,50 @@ def test_an_unusual_file_is_untouched_and_the_next_one_is_taken(native, refusal)
         files = [site.add("f", True), site.add("g", False)]
         REFUSALS[refusal](site, site.root / "tree/f")
         before = site.contents()
-        assert [one[0] for one in native.take_files(site.tree, site.area, NO_AREAS, files)] == [UNTOUCHED, TAKEN]
+        assert [one[0] for one in site.take(native, NO_AREAS, files)] == [UNTOUCHED, TAKEN]
         assert site.contents() | {"tree/g": "old"} == before
 
 
 def test_a_file_with_too_many_blocks_is_untouched(native):
     with new_site() as site:
         areas = (*site.areas[:3], -1)
-        assert native.take_files(site.tree, site.area, areas, [site.add("f", False)]) == [(UNTOUCHED, -1, b"")]
+        assert site.take(native, areas, [site.add("f", False)]) == [(UNTOUCHED, -1, b"")]
+
+
+def test_a_file_without_a_watch_is_untouched(native):
+    with new_site() as site:
+        assert site.take(native, NO_AREAS, [site.add("f", False)], inotify=-1) == [(UNTOUCHED, -1, b"")]
+
+
+UNSEEN_WRITE = """
+#define _GNU_SOURCE
+#include <fcntl.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+int renameat2(int from, const char *old, int to, const char *new, unsigned flags) {
+    struct stat before;
+    int fd = openat(from, old, O_WRONLY);
+    if (fstat(fd, &before) || write(fd, "NEW", 3) != 3) return -1;
+    futimens(fd, (struct timespec[]){before.st_atim, before.st_mtim});
+    close(fd);
+    return syscall(SYS_renameat2, from, old, to, new, flags);
+}
+"""
+TAKE_ONE = """
+from l2sync.native import _compiled
+from tests.unit.native.test_take_files import NO_AREAS, new_site
+with new_site() as site:
+    print(site.take(_compiled, NO_AREAS, [site.add("f", False)])[0][0], site.contents()["area/f"])
+"""
+
+
+def test_the_compiled_loop_suspects_a_write_that_keeps_size_and_mtime(compiled, tmp_path):
+    library = tmp_path / "write.so"
+    subprocess.run(["cc", "-shared", "-fPIC", "-xc", "-", "-o", library], input=UNSEEN_WRITE, text=True, check=True)
+    environment = os.environ | {"LD_PRELOAD": f"{os.environ.get('LD_PRELOAD', '')} {library}"}
+    found = subprocess.check_output([sys.executable, "-c", TAKE_ONE], env=environment, cwd=Path(__file__).parents[3])
+    assert found == b"%d NEW\n" % SUSPECT
 
 
 @pytest.mark.parametrize("stop", STOPS)
@@ -102,7 +147,7 @@ def test_a_failure_after_the_move_ends_the_loop(native, stop):
         STOPS[stop](site, site.root / "tree/f")
         before = site.contents()
         staged = signature((site.root / "area/f").stat())
-        (state, ours, signed), later = native.take_files(site.tree, site.area, site.areas, files)
+        (state, ours, signed), later = site.take(native, site.areas, files)
         site.stack.callback(os.close, ours)
         assert (state, signed, later) == (MOVED, staged, (UNTOUCHED, -1, b""))
         assert os.path.samestat(os.fstat(ours), (site.root / "tree/f").stat())
@@ -111,7 +156,7 @@ def test_a_failure_after_the_move_ends_the_loop(native, stop):
 
 @settings(max_examples=30, deadline=None)
 @given(st.lists(st.tuples(st.booleans(), st.sampled_from([None, *REFUSALS, *STOPS])), max_size=5), st.booleans())
-def test_both_do_the_same_and_leak_no_descriptor(compiled, cases, keeps):
+def test_both_do_the_same_and_leak_nothing(compiled, cases, keeps):
     found = []
     for native in (compiled, twin):
         with new_site() as site:
@@ -119,12 +164,13 @@ def test_both_do_the_same_and_leak_no_descriptor(compiled, cases, keeps):
             for number, (_, change) in enumerate(cases):
                 if change is not None:
                     (REFUSALS | STOPS)[change](site, site.root / f"tree/f{number}")
-            descriptors = os.listdir("/proc/self/fd")
-            results = native.take_files(site.tree, site.area, site.areas if keeps else NO_AREAS, files)
+            info = Path(f"/proc/self/fdinfo/{FILES.fileno()}")
+            descriptors, watches = os.listdir("/proc/self/fd"), info.read_text()
+            results = site.take(native, site.areas if keeps else NO_AREAS, files)
             for state, number, _ in results:
                 if state == MOVED and number >= 0:
                     os.close(number)
-            assert os.listdir("/proc/self/fd") == descriptors
+            assert (os.listdir("/proc/self/fd"), info.read_text()) == (descriptors, watches)
             found.append(([(one[0], one[1] >= 0, len(one[2])) for one in results], site.contents()))
     assert found[0] == found[1]
 
@@ -136,7 +182,7 @@ def test_a_bad_argument_is_refused_before_anything_is_done(native, name):
         before = site.contents()
         for at in (0, 1, 2, 4, 5):
             with pytest.raises(ValueError):
-                native.take_files(site.tree, site.area, site.areas, [good, (*other[:at], name, *other[at + 1 :])])
+                site.take(native, site.areas, [good, (*other[:at], name, *other[at + 1 :])])
         with pytest.raises(ValueError):
-            native.take_files(site.tree, site.area, (*site.areas[:2], name, 1000), [good])
+            site.take(native, (*site.areas[:2], name, 1000), [good])
         assert site.contents() == before

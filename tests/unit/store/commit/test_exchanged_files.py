@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from l2sync.modtree import TreePath
-from l2sync.store.commit import applier, content_sources
+from l2sync.store.commit import applier
 from tests.unit.store.exchanges import USER, Crash, Pair, after_the_look, amid_the_commit, exchange, looks, twin
 
 pytestmark = pytest.mark.root
@@ -101,7 +101,7 @@ def test_what_is_read_is_what_was_looked_at(theirs: Pair, monkeypatch: pytest.Mo
     key, entries = b.stage(a, a.scan())
     twin(b.root / "D" / "n", "mine!!", a.root / "D" / "n")
     twin(b.root / "D" / "n2", "theirs", a.root / "D" / "n")
-    real = content_sources.read_again
+    real = holdings.read_again
 
     def read_again(child: bytes, *more: object, **options: object) -> object:
         if child != b"n":
@@ -112,7 +112,7 @@ def test_what_is_read_is_what_was_looked_at(theirs: Pair, monkeypatch: pytest.Mo
         finally:
             exchange(b.root / "D" / "n", b.root / "D" / "n2")
 
-    monkeypatch.setattr(content_sources, "read_again", read_again)
+    monkeypatch.setattr(holdings, "read_again", read_again)
     assert TreePath(b"D/n") in b.commit(key, entries).changed
     assert (b.root / "D" / "n").read_text() == "mine!!"
 

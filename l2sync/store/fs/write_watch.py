@@ -1,0 +1,143 @@
+"""Short-lived inotify watches, which show the changes that a ctime can't show (decision 125).
+
+A rename, a link or a chmod by the agent sets a file's ctime. So the status no longer shows that a user has just
+overwritten the file at its size and restored its mtime, or has set an extended attribute. A watch does, and blocks
+nobody.
+"""
+
+from __future__ import annotations
+
+import os
+import struct
+import threading
+from collections.abc import Iterator
+from functools import cache
+
+from inotify_simple import flags
+
+from .lease_probe import read_or_empty
+from .libc import libc
+
+Event = tuple[int, int, int, bytes]
+"""Mask, watch descriptor, cookie and name."""
+
+_HEAD = struct.Struct("iIII")
+_WRITES = flags.MODIFY | flags.CLOSE_WRITE
+_ISDIR = int(flags.ISDIR)
+_OVERFLOW = -1
+"""The watch descriptor of the event that reports lost events."""
+_READ_SIZE = 1 << 16
+_MAX_READS = 64
+"""Reads in one `WatchGroup.collect`. A writer that outruns them can't hold up the agent."""
+_MAX_EVENT = _HEAD.size + 256
+_MIN_LIMIT = 8192
+"""The least default of ``fs.inotify.max_user_watches``."""
+
+
+def parse_events(raw: bytes) -> Iterator[Event]:
+    """The events in what was read from an inotify instance. Names stay bytes."""
+    at, end = 0, len(raw)
+    while at < end:
+        number, mask, cookie, length = _HEAD.unpack_from(raw, at)
+        at += _HEAD.size + length
+        yield mask, number, cookie, raw[at - length : at].rstrip(b"\0")
+
+
+class Watch:
+    """What is known of one inode, as of the last `WatchGroup.collect`.
+
+    ``number``: its watch descriptor; negative if it could not be watched.
+    """
+
+    __slots__ = ("is_broken", "names", "number", "users")
+
+    def __init__(self, number: int = -1) -> None:
+        self.number, self.users = number, 0
+        self.is_broken = number < 0
+        """Whether the file was written, or events may be missing."""
+        self.names: set[bytes] = set()
+        """Of a directory: the files in it that had an event."""
+
+
+class WatchGroup:
+    """One inotify instance for all trees and threads of the process, since a user may have only 128 by default."""
+
+    def __init__(self, mask: int) -> None:
+        self._mask, self._fd = mask, -1
+        self._lock, self._watches = threading.Lock(), dict[int, Watch]()
+        os.register_at_fork(after_in_child=self._leave_to_parent)
+
+    def _leave_to_parent(self) -> None:
+        if self._fd >= 0:
+            os.close(self._fd)
+        self._fd, self._lock, self._watches = -1, threading.Lock(), {}
+
+    def fileno(self) -> int:
+        """The instance; -1 while the kernel grants none. Events of watches that others add to it are dropped."""
+        with self._lock:
+            if self._fd < 0:
+                self._fd = libc.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC)
+            return self._fd
+
+    @property
+    def is_crowded(self) -> bool:
+        """Whether it has a quarter of the user's watches. The watchers of the trees need the others."""
+        return len(self._watches) >= _watch_limit() // 4
+
+    def add(self, fd: int) -> Watch:
+        """Watch an open inode until `remove`; O_PATH will do. All users of an inode share its watch. Raises nothing."""
+        instance = self.fileno()
+        with self._lock:
+            if (number := libc.inotify_add_watch(instance, b"/proc/self/fd/%d" % fd, self._mask)) < 0:
+                return Watch()
+            watch = self._watches.setdefault(number, Watch(number))
+            watch.users += 1
+            return watch
+
+    def remove(self, *watches: Watch) -> None:
+        """Undo one `add` of each."""
+        with self._lock:
+            for watch in watches:
+                watch.users -= 1
+                if not watch.users and self._watches.pop(watch.number, None) is not None:
+                    libc.inotify_rm_watch(self._fd, watch.number)
+        self.collect()  # each removal is an event, and the queue is bounded
+
+    def collect(self) -> None:
+        """Bring all watches up to date. Raises nothing."""
+        with self._lock:
+            if self._fd >= 0 and not self._read_all():
+                for watch in self._watches.values():
+                    watch.is_broken = True
+
+    def _read_all(self) -> bool:
+        """Returns False if events are lost, or still queued."""
+        is_complete = True
+        for _ in range(_MAX_READS):
+            try:
+                raw = os.read(self._fd, _READ_SIZE)
+            except OSError as error:
+                return is_complete and isinstance(error, BlockingIOError)
+            for mask, number, _, child in parse_events(raw):
+                is_complete &= number != _OVERFLOW
+                if (watch := self._watches.get(number)) is None or mask & _ISDIR:
+                    continue
+                if child:
+                    watch.names.add(child)
+                else:
+                    watch.is_broken = True
+            if len(raw) < _READ_SIZE - _MAX_EVENT:
+                return is_complete
+        return False
+
+
+@cache
+def _watch_limit() -> int:
+    limit = read_or_empty("/proc/sys/fs/inotify/max_user_watches").strip()
+    return int(limit) if limit.isdigit() else _MIN_LIMIT
+
+
+FILES = WatchGroup(_WRITES)
+"""Writes to a file, by any of its names. Not its attributes: the agent's own links would count."""
+DIRECTORIES = WatchGroup(_WRITES | flags.ATTRIB | flags.EXCL_UNLINK)
+"""Writes to the files in a directory, and changes of their attributes. A flood of these spares `FILES`."""
