@@ -103,6 +103,8 @@ class MaskedWrites:
             return True
         if (watch := self._watch_of(status)) is None or watch.is_broken:
             return False
+        if self._is_coarse and status.st_nlink == 1:  # its last name may go next, and only its ctime is checked then
+            wait_for_next_tick(status.st_ctime_ns)
         is_open = has_writer(name(entry.path), self._directories.holder(entry.path))  # first: a close is an event
         FILES.collect()
         return not (is_open or watch.is_broken)

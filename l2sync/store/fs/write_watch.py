@@ -12,6 +12,7 @@ import struct
 import threading
 from collections.abc import Iterator
 from functools import cache
+from itertools import chain
 
 from inotify_simple import flags
 
@@ -49,10 +50,10 @@ class Watch:
     ``number``: its watch descriptor; negative if it could not be watched.
     """
 
-    __slots__ = ("is_broken", "names", "number", "users")
+    __slots__ = ("is_broken", "names", "number")
 
     def __init__(self, number: int = -1) -> None:
-        self.number, self.users = number, 0
+        self.number = number
         self.is_broken = number < 0
         """Whether the file was written, or events may be missing."""
         self.names: set[bytes] = set()
@@ -64,7 +65,7 @@ class WatchGroup:
 
     def __init__(self, mask: int) -> None:
         self._mask, self._fd = mask, -1
-        self._lock, self._watches = threading.Lock(), dict[int, Watch]()
+        self._lock, self._watches = threading.Lock(), dict[int, list[Watch]]()
         os.register_at_fork(after_in_child=self._leave_to_parent)
 
     def _leave_to_parent(self) -> None:
@@ -85,30 +86,36 @@ class WatchGroup:
         return len(self._watches) >= _watch_limit() // 4
 
     def add(self, fd: int) -> Watch:
-        """Watch an open inode until `remove`; O_PATH will do. All users of an inode share its watch. Raises nothing."""
+        """Watch an open inode until `remove`; O_PATH will do. Raises nothing."""
         instance = self.fileno()
         with self._lock:
             if (number := libc.inotify_add_watch(instance, b"/proc/self/fd/%d" % fd, self._mask)) < 0:
                 return Watch()
-            watch = self._watches.setdefault(number, Watch(number))
-            watch.users += 1
+            if number in self._watches:  # the kernel has one for each inode, and its events so far are not this one's
+                self._collect()
+            self._watches.setdefault(number, []).append(watch := Watch(number))
             return watch
 
     def remove(self, *watches: Watch) -> None:
-        """Undo one `add` of each."""
+        """End watches."""
         with self._lock:
             for watch in watches:
-                watch.users -= 1
-                if not watch.users and self._watches.pop(watch.number, None) is not None:
-                    libc.inotify_rm_watch(self._fd, watch.number)
-        self.collect()  # each removal is an event, and the queue is bounded
+                if watch in (others := self._watches.get(watch.number, [])):
+                    others.remove(watch)
+                    if not others:
+                        del self._watches[watch.number]
+                        libc.inotify_rm_watch(self._fd, watch.number)
+            self._collect()  # each removal is an event, and the queue is bounded
 
     def collect(self) -> None:
         """Bring all watches up to date. Raises nothing."""
         with self._lock:
-            if self._fd >= 0 and not self._read_all():
-                for watch in self._watches.values():
-                    watch.is_broken = True
+            self._collect()
+
+    def _collect(self) -> None:
+        if self._fd >= 0 and not self._read_all():
+            for watch in chain.from_iterable(self._watches.values()):
+                watch.is_broken = True
 
     def _read_all(self) -> bool:
         """Returns False if events are lost, or still queued."""
@@ -120,12 +127,11 @@ class WatchGroup:
                 return is_complete and isinstance(error, BlockingIOError)
             for mask, number, _, child in parse_events(raw):
                 is_complete &= number != _OVERFLOW
-                if (watch := self._watches.get(number)) is None or mask & _ISDIR:
-                    continue
-                if child:
-                    watch.names.add(child)
-                else:
-                    watch.is_broken = True
+                for watch in () if mask & _ISDIR else self._watches.get(number, ()):
+                    if child:
+                        watch.names.add(child)
+                    else:
+                        watch.is_broken = True
             if len(raw) < _READ_SIZE - _MAX_EVENT:
                 return is_complete
         return False

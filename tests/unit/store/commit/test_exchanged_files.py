@@ -12,6 +12,7 @@ import pytest
 
 from l2sync.modtree import TreePath
 from l2sync.store.commit import applier
+from l2sync.store.fs import holdings
 from tests.unit.store.exchanges import USER, Crash, Pair, after_the_look, amid_the_commit, exchange, looks, twin
 
 pytestmark = pytest.mark.root
