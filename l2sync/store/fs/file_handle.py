@@ -17,7 +17,7 @@ from typing import TypeVar
 
 import msgspec
 
-from l2sync.modtree import Entry, Kind
+from l2sync.modtree import Entry, Kind, name
 from l2sync.modtree.acl import ACCESS_ACL, keeping_denials
 from l2sync.store.owners.owner_map import NO_OWNER
 from l2sync.store.private_area import is_exposed
@@ -96,9 +96,13 @@ class FileHandle:
     def give(self, entry: Entry, xattrs: Xattrs) -> None:
         """Set the entry's attributes.
 
-        If that fails, the old ones are restored. Raises OSError, ValueError, OverflowError.
+        If that fails, the old ones are restored. Raises OSError, ValueError, OverflowError; Swapped if the file has
+        changed since it was opened.
         """
-        _give(entry, self.path, self.status, xattrs)
+        there = xattrs.read(self.path)
+        if not same_thing(os.fstat(self.fd), self.status):  # an attribute that a user has just set would be removed
+            raise Swapped(os.fsdecode(name(entry.path)))
+        _give(entry, self.path, self.status, there, xattrs)
 
     def set_attribute(self, attribute: bytes, value: bytes) -> None:
         """Set one extended attribute. Raises OSError."""
@@ -127,7 +131,7 @@ def make(entry: Entry, child: bytes, area: int, xattrs: Xattrs) -> os.stat_resul
         os.mkdir(child, 0o700, dir_fd=area)
         with opened(open_beneath(area, child, DIRECTORY)) as fd:  # calls on it take half as long as by /proc
             status = os.fstat(fd)
-            _give(entry, fd, status, xattrs)
+            _give(entry, fd, status, xattrs.read(fd), xattrs)
             return status
     if entry.kind is Kind.LINK:
         os.symlink(entry.target, child, dir_fd=area)
@@ -140,7 +144,7 @@ def make(entry: Entry, child: bytes, area: int, xattrs: Xattrs) -> os.stat_resul
 
 def give_open(entry: Entry, fd: int, xattrs: Xattrs) -> None:
     """As `FileHandle.give`, for an open file or directory. Raises OSError, ValueError, OverflowError."""
-    _give(entry, fd, os.fstat(fd), xattrs)
+    _give(entry, fd, os.fstat(fd), xattrs.read(fd), xattrs)
 
 
 def give_like(source: FileHandle, file: int | bytes, lossy: bool) -> None:
@@ -191,8 +195,8 @@ def set_time(fd: int, mtime_ns: int) -> None:
     os.utime(fd, ns=(mtime_ns, mtime_ns))
 
 
-def _give(entry: Entry, file: int | bytes, status: os.stat_result, xattrs: Xattrs) -> None:
-    entry, there = xattrs.shown(entry), xattrs.read(file)
+def _give(entry: Entry, file: int | bytes, status: os.stat_result, there: Attributes, xattrs: Xattrs) -> None:
+    entry = xattrs.shown(entry)
     try:
         _set(entry, file, status, there, xattrs)
     except (OSError, ValueError, OverflowError):

@@ -16,7 +16,7 @@ import os
 import re
 import stat
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from functools import lru_cache, partial
@@ -51,7 +51,6 @@ from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.index.index import Index, Row
 from l2sync.store.private_area import RECORD_AREA
 from l2sync.store.private_area import STAGING_AREA as STAGING
-from l2sync.store.staging.swap import STRAY
 
 from .ancestor_records import RecordBuilder, RecordWriter, record_name, record_sizes, remove_records
 from .evictions import Evictions
@@ -168,23 +167,20 @@ class Versions:
                 if not self.brief:
                     self.evictions.note(kept, is_last=not earlier)
 
-    def salvage(self, beneath: Beneath, index: Index) -> None:
+    def salvage(self, beneath: Beneath, index: Index, replaced: Mapping[bytes, TreePath]) -> None:
         """After a crash: keep the replaced files that are still in the staging area. Never raises OSError.
 
-        They are known by their signatures, which the index still has for their paths. Strays stay.
+        ``replaced``: their former paths, by their signatures without the ctime.
         """
         with contextlib.suppress(OSError), self.keeping(beneath) as keeping:
-            aside = lying_aside(beneath) if keeping is not None else []
+            aside = lying_aside(beneath) if keeping is not None and replaced else []
             if keeping is None or not aside:
                 return
-            lost = {without_ctime(sig) for *_, sig in aside}
-            seen = ((without_ctime(sig), path) for path, sig in index.seen())
-            before = {sig: path for sig, path in seen if sig in lost}
             authors = {entry.path: entry.host for entry in index.journal.entries()}
             for system, batch, child, sig in aside:
-                if (path := before.get(without_ctime(sig))) is not None:
+                if (path := replaced.get(without_ctime(sig))) is not None:
                     with opened(system.open(STAGING + b"/" + batch, DIRECTORY)) as area:
-                        if not (holds_stray(area) or child.startswith(STRAY)):
+                        if not holds_stray(area):
                             keeping.move(child, area, path, authors.get(path, ""))
             keeping.sync()
 

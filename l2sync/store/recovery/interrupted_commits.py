@@ -10,7 +10,7 @@ from l2sync.store.history.versions import Versions
 from l2sync.store.index.index import Index
 
 from .adopt import adopt, give_back
-from .strays import mark_written, rescue
+from .strays import check_replaced, rescue
 from .transits import clear_transits
 
 
@@ -45,9 +45,9 @@ class InterruptedCommits:
 
         ``busy``: the labels of the batches that are being staged now.
         """
-        mark_written(self._index, beneath, busy)
-        self._versions.salvage(beneath, self._index)
-        return rescue(self._index, beneath, busy)
+        replaced = check_replaced(self._index, beneath, busy)
+        self._versions.salvage(beneath, self._index, replaced)
+        return rescue(self._index, beneath, replaced, busy)
 
     def adopt(self, beneath: Beneath) -> None:
         """Adopt what interrupted commits have put in place, because a scan would take it for a user's changes (decision

@@ -13,7 +13,7 @@ import stat
 from collections import Counter
 from collections.abc import Collection, Mapping
 
-from l2sync.modtree import Entry, name
+from l2sync.modtree import Entry, TreePath, name
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.holdings import holds
 from l2sync.store.fs.in_use import has_writer
@@ -30,15 +30,17 @@ from l2sync.store.staging.staging import staged_name
 from l2sync.store.staging.swap import STRAY, name_stray
 
 
-def mark_written(index: Index, beneath: Beneath, busy: Collection[str] = ()) -> None:
-    """Make a stray of each replaced file in a staging area that a user has written, or may yet. Never raises OSError.
+def check_replaced(index: Index, beneath: Beneath, busy: Collection[str]) -> dict[bytes, TreePath]:
+    """Find the replaced files in the staging areas with which nothing is lost, and make strays of the others.
 
-    Its move has set its ctime, and its watch has ended with the agent. So only its content shows a write that keeps
-    size and mtime. All later steps of a recovery go by the signature. ``busy``: see `rescue`.
+    A move has set a file's ctime, and its watch has ended with the agent. So only its content shows a write that keeps
+    size and mtime. Returns their former paths, by `without_ctime`. Never raises OSError. ``busy``: see `rescue`.
+    Call this before the index learns what the killed commit had put in place.
     """
     aside = [one for one in lying_aside(beneath) if os.fsdecode(one[1]) not in busy]
     if not (names := Counter(without_ctime(sig) for *_, sig in aside)):
-        return
+        return {}
+    passed = dict[bytes, TreePath]()
     paths = {without_ctime(sig): path for path, sig in index.seen() if without_ctime(sig) in names}
     for system, batch, child, sig in aside:
         path, count = paths.get(without_ctime(sig)), names[without_ctime(sig)]
@@ -50,6 +52,9 @@ def mark_written(index: Index, beneath: Beneath, busy: Collection[str] = ()) -> 
                     name_stray(child, area, child if path is None else name(path))
                 except OSError:  # no space for the name
                     mark_stray(area)
+            elif path is not None:
+                passed[without_ctime(sig)] = path
+    return passed
 
 
 def _can_go(child: bytes, area: int, names: int, known: Entry | None, system: System) -> bool:
@@ -63,18 +68,17 @@ def _can_go(child: bytes, area: int, names: int, known: Entry | None, system: Sy
         return False
 
 
-def rescue(index: Index, beneath: Beneath, busy: Collection[str] = ()) -> set[str]:
+def rescue(index: Index, beneath: Beneath, replaced: Collection[bytes], busy: Collection[str]) -> set[str]:
     """Move what isn't the agent's from the staging areas to `.l2sync/aside`. Never raises OSError.
 
     Returns the labels of the batches in which something may be left: the disk was full, say. They must not be removed,
-    so that the next start can try again. ``busy``: the labels of the batches that are being staged now. Call this
-    before the index learns what the killed commit had put in place: it still knows the files that were replaced.
+    so that the next start can try again. ``replaced``: the result of `check_replaced`. ``busy``: the labels of the
+    batches that are being staged now.
     """
     found = [(system, label) for system in beneath.systems for label in _batches(system) if label not in busy]
     if not found:
         return set()
-    kept, known = index.journal.kept(), {without_ctime(sig) for _, sig in index.seen()}
-    left = set[str]()
+    kept, left = index.journal.kept(), set[str]()
     for system, label in found:
         entries = [*index.journal.entries([label]), *kept.get(label, ())]
         names, times = {staged_name(entry.path): entry.path for entry in entries}, dict[int, set[int]]()
@@ -83,14 +87,16 @@ def rescue(index: Index, beneath: Beneath, busy: Collection[str] = ()) -> set[st
         try:
             with opened(system.open(STAGING_AREA + b"/" + label.encode(), DIRECTORY)) as area:
                 for child in map(os.fsencode, os.listdir(area)):
-                    if not _is_ours(child, area, times, known, system):
+                    if not _is_ours(child, area, times, replaced, system):
                         bring_aside(system, area, child, name(names[child]) if child in names else child)
         except OSError:
             left.add(label)
     return left
 
 
-def _is_ours(child: bytes, area: int, times: Mapping[int, set[int]], known: Collection[bytes], system: System) -> bool:
+def _is_ours(
+    child: bytes, area: int, times: Mapping[int, set[int]], replaced: Collection[bytes], system: System
+) -> bool:
     """Whether the agent has staged this, or a commit was meant to replace it. Raises OSError.
 
     ``times``: the mtimes of the batch's entries, by size.
@@ -103,8 +109,8 @@ def _is_ours(child: bytes, area: int, times: Mapping[int, set[int]], known: Coll
             return not os.listdir(fd)  # those that are staged are empty
     if not stat.S_ISREG(status.st_mode) or status.st_nlink > 1:
         return True
-    if without_ctime(signature(status)) in known:
-        return True  # it has passed `mark_written`
+    if without_ctime(signature(status)) in replaced:
+        return True
     if exchanging := was_exchanging(area):  # it may have been in the tree
         if has_writer(child, area):
             return False

@@ -92,7 +92,10 @@ class _Old(NamedTuple):
 
 @contextlib.contextmanager
 def _guarding(child: bytes, directory: int, expected: os.stat_result) -> Iterator[_Old]:
-    """A block that takes the name from a file that was checked as ``expected``. Raises Raced, InUse, OSError."""
+    """A block that takes the name from a file that was checked as ``expected``. Raises Raced, InUse, OSError.
+
+    One block must cover all attempts, since one that fails may have set the ctime.
+    """
     if not stat.S_ISREG(expected.st_mode):
         yield _Old(expected, None)
         return
@@ -153,11 +156,12 @@ def _move(
     freeing: DeferredFree | None,
     may_be_open: bool,
 ) -> os.stat_result | None:
-    if _replace(old, area, child, directory, expected, keep, freeing):
-        return None
-    with FileHandle(old, area) as source, Transit(directory) as transit:
-        hidden, copy = transit.receive(source)
-        status = _put_from(transit, hidden, child, directory, expected, keep, freeing)
+    with contextlib.nullcontext() if expected is None else _guarding(child, directory, expected) as standing:
+        if _replace(old, area, child, directory, standing, keep, freeing):
+            return None
+        with FileHandle(old, area) as source, Transit(directory) as transit:
+            hidden, copy = transit.receive(source)
+            status = _put_from(transit, hidden, child, directory, standing, keep, freeing)
     with contextlib.suppress(OSError):  # it goes with the staging area, or stays a conflict copy
         if may_be_open:
             check_all_unused(old, area)
@@ -172,14 +176,15 @@ def put_link(
 
     It becomes a copy if the file is in another rename domain than ``directory``.
     """
-    with Transit(directory) as transit:
+    guarding = contextlib.nullcontext() if expected is None else _guarding(child, directory, expected)
+    with guarding as old, Transit(directory) as transit:
         try:
             source.link(hidden := transit.hidden_name(), transit.fd)
         except CrossDevice:
             hidden, _ = transit.receive(source)
             if selinux.policy is not None:
                 selinux.label_staged(hidden, transit.fd, child, directory)
-        return _put_from(transit, hidden, child, directory, expected, keep, None)
+        return _put_from(transit, hidden, child, directory, old, keep, None)
 
 
 def _put_from(
@@ -187,19 +192,19 @@ def _put_from(
     hidden: bytes,
     child: bytes,
     directory: int,
-    expected: os.stat_result | None,
+    old: _Old | None,
     keep: Keep | None,
     freeing: DeferredFree | None,
 ) -> os.stat_result:
-    staged, status = transit.expose(hidden, exchange=expected is not None)
-    if _replace(staged, transit.fd, child, directory, expected, keep, freeing):
+    staged, status = transit.expose(hidden, exchange=old is not None)
+    if old is not None:  # the copy may have taken long
+        check_unused(child, directory, old.status)
+    if _replace(staged, transit.fd, child, directory, old, keep, freeing):
         return status
     # The old file belongs to another project than its own directory, so it can't be exchanged even from here.
-    if expected is not None:
-        with _guarding(child, directory, expected) as old:
-            if _put_over(staged, transit.fd, child, directory, old, keep):
-                return status
-    raise CrossDevice(os.fsdecode(child))
+    if old is None or not _put_over(staged, transit.fd, child, directory, old, keep):
+        raise CrossDevice(os.fsdecode(child))
+    return status
 
 
 def _replace(
@@ -207,12 +212,12 @@ def _replace(
     area: int,
     child: bytes,
     directory: int,
-    expected: os.stat_result | None,
+    old: _Old | None,
     keep: Keep | None,
     freeing: DeferredFree | None,
 ) -> bool:
     """As `move`, by renames only. Returns False at EXDEV."""
-    if expected is None:
+    if old is None:
         try:
             rename_beneath(staged, area, child, directory, RENAME_NOREPLACE)
         except FileExistsError as error:
@@ -220,7 +225,7 @@ def _replace(
         except CrossDevice:
             return False
         return True
-    with _guarding(child, directory, expected) as old, FileHandle(staged, area) as ours, FileGuard(ours) as guard:
+    with FileHandle(staged, area) as ours, FileGuard(ours) as guard:
         try:
             rename_beneath(staged, area, child, directory, RENAME_EXCHANGE)
         except FileNotFoundError as error:
@@ -233,7 +238,7 @@ def _replace(
             return _put_over(staged, area, child, directory, old, keep)
         try:
             _check_moved(staged, area, old)
-            dispose(staged, area, expected, keep, freeing)
+            dispose(staged, area, old.status, keep, freeing)
         except (OSError, Raced):
             exchanged = Exchanged(ours.fd, ours.status.st_nlink, signature(ours.status), guard.is_intact)
             _give_back(staged, area, child, directory, exchanged)

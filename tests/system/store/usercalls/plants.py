@@ -7,10 +7,10 @@ from collections.abc import Callable
 from typing import Any
 
 from l2sync.modtree import TreePath, name
-from l2sync.store.commit import applier, content_sources, directories, link_plan, touched_directories, unshare
+from l2sync.store.commit import applier, directories, link_plan, touched_directories, unshare
 from l2sync.store.commit.in_place import InPlace
 from l2sync.store.commit.job import Job
-from l2sync.store.fs import file_handle, openat
+from l2sync.store.fs import file_guard, file_handle, holdings, openat
 from l2sync.store.fs.file_handle import FileHandle
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.history import restore
@@ -31,7 +31,7 @@ def attributes_by_name() -> None:
 
 def inode_not_compared() -> None:
     """What is opened is not compared with what was judged."""
-    for module in (file_handle, unshare, swap, content_sources):
+    for module in (file_handle, file_guard, holdings, unshare, swap):
         _set(module, "same_thing", lambda found, judged: True)
 
 

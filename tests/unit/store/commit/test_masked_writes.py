@@ -9,7 +9,7 @@ import pytest
 from l2sync.store.commit import applier, masked_writes
 from l2sync.store.fs import copy, file_handle, write_watch
 from l2sync.store.fs.descriptor import opened
-from l2sync.store.fs.openat import DIRECTORY, RENAME_EXCHANGE, Swapped
+from l2sync.store.fs.openat import DIRECTORY, RENAME_EXCHANGE, CrossDevice, Swapped
 from l2sync.store.fs.stat import is_racy
 from l2sync.store.fs.tree_root import System
 from l2sync.store.staging import swap
@@ -130,6 +130,21 @@ def test_where_files_cannot_be_exchanged(pair, monkeypatch):
     assert (b.root / "d/f3").read_text() == "NEW f3"
 
 
+def test_an_attempt_that_fails_with_exdev_is_not_taken_for_a_user(replica, monkeypatch):
+    (a, b), rename = synced(replica, keep_versions_ns=DAY), swap.rename_beneath
+    edit_one(a)
+
+    def limited(source, area, target, directory, flags):
+        if flags == RENAME_EXCHANGE:
+            raise OSError(errno.EINVAL, os.strerror(errno.EINVAL))
+        if target == b"f3" and "/staging/" in os.readlink(f"/proc/self/fd/{area}"):
+            raise CrossDevice("f3")
+        rename(source, area, target, directory, flags)
+
+    monkeypatch.setattr(swap, "rename_beneath", limited)
+    assert (b.mirror(a).changed, differences(a, b)) == ([], [])
+
+
 @pytest.mark.parametrize("together", [False, True])
 def test_in_the_new_file_of_an_exchange_that_is_undone(replica, monkeypatch, together):
     a, b = synced(replica)
@@ -241,13 +256,25 @@ def test_an_attribute_of_a_new_directory(pair, monkeypatch):
 
 
 def test_an_ordinary_write_just_before_the_mtime_is_set(pair, monkeypatch):
-    a, b = pair
-    chmod(a)
-    once_after(
-        monkeypatch, masked_writes.MaskedWrites, "change_in_place", lambda: (b.root / "d/f3").write_text("NEW f3")
-    )
+    (a, b), utime = pair, os.utime
+    file = b.root / chmod(a)
+
+    def write_first(target, **times):
+        if os.path.samestat(os.stat(target), file.stat()):
+            file.write_text("NEW f3")
+        utime(target, **times)
+
+    monkeypatch.setattr(os, "utime", write_first)
     b.mirror(a)
     assert reported(b) == {VICTIM}
+
+
+def test_an_attribute_that_is_set_just_before_a_change_in_place(pair, monkeypatch):
+    a, b = pair
+    file = b.root / chmod(a)
+    once_after(monkeypatch, masked_writes.MaskedWrites, "change_in_place", lambda: label(file))
+    assert b.mirror(a).changed == [VICTIM]
+    assert shows("setxattr", file)
 
 
 def test_in_a_file_that_is_being_renamed(pair, monkeypatch):
