@@ -297,6 +297,7 @@ class Applier:
     def _check_directory(self, job: Job) -> None:
         if self._may_proceed(job) and job.status is not None and kind_of(job.status) is Kind.DIR:
             self._directories.hold(job.path, job.status)
+            self._commit_directories.note_attributes(job)
 
     def _verdict(self, job: Job) -> Precondition:
         """Check a job's precondition. If its path was changed, the job is ended here. Raises OSError."""

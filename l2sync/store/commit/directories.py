@@ -24,7 +24,7 @@ from l2sync.store.fs.openat import DIRECTORY, rewound, stat_beneath
 from l2sync.store.fs.stat import kind_of, owner_of, signature, signed_ctime, signed_inode, signed_owner, without_ctime
 from l2sync.store.fs.statx import birth_time
 from l2sync.store.fs.tree_root import Beneath
-from l2sync.store.fs.xattrs import access_list
+from l2sync.store.fs.xattrs import access_list, beyond_mode
 from l2sync.store.history.exposure import grants_more, lets_more_through, opened_level
 from l2sync.store.ignore.matcher import IgnoreMatcher
 from l2sync.store.index.index import Index
@@ -91,6 +91,28 @@ class CommitDirectories:
         made = make(job.entry, job.staged, area, self._beneath.system(job.path).xattrs)
         self._directories.hold(job.path, put(job.staged, area, name(job.path), directory, job.status, keep) or made)
         job.made = True
+
+    def note_attributes(self, job: Job) -> None:
+        """Read the extended attributes of a checked directory, so that `finish` undoes no later change. Raises Raced.
+
+        Not if it gets another owner: what the old one sets, such as a default access list, must not outlast that.
+        """
+        if job.status is None or job.entry.kind is not Kind.DIR or job.status.st_uid != job.entry.uid:
+            return
+        xattrs, directory = self._beneath.system(job.path).xattrs, self._directories.get(job.path)
+        there = xattrs.read(directory)
+        is_known = any(one is not None and there == xattrs.kept(one.xattrs) for one in (job.before, job.entry))
+        if not is_known and os.fstat(directory).st_ctime_ns != job.status.st_ctime_ns:
+            raise Raced
+        job.attributes = beyond_mode(there)
+
+    def _give(self, job: Job, entry: Entry, directory: int) -> None:
+        xattrs = self._beneath.system(job.path).xattrs
+        if job.attributes is not None and beyond_mode(xattrs.read(directory)) != job.attributes:
+            raise Raced
+        give_open(entry, directory, xattrs)
+        if job.attributes is not None:
+            job.attributes = beyond_mode(xattrs.read(directory))
 
     def narrow(self, job: Job) -> None:
         """Remove the permissions from an existing directory that it won't have, before anything is put into it.
@@ -168,10 +190,10 @@ class CommitDirectories:
             if widens and (above := self._exposed_by(job.path, Access.of(entry))) is not None:
                 if is_suspended:
                     raise Unsynced(f"it is not opened to more users until {display_path(above)} is closed")
-                give_open(self._interim(entry), directory, xattrs)
+                self._give(job, self._interim(entry), directory)
                 job.narrowed, self.suspended[job.path] = os.fstat(directory), before
                 return False
-            give_open(entry, directory, xattrs)
+            self._give(job, entry, directory)
         except (Unsynced, OSError, ValueError, OverflowError):
             with contextlib.suppress(OSError):
                 if not self._would_expose(before):

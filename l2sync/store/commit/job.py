@@ -30,6 +30,8 @@ class Job:
     """Descriptor of the transit directory that holds the staged file; None if the batch's directory does."""
     narrowed: os.stat_result | None = None
     """The directory's status after its permissions were narrowed."""
+    attributes: dict[bytes, object] | None = None
+    """The extended attributes that a directory has unless a user changes them, as by `beyond_mode`; None: any."""
     made: bool = False
     """Whether this commit has made the directory."""
 

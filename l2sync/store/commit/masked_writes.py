@@ -97,14 +97,14 @@ class MaskedWrites:
 
     def is_intact(self, entry: Entry, status: os.stat_result) -> bool:
         """Whether the entry's path holds the entry, judged by a watch in place of its content. Raises OSError."""
+        if self._is_coarse and entry.kind is Kind.FILE and status.st_nlink == 1:
+            wait_for_next_tick(status.st_ctime_ns)  # its last name may go next, and only its ctime is checked then
         if not is_already(entry, status, self._directories, reads=False):
             return False
         if entry.kind is not Kind.FILE:
             return True
         if (watch := self._watch_of(status)) is None or watch.is_broken:
             return False
-        if self._is_coarse and status.st_nlink == 1:  # its last name may go next, and only its ctime is checked then
-            wait_for_next_tick(status.st_ctime_ns)
         is_open = has_writer(name(entry.path), self._directories.holder(entry.path))  # first: a close is an event
         FILES.collect()
         return not (is_open or watch.is_broken)

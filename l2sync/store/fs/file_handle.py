@@ -96,7 +96,7 @@ class FileHandle:
     def give(self, entry: Entry, xattrs: Xattrs) -> None:
         """Set the entry's attributes.
 
-        If that fails, the old ones are restored. Raises OSError, ValueError, OverflowError; Swapped if the file has
+        If that fails, the old ones are restored. Raises OSError, ValueError, OverflowError; Swapped if its status has
         changed since it was opened.
         """
         there = xattrs.read(self.path)

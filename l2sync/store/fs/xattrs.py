@@ -11,7 +11,7 @@ from typing import TypeAlias, TypeVar
 import msgspec
 
 from l2sync.modtree import CONTENT_NAME, Entry, Observation, excess_of_xattrs
-from l2sync.modtree.acl import ACCESS_ACL, ACLS, DEFAULT_ACL, GROUP_OBJ, acl_entries
+from l2sync.modtree.acl import ACCESS_ACL, ACLS, DEFAULT_ACL, GROUP, GROUP_OBJ, USER, acl_entries
 
 from .libc import suppress_errno
 
@@ -181,6 +181,14 @@ def mode_without_acl(mode: int, acl: bytes) -> int:
     """A mode that gives the owning group no more than the access list does."""
     group = next((bits for tag, bits, _ in acl_entries(acl) if tag == GROUP_OBJ), 7)
     return mode & ~((~group & 7) << 3)
+
+
+def beyond_mode(attributes: Attributes) -> dict[bytes, object]:
+    """The attributes without the entries of an access list that chmod sets."""
+    found = dict[bytes, object](attributes)
+    if acl := dict(attributes).get(ACCESS_ACL):
+        found[ACCESS_ACL] = [one for one in acl_entries(acl) if one[0] in (USER, GROUP_OBJ, GROUP)]
+    return found
 
 
 def access_list(entry: Observation) -> bytes | None:

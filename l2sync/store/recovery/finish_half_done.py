@@ -33,7 +33,7 @@ from l2sync.store.fs.stat import (
     without_ctime,
 )
 from l2sync.store.fs.tree_root import Beneath
-from l2sync.store.fs.xattrs import access_list
+from l2sync.store.fs.xattrs import CAPABILITY, access_list, beyond_mode
 from l2sync.store.history.exposure import grants_more, lets_more_through
 from l2sync.store.index.index import Index, Row
 from l2sync.store.staging.staging import StagedBatch
@@ -227,7 +227,21 @@ class Finishing:
         handed_over = without_mask(unmasked, new[0], access_list(entry) or b"")
         if mode not in (old[0], new[0], less, less & ~stat.S_IRWXG, unmasked, handed_over):
             return False
-        return all(one in both for one, both in zip(owner, zip(old[1:], new[1:], strict=True), strict=True))
+        is_owner = all(one in both for one, both in zip(owner, zip(old[1:], new[1:], strict=True), strict=True))
+        # What a former owner has set, such as a default access list, must not outlast the handover.
+        return is_owner and (entry.uid != before.uid or not self._has_other_attribute(entry, before))
+
+    def _has_other_attribute(self, entry: Entry, before: Entry) -> bool:
+        """Whether a user has set or removed an extended attribute. Raises OSError."""
+        xattrs = self._beneath.system(entry.path).xattrs
+        if entry.kind is Kind.DIR:
+            there = beyond_mode(xattrs.read(self._directories.get(entry.path)))
+        else:
+            with FileHandle(name(entry.path), self._directories.holder(entry.path)) as held:
+                there = beyond_mode(held.attributes(xattrs))
+        old, new = (beyond_mode(xattrs.kept(one.xattrs)) for one in (before, entry))
+        keys = there.keys() | old.keys() - {CAPABILITY}  # chown removes that one
+        return any(there.get(key) not in (old.get(key), new.get(key)) for key in keys)
 
     def _half_file(self, entry: Entry, before: Entry, row: Row, status: os.stat_result) -> bool:
         same_bytes = same_content(entry, before) if entry.kind is Kind.FILE else entry.target == before.target

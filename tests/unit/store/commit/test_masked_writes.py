@@ -255,6 +255,37 @@ def test_an_attribute_of_a_new_directory(pair, monkeypatch):
     assert reported(b) == {b"e"}
 
 
+def chmod_directory(a):
+    (a.root / "d").chmod(0o700)
+    return "d"
+
+
+@pytest.mark.parametrize("change", [create, delete_all, chmod_directory])
+def test_an_attribute_of_a_directory_that_the_commit_changes(replica, monkeypatch, change):
+    a, b = synced(replica)
+    change(a)
+    once_after(monkeypatch, applier.CommitDirectories, "narrow", lambda: label(b.root / "d"))
+    assert b.mirror(a).changed == [b"d"]
+    assert shows("setxattr", b.root / "d")
+    assert reported(b) == {b"d"}
+
+
+@pytest.mark.parametrize("act", ACTS)
+@pytest.mark.parametrize("change", [create, edit_many, chmod, rename, link, chmod_directory])
+def test_before_a_kill(replica, monkeypatch, change, act):
+    a, b = synced(replica)
+    path = change(a)
+    path += "/f3" * (path == "d" and act == "overwrite")
+
+    def work():
+        before_the_sync(monkeypatch, lambda: (ACTS[act](b.root / path), kill()))
+        b.mirror(a)
+
+    until_killed(a, b, work)
+    assert shows(act, b.root / path)
+    assert path.encode() in reported(b)
+
+
 def test_an_ordinary_write_just_before_the_mtime_is_set(pair, monkeypatch):
     (a, b), utime = pair, os.utime
     file = b.root / chmod(a)
@@ -329,6 +360,19 @@ def test_with_a_coarse_clock_the_watch_outlasts_the_tick(replica, monkeypatch):
     once_after(monkeypatch, masked_writes, "wait_for_next_tick", lambda: overwrite(b.root / path))
     b.mirror(a)
     assert path.encode() in reported(b)
+
+
+def test_the_last_hard_link_is_compared_after_that_tick(replica, monkeypatch):
+    a, b = synced(replica)
+    link(a)
+    b.mirror(a)
+    for path in "other", "d/f3":
+        (a.root / path).unlink()
+    monkeypatch.setattr(System, "fine_times", property(lambda _: False))
+    monkeypatch.setattr(swap, "same_thing", os.path.samestat)  # as within one tick
+    once_after(monkeypatch, masked_writes, "wait_for_next_tick", lambda: label(b.root / "d/f3"))
+    assert VICTIM in b.mirror(a).changed
+    assert shows("setxattr", b.root / "d/f3")
 
 
 def test_an_original_that_is_written_after_its_copy_stays(tmp_path):
