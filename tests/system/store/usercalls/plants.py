@@ -145,7 +145,7 @@ SEEDS = {
     "put-into-what-stays-open": 289,
     "any-link-will-do": 4440,
     "listed-unseen": 16,
-    "replaced-unseen": 9,
+    "replaced-unseen": 815,
     "ancestors-forgotten": 55,
     "unrecorded-believed": 104,
 }
