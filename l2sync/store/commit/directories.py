@@ -24,7 +24,7 @@ from l2sync.store.fs.openat import DIRECTORY, rewound, stat_beneath
 from l2sync.store.fs.stat import kind_of, owner_of, signature, signed_ctime, signed_inode, signed_owner, without_ctime
 from l2sync.store.fs.statx import birth_time
 from l2sync.store.fs.tree_root import Beneath
-from l2sync.store.fs.xattrs import access_list, beyond_mode
+from l2sync.store.fs.xattrs import access_list
 from l2sync.store.history.exposure import grants_more, lets_more_through, opened_level
 from l2sync.store.ignore.matcher import IgnoreMatcher
 from l2sync.store.index.index import Index
@@ -104,15 +104,15 @@ class CommitDirectories:
         is_known = any(one is not None and there == xattrs.kept(one.xattrs) for one in (job.before, job.entry))
         if not is_known and os.fstat(directory).st_ctime_ns != job.status.st_ctime_ns:
             raise Raced
-        job.attributes = beyond_mode(there)
+        job.attributes = there
 
     def _give(self, job: Job, entry: Entry, directory: int) -> None:
+        """Set attributes, and keep those that a user has set meanwhile. The next scan reports these."""
         xattrs = self._beneath.system(job.path).xattrs
-        if job.attributes is not None and beyond_mode(xattrs.read(directory)) != job.attributes:
+        wanted = entry if job.attributes is None else xattrs.merged(entry, job.attributes, xattrs.read(directory))
+        if wanted is None:
             raise Raced
-        give_open(entry, directory, xattrs)
-        if job.attributes is not None:
-            job.attributes = beyond_mode(xattrs.read(directory))
+        give_open(wanted, directory, xattrs)
 
     def narrow(self, job: Job) -> None:
         """Remove the permissions from an existing directory that it won't have, before anything is put into it.

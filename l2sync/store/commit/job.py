@@ -6,6 +6,7 @@ import os
 from dataclasses import dataclass, field
 
 from l2sync.modtree import Entry, Kind, TreePath
+from l2sync.store.fs.xattrs import Attributes
 from l2sync.store.index.index import Row
 
 
@@ -30,8 +31,8 @@ class Job:
     """Descriptor of the transit directory that holds the staged file; None if the batch's directory does."""
     narrowed: os.stat_result | None = None
     """The directory's status after its permissions were narrowed."""
-    attributes: dict[bytes, object] | None = None
-    """The extended attributes that a directory has unless a user changes them, as by `beyond_mode`; None: any."""
+    attributes: Attributes | None = None
+    """The extended attributes that a directory had when it was checked; None if no later change is to be kept."""
     made: bool = False
     """Whether this commit has made the directory."""
 

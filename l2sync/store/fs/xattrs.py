@@ -108,6 +108,18 @@ class Xattrs:
         mode = before.mode if same and self.shown(before).mode == seen.mode else seen.mode
         return msgspec.structs.replace(seen, mode=mode, xattrs=tuple(sorted([*seen.xattrs, *stay])))
 
+    def merged(self, entry: T, old: Attributes, there: Attributes) -> T | None:
+        """The entry with a user's changes: each attribute ``there`` that is neither the ``old`` one nor the entry's.
+
+        None if he has changed the access list, and so has chosen the permissions himself.
+        """
+        now, before, after = (_beyond_mode(self.kept(one)) for one in (there, old, entry.xattrs))
+        keys = now.keys() | before.keys() - {CAPABILITY}  # chown removes that one
+        if not (changed := {key for key in keys if now.get(key) not in (before.get(key), after.get(key))}):
+            return entry
+        xattrs = [one for one in entry.xattrs if one[0] not in changed] + [one for one in there if one[0] in changed]
+        return None if ACCESS_ACL in changed else msgspec.structs.replace(entry, xattrs=tuple(sorted(xattrs)))
+
     def shown(self, entry: T) -> T:
         """The entry as this file system shows it. If its access list can't be stored, the group gets no more than the
         list grants it.
@@ -183,7 +195,7 @@ def mode_without_acl(mode: int, acl: bytes) -> int:
     return mode & ~((~group & 7) << 3)
 
 
-def beyond_mode(attributes: Attributes) -> dict[bytes, object]:
+def _beyond_mode(attributes: Attributes) -> dict[bytes, object]:
     """The attributes without the entries of an access list that chmod sets."""
     found = dict[bytes, object](attributes)
     if acl := dict(attributes).get(ACCESS_ACL):

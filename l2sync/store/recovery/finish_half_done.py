@@ -33,7 +33,7 @@ from l2sync.store.fs.stat import (
     without_ctime,
 )
 from l2sync.store.fs.tree_root import Beneath
-from l2sync.store.fs.xattrs import CAPABILITY, access_list, beyond_mode
+from l2sync.store.fs.xattrs import Attributes, Xattrs, access_list
 from l2sync.store.history.exposure import grants_more, lets_more_through
 from l2sync.store.index.index import Index, Row
 from l2sync.store.staging.staging import StagedBatch
@@ -144,7 +144,8 @@ class Finishing:
             if not self._inplace.file(before, entry) or status.st_nlink != self._names(before):
                 return
             with FileHandle(name(entry.path), self._directories.holder(entry.path), status) as held:
-                held.give(entry, self._beneath.system(entry.path).xattrs)
+                xattrs = self._beneath.system(entry.path).xattrs
+                held.give(_merged(entry, before, held.attributes(xattrs), xattrs), xattrs)
 
     def _end_directory(self, entry: Entry, before: Entry | None, status: os.stat_result) -> None:
         """Finish a directory.
@@ -165,7 +166,7 @@ class Finishing:
             if {wanted.uid, status.st_uid} != {before.uid} and not self._inplace.only_roots(entry.path):
                 return  # the old owner may have put the new owner's directory there
             if wanted is entry or (owner_of(status) != self._own(before) and self._may_undo(entry, before)):
-                give_open(wanted, fd, xattrs)
+                give_open(_merged(wanted, before if wanted is entry else entry, xattrs.read(fd), xattrs), fd, xattrs)
 
     def _may_complete(self, entry: Entry, before: Entry) -> bool:
         """Whether a directory's change admits no new user, or has begun to: then the commit's checks had passed.
@@ -227,21 +228,7 @@ class Finishing:
         handed_over = without_mask(unmasked, new[0], access_list(entry) or b"")
         if mode not in (old[0], new[0], less, less & ~stat.S_IRWXG, unmasked, handed_over):
             return False
-        is_owner = all(one in both for one, both in zip(owner, zip(old[1:], new[1:], strict=True), strict=True))
-        # What a former owner has set, such as a default access list, must not outlast the handover.
-        return is_owner and (entry.uid != before.uid or not self._has_other_attribute(entry, before))
-
-    def _has_other_attribute(self, entry: Entry, before: Entry) -> bool:
-        """Whether a user has set or removed an extended attribute. Raises OSError."""
-        xattrs = self._beneath.system(entry.path).xattrs
-        if entry.kind is Kind.DIR:
-            there = beyond_mode(xattrs.read(self._directories.get(entry.path)))
-        else:
-            with FileHandle(name(entry.path), self._directories.holder(entry.path)) as held:
-                there = beyond_mode(held.attributes(xattrs))
-        old, new = (beyond_mode(xattrs.kept(one.xattrs)) for one in (before, entry))
-        keys = there.keys() | old.keys() - {CAPABILITY}  # chown removes that one
-        return any(there.get(key) not in (old.get(key), new.get(key)) for key in keys)
+        return all(one in both for one, both in zip(owner, zip(old[1:], new[1:], strict=True), strict=True))
 
     def _half_file(self, entry: Entry, before: Entry, row: Row, status: os.stat_result) -> bool:
         same_bytes = same_content(entry, before) if entry.kind is Kind.FILE else entry.target == before.target
@@ -254,3 +241,13 @@ class Finishing:
     def _own(self, entry: Entry) -> tuple[int, int, int]:
         """Mode, user and group that the entry shows on this file system."""
         return self._beneath.system(entry.path).xattrs.shown(entry).mode, entry.uid, entry.gid
+
+
+def _merged(wanted: Entry, other: Entry, there: Attributes, xattrs: Xattrs) -> Entry:
+    """One end of a half-done change, with the extended attributes that a user has set since. Raises Raced.
+
+    Not if the owner changes: what the old one sets, such as a default access list, must not outlast that.
+    """
+    if (found := wanted if wanted.uid != other.uid else xattrs.merged(wanted, other.xattrs, there)) is None:
+        raise Raced
+    return found

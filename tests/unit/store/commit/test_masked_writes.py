@@ -256,7 +256,7 @@ def test_an_attribute_of_a_new_directory(pair, monkeypatch):
 
 
 def chmod_directory(a):
-    (a.root / "d").chmod(0o700)
+    (a.root / "d").chmod(0o770)  # it is narrowed to 0o750 first
     return "d"
 
 
@@ -265,9 +265,26 @@ def test_an_attribute_of_a_directory_that_the_commit_changes(replica, monkeypatc
     a, b = synced(replica)
     change(a)
     once_after(monkeypatch, applier.CommitDirectories, "narrow", lambda: label(b.root / "d"))
-    assert b.mirror(a).changed == [b"d"]
+    b.mirror(a)
     assert shows("setxattr", b.root / "d")
+    assert (b.root / "d").stat().st_mode == (a.root / "d").stat().st_mode
     assert reported(b) == {b"d"}
+
+
+@pytest.mark.parametrize("killed", [False, True])
+def test_it_does_not_stop_a_revocation_half_way(replica, monkeypatch, killed):
+    a, b = synced(replica)
+    subprocess.run(["setfacl", "-m", "u:1001:rwx,u:1002:rwx,d:u:1002:rwx", a.root / "d"], check=True)
+    b.mirror(a)
+    subprocess.run(["setfacl", "-x", "u:1002,d:u:1002", a.root / "d"], check=True)
+
+    def work():
+        once_after(monkeypatch, applier.CommitDirectories, "narrow", lambda: (label(b.root / "d"), killed and kill()))
+        b.mirror(a)
+
+    until_killed(a, b, work) if killed else work()
+    here, there = ({key: os.getxattr(one.root / "d", key) for key in os.listxattr(one.root / "d")} for one in (b, a))
+    assert here == there | {"user.label": b"mine"}
 
 
 @pytest.mark.parametrize("act", ACTS)
