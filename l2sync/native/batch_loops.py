@@ -7,6 +7,7 @@ if TYPE_CHECKING:
 else:
     from . import _chosen
 
+add_watches = _chosen.add_watches
 are_missing = _chosen.are_missing
 bucket_digests = _chosen.bucket_digests
 by_directory = _chosen.by_directory
@@ -19,5 +20,6 @@ join_versions = _chosen.join_versions
 make_records = _chosen.make_records
 read_directory = _chosen.read_directory
 read_files = _chosen.read_files
+remove_watches = _chosen.remove_watches
 scan_files = _chosen.scan_files
 take_files = _chosen.take_files

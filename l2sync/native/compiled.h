@@ -44,6 +44,8 @@ PyObject *read_signatures(PyObject *module, PyObject *args);
 PyObject *read_directory(PyObject *module, PyObject *args);
 PyObject *scan_files(PyObject *module, PyObject *args);
 PyObject *read_files(PyObject *module, PyObject *args);
+PyObject *add_watches(PyObject *module, PyObject *args);
+PyObject *remove_watches(PyObject *module, PyObject *args);
 PyObject *are_missing(PyObject *module, PyObject *args);
 PyObject *take_files(PyObject *module, PyObject *args);
 PyObject *hash_each(PyObject *module, PyObject *sequence);

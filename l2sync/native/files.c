@@ -1,5 +1,5 @@
 /* The system calls for many small files in one go. No name may lead out of its open directory.
- * The Python twins in files_twin.py and take_twin.py document each function. */
+ * The Python twins in files_twin.py, watch_twin.py and take_twin.py document each function. */
 #include "compiled.h"
 
 #include <dirent.h>
@@ -371,10 +371,42 @@ PyObject *read_files(PyObject *Py_UNUSED(module), PyObject *args) {
     return for_each(&(struct operation){parse_wanted, read_file, content_of}, &call, wanted);
 }
 
+/* --- add_watches, remove_watches --- */
+
+#define ANY_CHANGE (IN_MODIFY | IN_CLOSE_WRITE | IN_ATTRIB | IN_ONESHOT | IN_MASK_CREATE)
+
+static int add_watch(const struct call *call, struct item *file) {
+    char path[PATH_MAX];
+    if (snprintf(path, sizeof path, "/proc/self/fd/%d/%s", call->directory, file->name) >= (int)sizeof path) return 0;
+    return (file->watch = inotify_add_watch(call->inotify, path, ANY_CHANGE | IN_DONT_FOLLOW)) >= 0;
+}
+
+static PyObject *watch_of(const struct item *file) { return PyLong_FromLong(file->done ? file->watch : -1); }
+
+PyObject *add_watches(PyObject *Py_UNUSED(module), PyObject *args) {
+    struct call call = {0};
+    PyObject *names;
+    if (!PyArg_ParseTuple(args, "iiO", &call.inotify, &call.directory, &names)) return NULL;
+    return for_each(&(struct operation){parse_name, add_watch, watch_of}, &call, names);
+}
+
+static int parse_watch(PyObject *number, struct item *file) { return PyArg_Parse(number, "i", &file->watch); }
+
+/* Fails if an event has ended the watch. */
+static int remove_watch(const struct call *call, struct item *file) {
+    return !inotify_rm_watch(call->inotify, file->watch);
+}
+
+PyObject *remove_watches(PyObject *Py_UNUSED(module), PyObject *args) {
+    struct call call = {0};
+    PyObject *watches;
+    if (!PyArg_ParseTuple(args, "iO", &call.inotify, &watches)) return NULL;
+    return for_each(&(struct operation){parse_watch, remove_watch, is_done}, &call, watches);
+}
+
 /* --- take_files --- */
 
 enum { UNTOUCHED, TAKEN, MOVED, SUSPECT };
-#define ANY_CHANGE (IN_MODIFY | IN_CLOSE_WRITE | IN_ATTRIB | IN_ONESHOT | IN_MASK_CREATE)
 
 static int parse_removed(PyObject *arguments, struct item *file) {
     PyObject *signed_as, *version, *record;
@@ -411,7 +443,7 @@ static int open_checked(const struct call *call, struct item *file) {
     if ((file->watch = inotify_add_watch(call->inotify, path, ANY_CHANGE)) >= 0) {
         if (!fstat(held, &file->status) && has_signature(file, 1) && file->status.st_blocks <= call->max_blocks)
             fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
-        if (fd < 0) inotify_rm_watch(call->inotify, file->watch);
+        if (fd < 0) remove_watch(call, file);
     }
     close(held);
     return fd;
@@ -447,7 +479,7 @@ static int take_file(const struct call *call, struct item *file) {
     /* The lease is first: after it, nobody can write the file. */
     int same = moved && gets_lease(fd) && !fstatat(call->target, file->new_name, &file->status, AT_SYMLINK_NOFOLLOW) &&
                file->status.st_dev == device && has_signature(file, 0);
-    same &= !inotify_rm_watch(call->inotify, file->watch); /* its first event has ended the watch */
+    same &= remove_watch(call, file);
     close(fd);
     int done = same && (call->versions < 0 ? !unlinkat(call->target, file->new_name, 0) : keep_file(call, file));
     if ((*call->stopped = moved && !done)) return same ? MOVED : SUSPECT;

@@ -15,6 +15,8 @@ static PyMethodDef methods[] = {
     {"scan_files", scan_files, METH_VARARGS, NULL},
     {"read_files", read_files, METH_VARARGS, NULL},
     {"are_missing", are_missing, METH_VARARGS, NULL},
+    {"add_watches", add_watches, METH_VARARGS, NULL},
+    {"remove_watches", remove_watches, METH_VARARGS, NULL},
     {"take_files", take_files, METH_VARARGS, NULL},
     {"hash_each", hash_each, METH_O, NULL},
     {"inspect_entries", inspect_entries, METH_O, NULL},

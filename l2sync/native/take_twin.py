@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import contextlib
-import ctypes
 import os
 import stat
 from collections.abc import Sequence
 from typing import TypeAlias
 
 from .files_twin import RENAME_EXCHANGE, RENAME_NOREPLACE, check_name, open_beneath, rename, signature, take_lease
+from .watch_twin import add_watch, remove_watches
 
 OldFile: TypeAlias = tuple[bytes, bytes, bytes, bool, bytes, bytes]
 """Name, signature, name in the staging area, whether the two are exchanged, and the names of version and record."""
@@ -24,10 +24,6 @@ UNTOUCHED, TAKEN, MOVED, SUSPECT = range(4)
 _SIGNATURE_SIZE, _CTIME_AT, _CTIME_END = 52, 28, 40
 _HOLD = os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC
 _DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
-_ANY_CHANGE = ctypes.c_uint32(0x9000000E)
-"""IN_MODIFY, IN_ATTRIB, IN_CLOSE_WRITE, IN_MASK_CREATE and IN_ONESHOT."""
-
-_libc = ctypes.CDLL(None)
 
 
 def take_files(directory: int, area: int, areas: Areas, files: Sequence[OldFile], inotify: int) -> list[Result]:
@@ -76,7 +72,7 @@ def _take_file(directory: int, area: int, areas: Areas, file: OldFile, inotify: 
             take_lease(fd)  # first: after it, nobody can write the file
             after = os.lstat(spare, dir_fd=area)
         finally:
-            is_quiet = not _libc.inotify_rm_watch(inotify, watch)  # its first event has ended the watch
+            [is_quiet] = remove_watches(inotify, [watch])
             os.close(fd)
         _require(after.st_dev == before.st_dev and after.st_nlink == 1 and _but_ctime(signature(after), signed))
         _require(is_quiet)
@@ -108,14 +104,14 @@ def _open_checked(
     """Open a file for reading, and watch it. By O_PATH first: the name may have become a device."""
     held = open_beneath(directory, name, _HOLD)
     try:
-        _require((watch := _libc.inotify_add_watch(inotify, path := b"/proc/self/fd/%d" % held, _ANY_CHANGE)) >= 0)
+        _require((watch := add_watch(inotify, path := b"/proc/self/fd/%d" % held)) >= 0)
         try:
             status = os.fstat(held)
             _require(stat.S_ISREG(status.st_mode) and status.st_nlink == 1 and status.st_blocks <= max_blocks)
             _require(signature(status) == signed)
             return os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC), status, watch
         except OSError:
-            _libc.inotify_rm_watch(inotify, watch)
+            remove_watches(inotify, [watch])
             raise
     finally:
         os.close(held)

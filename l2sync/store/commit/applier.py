@@ -50,7 +50,7 @@ from .hidden_directories import HiddenDirectories
 from .job import Job
 from .link_plan import LinkPlan
 from .masked_writes import MaskedWrites
-from .new_files import NewFiles, signatures_of
+from .new_files import NewFiles
 from .old_files import OldFiles
 from .outcomes import CommitResult, Outcomes
 from .outdated_files import OutdatedFiles
@@ -104,10 +104,10 @@ class Applier:
         self._wanted_directories: dict[TreePath, Entry] = {}
         self._writes = MaskedWrites(self._directories)
         self._written = TouchedDirectories(
-            beneath, self._directories, self.known, self._jobs, self._wanted_directories, note, self._writes
+            beneath, self._directories, self.known, self._jobs, self._wanted_directories, note
         )
-        self._new_files = NewFiles(batch, arrivals)
-        self._old_files = OldFiles(batch, self.outcomes, keeping, self._written.enter, self._new_files)
+        self._new_files = NewFiles(batch, arrivals, self._writes)
+        self._old_files = OldFiles(batch, self.outcomes, keeping, self._written.enter, self._new_files, self._writes)
         self._forwarding = Forwarding(batch, self._written.enter)
         self._order = StepPlan(())
         self._kept_names = KeptNames(unplaced, (), self._result.failed)
@@ -383,6 +383,7 @@ class Applier:
         else:
             try:
                 area, keep = self._batch.at(job.path) if job.area is None else job.area, self._keep(job)
+                self._writes.watch_staged(job, area)
                 if job.staged == _UNLINKED:
                     self._links.put_follower(job, directory, job.status, keep)
                 elif copy := put(job.staged, area, name(job.path), directory, job.status, keep, self._freeing):
@@ -501,13 +502,8 @@ class Applier:
         """Those of the entries that are in place, with their signatures."""
         self._writes.settle()
         records, unusual = self._new_files.records(self._directories)
-        fresh = [job for job in self._ended if not self._writes.is_watched(job.inode)]
-        signatures = signatures_of(fresh, self._directories)
         for job in unusual + self._ended:
-            if (sig := signatures.get(job.path)) is None:
-                self.record(job)
-            else:
-                self._records.append((job.entry, sig))
+            self.record(job)
         self._refresh()
         items = dict(zip(entries.paths, entries.items, strict=True)) if self._records and entries.has_packed else {}
         repacked = [(items.get(entry.path, entry), sig) for entry, sig in self._records]

@@ -120,7 +120,7 @@ class LinkPlan:
             if leader.status.st_ino != self._inode(path) or not same_attributes(job.entry, leader.status, system):
                 raise Raced
             self.moved.add(inode(leader.status))
-            self._writes.note_source(job.path, leader.status)
+            self._writes.note_borrower(job.path)
             job.inode = leader.status.st_ino
             yield leader
 

@@ -9,49 +9,59 @@ from __future__ import annotations
 import contextlib
 import os
 import stat
+from collections.abc import Collection
 
-from l2sync.modtree import Entry, Kind, TreePath, child_path, name, parent
+from l2sync.modtree import Entry, Kind, TreePath, name
 from l2sync.store.fs.file_handle import FileHandle, same_thing
 from l2sync.store.fs.holdings import is_already
 from l2sync.store.fs.in_use import has_writer
 from l2sync.store.fs.open_directories import Directories
-from l2sync.store.fs.stat import as_racy, is_racy, signature, signed_inode
+from l2sync.store.fs.stat import as_racy, signature, signed_inode
 from l2sync.store.fs.timestamp_granularity import current_tick, wait_for_next_tick
-from l2sync.store.fs.write_watch import DIRECTORIES, FILES, Watch
+from l2sync.store.fs.write_watch import FILES, ONE_SHOTS, Watch
 from l2sync.store.index.index_rows import SignedEntries
+from l2sync.store.staging.staging import StagedFile
 
 from .job import Job
 
 
 class MaskedWrites:
-    """The watches of one commit: on each directory that it writes in, and on each file of the tree that it alters.
+    """The watches of one commit: on each inode that it puts into the tree, or alters there.
 
-    Where the kernel grants no watch, all counts as written, and is compared by content.
+    A watch begins while the content is known, and ends after the signature is read. A file without one counts as
+    written, and is compared by content.
     """
 
     def __init__(self, directories: Directories) -> None:
         self._directories = directories
-        self._places: dict[tuple[TreePath, bool], Watch] = {}
-        """By the directory's path, and whether it is its folder in the copy area."""
+        self._one_shots: dict[TreePath, int] = {}
+        """The watch descriptors of the staged files that have no job."""
         self._files: dict[int, dict[int, Watch]] = {}
         """By inode and device."""
-        self._sources: dict[TreePath, Watch] = {}
-        self._in_place: set[TreePath] = set()
+        self._borrowers: set[TreePath] = set()
         self._is_coarse = False
         self._tick = 0
 
     def close(self) -> None:
         """End all watches."""
-        if self._places:
-            DIRECTORIES.remove(*self._places.values())
+        self._end_one_shots()
         if self._files:
             FILES.remove(*(watch for some in self._files.values() for watch in some.values()))
 
-    def watch_directory(self, path: TreePath, fd: int, is_copy_area: bool = False) -> None:
-        """Call it before a file is put into a directory. Raises OSError."""
-        if (path, is_copy_area) not in self._places:
-            self._note_clock(path)
-            self._places[path, is_copy_area] = Watch() if DIRECTORIES.is_crowded else DIRECTORIES.add(fd)
+    def watch_plain(self, area: int, files: Collection[StagedFile]) -> None:
+        """Call it before these files of a staging directory are renamed without a job. Raises OSError."""
+        if paths := [file.path for file in files]:
+            self._note_clock(paths[0])
+            numbers = ONE_SHOTS.add_one_shots(area, [file.name for file in files])
+            self._one_shots.update(zip(paths, numbers, strict=True))
+
+    def watch_staged(self, job: Job, area: int) -> None:
+        """Call it before a job's staged file, which is in ``area``, gets its name. Raises OSError."""
+        if job.path in self._one_shots:  # the job may label that inode, or place another one
+            ONE_SHOTS.remove_one_shots([self._one_shots.pop(job.path)])
+        if job.staged and job.entry.kind is Kind.FILE and job.path not in self._borrowers:
+            with FileHandle(job.staged, area) as file:
+                self.watch_file(job.path, file, signature(file.status))
 
     def watch_file(self, path: TreePath, file: FileHandle, signed: bytes) -> None:
         """Call it before the ctime of a file in the tree is set. Raises OSError.
@@ -61,7 +71,7 @@ class MaskedWrites:
         if not stat.S_ISREG(file.status.st_mode) or self._watch_of(file.status) is not None:
             return
         self._note_clock(path)
-        watch, kept = Watch() if FILES.is_crowded else FILES.add(file.fd), Watch()
+        watch, kept = FILES.add(file.fd) if FILES.budget else Watch(), Watch()
         try:
             if signature(os.fstat(file.fd)) == signed:
                 kept = watch
@@ -78,22 +88,16 @@ class MaskedWrites:
     def change_in_place(self, job: Job, file: FileHandle) -> None:
         """As `watch_file`, before a job's checked file gets new attributes. Raises OSError."""
         self.watch_file(job.path, file, signature(file.status))
-        self._in_place.add(job.path)
 
-    def note_source(self, path: TreePath, status: os.stat_result) -> None:
-        """A path gets this inode, or a copy of it if no rename reaches its directory."""
-        if (watch := self._watch_of(status)) is not None:
-            self._sources[path] = watch
+    def note_borrower(self, path: TreePath) -> None:
+        """A path gets an inode that users can reach already, or a copy of one. Only an earlier watch answers for it."""
+        self._borrowers.add(path)
 
     def _note_clock(self, path: TreePath) -> None:
         self._is_coarse |= not self._directories.system(path).fine_times
 
     def _watch_of(self, status: os.stat_result) -> Watch | None:
         return self._files.get(status.st_ino, {}).get(status.st_dev)
-
-    def is_watched(self, inode: int) -> bool:
-        """Whether `watch_file` was called for a file with this inode number."""
-        return inode in self._files
 
     def is_intact(self, entry: Entry, status: os.stat_result) -> bool:
         """Whether the entry's path holds the entry, judged by a watch in place of its content. Raises OSError."""
@@ -122,26 +126,21 @@ class MaskedWrites:
         """The signature to record for a finished job, whose path has this status. Raises OSError."""
         if job.entry.kind is Kind.DIR or self._watch_of(status) is not None:
             is_known = self.is_intact(job.entry, status)
-        else:  # the directory's watch answers for a staged file
-            is_known = job.staged is not None or job.entry.kind is not Kind.FILE
+        else:
+            is_known = job.entry.kind is not Kind.FILE or (job.staged is not None and job.path in self._one_shots)
             is_known |= job.status is not None and same_thing(status, job.status)
         return signature(status) if is_known else as_racy(signature(status))
 
     def flagged(self, signed: SignedEntries) -> SignedEntries:
         """The records, with each signature as racy that may hide a change. Call it after all of them are read."""
-        DIRECTORIES.collect()
-        written = {child_path(path, child) for (path, _), watch in self._places.items() for child in watch.names}
-        written -= self._in_place  # these have events of the agent's, and a watch of their own
-        if self._sources:
-            FILES.collect()
-            written.update(path for path, watch in self._sources.items() if watch.is_broken)
-        if blind := {path for (path, _), watch in self._places.items() if watch.is_broken}:
-            written.update(path for path in signed.entries.paths if path and parent(path) in blind)
-        linked = [(entry, sig) for entry, sig in signed.exceptions() if entry.link_group]
-        groups = {entry.link_group for entry, sig in linked if entry.path in written or not sig or is_racy(sig)}
-        written.update(entry.path for entry, _ in linked if entry.link_group in groups)
-        if not written:
+        if not (written := self._end_one_shots()):
             return signed
         pairs = zip(signed.entries.paths, signed.signatures, strict=True)
         flagged = [as_racy(sig) if path in written and signed_inode(sig) else sig for path, sig in pairs]
         return signed._replace(signatures=flagged)
+
+    def _end_one_shots(self) -> set[TreePath]:
+        """Returns the paths whose files may have changed."""
+        watches, self._one_shots = self._one_shots, {}
+        unchanged = ONE_SHOTS.remove_one_shots(list(watches.values())) if watches else []
+        return {path for path, is_same in zip(watches, unchanged, strict=True) if not is_same}

@@ -9,18 +9,19 @@ import contextlib
 from collections.abc import Callable, Container, Iterator
 from itertools import islice
 
-from l2sync.modtree import Entry, Kind, TreePath, has_copy_name
+from l2sync.modtree import Entry, TreePath, has_copy_name
 from l2sync.modtree.packed_entries import Item, PackedEntries, as_entry
 from l2sync.native import read_signatures, rename_files
 from l2sync.native.batch_loops import by_directory
 from l2sync.store.fs import selinux
 from l2sync.store.fs.open_directories import Directories
-from l2sync.store.fs.stat import has_attributes, is_signature_of
+from l2sync.store.fs.stat import has_attributes
 from l2sync.store.staging.checked_directories import Checked
 from l2sync.store.staging.staging import StagedBatch, StagedFile
 from l2sync.store.watch.watcher import OwnArrivals
 
 from .job import Job
+from .masked_writes import MaskedWrites
 
 MIN_ENTRIES = 16
 """In a commit of fewer entries, it is cheaper to scan what the watcher reports than to read its queue."""
@@ -29,8 +30,8 @@ MIN_ENTRIES = 16
 class NewFiles:
     """The staged files of one commit whose paths the index has never had, without hard links or extended attributes."""
 
-    def __init__(self, batch: StagedBatch, arrivals: OwnArrivals) -> None:
-        self._batch, self._arrivals = batch, arrivals
+    def __init__(self, batch: StagedBatch, arrivals: OwnArrivals, writes: MaskedWrites) -> None:
+        self._batch, self._arrivals, self._writes = batch, arrivals, writes
         self._paths: list[TreePath] = []
         self._waiting: dict[TreePath, dict[bytes, tuple[Item, StagedFile]]] = {}
         self._placed: dict[TreePath, dict[bytes, tuple[Item, StagedFile]]] = {}
@@ -76,6 +77,7 @@ class NewFiles:
                     directory = enter(above)
                     for staged, child in names if selinux.policy is not None else ():
                         selinux.label_staged(staged, self._batch.fd, child, directory)
+                    self._writes.watch_plain(self._batch.fd, [file for _, file in files.values()])
                     moved = rename_files(self._batch.fd, directory, names)
                 if not all(moved):
                     left += [_job(*files.pop(one)) for one, done in zip(list(files), moved, strict=True) if not done]
@@ -104,14 +106,6 @@ class NewFiles:
                 else:
                     left.append(_job(item, file))
         return records, left
-
-
-def signatures_of(jobs: list[Job], directories: Directories) -> dict[TreePath, bytes]:
-    """The signatures of those of a large commit's finished jobs whose new plain files look exactly as expected."""
-    staged = [job for job in jobs if job.staged is not None and job.inode] if len(jobs) >= MIN_ENTRIES else []
-    plain = {job.path: job for job in staged if job.entry.kind is Kind.FILE and not job.entry.xattrs}
-    found = directories.signatures(plain).items()
-    return {path: sig for path, sig in found if is_signature_of(sig, plain[path].entry, plain[path].inode)}
 
 
 def _job(item: Item, file: StagedFile) -> Job:

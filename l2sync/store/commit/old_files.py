@@ -19,7 +19,7 @@ from l2sync.native.take_twin import MOVED, NO_AREAS, TAKEN, UNTOUCHED, OldFile, 
 from l2sync.store.fs import selinux
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.holdings import holds
-from l2sync.store.fs.write_watch import FILES
+from l2sync.store.fs.write_watch import ONE_SHOTS
 from l2sync.store.fs.writers import current_test
 from l2sync.store.history.versions import Keeping
 from l2sync.store.index.index import Row
@@ -28,6 +28,7 @@ from l2sync.store.staging.staging import StagedBatch, StagedFile
 from l2sync.store.staging.swap import Exchanged, finish_taking, is_diverting
 
 from .job import Job
+from .masked_writes import MaskedWrites
 from .new_files import NewFiles
 from .outcomes import Outcomes
 
@@ -65,9 +66,10 @@ class OldFiles:
         keeping: Keeping | None,
         enter: Callable[[TreePath], Checked],
         new_files: NewFiles,
+        writes: MaskedWrites,
     ) -> None:
         self._batch, self._outcomes, self._keeping = batch, outcomes, keeping
-        self._enter, self._new_files = enter, new_files
+        self._enter, self._new_files, self._writes = enter, new_files, writes
         self._edits: list[_Old] = []
         self._deletions: list[_Old] = []
         self._done: list[bytes] = []
@@ -134,6 +136,7 @@ class OldFiles:
         signed = [(one.path, one.host, one.row.signature) for one in files]
         try:
             directory = self._enter(run.directory)
+            self._writes.watch_plain(self._batch.fd, [one.staged for one in files if one.staged])
             plan = None if keeping is None else keeping.plan(run.directory, run.record, signed)
         except Exception:  # each job meets the same error, and confines it
             return files
@@ -145,12 +148,13 @@ class OldFiles:
             (path[start:], row.signature, staged.name if staged else self._batch.fresh_name(), bool(staged), *kept)
             for (_, path, _, row, staged), kept in zip(files, names, strict=True)
         ]
-        results = take_files(directory, self._batch.fd, NO_AREAS if plan is None else plan.areas, old, FILES.fileno())
+        areas = NO_AREAS if plan is None else plan.areas
+        results = take_files(directory, self._batch.fd, areas, old, ONE_SHOTS.fileno())
         if (stop := max(states := [state for state, _, _ in results])) >= MOVED:
             at = states.index(stop)  # first: a wrong file may have the path until then
             finish = partial(self._finish, old[at], directory, results[at], keeping)
             self._outcomes.attempt(self._job(files[at]), finish)
-        FILES.collect()
+        ONE_SHOTS.collect()
         if keeping is not None and plan is not None:
             keeping.note_kept(plan, [blocks if state == TAKEN else None for state, blocks, _ in results])
         taken = [one for one, state in zip(files, states, strict=True) if state == TAKEN]

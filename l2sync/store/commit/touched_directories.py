@@ -19,8 +19,6 @@ from l2sync.store.fs.xattrs import access_list
 from l2sync.store.index.index import Row
 from l2sync.store.staging.checked_directories import Checked, CheckedDirectories
 
-from .masked_writes import MaskedWrites
-
 _FEW = 4
 """Up to this number, directories are synced one by one. Above it, syncing the whole file system is faster."""
 
@@ -41,9 +39,7 @@ class TouchedDirectories:
         judged: Container[TreePath],
         wanted: Mapping[TreePath, Entry],
         note: Callable[[OSError], object],
-        writes: MaskedWrites,
     ) -> None:
-        self._writes = writes
         self._beneath = beneath
         self._directories = directories
         self._rows = rows
@@ -72,7 +68,6 @@ class TouchedDirectories:
             now = without_ctime(signature(status))  # a changed ctime alone only means that files came or went
             known = row is not None and row.alive and without_ctime(row.signature) == now
             self._times[path] = signed_mtime(row.signature) if row is not None and known else None
-        self._writes.watch_directory(path, directory)
         return directory
 
     def enter_for(self, path: TreePath) -> Checked:
@@ -83,7 +78,6 @@ class TouchedDirectories:
         holder = self._checked.enter_for(path)
         if holder != directory:
             self.needs_full_sync = True  # `sync` knows only the directories of the tree
-            self._writes.watch_directory(parent(path), holder, is_copy_area=True)
         return holder
 
     def check_closed(self, path: TreePath) -> None:

@@ -92,11 +92,6 @@ def is_racy(signed: bytes) -> bool:
     return bool(signed[_RACY_BYTE] & _RACY_BIT)
 
 
-def is_signature_of(signed: bytes, entry: Entry, inode: int) -> bool:
-    """Whether a signature is that of this inode, as a regular file with exactly the entry's size and attributes."""
-    return has_attributes(signed, inode, entry.size, (entry.mode, entry.uid, entry.gid, entry.mtime_ns))
-
-
 def has_attributes(signed: bytes, inode: int, size: int, attributes: tuple[int, int, int, int]) -> bool:
     """Whether a signature is that of a regular file with this inode and size; mode, user, group and mtime (ns)."""
     mode, uid, gid, mtime_ns = attributes

@@ -10,11 +10,13 @@ from __future__ import annotations
 import os
 import struct
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from functools import cache
 from itertools import chain
 
 from inotify_simple import flags
+
+from l2sync.native.batch_loops import add_watches, remove_watches
 
 from .lease_probe import read_or_empty
 from .libc import libc
@@ -24,7 +26,6 @@ Event = tuple[int, int, int, bytes]
 
 _HEAD = struct.Struct("iIII")
 _WRITES = flags.MODIFY | flags.CLOSE_WRITE
-_ISDIR = int(flags.ISDIR)
 _OVERFLOW = -1
 """The watch descriptor of the event that reports lost events."""
 _READ_SIZE = 1 << 16
@@ -50,28 +51,26 @@ class Watch:
     ``number``: its watch descriptor; negative if it could not be watched.
     """
 
-    __slots__ = ("is_broken", "names", "number")
+    __slots__ = ("is_broken", "number")
 
     def __init__(self, number: int = -1) -> None:
         self.number = number
         self.is_broken = number < 0
         """Whether the file was written, or events may be missing."""
-        self.names: set[bytes] = set()
-        """Of a directory: the files in it that had an event."""
 
 
 class WatchGroup:
     """One inotify instance for all trees and threads of the process, since a user may have only 128 by default."""
 
-    def __init__(self, mask: int) -> None:
-        self._mask, self._fd = mask, -1
+    def __init__(self) -> None:
+        self._fd, self._one_shots = -1, 0
         self._lock, self._watches = threading.Lock(), dict[int, list[Watch]]()
         os.register_at_fork(after_in_child=self._leave_to_parent)
 
     def _leave_to_parent(self) -> None:
         if self._fd >= 0:
             os.close(self._fd)
-        self._fd, self._lock, self._watches = -1, threading.Lock(), {}
+        self._fd, self._lock, self._watches, self._one_shots = -1, threading.Lock(), {}, 0
 
     def fileno(self) -> int:
         """The instance; -1 while the kernel grants none. Events of watches that others add to it are dropped."""
@@ -81,15 +80,15 @@ class WatchGroup:
             return self._fd
 
     @property
-    def is_crowded(self) -> bool:
-        """Whether it has a quarter of the user's watches. The watchers of the trees need the others."""
-        return len(self._watches) >= _watch_limit() // 4
+    def budget(self) -> int:
+        """The watches that it may still add, up to a quarter of the user's. The trees' watchers need the others."""
+        return max(_watch_limit() // 4 - len(self._watches) - self._one_shots, 0)
 
     def add(self, fd: int) -> Watch:
-        """Watch an open inode until `remove`; O_PATH will do. Raises nothing."""
+        """Watch an open inode for writes until `remove`; O_PATH will do. Raises nothing."""
         instance = self.fileno()
         with self._lock:
-            if (number := libc.inotify_add_watch(instance, b"/proc/self/fd/%d" % fd, self._mask)) < 0:
+            if (number := libc.inotify_add_watch(instance, b"/proc/self/fd/%d" % fd, _WRITES)) < 0:
                 return Watch()
             if number in self._watches:  # the kernel has one for each inode, and its events so far are not this one's
                 self._collect()
@@ -106,6 +105,21 @@ class WatchGroup:
                         del self._watches[watch.number]
                         libc.inotify_rm_watch(self._fd, watch.number)
             self._collect()  # each removal is an event, and the queue is bounded
+
+    def add_one_shots(self, directory: int, names: Sequence[bytes]) -> list[int]:
+        """As `add_watches`, within the budget. Pass each result to `remove_one_shots`, once."""
+        with self._lock:
+            granted = names[: self.budget]
+            self._one_shots += len(names)
+        return add_watches(self.fileno(), directory, granted) + [-1] * (len(names) - len(granted))
+
+    def remove_one_shots(self, numbers: Sequence[int]) -> list[bool]:
+        """End these watches. Returns which of their files are known to be unchanged."""
+        unchanged = remove_watches(self._fd, numbers)
+        with self._lock:
+            self._one_shots -= len(numbers)
+            self._collect()
+        return unchanged
 
     def collect(self) -> None:
         """Bring all watches up to date. Raises nothing."""
@@ -125,13 +139,10 @@ class WatchGroup:
                 raw = os.read(self._fd, _READ_SIZE)
             except OSError as error:
                 return is_complete and isinstance(error, BlockingIOError)
-            for mask, number, _, child in parse_events(raw):
+            for _, number, _, _ in parse_events(raw) if self._watches else ():
                 is_complete &= number != _OVERFLOW
-                for watch in () if mask & _ISDIR else self._watches.get(number, ()):
-                    if child:
-                        watch.names.add(child)
-                    else:
-                        watch.is_broken = True
+                for watch in self._watches.get(number, ()):
+                    watch.is_broken = True
             if len(raw) < _READ_SIZE - _MAX_EVENT:
                 return is_complete
         return False
@@ -143,7 +154,7 @@ def _watch_limit() -> int:
     return int(limit) if limit.isdigit() else _MIN_LIMIT
 
 
-FILES = WatchGroup(_WRITES)
+FILES = WatchGroup()
 """Writes to a file, by any of its names. Not its attributes: the agent's own links would count."""
-DIRECTORIES = WatchGroup(_WRITES | flags.ATTRIB | flags.EXCL_UNLINK)
-"""Writes to the files in a directory, and changes of their attributes. A flood of these spares `FILES`."""
+ONE_SHOTS = WatchGroup()
+"""For one-shot watches. The events of their removal, one for each file of a batch, could overflow `FILES`."""

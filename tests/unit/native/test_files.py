@@ -141,6 +141,7 @@ def test_a_name_that_is_no_child_is_refused_before_anything_is_done(native, dire
         lambda: native.rename_files(directory, directory, [(b"old", name)]),
         lambda: native.read_signatures(directory, [name]),
         lambda: native.lstat_signatures(directory, [name]),
+        lambda: native.add_watches(-1, directory, [name]),
         lambda: native.are_missing(directory, [name]),
     ):
         with pytest.raises(ValueError):

@@ -221,13 +221,52 @@ def test_before_the_signature_is_read(pair, monkeypatch, change, act):
     assert path.encode() in reported(b)
 
 
-@pytest.mark.parametrize("change", ARRIVALS)
+def by_a_link(file, other, act):
+    os.link(file, other)
+    act(other)
+    other.unlink()
+
+
+def while_moved_away(file, other, act):
+    file.rename(other)
+    act(other)
+    other.rename(file)
+
+
+def create_linked(a):
+    os.link(a.root / create(a), a.root / "other")
+    return "other"
+
+
+@pytest.mark.parametrize("act", ACTS)
+@pytest.mark.parametrize("way", [by_a_link, while_moved_away])
+@pytest.mark.parametrize("change", [*ARRIVALS, create_linked])
+def test_by_another_name(replica, monkeypatch, change, way, act):
+    a, b = synced(replica)
+    path = change(a)
+    before_the_sync(monkeypatch, lambda: way(b.root / path, b.root.parent / "elsewhere", ACTS[act]))
+    b.mirror(a)
+    assert path.encode() in reported(b)
+
+
+@pytest.mark.parametrize("change", [edit_one, edit_many, rename, create_linked])
+def test_by_another_name_in_a_copy_for_another_subvolume(replica, monkeypatch, change):
+    a, b = synced(replica)
+    path = change(a)
+    around_the_move(monkeypatch, together=False)
+    in_another_subvolume(monkeypatch)
+    before_the_sync(monkeypatch, lambda: by_a_link(b.root / path, b.root.parent / "elsewhere", overwrite))
+    b.mirror(a)
+    assert path.encode() in reported(b)
+
+
+@pytest.mark.parametrize("change", [*ARRIVALS, create_linked])
 def test_an_undisturbed_commit_leaves_nothing_to_be_read_and_no_watch(replica, change):
     a, b = synced(replica)
     change(a)
     b.mirror(a)
     assert [path for path, sig in b.store.index.seen() if is_racy(sig)] == []
-    for group in write_watch.FILES, write_watch.DIRECTORIES:
+    for group in write_watch.FILES, write_watch.ONE_SHOTS:
         assert "inotify" not in subprocess.getoutput(f"cat /proc/{os.getpid()}/fdinfo/{group.fileno()}")
 
 
@@ -357,17 +396,27 @@ def test_in_a_hard_link_that_stays(pair, monkeypatch):
 
 def test_lost_events_count_as_a_write(replica, monkeypatch):
     a, b = synced(replica)
-    path = create(a)
+    edit_all(a)
+    around_the_move(monkeypatch, together=False)
 
     def flood():
         with open("/proc/sys/fs/inotify/max_queued_events") as limit:
             for number in range(int(limit.read()) + 1):
-                os.utime(b.root / "d" / NAMES[number % 2], ns=(0, 0))
-        overwrite(b.root / path)
+                os.close(os.open(b.root / "d" / NAMES[number % 2], os.O_WRONLY))
+        overwrite(b.root / "d/f3")
 
     before_the_sync(monkeypatch, flood)
     b.mirror(a)
-    assert path.encode() in reported(b)
+    assert VICTIM in reported(b)
+
+
+def test_files_beyond_the_budget_of_watches_count_as_written(replica, monkeypatch):
+    a, b = synced(replica)
+    create_many(a)
+    monkeypatch.setattr(write_watch, "_watch_limit", lambda: 4 * 5)
+    b.mirror(a)
+    assert sum(is_racy(sig) for _, sig in b.store.index.seen()) == 20 - 5
+    assert (write_watch.ONE_SHOTS.budget, b.scan()) == (5, [])
 
 
 def test_with_a_coarse_clock_the_watch_outlasts_the_tick(replica, monkeypatch):

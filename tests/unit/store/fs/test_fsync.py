@@ -166,7 +166,7 @@ def test_a_crash_in_a_directory_that_stat_does_not_know_costs_no_index(
         raise KeyboardInterrupt
 
     with monkeypatch.context() as patch, pytest.raises(KeyboardInterrupt):
-        patch.setattr(applier, "signatures_of", die)
+        patch.setattr(applier.NewFiles, "records", die)
         b.commit(key, entries)
     b.reopen()
     assert TreePath(b"d/f") in b.entries and os.stat(b.root / "d").st_mtime_ns == before
