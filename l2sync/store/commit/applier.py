@@ -383,10 +383,10 @@ class Applier:
         else:
             try:
                 area, keep = self._batch.at(job.path) if job.area is None else job.area, self._keep(job)
-                self._writes.watch_staged(job, area)
+                watch = partial(self._writes.watch_staged, job)
                 if job.staged == _UNLINKED:
                     self._links.put_follower(job, directory, job.status, keep)
-                elif copy := put(job.staged, area, name(job.path), directory, job.status, keep, self._freeing):
+                elif copy := put(job.staged, area, name(job.path), directory, job.status, keep, self._freeing, watch):
                     job.inode, self._forwarding.needed = copy.st_ino, True
             except OSError as error:
                 if error.errno not in NOT_EMPTY:

@@ -113,7 +113,7 @@ class ContentSources:
             except (Swapped, CrossDevice):
                 continue
             self.linked[paths.pop(at)] = job
-            self._writes.note_borrower(job.path)
+            self._writes.note_source(job.path, status)
             job.staged, job.inode = staged, status.st_ino
             return True
         return False

@@ -7,6 +7,7 @@ import errno
 import os
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
+from functools import partial
 from typing import TypeAlias
 
 from l2sync.modtree import Entry, Kind, TreePath, name
@@ -109,7 +110,8 @@ class LinkPlan:
     def put_follower(self, job: Job, directory: Checked, status: os.stat_result | None, keep: Keep | None) -> None:
         """Put a follower in place of the file ``status``, if `stage` could not link it. Raises OSError, Raced."""
         with self._open_leader(job) as leader:
-            job.inode = put_link(leader, name(job.path), directory, status, keep).st_ino
+            watch = partial(self._writes.watch_staged, job)
+            job.inode = put_link(leader, name(job.path), directory, status, keep, watch).st_ino
 
     @contextlib.contextmanager
     def _open_leader(self, job: Job) -> Iterator[FileHandle]:
@@ -120,7 +122,7 @@ class LinkPlan:
             if leader.status.st_ino != self._inode(path) or not same_attributes(job.entry, leader.status, system):
                 raise Raced
             self.moved.add(inode(leader.status))
-            self._writes.note_borrower(job.path)
+            self._writes.note_source(job.path, leader.status)
             job.inode = leader.status.st_ino
             yield leader
 

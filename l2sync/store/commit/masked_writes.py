@@ -24,6 +24,8 @@ from l2sync.store.staging.staging import StagedFile
 
 from .job import Job
 
+_NO_WATCH = Watch()
+
 
 class MaskedWrites:
     """The watches of one commit: on each inode that it puts into the tree, or alters there.
@@ -36,17 +38,19 @@ class MaskedWrites:
         self._directories = directories
         self._one_shots: dict[TreePath, int] = {}
         """The watch descriptors of the staged files that have no job."""
-        self._files: dict[int, dict[int, Watch]] = {}
-        """By inode and device."""
-        self._borrowers: set[TreePath] = set()
+        self._watches: dict[int, Watch] = {}
+        """All other watches, by their descriptors."""
+        self._files: dict[tuple[int, int], set[Watch]] = {}
+        """Those that answer for a file, by its device and inode. On FUSE, each name may have events of its own."""
+        self._sources: dict[TreePath, set[Watch]] = {}
         self._is_coarse = False
         self._tick = 0
 
     def close(self) -> None:
         """End all watches."""
         self._end_one_shots()
-        if self._files:
-            FILES.remove(*(watch for some in self._files.values() for watch in some.values()))
+        if self._watches:
+            FILES.remove(*self._watches.values())
 
     def watch_plain(self, area: int, files: Collection[StagedFile]) -> None:
         """Call it before these files of a staging directory are renamed without a job. Raises OSError."""
@@ -55,30 +59,33 @@ class MaskedWrites:
             numbers = ONE_SHOTS.add_one_shots(area, [file.name for file in files])
             self._one_shots.update(zip(paths, numbers, strict=True))
 
-    def watch_staged(self, job: Job, area: int) -> None:
-        """Call it before a job's staged file, which is in ``area``, gets its name. Raises OSError."""
+    def watch_staged(self, job: Job, staged: bytes, area: int) -> None:
+        """Call it before a job's staged file, or a copy of that, gets its name. Raises OSError."""
         if job.path in self._one_shots:  # the job may label that inode, or place another one
             ONE_SHOTS.remove_one_shots([self._one_shots.pop(job.path)])
-        if job.staged and job.entry.kind is Kind.FILE and job.path not in self._borrowers:
-            with FileHandle(job.staged, area) as file:
-                self.watch_file(job.path, file, signature(file.status))
+        if job.entry.kind is Kind.FILE:
+            with FileHandle(staged, area) as file:
+                key, inherited = (file.status.st_dev, file.status.st_ino), self._sources.get(job.path, set())
+                if self._files.get(key) is not inherited:  # a new inode, though perhaps with a used number
+                    self._files[key] = set(inherited)
+                self._files[key].add(self._add(job.path, file))
 
     def watch_file(self, path: TreePath, file: FileHandle, signed: bytes) -> None:
         """Call it before the ctime of a file in the tree is set. Raises OSError.
 
         ``signed``: the signature under which its content is known.
         """
-        if not stat.S_ISREG(file.status.st_mode) or self._watch_of(file.status) is not None:
-            return
+        if stat.S_ISREG(file.status.st_mode):
+            key, watch = (file.status.st_dev, file.status.st_ino), self._add(path, file)
+            is_known = key in self._files or signature(os.fstat(file.fd)) == signed
+            self._files.setdefault(key, set()).add(watch if is_known else _NO_WATCH)
+
+    def _add(self, path: TreePath, file: FileHandle) -> Watch:
         self._note_clock(path)
-        watch, kept = FILES.add(file.fd) if FILES.budget else Watch(), Watch()
-        try:
-            if signature(os.fstat(file.fd)) == signed:
-                kept = watch
-        finally:
-            self._files.setdefault(file.status.st_ino, {})[file.status.st_dev] = kept
-            if kept is not watch:
-                FILES.remove(watch)
+        added = FILES.add(file.fd) if FILES.budget else _NO_WATCH
+        if (watch := self._watches.setdefault(added.number, added)) is not added:
+            FILES.remove(added)
+        return watch
 
     def watch_name(self, path: TreePath, signed: bytes) -> None:
         """As `watch_file`, by its path. Raises nothing: a file that is not watched is never intact."""
@@ -89,15 +96,15 @@ class MaskedWrites:
         """As `watch_file`, before a job's checked file gets new attributes. Raises OSError."""
         self.watch_file(job.path, file, signature(file.status))
 
-    def note_borrower(self, path: TreePath) -> None:
-        """A path gets an inode that users can reach already, or a copy of one. Only an earlier watch answers for it."""
-        self._borrowers.add(path)
+    def note_source(self, path: TreePath, status: os.stat_result) -> None:
+        """A path gets this inode of the tree, or a copy of it if no rename reaches its directory."""
+        self._sources[path] = self._files.setdefault((status.st_dev, status.st_ino), {_NO_WATCH})
 
     def _note_clock(self, path: TreePath) -> None:
         self._is_coarse |= not self._directories.system(path).fine_times
 
-    def _watch_of(self, status: os.stat_result) -> Watch | None:
-        return self._files.get(status.st_ino, {}).get(status.st_dev)
+    def _may_be_written(self, status: os.stat_result) -> bool:
+        return any(watch.is_broken for watch in self._files.get((status.st_dev, status.st_ino), [_NO_WATCH]))
 
     def is_intact(self, entry: Entry, status: os.stat_result) -> bool:
         """Whether the entry's path holds the entry, judged by a watch in place of its content. Raises OSError."""
@@ -107,11 +114,11 @@ class MaskedWrites:
             return False
         if entry.kind is not Kind.FILE:
             return True
-        if (watch := self._watch_of(status)) is None or watch.is_broken:
+        if self._may_be_written(status):
             return False
         is_open = has_writer(name(entry.path), self._directories.holder(entry.path))  # first: a close is an event
         FILES.collect()
-        return not (is_open or watch.is_broken)
+        return not (is_open or self._may_be_written(status))
 
     def note_last_change(self) -> None:
         """The commit will set no further ctime."""
@@ -124,7 +131,7 @@ class MaskedWrites:
 
     def signature_for(self, job: Job, status: os.stat_result) -> bytes:
         """The signature to record for a finished job, whose path has this status. Raises OSError."""
-        if job.entry.kind is Kind.DIR or self._watch_of(status) is not None:
+        if job.entry.kind is Kind.DIR or (status.st_dev, status.st_ino) in self._files:
             is_known = self.is_intact(job.entry, status)
         else:
             is_known = job.entry.kind is not Kind.FILE or (job.staged is not None and job.path in self._one_shots)

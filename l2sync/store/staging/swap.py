@@ -50,6 +50,9 @@ Keep: TypeAlias = Callable[[bytes, int], bool]
 Returns False if it is to be removed instead. Raises OSError.
 """
 
+AddWatch: TypeAlias = Callable[[bytes, int], None]
+"""Is given each child of an open directory that is about to get a name in the tree. Raises OSError."""
+
 Divert: TypeAlias = Callable[[bytes, int, Keep | None], bool]
 """Is offered each file before it is kept or removed. Returns whether it has seen to both. Raises OSError."""
 
@@ -120,6 +123,7 @@ def put(
     expected: os.stat_result | None,
     keep: Keep | None = None,
     freeing: DeferredFree | None = None,
+    watch: AddWatch | None = None,
 ) -> os.stat_result | None:
     """Move ``staged`` from the directory ``area`` to ``child`` in ``directory``, in place of the file ``expected``.
 
@@ -130,7 +134,9 @@ def put(
     """
     if selinux.policy is not None:
         selinux.label_staged(staged, area, child, directory)
-    return _move(staged, area, child, directory, expected, keep, freeing, may_be_open=False)
+    if watch is not None:
+        watch(staged, area)
+    return _move(staged, area, child, directory, expected, keep, freeing, watch, may_be_open=False)
 
 
 def move(
@@ -143,7 +149,7 @@ def move(
     freeing: DeferredFree | None = None,
 ) -> os.stat_result | None:
     """As `put`, for a file that has been in the tree: it keeps its SELinux label, and is not removed if in use."""
-    return _move(old, area, child, directory, expected, keep, freeing, may_be_open=True)
+    return _move(old, area, child, directory, expected, keep, freeing, None, may_be_open=True)
 
 
 def _move(
@@ -154,6 +160,7 @@ def _move(
     expected: os.stat_result | None,
     keep: Keep | None,
     freeing: DeferredFree | None,
+    watch: AddWatch | None,
     may_be_open: bool,
 ) -> os.stat_result | None:
     with contextlib.nullcontext() if expected is None else _guarding(child, directory, expected) as standing:
@@ -161,7 +168,7 @@ def _move(
             return None
         with FileHandle(old, area) as source, Transit(directory) as transit:
             hidden, copy = transit.receive(source)
-            status = _put_from(transit, hidden, child, directory, standing, keep, freeing)
+            status = _put_from(transit, hidden, child, directory, standing, keep, freeing, watch)
     with contextlib.suppress(OSError):  # it goes with the staging area, or stays a conflict copy
         if may_be_open:
             check_all_unused(old, area)
@@ -170,7 +177,12 @@ def _move(
 
 
 def put_link(
-    source: FileHandle, child: bytes, directory: Checked, expected: os.stat_result | None, keep: Keep | None
+    source: FileHandle,
+    child: bytes,
+    directory: Checked,
+    expected: os.stat_result | None,
+    keep: Keep | None,
+    watch: AddWatch,
 ) -> os.stat_result:
     """As `put`, for a new name of a file that can't be linked into the staging area. Returns the status of that name.
 
@@ -184,7 +196,7 @@ def put_link(
             hidden, _ = transit.receive(source)
             if selinux.policy is not None:
                 selinux.label_staged(hidden, transit.fd, child, directory)
-        return _put_from(transit, hidden, child, directory, old, keep, None)
+        return _put_from(transit, hidden, child, directory, old, keep, None, watch)
 
 
 def _put_from(
@@ -195,8 +207,11 @@ def _put_from(
     old: _Old | None,
     keep: Keep | None,
     freeing: DeferredFree | None,
+    watch: AddWatch | None,
 ) -> os.stat_result:
     staged, status = transit.expose(hidden, exchange=old is not None)
+    if watch is not None:
+        watch(staged, transit.fd)
     if old is not None:  # the copy may have taken long
         check_unused(child, directory, old.status)
     if _replace(staged, transit.fd, child, directory, old, keep, freeing):
