@@ -9,11 +9,10 @@ from dataclasses import dataclass, field, replace
 
 import msgspec
 
-from l2sync.client.errors import RequestFailed
 from l2sync.client.trio_client import TrioClient
 from l2sync.process.boot_clock import boot_time
 from l2sync.schema.positions import LagInfo
-from l2sync.schema.quorum import LeaseInfo, QuorumInfo, QuorumStatusQuery, SettingInfo, SettingsInfo, SettingsQuery
+from l2sync.schema.quorum import LeaseInfo, LocksInfo, LocksQuery, SettingInfo, SettingsInfo, SettingsQuery
 from l2sync.schema.requests import StatusQuery
 from l2sync.schema.status import Status, TreeInfo
 from l2sync.schema.workloads import DECLARED, DRAINED, LAST_RUN, LOCK, OFFER, Engine, Offer, Run, Workload, decode_offer
@@ -100,10 +99,8 @@ async def poll_snapshot(agent: TrioClient, previous: ClusterSnapshot, wait_s: fl
     taken_at = boot_time()
     if not workloads:
         return ClusterSnapshot(taken_at, settings.revision, workloads, runs, drained=drained, offers=offers)
-    quorum = await agent.ask(QuorumStatusQuery(), QuorumInfo)
-    if quorum.locks is None:
-        raise RequestFailed("no_majority", quorum.problem)
-    holders, host = _holders(quorum.locks), previous.status.node.name
+    locks = (await agent.ask(LocksQuery(LOCK), LocksInfo)).locks
+    holders, host = _holders(locks), previous.status.node.name
     is_target = any(move_target(one, runs.get(name, (Run(), 0))[0]) == host for name, one in workloads.items())
     is_target |= not drained.isdisjoint(holders.values())
     if host and not is_target and host not in holders.values() and workloads.keys() <= holders.keys():

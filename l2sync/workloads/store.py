@@ -14,8 +14,8 @@ from l2sync.client.errors import RequestFailed
 from l2sync.client.trio_client import TrioClient
 from l2sync.schema.quorum import (
     GetSettingQuery,
-    QuorumInfo,
-    QuorumStatusQuery,
+    LocksInfo,
+    LocksQuery,
     SetSettingQuery,
     SettingInfo,
     SettingsInfo,
@@ -202,8 +202,8 @@ class WorkloadStore:
             raise RequestFailed("failed", f"{host} is drained: first run l2sync workload undrain {quote(host)}")
 
     async def _is_locked(self, name: str) -> bool:
-        locks = (await self._agent.ask(QuorumStatusQuery(), QuorumInfo)).locks
-        return locks is None or any(f"name {LOCK}{name}" in one.resources for one in locks)
+        locks = (await self._agent.ask(LocksQuery(LOCK + name), LocksInfo)).locks
+        return any(f"name {LOCK}{name}" in one.resources for one in locks)
 
     async def _read(self, name: str) -> tuple[Workload, int]:
         setting = await self._agent.ask(GetSettingQuery(DECLARED + name), SettingInfo)

@@ -12,6 +12,8 @@ from msgspec.structs import replace
 from l2sync.schema.path_report import Explanation, NodeAccount, VersionInfo
 from l2sync.schema.quorum import (
     LeaseInfo,
+    LocksInfo,
+    LocksQuery,
     MemberInfo,
     QuorumInfo,
     QuorumStatusQuery,
@@ -78,6 +80,7 @@ def fill(agent: ScriptedAgent) -> None:
     )
     agent.answers[SettingsQuery] = SettingsInfo(tuple(_workloads(now // _SECOND)), 9)
     agent.answers[QuorumStatusQuery] = QuorumInfo("member", "web", "web1", 3, 812, 3, members, locks=locks)
+    agent.answers[LocksQuery] = LocksInfo(locks[-1:], 1)
     agent.answers[WhyQuery] = _why(now)
     agent.answers[VersionsQuery] = [_version(now, days) for days in (3, 2, 1)]
 

@@ -70,6 +70,7 @@ _TIMEOUT_S = 5.0
 _MEMBERS_TIMEOUT_S = 8.0
 """The same for changes of the member list. A host that is added first needs the whole state."""
 _STATUS_TIMEOUT_S = 1.0
+"""The status reports an election, and does not wait for its end. Code that acts on locks uses `LocksQuery`."""
 _FOREIGN = (
     "a program that is not l2sync, and stores nothing on disk; if a majority needed its vote for a change, and it "
     "fails before others have the change, the change may be lost"

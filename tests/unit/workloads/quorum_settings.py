@@ -26,6 +26,8 @@ from l2sync.schema.quorum import (
     GetSettingQuery,
     LeaseInfo,
     LeaseQuery,
+    LocksInfo,
+    LocksQuery,
     QuorumInfo,
     QuorumStatusQuery,
     ReleaseLeaseQuery,
@@ -75,6 +77,8 @@ class QuorumSettings:
         match query:
             case QuorumStatusQuery():
                 return QuorumInfo("member", locks=tuple(self.locks))
+            case LocksQuery(prefix):
+                return LocksInfo(tuple(one for one in self.locks if one.resources[0].startswith(f"name {prefix}")), 1)
             case LagQuery():
                 return LagInfo()
             case GetSettingQuery(name):
