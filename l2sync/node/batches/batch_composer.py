@@ -17,7 +17,7 @@ from l2sync.modtree import (
     is_patch,
     pack_entry,
 )
-from l2sync.modtree.order import paths_in_order
+from l2sync.modtree.order import is_ordered, paths_in_order
 from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.node.api import ScanParts
 from l2sync.node.base.context import Context
@@ -153,9 +153,11 @@ class BatchComposer:
             shared.unsent.named.pop(path, None)
         chosen, fresh = choose(shared, self._most_entries(shared), self.ctx.settings.batch_bytes)
         pointers = shared.unsent.pointers
+        if pointers.owes_pointers():
+            chosen = chosen.unpacking(chosen.deleted).unpacking_at(set(shared.tree.with_children(chosen.paths)))
         if pointers.pending:
             chosen = chosen.unpacking(list(map(pointers.has, chosen.paths)))
-        return chosen.filter_exceptions(lambda entry: not pointers.intercept(entry, fresh)), fresh
+        return chosen.filter_exceptions(lambda entry: not _intercept(shared, entry, fresh)), fresh
 
     def _would_wait(self, shared: SharedTree, flying: list[OutgoingBatch]) -> bool:
         """Whether the urgent changes would wait for large ones in the ordinary lane."""
@@ -185,7 +187,7 @@ class BatchComposer:
         ]
         for entry in entries:
             unsent.named.pop(entry.path, None)
-        entries = [one for one in entries if one.kind is Kind.DIR or not unsent.pointers.intercept(one, True)]
+        entries = [one for one in entries if one.kind is Kind.DIR or not _intercept(shared, one, True)]
         return [one for one in entries if not shared.path_failures.withholds(one)], True
 
     # --- pointers ---------------------------------------------------------------------------------
@@ -382,6 +384,18 @@ class BatchComposer:
             return True
         flying = (batch for batch in self._batches.values() if batch.shared is shared and batch.lacking())
         return any(path in batch.entries.paths for batch in flying)
+
+
+def _intercept(shared: SharedTree, entry: Entry, own: bool) -> bool:
+    """As `PointerQueue.intercept`. While pointers are owed, it also takes all that a catch-up sends in order."""
+    pointers = shared.unsent.pointers
+    if pointers.intercept(entry, own):
+        return True
+    if not (pointers.owes_pointers() and is_ordered(shared.tree, entry)):
+        return False
+    pointers.regroup()  # it may be older than some of the group
+    pointers.add(entry.path, own)
+    return True
 
 
 def _lock_over(users: Iterable[LockEntry], entry: Entry) -> LockEntry | None:

@@ -35,6 +35,8 @@ class PointerQueue:
     """What this node has committed of batches that a peer may have missed unknowingly. The next group sends it."""
     relays_until: int = 0
     """All batches that arrive before this time (ns), or during a replay, are such. A peer may be deferring them."""
+    _resending: bool = False
+    """Whether a pointer was to be sent again since `owes_pointers` last found nothing left."""
 
     def __len__(self) -> int:
         """The number of pointers that are in no batch yet."""
@@ -60,6 +62,19 @@ class PointerQueue:
         """Queue a path behind all that is known now. It leaves the current group, which follows less."""
         self.waiting[path] = self.group.pop(path, False) or self.waiting.get(path, False) or own
 
+    def resend(self, path: TreePath, own: bool) -> None:
+        """As `add`, for an entry that a peer lacks although it counts as caught up."""
+        self._resending = True
+        self.add(path, own)
+
+    def owes_pointers(self) -> bool:
+        """Whether a peer that takes this node's deletions may lack a pointer that was committed here.
+
+        A deletion that was made after that commit has no mark, so nothing else keeps it behind the pointer.
+        """
+        self._resending = self._resending and (self.pending or bool(self.maybe_missed))
+        return self._resending
+
     def intercept(self, entry: Entry, own: bool) -> bool:
         """Whether an entry that was queued as an ordinary change has to leave with the pointers. If so, it will.
 
@@ -81,7 +96,10 @@ class PointerQueue:
 
     def relay(self, entries: Iterable[Entry]) -> None:
         """Add committed entries to ``maybe_missed``. Pointers that they have replaced are queued again."""
-        paths = {entry.path: entry.deleted for entry in entries}
+        paths = dict[TreePath, bool]()
+        for entry in entries:
+            paths[entry.path] = entry.deleted
+            self._resending |= entry.is_pointer and not entry.deleted
         self.maybe_missed.update(path for path, deleted in paths.items() if not deleted)
         if replaced := [path for path in paths if path in self.group or path in self.in_flight]:
             self.regroup()

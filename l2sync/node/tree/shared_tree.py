@@ -491,7 +491,7 @@ class SharedTree:
         self.unsent.pointers.regroup()
         for path in paths:
             if not self._not_at_hand(path):
-                self.unsent.pointers.add(path, self.unsent.named.pop(path, False))
+                self.unsent.pointers.resend(path, self.unsent.named.pop(path, False))
         self.unsent.ripe_at = now + self.settings.gather
 
     def _not_at_hand(self, path: TreePath) -> bool:
