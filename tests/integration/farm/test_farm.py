@@ -42,6 +42,8 @@ class Farm:
         """The content of each upload, by the path that WordPress has given it."""
         self.visits: list[tuple[int, str, Answer]] = []
         self._numbers = itertools.count()
+        self._misses: list[str] = []
+        """For each page that was not found: which release the host had, to tell an early link from a late one."""
 
     @contextlib.contextmanager
     def visited(self, *excused: Agent) -> Iterator[None]:
@@ -51,6 +53,7 @@ class Farm:
         """
         stop = threading.Event()
         self.visits.clear()
+        self._misses.clear()
 
         def repeat(step: Callable[[Agent], None], agent: Agent, pause_s: float) -> None:
             step(agent)
@@ -72,12 +75,15 @@ class Farm:
             (host, path, answer.status) for host, path, answer in self.visits if host in judged and _failed(answer)
         ]
         errors = [path.read_text()[-2000:] for agent in self.agents for path in home(agent).glob("tmp/errors.log")]
-        assert not failed, "\n".join(errors)
+        assert not failed, "\n".join(self._misses[:20] or errors)
 
     def _read(self, agent: Agent) -> None:
         for page in PAGES:
             path = f"{page}?visit={next(self._numbers)}"
-            self.visits.append((agent.number, path, request(agent, path)))
+            self.visits.append((agent.number, path, answer := request(agent, path)))
+            if answer.status == 404:
+                link, present = os.readlink(agent.tree / "current"), os.listdir(agent.tree / "releases")
+                self._misses.append(f"host {agent.number}, {path}: current -> {link}; releases {present}")
 
     def _upload(self, agent: Agent) -> None:
         name, content = f"photo{next(self._numbers)}.png", picture(200)
