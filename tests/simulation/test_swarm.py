@@ -92,6 +92,12 @@ def test_a_directory_that_is_found_again_after_a_rollback_still_yields_to_a_late
 
 @pytest.mark.deep
 @pytest.mark.slow
+def test_a_held_deletion_does_not_give_way_to_a_write_that_its_file_had_replaced():
+    assert told(make(281518359)) is None
+
+
+@pytest.mark.deep
+@pytest.mark.slow
 def test_a_pointer_that_replaces_a_queued_relay_is_not_sent_without_its_predecessors():
     assert told(make(666412915)) is None
 

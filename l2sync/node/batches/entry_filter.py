@@ -6,6 +6,7 @@ from collections.abc import Container, Sequence
 from functools import partial
 
 from l2sync.modtree import Entry, Kind, Order, TreePath, ancestors, directories_above, looks_new
+from l2sync.modtree.merge import has_replaced, merge
 from l2sync.modtree.opened_directory import FILES, is_closed, opens
 from l2sync.modtree.packed_entries import PackedEntries
 from l2sync.modtree.packed_merge import compare_with
@@ -90,7 +91,8 @@ def without_held_paths(batch: IncomingBatch, entries: Sequence[Entry]) -> Sequen
     for entry in entries:
         if (standing := known.get(entry.path)) and (old := as_peers_have_it(get(entry.path))):
             is_opened = (opens(old, standing.seen) or entry.path in displaced) and not opens(entry, old)
-            is_restricted = entry.kind in FILES and entry.dot == old.dot and not old.same_state(entry)
+            latest = merge(old, entry).winner if has_replaced(old, entry) else entry
+            is_restricted = entry.kind in FILES and latest.dot == old.dot and not old.same_state(latest)
             if is_opened or (is_restricted and standing.kind is Kind.TOMBSTONE):
                 batch.put_off[entry.path] = CATCHING_UP
         replaces = entry.path in private or (entry.kind is not Kind.DIR and entry.path in holding)

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 import msgspec
 
 from l2sync.modtree import ROOT, Entry, Kind, Observation, Target, TreePath, ancestors
+from l2sync.modtree.merge import has_replaced, merge
 from l2sync.node.api import Answer, Commit, Persist, Request, SetAside, UndoRequest
 from l2sync.node.base.component import Component
 from l2sync.node.base.context import Context, TreeReadiness, readiness
@@ -64,6 +65,8 @@ def _note_overtaken(shared: SharedTree, path: TreePath, standing: Standing) -> N
 def _as_it_is(shared: SharedTree, entry: Entry) -> bool:
     """Whether an entry for a path that is missing here changes nothing: it is deleted, or only its version is new."""
     old = shared.tree.get(entry.path)
+    if old is not None and entry.kind is not Kind.DIR and not entry.deleted and has_replaced(old, entry):
+        entry = merge(old, entry).winner  # an older write, whose vector has grown in merges elsewhere
     return entry.deleted or (old is not None and old.same_state(entry))
 
 
