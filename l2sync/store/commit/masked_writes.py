@@ -82,8 +82,10 @@ class MaskedWrites:
 
     def _add(self, path: TreePath, file: FileHandle) -> Watch:
         self._note_clock(path)
-        added = FILES.add(file.fd) if FILES.budget else _NO_WATCH
-        if (watch := self._watches.setdefault(added.number, added)) is not added:
+        has_budget, added = FILES.budget > 0, FILES.add(file.fd)  # its number shows whether the inode has one already
+        if has_budget:
+            self._watches.setdefault(added.number, added)
+        if (watch := self._watches.get(added.number, _NO_WATCH)) is not added:
             FILES.remove(added)
         return watch
 

@@ -410,13 +410,18 @@ def test_lost_events_count_as_a_write(replica, monkeypatch):
     assert VICTIM in reported(b)
 
 
-def test_files_beyond_the_budget_of_watches_count_as_written(replica, monkeypatch):
+@pytest.mark.parametrize("renamed", [False, True])
+def test_only_files_beyond_the_budget_of_watches_count_as_written(replica, monkeypatch, renamed):
     a, b = synced(replica)
     create_many(a)
-    monkeypatch.setattr(write_watch, "_watch_limit", lambda: 4 * 5)
+    if renamed:
+        b.mirror(a)
+        (a.root / "e").rename(a.root / "moved")
+    budget, excess = write_watch.WatchGroup.budget.fget, write_watch.FILES.budget - 5
+    monkeypatch.setattr(write_watch.WatchGroup, "budget", property(lambda group: max(budget(group) - excess, 0)))
     b.mirror(a)
     assert sum(is_racy(sig) for _, sig in b.store.index.seen()) == 20 - 5
-    assert (write_watch.ONE_SHOTS.budget, b.scan()) == (5, [])
+    assert (write_watch.FILES.budget, write_watch.ONE_SHOTS.budget, b.scan()) == (5, 5, [])
 
 
 def test_with_a_coarse_clock_the_watch_outlasts_the_tick(replica, monkeypatch):
