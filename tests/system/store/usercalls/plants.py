@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Any
 
 from l2sync.modtree import TreePath, name
-from l2sync.store.commit import applier, directories, link_plan, touched_directories, unshare
+from l2sync.store.commit import applier, directories, link_plan, masked_writes, touched_directories, unshare
 from l2sync.store.commit.in_place import InPlace
 from l2sync.store.commit.job import Job
 from l2sync.store.fs import file_guard, file_handle, holdings, openat
@@ -89,6 +89,8 @@ def any_link_will_do() -> None:
         return staged
 
     _set(link_plan.LinkPlan, "stage", stage)
+    # Another inode has no watch, and so would be read again.
+    _set(masked_writes, "as_racy", lambda signed: signed)
 
 
 def listed_unseen() -> None:
@@ -143,7 +145,7 @@ SEEDS = {
     "always-in-place": 5036,
     "closed-too-late": 124,
     "put-into-what-stays-open": 289,
-    "any-link-will-do": 4440,
+    "any-link-will-do": 10124,
     "listed-unseen": 16,
     "replaced-unseen": 815,
     "ancestors-forgotten": 55,
