@@ -19,6 +19,10 @@ def test_no_message_is_lost_or_has_two_receivers(seed: int) -> None:
     QueueStory(seed).tell()
 
 
+def test_no_crash_follows_the_end_of_the_faults():
+    QueueStory(281518382).tell()
+
+
 _apply = MessageQueues.apply
 
 

@@ -101,12 +101,16 @@ class World:
             raise Broken(f"the witness {sender} sends {told}")
         rng = self.rng
         if self.judge.sent(told.address, told.envelope) and self.ambush and rng.random() < 0.2:
-            self.after(rng.randrange(2 * MS), self.ambush, self.hosts[sender])
+            self.after(rng.randrange(2 * MS), self._strike, self.hosts[sender])
         told = replace(told, envelope=_unpack(_pack(told.envelope)))
         for _ in range(1 + (rng.random() < self.twice)):
             if (sender, told.address) not in self.cut and rng.random() >= self.loss:
                 late = self.slow.get(sender, 0) + self.delay
                 self.after(100_000 + int(rng.random() * late), self._arrive, told.address, told.envelope)
+
+    def _strike(self, host: Host) -> None:
+        if self.ambush is not None:  # the faults may have ended since the vote
+            self.ambush(host)
 
     def _arrive(self, address: str, envelope: Envelope) -> None:
         if (envelope.sender.address, address) not in self.cut and address in self.hosts:
