@@ -137,8 +137,10 @@ class WatchGroup:
         for _ in range(_MAX_READS):
             try:
                 raw = os.read(self._fd, _READ_SIZE)
-            except OSError as error:
-                return is_complete and isinstance(error, BlockingIOError)
+            except BlockingIOError:
+                return is_complete
+            except OSError:  # a read that fails takes no event from the queue
+                continue
             for _, number, _, _ in parse_events(raw) if self._watches else ():
                 is_complete &= number != _OVERFLOW
                 for watch in self._watches.get(number, ()):

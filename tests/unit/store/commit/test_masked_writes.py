@@ -455,3 +455,19 @@ def test_an_original_that_is_written_after_its_copy_stays(tmp_path):
         with pytest.raises(Swapped):
             made.remove_original(b"d", fd)
     assert (tmp_path / "d/f").read_text() == "NEW"
+
+
+def test_a_failed_read_of_the_events_makes_no_conflict_copy(replica, monkeypatch):
+    a, b = synced(replica)
+    (a.root / "d" / NAMES[0]).write_text("new content")
+    real, errors, events = os.read, [OSError(errno.EIO, "")], write_watch.FILES.fileno()
+
+    def read(fd, size):
+        if fd == events and errors:
+            raise errors.pop()
+        return real(fd, size)
+
+    monkeypatch.setattr(os, "read", read)
+    b.mirror(a)
+    assert not errors
+    assert not differences(a, b)
