@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import cache
 from itertools import chain
 from pathlib import Path
-from typing import Literal
+from typing import Any, Literal
 
 from .database_format import DatabaseFormat
 
@@ -38,6 +38,7 @@ INDEX_FORMAT = DatabaseFormat(
 """It also covers the packed entries and the values in ``meta``."""
 _ROWS_OF_REST = 8
 _ROWS_A_STEP = 64
+_MAX_KEYS = 128
 
 
 class Database:
@@ -55,7 +56,6 @@ class Database:
         try:
             db.execute("PRAGMA temp_store=MEMORY")
             db.execute("PRAGMA cache_size=-8192")
-            db.execute("CREATE TEMP TABLE wanted_path(path BLOB PRIMARY KEY) WITHOUT ROWID")
         except BaseException:
             db.close()
             raise
@@ -74,6 +74,15 @@ class Database:
     def execute(self, query: str, values: tuple[object, ...] = ()) -> sqlite3.Cursor:
         """Run one statement."""
         return self._db.execute(query, values)
+
+    def lookup(self, query: str, keys: Iterable[object]) -> list[Any]:
+        """The rows of a query in which ``wanted(key)`` is a table of these keys. It runs for some of them at a time."""
+        keys, found = list(keys), []
+        for at in range(0, len(keys), _MAX_KEYS):
+            some = keys[at : at + _MAX_KEYS]
+            count = 1 << (len(some) - 1).bit_length()  # so that there are few prepared statements
+            found += self._db.execute(_with_keys(query, count), some + [None] * (count - len(some))).fetchall()
+        return found
 
     # --- named values -----------------------------------------------------------------------------
 
@@ -137,6 +146,11 @@ class Database:
                 self._db.executemany(statement, rows)
         finally:
             self._db.execute("PRAGMA synchronous=FULL")
+
+
+@cache
+def _with_keys(query: str, count: int) -> str:
+    return f"WITH wanted(key) AS (VALUES {', '.join(['(?)'] * count)}) {query}"
 
 
 @cache

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Collection, Iterable, Iterator, Mapping
+from functools import cache
 from itertools import compress, count
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -34,17 +35,13 @@ from .journal import Journal, Noted, unpack_all
 from .outbox import Outbox
 
 _ONE_BY_ONE = 4
-"""Up to this number, paths are queried one by one.
-
-More are joined with a temporary table, which takes five statements.
-"""
-_FEW = 16
-"""Above this number of paths, a first query asks what the index has between them."""
+"""Up to this number, chunks are queried one by one."""
 _HASHES_A_STEP = 128
 _BAD_OF = 100
 """One entry in this many may be unreadable, and one in any case. More mean that the whole index is damaged."""
 _CANDIDATES = 4
 """Number of local places that are tried for one chunk."""
+_kind = cache(Kind)
 _VISIBLE = NEW_CONTENT | {Relation.DELETE}
 _COUNTER_COPY = "counter_copy"
 """A key in the table ``meta``. Releases up to 0.2.0 advance the counter without it."""
@@ -177,7 +174,7 @@ class Index(Database):
     def row(self, path: TreePath) -> Row | None:
         """The row of one path; None if there is none."""
         found = self._db.execute("SELECT id, kind, packed, signature FROM entry WHERE path=?", (path,)).fetchone()
-        return None if found is None else Row(found[0], Kind(found[1]), found[2], found[3], self.owners)
+        return None if found is None else Row(found[0], _kind(found[1]), found[2], found[3], self.owners)
 
     def entry(self, path: TreePath) -> Entry | None:
         """The entry of one path; None if there is none."""
@@ -185,30 +182,8 @@ class Index(Database):
 
     def rows(self, paths: Iterable[TreePath]) -> dict[TreePath, Row]:
         """The rows of many paths. Paths without a row are left out."""
-        paths = set(paths)
-        if len(paths) <= _ONE_BY_ONE:
-            return {path: row for path in paths if (row := self.row(path)) is not None}
-        if len(paths) > _FEW:
-            paths = self._narrowed(paths)
-            if not paths:
-                return {}
-        query = "SELECT path, id, kind, packed, signature FROM wanted_path CROSS JOIN entry USING(path)"
-        return self._by_path(self._joined(query, paths))
-
-    def _narrowed(self, paths: set[TreePath]) -> set[TreePath]:
-        """Those of the paths that may have a row. It helps if the index has few between them, as with new files."""
-        limit = len(paths) // 8
-        query = "SELECT path FROM entry WHERE path>=? AND path<=? LIMIT ?"
-        between = self._db.execute(query, (min(paths), max(paths), limit)).fetchall()
-        return paths if len(between) == limit else paths.intersection(path for (path,) in between)
-
-    def _joined(self, query: str, paths: Iterable[TreePath]) -> list[Any]:
-        """Run a query for which the temporary table ``wanted_path`` holds the paths."""
-        with self.transaction("DEFERRED"):  # only the temporary table is written, so the file needs no write lock
-            self.insert("INSERT OR IGNORE INTO wanted_path", [(path,) for path in paths])
-            found = self._db.execute(query).fetchall()
-            self._db.execute("DELETE FROM wanted_path")
-        return found
+        query = "SELECT path, id, kind, packed, signature FROM wanted CROSS JOIN entry ON path=key"
+        return self._by_path(self.lookup(query, sorted(paths)))
 
     @property
     def most_rows(self) -> int:
@@ -217,8 +192,8 @@ class Index(Database):
 
     def signatures(self, paths: Iterable[TreePath]) -> list[tuple[TreePath, int, bytes]]:
         """Path, row number and signature of those of the paths that exist by the index."""
-        query = "SELECT path, id, signature FROM wanted_path CROSS JOIN entry USING(path) WHERE kind<>0"
-        return self._joined(query, paths)
+        query = "SELECT path, id, signature FROM wanted CROSS JOIN entry ON path=key WHERE kind<>0"
+        return self.lookup(query, sorted(set(paths)))
 
     def numbers(self) -> Iterator[tuple[TreePath, int]]:
         """Path and row number of every existing path, in no order."""
@@ -247,9 +222,9 @@ class Index(Database):
 
     def with_alive_below(self, paths: Iterable[TreePath]) -> set[TreePath]:
         """Those of the paths below which any path exists. None of them may be the root."""
-        below = "entry.path>CAST(wanted_path.path||'/' AS BLOB) AND entry.path<CAST(wanted_path.path||'0' AS BLOB)"
-        query = f"SELECT path FROM wanted_path WHERE EXISTS(SELECT 1 FROM entry WHERE {below} AND kind<>0)"
-        return {TreePath(path) for (path,) in self._joined(query, paths)}
+        below = "path>CAST(key||'/' AS BLOB) AND path<CAST(key||'0' AS BLOB)"
+        query = f"SELECT key FROM wanted WHERE EXISTS(SELECT 1 FROM entry WHERE {below} AND kind<>0)"
+        return {path for (path,) in self.lookup(query, paths)}
 
     def alive_with(self, part: bytes) -> list[TreePath]:
         """Every existing path that contains these bytes."""
@@ -281,10 +256,11 @@ class Index(Database):
         if not wanted or self._db.execute("SELECT 1 FROM chunk LIMIT 1").fetchone() is None:
             return {}
         found: dict[bytes, list[Place]] = {}
+        new = tuple.__new__
         for short, path, offset in self._chunks(list(wanted)):
             places = found.setdefault(wanted[short], [])
             if len(places) < _CANDIDATES:
-                places.append(Place(TreePath(path), offset))
+                places.append(new(Place, (path, offset)))
         return found
 
     def _chunks(self, wanted: list[int]) -> Iterator[tuple[int, bytes, int]]:
@@ -320,11 +296,9 @@ class Index(Database):
             groups.setdefault(label, []).append(TreePath(path))
         return groups.values()
 
-    def _by_path(self, rows: Iterable[tuple[bytes, int, int, bytes, bytes]]) -> dict[TreePath, Row]:
-        return {
-            TreePath(path): Row(number, Kind(kind), packed, sig, self.owners)
-            for path, number, kind, packed, sig in rows
-        }
+    def _by_path(self, rows: Iterable[tuple[TreePath, int, int, bytes, bytes]]) -> dict[TreePath, Row]:
+        new, owners = tuple.__new__, self.owners
+        return {path: new(Row, (number, _kind(kind), packed, sig, owners)) for path, number, kind, packed, sig in rows}
 
     # --- writing ----------------------------------------------------------------------------------
 

@@ -70,6 +70,9 @@ class _Portioned(Scanner):
     _in_portions = False
     """Whether the walk that is under way may return portions."""
 
+    _unknown: bytes | None = None
+    """A prefix that no path in the index has, as of this portion."""
+
     def _portion_is_full(self) -> bool:
         found = self._conclusions.found
         return self._in_portions and len(found.observations) + len(packed_files(found)) >= PORTION
@@ -77,11 +80,13 @@ class _Portioned(Scanner):
     def _walk_in_portions(self, top: TreePath, seen: Owned) -> Iterator[ScanResult]:
         for _ in self._walking(top, seen):
             if self._portion_is_full():
-                self._ahead = set()  # the index changes between portions
+                self._ahead, self._unknown = set(), None  # the index changes between portions
                 yield self._conclusions.take_portion()
 
     def _nothing_known_in(self, directory: TreePath) -> bool:
-        return not self._index.any_below(directory)
+        if self._unknown is None or not directory.startswith(self._unknown):
+            self._unknown = None if self._index.any_below(directory) else directory and directory + b"/"
+        return self._unknown is not None
 
 
 class _First(_Portioned):
