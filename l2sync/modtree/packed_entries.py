@@ -161,7 +161,7 @@ NO_ENTRIES = PackedEntries([], [], [], [])
 class PackedTargets(Sequence[Target]):
     """The targets of a commit. ``files`` are packed files and deletions, and ``expected`` has what each replaces.
 
-    That is a packed file, or None. Iterating unpacks them, parents first. It equals any sequence of the same targets.
+    That is a packed entry, or None. Iterating unpacks them, parents first. It equals any sequence of the same targets.
     """
 
     __slots__ = ("_unpacked", "exceptions", "expected", "files")

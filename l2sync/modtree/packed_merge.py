@@ -28,7 +28,7 @@ _SAME_STATE = flag.SAME_CONTENT | flag.SAME_TIME | flag.SAME_RIGHTS
 class Relation(IntEnum):
     """How a packed entry relates to the one that its path has.
 
-    Except for `STALE` and `DELETE`, it is a file, and the known entry is a file with the same rights.
+    Except for `STALE`, `DELETE` and `RECREATE`, it is a file, and the known entry is a file with the same rights.
     """
 
     OTHER = 0
@@ -47,11 +47,13 @@ class Relation(IntEnum):
     """Both have the same state, and neither includes the other's write."""
     DELETE = 7
     """It is a deletion that supersedes the known file."""
+    RECREATE = 8
+    """It is a file that supersedes the known deletion."""
 
 
-NEW_CONTENT = frozenset((Relation.NEW, Relation.EDIT))
+NEW_CONTENT = frozenset((Relation.NEW, Relation.EDIT, Relation.RECREATE))
 SAME_STATE = frozenset((Relation.REWRITE, Relation.MERGED, Relation.CONCURRENT))
-SUPERSEDING = frozenset((Relation.EDIT, Relation.REWRITE, Relation.MERGED, Relation.DELETE))
+SUPERSEDING = frozenset((Relation.EDIT, Relation.REWRITE, Relation.MERGED, Relation.DELETE, Relation.RECREATE))
 
 
 def _relation(flags: int) -> Relation:
@@ -70,12 +72,13 @@ def _relation(flags: int) -> Relation:
 _RELATIONS = bytes(map(_relation, range(256)))
 
 
-def _with_deletion(flags: int, known: bytes) -> Relation:
+def _with_deletion(flags: int, is_deletion: bool, known: bytes) -> Relation:
     """The relation of a pair of which at least one is a deletion."""
     if flags & (flag.IDENTICAL | flag.BEFORE):
         return Relation.STALE
-    is_later = flags & (flag.AFTER | flag.SAME_DOT) == flag.AFTER
-    return Relation.DELETE if is_later and known[KIND_AT] else Relation.OTHER
+    if flags & (flag.AFTER | flag.SAME_DOT) != flag.AFTER or (is_deletion and not known[KIND_AT]):
+        return Relation.OTHER
+    return Relation.DELETE if is_deletion else Relation.RECREATE
 
 
 class Comparison(NamedTuple):
@@ -98,7 +101,7 @@ class Comparison(NamedTuple):
         found = zip(compare_entries(entries.items, before), entries.items, entries.deleted, before, strict=True)
         relations = bytes([
             isinstance(item, bytes) and not deleted if old is None
-            else _with_deletion(flags, old) if flags and (deleted or not old[KIND_AT])
+            else _with_deletion(flags, deleted, old) if flags and (deleted or not old[KIND_AT])
             else _RELATIONS[flags]
             for flags, item, deleted, old in found
         ])  # fmt: skip

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from l2sync.modtree import Chunk, Entry, Kind, ModTree, Observation, Target, TreePath, ancestors, covers, unpack_entry
-from l2sync.modtree.packed_entries import PackedEntries, PackedTargets
+from l2sync.modtree.packed_entries import PackedEntries, PackedTargets, is_deletion
 from l2sync.modtree.packed_observations import PackedObservations
 
 from .batches import Batches, BatchKey
@@ -519,7 +519,8 @@ class TreeStore:
         self.freeing.finish()
         targets = PackedTargets.of(targets)
         known = (one.expected for one in targets.exceptions if one.expected is not None)
-        replaces = any(targets.expected) or any(old.kind is Kind.FILE for old in known)
+        replaces = any(old.kind is Kind.FILE for old in known)
+        replaces = replaces or not all(map(is_deletion, filter(None, targets.expected)))
         with self._access.replacing() if replaces else self._access.trusted() as beneath:
             local, refused = self.index.owners.targets(targets, self.index.entry)
             self._batches.note_unmapped(key, targets.entries() if refused else (), refused)

@@ -10,7 +10,7 @@ from l2sync.modtree.entry import host_of
 from l2sync.modtree.generations import writes
 from l2sync.modtree.opened_directory import mark_of, root_mark_of
 from l2sync.modtree.packed_entries import PackedEntries
-from l2sync.modtree.packed_merge import Relation, merge_concurrent
+from l2sync.modtree.packed_merge import SUPERSEDING, Relation, merge_concurrent
 from l2sync.modtree.renames import likeness
 from l2sync.modtree.tree import packed_at
 from l2sync.native.batch_loops import highest_counters, inspect_entries
@@ -134,7 +134,7 @@ def merge_rule(shared: SharedTree, wall: int | None = None) -> MergeRule:
         return MergeRule(after_loss, unpacks=frozenset((Relation.CONCURRENT,)))
     if shared.first_merge is None or shared.receives_only:
         return MergeRule(merge_stamped)
-    return MergeRule(first_merge, first_merge_packed, frozenset((Relation.EDIT, Relation.REWRITE, Relation.DELETE)))
+    return MergeRule(first_merge, first_merge_packed, SUPERSEDING - {Relation.MERGED})
 
 
 def _defers(shared: SharedTree, mine: Entry) -> bool:

@@ -6,7 +6,7 @@ from collections.abc import Callable, Container, Iterator, Sequence
 from typing import Any, NamedTuple, TypeAlias
 
 from l2sync.modtree import Entry, Kind, TreePath, only_time
-from l2sync.modtree.packed_entries import Item, PackedEntries, as_entry
+from l2sync.modtree.packed_entries import Item, PackedEntries, as_entry, is_deletion
 
 Pairs: TypeAlias = Sequence[tuple[Entry, Entry | None]]
 """New entries, each with the entry that its path had before."""
@@ -17,7 +17,7 @@ _new = tuple.__new__
 
 
 class PackedPairs(Sequence[tuple[Entry, Entry | None]]):
-    """`Pairs` whose entries may be packed. Those have replaced nothing, or a packed file.
+    """`Pairs` whose entries may be packed. Those have replaced nothing, or a packed entry.
 
     ``same_state`` has the paths of those that look as before.
     """
@@ -59,7 +59,7 @@ def changes(pairs: Pairs) -> list[Change]:
     sources, found = set(moved.values()), []
     rows = zip(entries.items, entries.paths, entries.hosts(), entries.deleted, pairs.before, strict=True)
     for entry, path, host, deleted, old in rows:
-        lived = isinstance(old, bytes) or (old is not None and not old.deleted)
+        lived = old is not None and not is_deletion(old)
         if deleted:
             if lived and path not in sources:
                 found.append(_new(Change, (path, "deleted", host, None)))

@@ -219,16 +219,19 @@ def losses(
             older[one.path] = one
         elif old.deleted:
             fresh.add(one.path)
-    rows = zip(seen.items, seen.paths, strict=True)
-    is_fresh = [path not in known if isinstance(item, bytes) else path in fresh for item, path in rows]
+    is_fresh = [
+        old is None or is_deletion(old) if isinstance(item, bytes) else path in fresh
+        for item, path, old in zip(seen.items, seen.paths, before, strict=True)
+    ]
     return Losses(gone, older, seen.select(is_fresh))
 
 
 def _may_fall_back(scanned: bytes, old: bytes | None) -> bool:
-    """False if a path is unknown, or has a packed file that is no newer than the scanned one."""
-    if old is None:
-        return False
-    return not old or is_deletion(old) or packed_attributes(scanned)[3] < packed_attributes(old)[3]
+    """Whether `fell_back` may hold, by the times alone. ``old``: see `packed_at`."""
+    if not old:
+        return old is not None
+    now, before = packed_attributes(scanned)[3], packed_attributes(old)[3]
+    return now == before if is_deletion(old) else now < before
 
 
 def fell_back(seen: Observation, old: Entry) -> bool:

@@ -303,16 +303,17 @@ class SharedTree:
     ) -> list[Kind | None]:
         """The kind of each observation that needs none of the rules of `_write`; None for any other.
 
-        Those are new content at an unknown path or over a plain file, and the deletion of a plain file.
+        Those are new content at an unknown path or over a plain entry, and the deletion of a plain file.
         ``known``: see `packed_at`.
         """
         if len(distinct := set(scanned.paths)) < len(scanned):
             return [None] * len(scanned)
         special = distinct & self.renamed | distinct & self.rewritten | self.local_only.overtaken.keys() & distinct
-        new, former = inspect_entries(scanned.items)[2], inspect_entries(known)[2]
+        new, (plain, _, former, _) = inspect_entries(scanned.items)[2], inspect_entries(known)
+        rows = zip(scanned.paths, scanned.items, new, known, plain, former, strict=True)
         return [
-            None if path in special else _plain_kind(item, chunks, old is not None, replaced, moved)
-            for path, item, chunks, old, replaced in zip(scanned.paths, scanned.items, new, known, former, strict=True)
+            None if path in special or not (old is None or is_plain) else _plain_kind(item, chunks, replaced, moved)
+            for path, item, chunks, old, is_plain, replaced in rows
         ]
 
     def _follow_pointers(self, paths: list[TreePath], kind: Kind) -> bool:
@@ -551,7 +552,7 @@ class SharedTree:
         return digests
 
 
-def _plain_kind(item: Seen, chunks: bytes, is_known: bool, replaced: bytes | None, moved: Set[bytes]) -> Kind | None:
+def _plain_kind(item: Seen, chunks: bytes, replaced: bytes | None, moved: Set[bytes]) -> Kind | None:
     """See `SharedTree._plain_kinds`. ``chunks``: those of a packed item; ``replaced``: of the known plain file."""
     if not isinstance(item, bytes):
         if item.kind is _TOMBSTONE and replaced is not None and not item.size:
@@ -559,7 +560,7 @@ def _plain_kind(item: Seen, chunks: bytes, is_known: bool, replaced: bytes | Non
         if item.kind is not _FILE or item.xattrs or item.link_group:
             return None
         chunks = item.chunks
-    return _FILE if (not is_known or replaced not in (None, chunks)) and chunks not in moved else None
+    return _FILE if replaced != chunks and chunks not in moved else None
 
 
 def _born(pairs: PackedPairs) -> list[TreePath]:

@@ -235,11 +235,12 @@ class Applier:
         if self._order.needed:  # the deletion of an old name is a pointer
             self._kept_names = KeptNames(self._unplaced, entries, self._result.failed)
         ordered = {entry.path for entry in entries if self._order.concerns(entry)} if self._order.needed else set()
-        rewritten = list[Job]()
+        rewritten, known_paths = list[Job](), set(rows)
         if rows and entries.has_packed:
             compared = self._take_same_state(compare_with_rows(entries, rows), rows)
+            known_paths.difference_update(compress(compared.entries.paths, compared.having((Relation.RECREATE,))))
             entries = compared.entries if self._order.needed else self._old_files.select(compared, rows, self._reported)
-        for entry in self._new_files.take(entries, rows.keys() | ordered | gone if ordered or gone else rows):
+        for entry in self._new_files.take(entries, known_paths | ordered | gone):
             row = rows.get(entry.path)
             known = None if row is None else row.entry()
             before = None if known is None or known.deleted else known

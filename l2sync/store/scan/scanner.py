@@ -399,7 +399,7 @@ class Scanner:
             done = [child for child, sig in present.items() if known.get(child) == sig]
             small = (child for child, sig in present.items() if signed_size(sig) <= MAX_SMALL_FILE)
             unread = {child: files[child] for child in small if known.get(child) != present[child]}
-            rows = self._index.rows(unread)
+            rows = {child: row for child, row in self._index.rows(unread).items() if row.alive}
         done += self._small_files.read(fd, unread, rows)
         if self._whole_tree_lookup is None:
             self._visited.update(done)

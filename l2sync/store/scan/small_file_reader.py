@@ -39,7 +39,7 @@ class SmallFileReader:
     def read(self, directory: int, files: dict[TreePath, bytes], rows: Mapping[TreePath, Row]) -> list[TreePath]:
         """Read and conclude files, by path and name. Returns those that it has read.
 
-        ``rows``: the index's rows of these paths. A path is left out if its row is no plain file.
+        ``rows``: the index's living rows of these paths. A path is left out if its row is no plain file.
         """
         hasher, content = self._options.hasher, self._options.content
         known = dict(zip(rows, inspect_entries([row.packed for row in rows.values()])[2], strict=True))

@@ -84,7 +84,10 @@ def test_a_plan_is_that_of_the_unpacked_entries(uncompared, mine, theirs, delete
 
 def test_the_usual_pairs_stay_packed():
     old = written(file(b"f", b"x"), OWN)
+    gone = written(nothing(b"g"), OWN, 2, written(file(b"g"), OWN))
     relations = {
+        written(file(b"g", b"y"), PEER, over=gone): Relation.RECREATE,
+        written(file(b"g", b"y"), PEER): Relation.OTHER,
         old: Relation.STALE,
         written(file(b"new"), PEER): Relation.NEW,
         written(file(b"f", b"y"), PEER, over=old): Relation.EDIT,
@@ -97,7 +100,7 @@ def test_the_usual_pairs_stay_packed():
         written(file(b"f", b"y"), PEER): Relation.OTHER,
         written(file(b"f", b"y", mode=0o666), PEER, over=old): Relation.OTHER,
     }
-    tree = ModTree([*DIRECTORIES, old])
+    tree = ModTree([*DIRECTORIES, old, gone])
     assert {one: compare_with(tree, packed([one])).relations[0] for one in relations} == relations
     taken = [one for one in relations if make_plan(tree, packed([one])).files]
     assert {relations[one] for one in taken} == set(Relation) - {Relation.STALE, Relation.OTHER}
