@@ -76,7 +76,7 @@ class Batches:
         self.unplaced = UnplacedFiles(index)
         self._outdated = BoundedDict[int, OutdatedFiles](_MAX_SESSIONS)
         """By the origin's session. In its next one, the origin may have lost a version in a rollback."""
-        self.waiting = WaitingPaths(index, scans.placed)
+        self.waiting = WaitingPaths(index)
         """The paths that wait for a file to be closed."""
         self.spares = SpareFiles(index)
         """Replaced copies of large busy files."""

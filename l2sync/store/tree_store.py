@@ -327,7 +327,6 @@ class TreeStore:
         with self._access.index_errors():
             if any(row.alive for row in self.index.rows(digests).values()):
                 drop_positions(self.index)
-            self._scans.placed.clear()
             self.index.forget(digests, digests)
 
     def set_aside(
@@ -345,7 +344,6 @@ class TreeStore:
             changed = self.index.changed(digests)
             standing = changed.union(*map(ancestors, changed))
             done = set_aside(beneath, [path for path in digests if path not in standing])
-            self._scans.placed.clear()
             self.index.forget(digests.keys() - changed - set(buried))
             return [self.guard.root / os.fsdecode(place) for place in done.places], done.left
 

@@ -50,6 +50,7 @@ from .hidden_directories import HiddenDirectories
 from .job import Job
 from .link_plan import LinkPlan
 from .masked_writes import MaskedWrites
+from .new_directories import NewDirectories
 from .new_files import NewFiles
 from .old_files import OldFiles
 from .outcomes import CommitResult, Outcomes
@@ -107,6 +108,7 @@ class Applier:
             beneath, self._directories, self.known, self._jobs, self._wanted_directories, note
         )
         self._new_files = NewFiles(batch, arrivals, self._writes)
+        self._new_directories = NewDirectories(batch, self._directories, self._new_files, arrivals)
         self._old_files = OldFiles(batch, self.outcomes, keeping, self._written.enter, self._new_files, self._writes)
         self._forwarding = Forwarding(batch, self._written.enter)
         self._order = StepPlan(())
@@ -190,7 +192,11 @@ class Applier:
         if self._order.needed:
             self._hidden = HiddenDirectories(self._batch, self._directories, self.outcomes, jobs)
         with contextlib.closing(self._hidden):
-            self.outcomes.each((job for job in jobs if job.entry.kind is Kind.DIR), self.make_directory)
+            directories = [job for job in jobs if job.entry.kind is Kind.DIR]
+            with contextlib.closing(self._new_directories):
+                if not self._order.needed:
+                    self._new_directories.fill(job for job in directories if job.status is None)
+                self.outcomes.each(directories, self.make_directory)
             self._take_steps()
 
     def _take_steps(self) -> None:
@@ -296,6 +302,9 @@ class Applier:
         return self._jobs.pop(job.path, None) is not None
 
     def _check_directory(self, job: Job) -> None:
+        above = self._jobs.get(parent(job.path)) if job.path and job.before is None and self._beneath.plain else None
+        if above is not None and above.entry.kind is Kind.DIR and above.status is None:
+            return  # the directory above is missing, too
         if self._may_proceed(job) and job.status is not None and kind_of(job.status) is Kind.DIR:
             self._directories.hold(job.path, job.status)
             self._commit_directories.note_attributes(job)
@@ -353,6 +362,9 @@ class Applier:
             self._hidden.make(job, self._written.enter)
             return
         directory = self._written.enter(parent(job.path))
+        if self._new_directories.place(job, directory):
+            self._written.needs_full_sync = True
+            return
         if job.status is not None and not self._may_proceed(job):
             return
         if job.status is not None and (holder := self._written.enter_for(job.path)) != directory:
@@ -493,7 +505,7 @@ class Applier:
         return not self._keeping.deletions_only or job.entry.deleted or is_undone
 
     def _keep(self, job: Job) -> Keep | None:
-        if self._keeping is None or not self._is_kept(job):
+        if self._keeping is None or job.status is None or not self._is_kept(job):
             return None
         return self._keeping.of(job.path, job.entry.host, job.row)
 

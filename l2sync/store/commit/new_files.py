@@ -7,15 +7,17 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable, Container, Iterator
-from itertools import islice
+from itertools import compress, islice
+from operator import itemgetter
 
 from l2sync.modtree import Entry, TreePath, has_copy_name
 from l2sync.modtree.packed_entries import Item, PackedEntries, as_entry
-from l2sync.native import read_signatures, rename_files
+from l2sync.native import lstat_signatures, read_signatures, rename_files
 from l2sync.native.batch_loops import by_directory
 from l2sync.store.fs import selinux
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.stat import has_attributes
+from l2sync.store.ignore.ignore_file import FILE as IGNORE_FILE
 from l2sync.store.staging.checked_directories import Checked
 from l2sync.store.staging.staging import StagedBatch, StagedFile
 from l2sync.store.watch.watcher import OwnArrivals
@@ -28,7 +30,7 @@ MIN_ENTRIES = 16
 
 
 class NewFiles:
-    """The staged files of one commit whose paths the index has never had, without hard links or extended attributes."""
+    """The staged files of one commit whose paths are free by the index, without hard links or extended attributes."""
 
     def __init__(self, batch: StagedBatch, arrivals: OwnArrivals, writes: MaskedWrites) -> None:
         self._batch, self._arrivals, self._writes = batch, arrivals, writes
@@ -36,6 +38,15 @@ class NewFiles:
         self._waiting: dict[TreePath, dict[bytes, tuple[Item, StagedFile]]] = {}
         self._placed: dict[TreePath, dict[bytes, tuple[Item, StagedFile]]] = {}
         """Both by directory and name: the entry, and its file."""
+        self._signatures: dict[TreePath, dict[bytes, bytes]] = {}
+        """Likewise, the signatures of the files in directories that are still in the staging area."""
+        self._signed: list[tuple[tuple[Item, StagedFile], bytes]] = []
+        """The files that have arrived with their directories, and their signatures."""
+
+    @property
+    def is_bulk(self) -> bool:
+        """Whether no event need tell of the files. With a long tick, a signature doesn't show a user's change."""
+        return len(self._paths) >= MIN_ENTRIES and not self._batch.beneath.long_tick
 
     def take(self, entries: PackedEntries, known: Container[TreePath]) -> list[Entry]:
         """Take the new files among a commit's entries, and return the others. ``known``: paths to leave."""
@@ -56,10 +67,29 @@ class NewFiles:
         return others
 
     def _is_usual(self, item: Item, file: StagedFile) -> bool:
+        if file.path.endswith(IGNORE_FILE):  # its patterns take effect by its event
+            return False
         if isinstance(item, bytes):
             return file.item == item or file.entry == as_entry(item)
         is_aside = self._batch.beneath.copies_aside and has_copy_name(item.path)
         return file.entry == item and not (item.link_group or item.xattrs or is_aside)
+
+    def move_in(self, directory: TreePath, fd: int) -> None:
+        """Move a new directory's files into it while no user can reach it. `note_arrived` or `move_out` follows."""
+        if files := self._waiting.get(directory):
+            moved = rename_files(self._batch.fd, fd, [(file.name, child) for child, (_, file) in files.items()])
+            names = list(compress(files, moved))
+            self._signatures[directory] = dict(zip(names, lstat_signatures(fd, names), strict=True))
+
+    def move_out(self, directory: TreePath, fd: int) -> None:
+        """Undo `move_in`. A file that can't be moved back fails in `place`."""
+        names = [(child, self._waiting[directory][child][1].name) for child in self._signatures.pop(directory, ())]
+        rename_files(fd, self._batch.fd, names)
+
+    def note_arrived(self, directory: TreePath) -> None:
+        """A directory has got its name, and with it the files of `move_in`."""
+        if signatures := self._signatures.pop(directory, None):
+            self._signed += zip(map(self._waiting[directory].pop, signatures), signatures.values(), strict=True)
 
     def place(self, enter: Callable[[TreePath], Checked]) -> list[Job]:
         """Move the files to their names where these are free. Returns jobs for the others.
@@ -67,10 +97,8 @@ class NewFiles:
         ``enter`` checks a directory, and opens it for writing in it.
         """
         left = list[Job]()
-        # With a long tick, a signature doesn't show whether a user has changed the file.
-        drops_events = len(self._paths) >= MIN_ENTRIES and not self._batch.beneath.long_tick
-        with self._arrivals.expecting(self._waiting if drops_events else {}, self._paths):
-            for above, files in self._waiting.items():
+        with self._arrivals.expecting(self._waiting if self.is_bulk else {}, self._paths):
+            for above, files in filter(itemgetter(1), self._waiting.items()):
                 moved = [False] * len(files)
                 with contextlib.suppress(OSError):  # each job meets the same error, and reports it
                     names = [(file.name, child) for child, (_, file) in files.items()]
@@ -91,20 +119,22 @@ class NewFiles:
 
     def paths(self) -> Iterator[TreePath]:
         """The paths of the files that are in place."""
-        return (file.path for files in self._placed.values() for _, file in files.values())
+        yield from (file.path for (_, file), _ in self._signed)
+        yield from (file.path for files in self._placed.values() for _, file in files.values())
 
     def records(self, directories: Directories) -> tuple[list[tuple[Item, bytes]], list[Job]]:
         """The entries of the files in place with their signatures; and jobs for those that don't look as expected."""
-        records, left = [], []
+        records, left, signed = [], [], self._signed.copy()
         for above, files in self._placed.items():
             signatures = [b""] * len(files)
             with contextlib.suppress(OSError):
                 signatures = read_signatures(directories.get(above), list(files))
-            for (item, file), sig in zip(files.values(), signatures, strict=True):
-                if has_attributes(sig, file.inode, file.size, file.attributes):
-                    records.append((item, sig))
-                else:
-                    left.append(_job(item, file))
+            signed += zip(files.values(), signatures, strict=True)
+        for (item, file), sig in signed:
+            if has_attributes(sig, file.inode, file.size, file.attributes):
+                records.append((item, sig))
+            else:
+                left.append(_job(item, file))
         return records, left
 
 

@@ -14,7 +14,6 @@ from l2sync.store.fs.in_use import has_writer
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.index.index import Index
-from l2sync.store.scan.recent_commits import RecentCommits
 
 from .outcomes import Blocked
 
@@ -31,9 +30,8 @@ class _Wait(NamedTuple):
 class WaitingPaths:
     """The waiting paths of one tree. It prepares each for the next commit when its file is closed."""
 
-    def __init__(self, index: Index, placed: RecentCommits) -> None:
+    def __init__(self, index: Index) -> None:
         self._index = index
-        self._placed = placed
         self.paths: dict[TreePath, _Wait] = {}
 
     def note(self, beneath: Beneath, blocked: Mapping[TreePath, Blocked]) -> None:
@@ -63,7 +61,6 @@ class WaitingPaths:
         if closed:
             # A write through a mapping need not change the signature. Without one, the content is compared.
             self._index.set_signatures([(path, b"") for path in closed])
-            self._placed.clear()
 
 
 def _is_open(path: TreePath, directories: Directories) -> bool:

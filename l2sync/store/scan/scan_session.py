@@ -14,6 +14,7 @@ from l2sync.modtree.codec import is_made_of, packed_attributes
 from l2sync.modtree.entry import TOMBSTONE
 from l2sync.modtree.packed_entries import Item, PackedEntries, as_entry, is_deletion
 from l2sync.modtree.packed_observations import Seen, as_observation
+from l2sync.modtree.paths import parents
 from l2sync.store.fs.fsync import FEW, make_durable
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.stat import signed_inode
@@ -36,13 +37,13 @@ from .incremental_scan import IncrementalScan
 from .inode_spaces import recheck_old_links
 from .old_names import OldNames
 from .open_files import OpenFiles, logs_after
-from .recent_commits import RecentCommits
 from .reported_paths import ReportedPaths
 from .scan_options import ScanOptions
 from .scan_request import ScanReport, ScanRequest
 from .scan_result import ScanResult, deferrals, met_logs, packed_files, unpack_files, with_packed_files
 from .scanned_content import ScannedContent
 from .scanner import Scanner
+from .stat_sweep import unchanged
 
 _FILE = Kind.FILE
 _TARGET = "its target lacks "
@@ -71,8 +72,6 @@ class ScanSession:
         """Signature and observation of each path that was reported, until the index has the entry."""
         self._discarded: set[TreePath] = set()
         """Those of them that the node did not get, until they are reported again."""
-        self.placed = RecentCommits()
-        """What recent commits have put in place."""
         self.open_files = OpenFiles(index, lambda path: self.seen.packed.get(path, (b"",))[0])
         """Tells which open files wait."""
         self.hashing = Hashing()
@@ -132,7 +131,6 @@ class ScanSession:
         if self._ignore.refresh(beneath, paths):
             paths = None
             self.ignored.changed()
-        self.placed.clear()
         if paths is not None:
             options = self._options(request)
             found = Scanner(beneath, self._index, self._ignore, options, request.attributes_only).some(paths)
@@ -156,11 +154,11 @@ class ScanSession:
         if self._ignore.refresh(beneath, paths):
             self.ignored.changed()
             return self._in_one(beneath, request, None)
-        known = self.placed.unchanged(set(paths), beneath, request.attributes_only)
-        wanted = known.inside.union(paths) - known.paths
-        self.placed.looked_at(wanted - known.inside)
-        options = self._options(request, settle_ns)
-        look = IncrementalScan(beneath, self._index, self._ignore, options, wanted, known.inside)
+        # Most are directories that a commit has just written in.
+        same = unchanged(beneath, self._index, (paths & request.attributes_only) - self.seen.keys())
+        above = parents(same) - paths
+        wanted, unlisted = above | paths - same, above | paths & request.attributes_only
+        look = IncrementalScan(beneath, self._index, self._ignore, self._options(request, settle_ns), wanted, unlisted)
         found, more = look.portion(beneath) if wanted else (ScanResult(), False)
         return self._completed(beneath, request, paths, found, look if more else None)
 
@@ -183,7 +181,6 @@ class ScanSession:
         return self._recorded(beneath, request, paths, found, more=rest is not None)
 
     def _next_part(self, beneath: Beneath, request: ScanRequest, look: IncrementalScan) -> ScanReport:
-        self.placed.clear()
         self._look = None  # a scan that fails isn't continued
         found, more = look.portion(beneath)
         self.unreadable |= found.unreadable
@@ -216,8 +213,6 @@ class ScanSession:
         batch = PackedEntries.of(entries)
         if len(written := dict(zip(batch.paths, batch.items, strict=True))) < len(batch):
             batch = PackedEntries.of(written.values())
-        self.placed.forget(written)
-        self.placed.looked_at(written)
         rows = self._index.rows(written)
         signatures, kept = [], set()
         for path, item, chunks in zip(batch.paths, batch.items, batch.chunks, strict=True):
@@ -238,8 +233,6 @@ class ScanSession:
         ):
             if self.receive or not ((row := known.get(entry.path)) and row.alive and row.entry().same_state(entry)):
                 self.seen.discard([entry.path])
-        self.placed.note(records, known)
-        self.placed.forget(self.seen.keys())
 
     def cannot_read(self, path: TreePath, error: OSError) -> None:
         """Note that a file's content can't be read. Each scan of the path tries again to read all of it."""
@@ -397,7 +390,6 @@ class ScanSession:
             make_durable(fresh, beneath)
         for reported in found.signatures, files:
             self.seen.packed.update(reported)
-            self.placed.forget(reported)  # else no scan would correct the report of a path that is moved back
             self._discarded.difference_update(reported)
         observations = with_packed_files(portable, found)
         self._index.set_signatures(found.refreshed)

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 
 from l2sync.modtree import PRIVATE, ROOT, TreePath, directories_above
 from l2sync.native import lstat_signatures
 from l2sync.store.fs.descriptor import opened
+from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import DIRECTORY
 from l2sync.store.fs.stat import signature, signed_inode
 from l2sync.store.fs.tree_root import Beneath
@@ -20,6 +21,15 @@ def signatures_in(directory: TreePath, fd: int) -> dict[TreePath, bytes]:
     """The signatures of an open directory's children; empty for one that can't be reached. Raises OSError."""
     names, prefix = [name for name, _ in names_in(fd)], directory and directory + b"/"
     return dict(zip([TreePath(prefix + name) for name in names], lstat_signatures(fd, names), strict=True))
+
+
+def unchanged(beneath: Beneath, index: Index, paths: Collection[TreePath]) -> set[TreePath]:
+    """Those of the paths that have the signature of their row. Any may be left out."""
+    if not paths:
+        return set()
+    with Directories(beneath) as directories:
+        found = directories.signatures(paths)
+    return {path for path, _, sig in index.signatures(found) if sig == found[path]}
 
 
 def differing(beneath: Beneath, index: Index, seen: Mapping[TreePath, tuple[bytes, object]]) -> set[TreePath]:

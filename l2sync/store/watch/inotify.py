@@ -12,6 +12,7 @@ from inotify_simple import INotify, flags
 
 from l2sync.base.bounded_dict import BoundedDict
 from l2sync.modtree import ROOT, TreePath, parent
+from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.openat import DIRECTORY
 from l2sync.store.fs.write_watch import Event, parse_events
 from l2sync.store.root.mounts import View, entered
@@ -29,6 +30,7 @@ _MASK = (
     | flags.MOVED_TO
     | flags.ONLYDIR
 )
+_STAGED = _MASK | flags.DONT_FOLLOW
 _ENTERS = flags.CREATE | flags.MOVED_TO
 _NAMES = int(_ENTERS | flags.DELETE | flags.MOVED_FROM)
 _CREATE, _ATTRIB, _MOVED_FROM, _MOVED_TO = map(int, (flags.CREATE, flags.ATTRIB, flags.MOVED_FROM, flags.MOVED_TO))
@@ -68,6 +70,8 @@ class InotifyWatcher(Watcher):
         self._listen_to(self._inotify.fileno())
         self._sources = BoundedDict[int, TreePath](_MAX_MOVES)
         """The old paths of renames whose second event has not come, by cookie."""
+        self._expected: dict[int, TreePath] = {}
+        """The paths that staged directories are to get, by watch descriptor. None of their events has been dropped."""
         self._paths: dict[int, TreePath] = {}
         self._numbers: dict[TreePath, int] = {}
         self._below: dict[TreePath, set[TreePath]] = {}
@@ -133,6 +137,9 @@ class InotifyWatcher(Watcher):
     def _take(self, event: Event, own: Names) -> None:
         mask, number, cookie, child = event
         if (directory := self._paths.get(number)) is None:
+            if self._expected.pop(number, None) is not None:
+                with suppress(OSError):
+                    self._inotify.rm_watch(number)
             return
         if mask & _ENDS:
             self._ended(self._paths.pop(number), number)
@@ -140,6 +147,9 @@ class InotifyWatcher(Watcher):
             self._altered.add(directory)
         elif (path := self._child(directory, child) if child else directory) is not None and mask in _ALTERS:
             self._altered.add(path)
+        elif path is not None and mask == _MOVED_TO | _ISDIR and cookie not in self._sources and self._adopt(path):
+            self._altered.update((directory, path))
+            self._name(path, Naming.CREATED)
         elif path is not None:
             self._touched.add(path)
             if mask & _NAMES:
@@ -150,6 +160,20 @@ class InotifyWatcher(Watcher):
                 self._writing.add(path)
             elif not mask & _ATTRIB:
                 self._writing.discard(path)
+
+    def _expect_directory(self, path: TreePath, staged: bytes, area: int) -> None:
+        with self._closing, suppress(OSError):
+            if not (self._closed or self._ignored(path)):
+                self._expected[self._inotify.add_watch(b"/proc/self/fd/%d/%b" % (area, staged), _STAGED)] = path
+
+    def _adopt(self, path: TreePath) -> bool:
+        """Whether a path has the directory that was expected there. If so, its events count from now on."""
+        if not self._expected or self._ignored(path):
+            return False
+        with suppress(OSError), opened(self._beneath.open(path, DIRECTORY)) as fd:
+            number = self._inotify.add_watch(b"/proc/self/fd/%d" % fd, _MASK)
+            return self._expected.get(number) == path and self._register(path, number)
+        return False
 
     def _take_name(self, mask: int, cookie: int, path: TreePath) -> None:
         if not cookie:
@@ -173,7 +197,10 @@ class InotifyWatcher(Watcher):
             self._touched.update(self.watch(path))
 
     def _add(self, path: TreePath, fd: int) -> bool:
-        number = int(self._inotify.add_watch(b"/proc/self/fd/%d" % fd, _MASK))
+        return self._register(path, self._inotify.add_watch(b"/proc/self/fd/%d" % fd, _MASK))
+
+    def _register(self, path: TreePath, number: int) -> bool:
+        self._expected.pop(number, None)
         known = self._paths.get(number)
         if known == path:
             return False

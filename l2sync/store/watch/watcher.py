@@ -170,6 +170,9 @@ class Watcher(ABC):
         """Handle one event. A move from outside the tree to a name in ``own`` only alters its directory."""
         raise NotImplementedError
 
+    def _expect_directory(self, path: TreePath, staged: bytes, area: int) -> None:  # noqa: B027
+        """See `OwnArrivals.expect_directory`. In the tree's thread. By default, it is reported as any other."""
+
     def _collect(self, arrived: bool = False) -> None:
         """Move the kernel's events to `_held`. ``arrived``: end `_arriving` with them. Any thread. Raises OSError."""
         with self._closing:
@@ -260,6 +263,11 @@ class OwnArrivals:
         self.watcher: Watcher | None = None
         self.unconfirmed: set[TreePath] = set()
         """Paths that are owed a scan: an arrival may have been dropped, and the index has no signature for it."""
+
+    def expect_directory(self, path: TreePath, staged: bytes, area: int) -> None:
+        """Call it before a child of an open staging directory gets a free path, so that it need not be listed there."""
+        if (watcher := self.watcher) is not None:
+            watcher._expect_directory(path, staged, area)  # noqa: SLF001
 
     @contextmanager
     def expecting(self, names: Names, paths: Iterable[TreePath]) -> Iterator[None]:

@@ -140,7 +140,7 @@ async def test_a_users_change_during_a_commit_is_found(
 
 @pytest.mark.parametrize("way", WAYS)
 @pytest.mark.parametrize("act", ["write", "move in", "chmod", "delete"])
-@pytest.mark.parametrize("moment", ["before the signatures", "after the signatures"])
+@pytest.mark.parametrize("moment", ["before the renames", "before the signatures", "after the signatures"])
 async def test_a_users_change_in_a_directory_that_the_commit_has_made_is_found(
     tmp_path: Path, source: Replica, monkeypatch: pytest.MonkeyPatch, way: str, moment: str, act: str
 ):
@@ -185,6 +185,55 @@ def test_only_the_directory_of_new_files_is_reported(source: Replica, heard: tup
     touched = watcher.read()
     assert touched.paths == touched.attributes_only == {b"d"}
     assert not own_arrivals(one.store).unconfirmed
+
+
+def test_an_ignore_file_among_them_takes_effect(source: Replica, heard: tuple[Replica, Watcher]):
+    one, watcher = heard
+    (source.root / "d").mkdir()
+    (source.root / "d/.l2syncignore").write_text("secret\n")
+    one.receive(source, new_files(source)[2:])
+    (one.root / "d/secret").touch()
+    touched = watcher.read()
+    found, _ = one.store.look_at(touched.paths, attributes_only=touched.attributes_only)
+    assert b"d/secret" not in [seen.path for seen in found]
+
+
+def receive_a_directory(one: Replica, source: Replica, watcher: Watcher) -> None:
+    (one.root / "d").rmdir()
+    one.scan()
+    one.store.forget({b"d": one.store.index.row(b"d").digest})
+    del one.entries[b"d"]
+    watcher.read()
+    assert not one.receive(source, new_files(source)).changed
+
+
+def test_inotify_has_no_new_directory_listed(source: Replica, heard: tuple[Replica, Watcher]):
+    one, watcher = heard
+    receive_a_directory(one, source, watcher)
+    (one.root / "d/mine").touch()
+    touched = watcher.read()
+    assert touched.paths - touched.attributes_only == {b"d/mine", *[b"d", b"z"] * (watcher.way != "inotify")}
+
+
+@pytest.mark.parametrize("back", [True, False])
+def test_a_new_directory_is_listed_if_a_user_has_moved_it(source: Replica, heard: tuple[Replica, Watcher], back: bool):
+    one, watcher = heard
+    receive_a_directory(one, source, watcher)
+    outside = (one.root / "d").rename(one.root.parent / "outside")
+    (outside / "mine").touch()
+    watcher.read()
+    outside.rename(one.root / ("d" if back else "z"))
+    touched = watcher.read()
+    assert (b"d" if back else b"z") in touched.paths - touched.attributes_only
+
+
+def test_a_users_directory_in_place_of_a_new_one_is_listed(source: Replica, heard: tuple[Replica, Watcher]):
+    one, watcher = heard
+    receive_a_directory(one, source, watcher)
+    (one.root.parent / "outside/deep").mkdir(parents=True)
+    (one.root.parent / "outside").rename(one.root / "z")
+    touched = watcher.read()
+    assert {b"z", b"z/deep"} <= touched.paths - touched.attributes_only
 
 
 def test_an_equal_event_right_after_the_last_arrival_is_reported(

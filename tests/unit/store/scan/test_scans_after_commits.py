@@ -1,22 +1,17 @@
-"""What a commit has put in place is heard of, and is not compared with the index file by file; what a user does is."""
+"""A scan of what a commit has put in place finds what a user has done there, and nothing else."""
 
 from __future__ import annotations
 
 import os
 import shutil
-from collections import Counter
 from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
 
-from l2sync.modtree import Entry, Kind, TreePath
-from l2sync.store.fs.stat import signature
-from l2sync.store.fs.tree_root import Beneath
+from l2sync.modtree import Kind, TreePath
 from l2sync.store.index.index import Index
-from l2sync.store.index.index_rows import SignedEntries
-from l2sync.store.scan.recent_commits import RecentCommits
 from tests.rig.replica import Replica
 
 Pair = tuple[Replica, Replica]
@@ -45,21 +40,8 @@ def seen(b: Replica, *more: bytes) -> list[tuple[bytes, Kind]]:
     return [(bytes(one.path), one.kind) for one in found]
 
 
-def test_what_a_commit_has_made_is_compared_with_what_stat_showed_then(
-    placed: Pair, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    asked: Counter[bytes] = Counter()
-    children = Index.children
-
-    def count(index: Index, directory: TreePath) -> dict[TreePath, bytes]:
-        asked[directory] += 1
-        return children(index, directory)
-
-    monkeypatch.setattr(Index, "children", count)
-    _, b = placed
-    assert seen(b) == [] and set(asked) == {b"", b"old"}
-    assert seen(b) == [], "and as often as it is heard of"
-    assert set(asked) == {b"", b"old"}
+def test_what_a_commit_has_made_is_no_change(placed: Pair) -> None:
+    assert seen(placed[1]) == []
 
 
 def rewritten_with_its_time(root: Path) -> None:
@@ -124,7 +106,7 @@ def test_a_later_commit_in_a_subdirectory_has_no_directory_listed(
     os.utime(a.root / "new/deep", ns=(times, times))
     b.mirror(a)
     monkeypatch.setattr(Index, "children", None)
-    assert b.store.look_at([TreePath(b"new"), TreePath(b"new/deep/late")]) == ([], False)
+    assert b.store.look_at([b"new", b"new/deep/late"], attributes_only={b"new"}) == ([], False)
 
 
 def replaced_by_a_file(deep: Path) -> None:
@@ -162,31 +144,12 @@ def test_with_a_file_its_directory_is_looked_at(placed: Pair, above: str) -> Non
     assert [bytes(one.path) for one in found] == [above.encode()]
 
 
-def test_a_directory_is_listed_though_it_looks_the_same(tmp_path: Path) -> None:
-    """Its times may be those of the same tick of the clock."""
-    held, beneath = RecentCommits(), Beneath(tmp_path)
-    (tmp_path / "a" / "b").mkdir(parents=True)
-    paths = {TreePath(b"a"), TreePath(b"a/b")}
-    entries = [Entry(path=path, kind=Kind.DIR) for path in paths]
-
-    def note() -> None:
-        records = [(one, signature(os.stat(tmp_path / os.fsdecode(one.path)))) for one in entries]
-        held.note(SignedEntries.of(records), {})
-
-    note()
-    assert held.unchanged(paths, beneath).paths == paths
-    (tmp_path / "a" / "b" / "mine").touch()
-    note()
-    assert held.unchanged(paths, beneath).paths == {b"a"}
-    beneath.close()
-
-
-def test_only_the_last_commits_are_held() -> None:
-    held = RecentCommits()
-    for commit in range(30):
-        paths = [TreePath(b"d%d/%d" % (commit, number)) for number in range(1000)]
-        held.note(SignedEntries.of([(Entry(path=path, kind=Kind.FILE), b"sig") for path in paths]), {})
-    assert 9000 <= len(held) <= 10_000
+@pytest.mark.parametrize("changed", ["new", "new/deep"])
+def test_a_scan_of_attributes_covers_the_directory_above(placed: Pair, changed: str) -> None:
+    _, b = placed
+    (b.root / changed).chmod(0o711)
+    found, _ = b.store.look_at([b"new/deep"], attributes_only={b"new/deep"})
+    assert [one.path for one in found] == [changed.encode()]
 
 
 def test_a_committed_file_is_scanned_again_if_the_index_gets_another_entry_for_it(placed: Pair) -> None:

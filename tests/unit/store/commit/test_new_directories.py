@@ -1,0 +1,95 @@
+"""A large commit fills its new directories in the staging area. Whatever stops one there, no file is lost or left."""
+
+import errno
+import os
+
+import pytest
+
+from l2sync.store.commit import new_directories
+from l2sync.store.commit.new_files import MIN_ENTRIES
+from l2sync.store.fs.timestamp_granularity import current_tick
+from l2sync.store.fs.tree_root import System
+from tests.rig.replica import differences
+from tests.unit.store.commit.test_masked_writes import ACTS, once_after, shows
+from tests.unit.store.staging.test_strays import aside, kill, until_killed
+
+NAMES = {f"f{number}" for number in range(MIN_ENTRIES)}
+
+
+@pytest.fixture
+def trees(pair):
+    a, b = pair
+    (a.root / "above").mkdir(0o700)
+    b.mirror(a)
+    (a.root / "above/d/deep").mkdir(parents=True)
+    for name in (*NAMES, "deep/f"):
+        (a.root / "above/d" / name).write_text(f"old {name}")
+    return a, b
+
+
+def is_tidy(one):
+    return not aside(one) and not list(one.root.glob(".l2sync/staging/*/hidden*"))
+
+
+def test_a_directory_appears_with_its_files(trees, monkeypatch):
+    (a, b), listed = trees, set()
+    once_after(monkeypatch, new_directories, "rename_beneath", lambda: listed.update(os.listdir(b.root / "above/d")))
+    b.mirror(a)
+    assert listed == NAMES and not differences(a, b) and is_tidy(b)
+    assert b.scan() == [] and not b.store.take_scan_result().refreshed
+
+
+@pytest.mark.parametrize("act", ACTS)
+def test_a_change_right_after_that_is_found(trees, monkeypatch, act):
+    a, b = trees
+    once_after(monkeypatch, new_directories, "rename_beneath", lambda: ACTS[act](b.root / "above/d/f0"))
+    b.mirror(a)
+    assert [one.path for one in b.scan()] == [b"above/d/f0"] and shows(act, b.root / "above/d/f0")
+
+
+def test_with_a_coarse_clock_it_appears_in_a_later_tick(trees, monkeypatch):
+    (a, b), ticks = trees, []
+    monkeypatch.setattr(System, "fine_times", property(lambda _: False))
+    once_after(monkeypatch, new_directories.NewFiles, "move_in", lambda: ticks.append(current_tick()))
+    once_after(monkeypatch, new_directories, "rename_beneath", lambda: ticks.append(current_tick()))
+    b.mirror(a)
+    assert ticks[0] < ticks[1]
+
+
+@pytest.mark.parametrize("step", ["make", "rename_beneath"])
+def test_after_an_error_its_job_makes_it(trees, monkeypatch, step):
+    def fail(*_):
+        raise OSError(errno.EXDEV, "")
+
+    a, b = trees
+    monkeypatch.setattr(new_directories, step, fail)
+    assert not b.mirror(a).failed
+    assert not differences(a, b) and is_tidy(b) and b.scan() == []
+
+
+def test_a_users_directory_at_its_name_gets_no_file(trees, monkeypatch):
+    a, b = trees
+    once_after(monkeypatch, new_directories.NewFiles, "move_in", (b.root / "above/d").mkdir)
+    assert {b"above/d", b"above/d/f0", b"above/d/deep/f"} <= set(b.mirror(a).changed)
+    assert not os.listdir(b.root / "above/d") and is_tidy(b)
+
+
+def test_it_is_not_put_into_a_directory_that_a_user_has_opened(trees):
+    a, b = trees
+    (b.root / "above").chmod(0o755)
+    assert b"above/d" in b.mirror(a).changed
+    assert not os.listdir(b.root / "above") and is_tidy(b)
+
+
+def test_a_kill_leaves_nothing_that_counts_as_a_users(trees, monkeypatch):
+    a, b = trees
+    entries = a.scan()
+
+    def commit():
+        once_after(monkeypatch, new_directories, "rename_beneath", kill)
+        b.receive(a, entries)
+
+    until_killed(b, commit)
+    assert b.scan() == [] and is_tidy(b)
+    b.receive(a, entries)
+    assert not differences(a, b)
