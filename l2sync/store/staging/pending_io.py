@@ -42,6 +42,7 @@ class PendingIo(Generic[_Tag]):
     def __init__(self, threads: IoThreads | None) -> None:
         self._threads = threads
         self._writes: list[tuple[_Write, Sequence[_Tag]]] = []
+        self._written: list[tuple[_Tag, Written]] = []
         self._syncs: list[Future[None]] = []
         self._unsynced: list[tuple[int, bytes]] = []
         self._unsynced_bytes = 0
@@ -51,15 +52,14 @@ class PendingIo(Generic[_Tag]):
         self._unsynced.append((area, name))
         self._unsynced_bytes += size
 
-    def write(self, area: int, files: list[NewFile], tags: Sequence[_Tag]) -> None:
+    def write(self, area: int, files: list[NewFile], tags: Sequence[_Tag], at_once: bool = False) -> None:
         """Begin to write whole files. `take_written` returns each result with its file's tag."""
         size = sum([len(file[-1]) for file in files])
-        if self._threads is None:
-            result = Future[list[Written]]()
-            result.set_result(_write(area, files))
+        if self._threads is None or at_once:
+            self._written += zip(tags, _write(area, files), strict=True)
         else:
             result = self._threads.writers.submit(partial(_write, area, files), size)
-        self._writes.append((_Write(result, size, len(files)), tags))
+            self._writes.append((_Write(result, size, len(files)), tags))
         self._unsynced += [(area, file[0]) for file in files]
         self._unsynced_bytes += size
 
@@ -67,11 +67,11 @@ class PendingIo(Generic[_Tag]):
         """Return and forget the results of the writes that have ended. ``block``: wait for all."""
         if block:
             self.wait_for_writes()
-        results = list[tuple[_Tag, Written]]()
         while self._writes and self._writes[0][0].result.done():
             write, tags = self._writes[0]
-            results += zip(tags, write.result.result(), strict=True)  # after an error, each later call raises it too
+            self._written += zip(tags, write.result.result(), strict=True)  # each later call raises its error, too
             del self._writes[0]
+        results, self._written = self._written, []
         return results
 
     def unwritten(self) -> tuple[int, int]:

@@ -10,7 +10,7 @@ from binascii import hexlify
 from collections import OrderedDict
 from collections.abc import Callable, Iterator, Sequence
 from itertools import takewhile
-from typing import NamedTuple, TypeAlias
+from typing import TypeAlias
 
 from l2sync.modtree import CHUNK_RECORD, SHORTEST_CHUNK, Entry, TreePath
 from l2sync.modtree.codec import packed_attributes
@@ -37,7 +37,7 @@ FILE_OVERHEAD = 8192
 """Bytes that a file may take besides its content: the rest of its last block, its name, and its inode."""
 _OPEN_FILES = 64
 MIN_CHUNKS = 16
-"""Fewer chunks gain nothing by being written in one go."""
+"""Fewer files are written faster than they are handed to another thread."""
 _WRITEBACK = 16 << 20
 """After about so many bytes of a file, their writeback is started. Else its fsync would hold up the tree for long."""
 _NO_OWNER = 0xFFFFFFFF
@@ -73,16 +73,6 @@ class StagedFile:
         if self._entry is None:
             self._entry = as_entry(self.item)
         return self._entry
-
-
-class _Birth(NamedTuple):
-    """Attributes that a new file gets by default in a directory."""
-
-    bare: bool
-    """Whether it has no extended attributes."""
-    mask: int
-    """Mode bits that the umask, or the directory's access list, leaves."""
-    owners: tuple[int, int]
 
 
 class StagedBatch:
@@ -141,7 +131,7 @@ class StagedBatch:
         """A write's tag is the number of its chunk, and its file."""
         self._count = 0
         self._exchanging = False
-        self._births: dict[int, _Birth] = {}
+        self._is_bare: bool | None = None
 
     def at(self, path: TreePath) -> int:
         """Descriptor of the batch's directory on the file system of ``path``. Raises OSError."""
@@ -278,8 +268,7 @@ class StagedBatch:
 
     def write_many(self, chunks: Sequence[tuple[int, bytes | memoryview]]) -> None:
         """As `write` for each chunk. Those that are whole files with plain attributes are written in one go."""
-        if len(chunks) >= MIN_CHUNKS:
-            self._write_small_files(chunks)
+        self._write_small_files(chunks)
         for number, data in chunks:
             if number in self._places:
                 self.write(number, data)
@@ -309,11 +298,11 @@ class StagedBatch:
                     whole.append((number, file))
                     arguments.append((file.name, *file.attributes, data))
         try:
-            if not whole or not self._born(whole[0][1]).bare:
+            if not whole or not self._makes_bare_files():
                 return
         except OSError:
             return
-        self.io.write(self.fd, arguments, whole)
+        self.io.write(self.fd, arguments, whole, at_once=len(whole) < MIN_CHUNKS)
         for number, file in whole:
             file.made, file.left = True, 0
             if len(places := self._places[number]) == 1:
@@ -433,10 +422,7 @@ class StagedBatch:
                 os.ftruncate(fd, entry.size)
             if data is not None:
                 write_all(fd, data, 0)
-            if self._born_right(file):
-                set_time(fd, entry.mtime_ns)
-            else:
-                give_open(entry, fd, self.beneath.system(entry.path).xattrs)
+            give_open(entry, fd, self.beneath.system(entry.path).xattrs)
             file.inode = os.fstat(fd).st_ino
         except OSError:
             os.unlink(file.name, dir_fd=file.area)
@@ -447,29 +433,15 @@ class StagedBatch:
         file.left = 0
         self.io.completed(file.area, file.name, file.size)
 
-    def _born_right(self, file: StagedFile) -> bool:
-        """Whether a new file has its entry's owner, mode and extended attributes by default."""
-        born, entry = self._born(file), file.entry
-        masked = (entry.mode & 0o777 | 0o600) & born.mask
-        return born.bare and not entry.xattrs and masked == entry.mode and born.owners == (entry.uid, entry.gid)
-
-    def _born(self, file: StagedFile) -> _Birth:
-        """The attributes that a new file gets in this file's directory."""
-        if file.area not in self._births:
-            self._births[file.area] = self._birth(file)
-        return self._births[file.area]
-
-    def _birth(self, file: StagedFile) -> _Birth:
-        """Make a file, and read which attributes it got."""
-        name = self.fresh_name()
-        fd = os.open(name, _CREATE, 0o777, dir_fd=file.area)
-        try:
-            status = os.fstat(fd)
-            bare = not self.beneath.system(file.path).xattrs.read(fd)
-            return _Birth(bare, status.st_mode & 0o777, (status.st_uid, status.st_gid))
-        finally:
-            os.close(fd)
-            os.unlink(name, dir_fd=file.area)
+    def _makes_bare_files(self) -> bool:
+        """Whether a new file in the batch's directory gets no extended attribute by default. Raises OSError."""
+        if self._is_bare is None:
+            with opened(os.open(name := self.fresh_name(), _CREATE, 0o777, dir_fd=self.fd)) as fd:
+                try:
+                    self._is_bare = not self.beneath.home.xattrs.read(fd)
+                finally:
+                    os.unlink(name, dir_fd=self.fd)
+        return self._is_bare
 
     def descriptor(self, file: StagedFile) -> int:
         """Descriptor of an unfinished file, for reading and writing. Raises OSError."""
