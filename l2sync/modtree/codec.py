@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 import struct
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import pairwise
 
 from construct import Array, Bytes, Const, Int8ub, Int16ub, Int32ub, Int64sb, Int64ub, Struct, this
@@ -30,6 +30,7 @@ _DOT = struct.Struct(">QQ")
 _ATTRIBUTES = struct.Struct(">2xHIIqI")
 _AFTER_ATTRIBUTES = struct.Struct(">QQQQHHBBBHI")
 _DOT_AT, _PATH_LENGTH, _COUNTS = 40, slice(56, 58), slice(61, CODED_HEAD.size)
+_DOT_COUNT_AT = 62
 _XATTR = struct.Struct(">HI")
 _LENGTHS = struct.Struct(">32xI")
 """The length in a chunk's record, without the hash."""
@@ -197,6 +198,12 @@ def pack_deletions(
 def packed_dot(packed: bytes) -> tuple[int, int]:
     """The dot of a packed entry."""
     return _DOT.unpack_from(packed, _DOT_AT)
+
+
+def packed_version(packed: bytes, chunks: bytes) -> Iterator[tuple[int, int]]:
+    """The dots in the version of a packed plain entry that has this chunk list."""
+    end = len(packed) - (len(chunks) if packed[KIND_AT] else len(BEFORE_NAME) + DELETED_NAME)
+    return _DOT.iter_unpack(packed[end - _DOT.size * packed[_DOT_COUNT_AT] : end])
 
 
 def packed_attributes(packed: bytes) -> tuple[int, int, int, int]:

@@ -210,7 +210,7 @@ def _buried_more(one: Entry, other: Entry) -> bool:
 
 def merge(mine: Entry | None, theirs: Entry) -> Resolution:
     """Merge another node's version of a path with ours (None: we have none)."""
-    if mine is None:
+    if mine is None or (supersedes(theirs, mine) and len(theirs.version.dots) < MOST_DOTS):
         return Resolution(theirs, ())
     return resolve((mine, theirs))
 

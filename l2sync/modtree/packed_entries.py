@@ -81,7 +81,7 @@ class PackedEntries(PackedSequence[Entry]):
         return as_entry(self.items[at]) if self._unpacked is None else self._unpacked[at]
 
     def __add__(self, more: Iterable[Item]) -> PackedEntries:
-        other = PackedEntries.of(more)
+        other = PackedEntries.of(more) if more else NO_ENTRIES
         if not (self and other):
             return self or other
         items, paths = self.items + other.items, self.paths + other.paths

@@ -53,6 +53,7 @@ class Relation(IntEnum):
 
 NEW_CONTENT = frozenset((Relation.NEW, Relation.EDIT, Relation.RECREATE))
 SAME_STATE = frozenset((Relation.REWRITE, Relation.MERGED, Relation.CONCURRENT))
+_NEWS = frozenset(Relation) - {Relation.STALE}
 SUPERSEDING = frozenset((Relation.EDIT, Relation.REWRITE, Relation.MERGED, Relation.DELETE, Relation.RECREATE))
 
 
@@ -109,7 +110,8 @@ class Comparison(NamedTuple):
 
     def having(self, relations: Container[Relation]) -> list[bool]:
         """For each entry, whether it has one of these relations."""
-        return [one in relations for one in self.relations]
+        is_wanted = {one: one in relations for one in set(self.relations)}
+        return list(map(is_wanted.__getitem__, self.relations))
 
     def select(self, mask: Sequence[object]) -> Comparison:
         """The entries for which ``mask`` is true."""
@@ -138,9 +140,7 @@ class Comparison(NamedTuple):
 
     def without_stale(self) -> Comparison:
         """The exceptions, and the packed entries that say something new."""
-        return (
-            self.select([one != Relation.STALE for one in self.relations]) if Relation.STALE in self.relations else self
-        )
+        return self.select(self.having(_NEWS)) if Relation.STALE in self.relations else self
 
 
 def compare_with(tree: ModTree, entries: Iterable[Entry]) -> Comparison:

@@ -7,9 +7,7 @@ import re
 import unicodedata
 from collections.abc import Iterable, Iterator
 from functools import lru_cache
-from typing import NewType
-
-from l2sync.native.batch_loops import by_directory
+from typing import NewType, cast
 
 TreePath = NewType("TreePath", bytes)
 """A path below a tree's root: relative, and without an empty, ``.`` or ``..`` component. ``b""`` is the root itself."""
@@ -151,7 +149,7 @@ def link_targets(link: TreePath, target: bytes) -> Iterator[bytes]:
 
 def parents(paths: Iterable[TreePath]) -> set[TreePath]:
     """The `parent` of each path."""
-    return {TreePath(above) for above, _ in by_directory(paths)}
+    return cast("set[TreePath]", {path.rpartition(b"/")[0] for path in paths})
 
 
 def directories_above(paths: Iterable[TreePath]) -> set[TreePath]:

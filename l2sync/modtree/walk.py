@@ -21,7 +21,7 @@ def paths_after(tree: ModTree, last: TreePath, most: int) -> list[TreePath]:
 
 def walk_after(tree: ModTree, last: TreePath) -> Iterator[TreePath]:
     """Iterate over all paths with an entry after ``last``, in order. Paths that change meanwhile may be missed."""
-    place = ROOT
+    place, changes = ROOT, tree.changes
     waiting: list[tuple[TreePath, Iterator[bytes]]] = []
     """The directories above the current path, each with the children that are still to be visited."""
     for step in steps(last):
@@ -35,7 +35,8 @@ def walk_after(tree: ModTree, last: TreePath) -> Iterator[TreePath]:
             waiting.pop()
             continue
         path = child_path(directory, child)
-        if path in tree:
+        # A child with nothing below it has an entry, unless that was removed since the names were listed.
+        if (changes == tree.changes and not tree.has_children(path)) or path in tree:
             yield path
         if tree.has_children(path):
             waiting.append((path, tree.children_after(path)))

@@ -65,16 +65,17 @@ static inline PyObject *value_error(const char *text) {
 
 static inline PyObject *new_bytes(const void *data, size_t size) { return PyBytes_FromStringAndSize(data, size); }
 
+/* Reads 2, 4 or 8 bytes. */
 static inline uint64_t get_big_endian(const uint8_t *from, int size) {
     uint64_t value = 0;
-    while (size--) value = value << 8 | *from++;
-    return value;
+    memcpy(&value, from, size);
+    return be64toh(value) >> (64 - 8 * size);
 }
 
 /* Returns the end of what it has written. */
 static inline uint8_t *put_big_endian(uint8_t *to, uint64_t value, int size) {
-    while (size--) *to++ = (uint8_t)(value >> 8 * size);
-    return to;
+    value = htobe64(value << (64 - 8 * size));
+    return mempcpy(to, &value, size);
 }
 
 /* Whether `count` items of `size` bytes, `stride` bytes apart, lie within `length` bytes. No product can overflow. */

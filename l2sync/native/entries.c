@@ -38,6 +38,13 @@ static int is_public(const uint8_t *name, size_t length) {
     return !memchr(name, '2', length) || (*name != '.' && !memchr(name, '~', length) && is_ascii(name, length));
 }
 
+/* For so short a text, memmem takes longer to prepare its table than to search. */
+static int has_copy_mark(const uint8_t *name, const uint8_t *end) {
+    for (; end - name >= 10; name++)
+        if (!memcmp(name, ".conflict-", 10)) return 1;
+    return 0;
+}
+
 static int has_plain_path(struct plain_file *file) {
     const uint8_t *name = file->path, *end = name + file->path_length;
     if (file->path_length > MAX_PATH || memchr(name, 0, file->path_length)) return 0;
@@ -48,7 +55,7 @@ static int has_plain_path(struct plain_file *file) {
         if (depth == 1 && !is_public(name, length)) return 0;
         if (!slash) {
             file->name = name, file->name_length = length;
-            return !memmem(name, length, ".conflict-", 10);
+            return !has_copy_mark(name, end);
         }
         name = slash + 1;
     }
@@ -78,9 +85,9 @@ static int has_plain_content(const struct plain_file *file) {
 
 /* Whether an object is a plain entry in packed form. It never sets an error. */
 static int parse_plain(PyObject *object, struct plain_file *file) {
-    if (!PyBytes_CheckExact(object) || PyBytes_Size(object) < HEAD_SIZE) return 0;
+    if (!PyBytes_CheckExact(object) || Py_SIZE(object) < HEAD_SIZE) return 0;
     const uint8_t *head = file->packed = (const uint8_t *)PyBytes_AsString(object);
-    file->length = PyBytes_Size(object), file->size = get_big_endian(head + SIZE_AT, 8);
+    file->length = Py_SIZE(object), file->size = get_big_endian(head + SIZE_AT, 8);
     file->path_length = get_big_endian(head + PATH_LENGTH_AT, 2), file->author_length = head[AUTHOR_LENGTH_AT];
     file->dot_count = head[DOTS_AT], file->is_deleted = head[KIND_AT] == TOMBSTONE_KIND;
     file->chunk_length = file->is_deleted ? ATTRIBUTE_SIZE : file->size ? CHUNK_RECORD_SIZE : 0;
@@ -121,6 +128,8 @@ PyObject *pack_scanned(const char *prefix, const char *name, const struct stat *
 
 PyObject *inspect_entries(PyObject *Py_UNUSED(module), PyObject *sequence) {
     PyObject *held = PySequence_Tuple(sequence), *columns = held ? Py_BuildValue("([][][][])") : NULL, *author = NULL;
+    PyObject *lists[4] = {0};
+    for (int at = 0; columns && at < 4; at++) lists[at] = PyTuple_GetItem(columns, at);
     struct plain_file file, last = {0};
     for (Py_ssize_t at = 0; columns && at < PyTuple_Size(held); at++) {
         int is_plain = parse_plain(PyTuple_GetItem(held, at), &file);
@@ -129,7 +138,7 @@ PyObject *inspect_entries(PyObject *Py_UNUSED(module), PyObject *sequence) {
             Py_XDECREF(author);
             author = PyUnicode_FromStringAndSize((const char *)file.author, file.author_length), last = file;
         }
-#define COLUMN(number, value) append(PyTuple_GetItem(columns, number), is_plain ? (value) : Py_NewRef(Py_None))
+#define COLUMN(number, value) append(lists[number], is_plain ? (value) : Py_NewRef(Py_None))
         if (COLUMN(3, Py_XNewRef(author)) || COLUMN(0, new_bytes(file.path, file.path_length)) ||
             COLUMN(1, PyLong_FromUnsignedLongLong(file.is_deleted ? 0 : file.size)) ||
             COLUMN(2, file.is_deleted ? Py_NewRef(Py_None) : new_bytes(file.chunk, file.chunk_length)))

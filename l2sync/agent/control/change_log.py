@@ -36,6 +36,7 @@ PIECE = 1 << 20
 """The bytes that are written at a time."""
 MAX_IN_REPLY = 10_000
 MOST_TOLD_BYTES = 8 << 20
+_LINES_AT_ONCE = 16
 _RECORD = 300
 """The bytes that a change takes besides its paths, roughly."""
 
@@ -264,6 +265,5 @@ def _piece(waiting: deque[ChangeRecord]) -> bytes:
     """Take the next waiting changes, and encode them as about `PIECE` bytes of lines."""
     lines = bytearray()
     while waiting and len(lines) < PIECE:
-        _encoder.encode_into(waiting.popleft(), lines, -1)
-        lines += b"\n"
+        lines += _encoder.encode_lines([waiting.popleft() for _ in range(min(len(waiting), _LINES_AT_ONCE))])
     return bytes(lines)

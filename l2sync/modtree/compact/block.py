@@ -6,7 +6,7 @@ import heapq
 import struct
 from collections.abc import Callable, Iterable, Iterator
 from functools import lru_cache
-from itertools import chain, compress
+from itertools import chain, compress, repeat
 from typing import TypeAlias, cast
 
 from blake3 import blake3
@@ -174,10 +174,12 @@ class Children:
 
     def records_of(self, names: list[bytes]) -> list[bytes]:
         """The `record` of each of these names."""
-        if self._whole is None or _LOOKUP_COST * len(names) < len(self._whole):
+        if len(names) == 1 or _LOOKUP_COST * len(names) < sum(map(len, blocks := self._blocks())):
             return list(map(self.record, names))
-        known = dict(zip(self._whole.names(), self._whole.records, strict=True))
-        return [known.get(name, b"") for name in names]
+        known: dict[bytes, bytes] = {}
+        for block in blocks:
+            known.update(zip(block.names(), block.records, strict=True))
+        return list(map(known.get, names, repeat(b"")))
 
     def extend_if_new(self, names: list[bytes], records: list[bytes], digests: list[bytes]) -> bool:
         """Add children if all are new, and the directory needn't be divided. Returns whether it did.

@@ -108,8 +108,9 @@ class BatchCommits:
             self._form_group(batch)
             adopt_standing(self.ctx, batch, now)
             # Another batch may have brought more meanwhile. No local change gives way to what was replaced since.
-            news = compare_with(shared.tree, batch.relevant.without(batch.failed)).without_stale().entries
-            news = news.filter_exceptions(lambda entry: is_news(shared.tree.get(entry.path), entry))
+            compared = compare_with(shared.tree, batch.relevant.without(batch.failed)).without_stale()
+            changes = shared.tree.changes
+            news = compared.entries.filter_exceptions(lambda entry: is_news(shared.tree.get(entry.path), entry))
             entries, unconfirmed = inquiries.admit(batch, news, now)
             release_orphans(shared, entries, withheld := self.opening_gate.withheld(shared), now)
             entries = without_orphans(batch, without_early_pointers(self.ctx, batch, entries), now)
@@ -119,7 +120,8 @@ class BatchCommits:
                 release_orphans(shared, entries, (), now)
             entries = PackedEntries.of(entries) + make_way(self.ctx, shared, entries, now)
             set_obsolete_aside(self.ctx, shared, entries, now)
-            plan = make_plan(shared.tree, entries, shared.receives_only, merge_rule(shared, self.ctx.day(now)))
+            rule, is_current = merge_rule(shared, self.ctx.day(now)), shared.tree.changes == changes
+            plan = make_plan(shared.tree, entries, shared.receives_only, rule, compared if is_current else None)
             keep_closed(plan, batch.closed)
             protect_survivors(plan, entries, batch.closed, unconfirmed)
             report_restricted(self.ctx, shared, plan)

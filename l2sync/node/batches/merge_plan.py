@@ -255,11 +255,19 @@ class MergePlan:
 
 
 def make_plan(
-    tree: ModTree, entries: Iterable[Entry], yields: bool = False, rule: MergeRule = WINNER_RULE
+    tree: ModTree,
+    entries: Iterable[Entry],
+    yields: bool = False,
+    rule: MergeRule = WINNER_RULE,
+    compared: Comparison | None = None,
 ) -> MergePlan:
-    """Plan the merge of a batch's entries into this node's tree. ``yields``: see `MergePlan`."""
+    """Plan the merge of a batch's entries into this node's tree. ``yields``: see `MergePlan`.
+
+    ``compared``: a comparison with the tree as it is now, without stale entries. It is used if it has these entries.
+    """
     plan = MergePlan(tree, yields, rule)
-    compared = compare_with(tree, entries).without_stale()
+    if compared is None or compared.entries is not entries:
+        compared = compare_with(tree, entries).without_stale()
     if rule.unpacks:
         compared = compared.unpacking(compared.having(rule.unpacks))
     for entry in compared.entries.exceptions:

@@ -64,7 +64,7 @@ def _candidates(shared: SharedTree, paths: list[TreePath]) -> Iterator[tuple[Tre
         else:
             known = {row[0]: row for row in rows}
             yield from (known.get(path, (path, None, 0, b"")) for path in some)
-        at, step = at + step, 2 * step
+        at, step = at + step, 4 * step
 
 
 def _is_early(shared: SharedTree, path: TreePath, last: TreePath) -> bool:

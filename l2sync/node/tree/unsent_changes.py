@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from functools import cache
 
 from l2sync.modtree import ROOT, ModTree, TreePath, paths_after, steps
+from l2sync.modtree.codec import packed_version
 from l2sync.modtree.replicas import lineage
+from l2sync.modtree.tree import entries_at
 
 from .pointer_queue import PointerQueue
 
@@ -49,13 +52,14 @@ class UnsentWalk:
         if self._at == ROOT:
             paths.insert(0, ROOT)
         self._at, self._again = ((ROOT if self._again else None), False) if ended else (paths[-1], self._again)
-        own = lineage(replica)
-        return [
-            path
-            for path in paths
-            if (entry := tree.get(path)) is not None and not entry.is_pointer
-            if any(count > self.since and lineage(writer) == own for writer, count in entry.version.dots)
-        ]
+        entries, unsent = entries_at(tree, paths).filter_exceptions(lambda entry: not entry.is_pointer), []
+        is_own = cache(lambda writer: lineage(writer) == lineage(replica))
+        for path, item, chunks in zip(entries.paths, entries.items, entries.chunks, strict=True):
+            for writer, count in packed_version(item, chunks) if isinstance(item, bytes) else item.version.dots:
+                if count > self.since and is_own(writer):
+                    unsent.append(path)
+                    break
+        return unsent
 
     def end(self, counter: int) -> None:
         """End the walk: all writes up to this counter were sent, or no node is there to receive them."""

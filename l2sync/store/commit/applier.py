@@ -33,7 +33,7 @@ from l2sync.store.fs.tree_root import Beneath
 from l2sync.store.history.exposure import lets_more_through
 from l2sync.store.history.versions import Keeping
 from l2sync.store.ignore.matcher import IgnoreMatcher
-from l2sync.store.index.index import Index, Row, compare_with_rows
+from l2sync.store.index.index import Index, Row, compare_with_rows, has_packed_rows
 from l2sync.store.index.index_rows import SignedEntries
 from l2sync.store.scan.reported_paths import ReportedPaths
 from l2sync.store.scan.scan_session import ScanSession
@@ -231,9 +231,8 @@ class Applier:
 
     def _make_jobs(self, entries: PackedEntries) -> None:
         paths = set(entries.paths)
-        rows = self._index.rows(paths)
-        self.known.update(rows)
-        self.known.update(self._index.rows(directories_above(paths) - paths))
+        self.known.update(self._index.rows([*entries.paths, *directories_above(entries.paths) - paths]))
+        rows = {path: row for path, row in self.known.items() if path in paths}
         # The node gives a reported path a version. If a user has removed it since, a scan must report that first.
         reported = (path for path in self._reported.keys() & paths if not self._reported[path][1].deleted)
         gone = set(filter(self._directories.is_gone, reported))
@@ -242,7 +241,7 @@ class Applier:
             self._kept_names = KeptNames(self._unplaced, entries, self._result.failed)
         ordered = {entry.path for entry in entries if self._order.concerns(entry)} if self._order.needed else set()
         rewritten, known_paths = list[Job](), set(rows)
-        if rows and entries.has_packed:
+        if has_packed_rows(entries, rows):
             compared = self._take_same_state(compare_with_rows(entries, rows), rows)
             known_paths.difference_update(compress(compared.entries.paths, compared.having((Relation.RECREATE,))))
             entries = compared.entries if self._order.needed else self._old_files.select(compared, rows, self._reported)
@@ -268,7 +267,8 @@ class Applier:
                     self._records.append((entry, row.signature))
             else:
                 self._jobs[entry.path] = job
-        self._take_rewritten(rewritten)
+        if rewritten:
+            self._take_rewritten(rewritten)
         done = {entry.path for entry, _ in self._records}  # files rely on any other directory, even one without a job
         directories = (one for one in entries.exceptions if one.kind is Kind.DIR)
         self._wanted_directories |= {one.path: one for one in directories if one.path not in done}

@@ -137,6 +137,8 @@ class IgnoreMatcher:
 
     def any_above(self, path: TreePath) -> bool:
         """Whether a directory above the path is ignored."""
+        if not (self._alone.patterns or self._nested.any_patterns or self.private):
+            return path.startswith(PRIVATE + b"/")
         at = path.find(b"/")
         while at >= 0:
             if self(TreePath(path[:at]), True):

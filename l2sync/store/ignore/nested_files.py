@@ -10,10 +10,9 @@ from __future__ import annotations
 import base64
 import contextlib
 import json
-import os
 
 from l2sync.modtree import ROOT, TreePath, ancestors
-from l2sync.store.fs.openat import open_beneath
+from l2sync.native.batch_loops import are_missing
 
 from .ignore_file import FILE, IgnoreFile, Memory, Obeyed
 from .patterns import MOST_BYTES, read_patterns
@@ -24,7 +23,6 @@ MAX_TEXT = 4 << 20
 _MOST_TROUBLES = 100
 _MOST_BAD = 20
 """Number of faulty lines that are reported for one file."""
-_THERE = os.O_PATH | os.O_NOFOLLOW
 
 Above = tuple[tuple[TreePath, bytes], ...]
 """The ignore files that apply to a directory, the nearest last: directory and text of each."""
@@ -149,13 +147,7 @@ class NestedIgnoreFiles:
 
 def _there(directory: int) -> bool:
     """Whether the directory has an ignore file, or anything of that name."""
-    try:
-        os.close(open_beneath(directory, FILE, _THERE))
-    except FileNotFoundError:
-        return False
-    except OSError:
-        return True
-    return True
+    return not are_missing(directory, [FILE])[0]
 
 
 def _text(raw: bytes) -> str:

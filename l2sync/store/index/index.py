@@ -82,9 +82,14 @@ class Row(_Columns):
         return self._entry
 
 
+def has_packed_rows(entries: PackedEntries, rows: Mapping[TreePath, Row]) -> bool:
+    """Whether the path of any packed entry has a row. In a batch of new files, only some directories have one."""
+    return bool(rows) and bytes in map(type, compress(entries.items, map(rows.__contains__, entries.paths)))
+
+
 def compare_with_rows(entries: PackedEntries, rows: Mapping[TreePath, Row]) -> Comparison:
     """Compare a batch with the rows of its paths."""
-    if not (rows and entries.has_packed):
+    if not has_packed_rows(entries, rows):
         return Comparison.of(entries, [None] * len(entries))
     return Comparison.of(entries, [row and row.packed for row in map(rows.get, entries.paths)])
 

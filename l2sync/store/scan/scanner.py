@@ -366,7 +366,8 @@ class Scanner:
         self._index_empty_here = self._nothing_known_in(path)
         names = self._listing.names(path, fd) if directory.names is None else directory.names
         while listed := self._next(names):
-            some = list(self._listing.children(path, fd, iter(self._compare_files(path, fd, listed, lstat_signatures))))
+            others = self._compare_files(path, fd, listed, lstat_signatures)
+            some = list(self._listing.children(path, fd, iter(others))) if others else []
             self._read_ahead([child for child, _ in some])
             for child, status in some:
                 if child not in self._visited:
@@ -389,8 +390,9 @@ class Scanner:
         ``sign`` reads signatures. It may ask mounted file systems only if the mounts have just been read.
         """
         options, files = self._options, self._listing.ordinary_files(path, names)
-        for special in filter(None, (self._visited, options.told, options.ahead, options.deferred)):
-            files = {child: name for child, name in files.items() if child not in special}
+        for special in filter(None, (self._visited, options.told.keys(), options.ahead.keys(), options.deferred)):
+            for child in list(filter(special.__contains__, files)):
+                del files[child]
         done, unread, rows = list[TreePath](), files, dict[TreePath, Row]()
         if files and not self._index_empty_here:
             signatures = zip(files, sign(fd, list(files.values())), strict=True)
@@ -400,9 +402,11 @@ class Scanner:
             small = (child for child, sig in present.items() if signed_size(sig) <= MAX_SMALL_FILE)
             unread = {child: files[child] for child in small if known.get(child) != present[child]}
             rows = {child: row for child, row in self._index.rows(unread).items() if row.alive}
-        done += self._small_files.read(fd, unread, rows)
+        done += self._small_files.read(fd, unread, rows) if unread else ()
         if self._whole_tree_lookup is None:
             self._visited.update(done)
+        if len(done) == len(names):
+            return []
         compared = {files[child] for child in done}
         return [one for one in names if one[0] not in compared]
 

@@ -42,7 +42,7 @@ class SmallFileReader:
         ``rows``: the index's living rows of these paths. A path is left out if its row is no plain file.
         """
         hasher, content = self._options.hasher, self._options.content
-        known = dict(zip(rows, inspect_entries([row.packed for row in rows.values()])[2], strict=True))
+        known = dict(zip(rows, inspect_entries([row.packed for row in rows.values()])[2], strict=True)) if rows else {}
         files = {path: name for path, name in files.items() if known.get(path, b"") is not None} if known else files
         paths = list(files) if hasher is None else hasher.untracked(files)
         done = list[TreePath]()

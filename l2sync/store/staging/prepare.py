@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import struct
 from collections.abc import Callable, Container, Generator, Iterable, Iterator
 from dataclasses import dataclass, field
 from itertools import accumulate, compress, groupby
@@ -19,7 +20,6 @@ from l2sync.modtree import (
     chunk_hash,
     is_zeros,
     name,
-    pack_chunks,
 )
 from l2sync.modtree.merge import has_replaced
 from l2sync.modtree.packed_entries import PackedEntries
@@ -31,7 +31,7 @@ from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.reflink import shares_blocks
 from l2sync.store.fs.small_files import read_small_files
 from l2sync.store.fs.stat import same_content
-from l2sync.store.index.index import Index, Place, compare_with_rows
+from l2sync.store.index.index import Index, Place, compare_with_rows, has_packed_rows
 from l2sync.store.root.root_guard import pausing
 
 from .free_space import Reservations
@@ -42,6 +42,7 @@ from .staging import MIN_CHUNKS, StagedBatch
 
 STEP = 16 << 20
 """Bytes of local files that are read in one step of a preparation."""
+_pack_chunk = struct.Struct(">32sI").pack
 _T = TypeVar("_T")
 
 
@@ -160,7 +161,7 @@ class Preparation:
     def _needing_content(self, entries: PackedEntries, outdated: Container[TreePath]) -> PackedEntries:
         """The files to stage: their content is needed, and neither at their path nor in a file that the batch frees."""
         rows = self._index.rows(entries.without(outdated).paths)
-        if rows and entries.has_packed:
+        if has_packed_rows(entries, rows):
             entries = self._without_standing(compare_with_rows(entries, rows))
         leaving, staying, replaced, file = set[bytes](), set[TreePath](), set[TreePath](), Kind.FILE
         superfluous = list[tuple[Entry, set[TreePath]]]()
@@ -178,7 +179,7 @@ class Preparation:
                 paths.add(before.path)  # else its deletion is unsent
         staying |= replaced | self._linked([one for one in entries.exceptions if one.path not in replaced])
         files = entries.alive().filter_exceptions(lambda one: one.kind is file).without(staying)
-        return files.select([chunks not in leaving for chunks in files.chunks])
+        return files.select([chunks not in leaving for chunks in files.chunks]) if leaving else files
 
     def _without_standing(self, compared: Comparison) -> PackedEntries:
         """The entries without the packed files that stand at their paths already.
@@ -244,7 +245,7 @@ class Preparation:
         for step, some in enumerate(_in_steps(wanted, lambda one: chunks[one[1]].length)):
             if step:
                 yield
-            small = [(path, pack_chunks([chunks[number]])) for path, number in some]
+            small = [(path, _pack_chunk(*chunks[number])) for path, number in some]
             read = zip(some, read_small_files(self._directories, small), strict=True)
             self._batch.write_many([(number, data) for (_, number), data in read if data is not None])
 

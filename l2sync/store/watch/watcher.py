@@ -14,10 +14,13 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from enum import Enum, auto
 from fcntl import ioctl
+from functools import partial
+from itertools import chain
 from pathlib import Path
 from typing import Any, ClassVar
 
 from l2sync.modtree import PRIVATE, ROOT, InvalidPath, TreePath, is_too_long, tree_path
+from l2sync.native.batch_loops import read_directory
 from l2sync.store.fs.descriptor import opened
 from l2sync.store.fs.libc import suppress_errno
 from l2sync.store.fs.openat import DIRECTORY
@@ -235,10 +238,8 @@ class Watcher(ABC):
 
     def _directories_in(self, path: TreePath, fd: int) -> list[TreePath]:
         prefix = path + b"/" if path else b""
-        with os.scandir(fd) as listing:
-            children = [
-                TreePath(prefix + os.fsencode(one.name)) for one in listing if one.is_dir(follow_symlinks=False)
-            ]
+        listed = chain.from_iterable(iter(partial(read_directory, fd), []))
+        children = [TreePath(prefix + name) for name, is_directory in listed if is_directory]
         return [child for child in children if child != PRIVATE and not self._ignored(child)]
 
     def _walk(self, top: TreePath) -> list[TreePath]:
