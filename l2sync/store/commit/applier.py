@@ -195,7 +195,7 @@ class Applier:
             directories = [job for job in jobs if job.entry.kind is Kind.DIR]
             with contextlib.closing(self._new_directories):
                 if not self._order.needed:
-                    self._new_directories.fill(job for job in directories if job.status is None)
+                    self._new_directories.fill([job for job in directories if job.status is None])
                 self.outcomes.each(directories, self.make_directory)
             self._take_steps()
 

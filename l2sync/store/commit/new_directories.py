@@ -1,13 +1,12 @@
 """Fills the new directories of a large commit in the staging area, and then gives them their names (decision 144).
 
-No user can reach their files before the signatures are read. So these need no watch, and cause no event.
+No user can reach their files before the signatures are read. So these need no watch, and no scan.
 """
 
 from __future__ import annotations
 
 import os
 import shutil
-from collections.abc import Iterable
 from contextlib import suppress
 
 from l2sync.modtree import TreePath, name
@@ -35,20 +34,23 @@ class NewDirectories:
         """The names of those in the staging area."""
         self._filled: dict[TreePath, os.stat_result] = {}
 
-    def fill(self, jobs: Iterable[Job]) -> None:
+    def fill(self, jobs: list[Job]) -> None:
         """Make the directories of these jobs with their attributes, and move their new files into them."""
-        if not self._files.is_bulk or selinux.policy is not None:  # a file's label follows from its place
+        if not (jobs and self._files.is_bulk) or selinux.policy is not None:  # a file's label follows from its place
             return
-        area, system = self._batch.fd, self._batch.beneath.home
-        for job in jobs:
-            staged = self._staged[job.path] = HIDDEN + self._batch.fresh_name()
-            with suppress(Exception):  # the job meets the same error, and confines it (decision 52)
-                made = make(job.entry, staged, area, system.xattrs)
-                with opened(os.open(staged, DIRECTORY, dir_fd=area)) as fd:
-                    self._files.move_in(job.path, fd)
-                self._filled[job.path] = made
-        if self._filled and not system.fine_times:
+        with self._files.moving_in(job.path for job in jobs):
+            for job in jobs:
+                with suppress(Exception):  # the job meets the same error, and confines it (decision 52)
+                    self._fill(job)
+        if not self._batch.beneath.home.fine_times:
             wait_for_next_tick(current_tick())  # else a user's write could leave a signature as it is
+
+    def _fill(self, job: Job) -> None:
+        staged = self._staged[job.path] = HIDDEN + self._batch.fresh_name()
+        made = make(job.entry, staged, self._batch.fd, self._batch.beneath.home.xattrs)
+        with opened(os.open(staged, DIRECTORY, dir_fd=self._batch.fd)) as fd:
+            self._files.move_in(job.path, fd)
+        self._filled[job.path] = made
 
     def place(self, job: Job, directory: Checked) -> bool:
         """Give a job's directory its name in the one above. Returns False if the job has to make one."""

@@ -6,7 +6,7 @@ The system calls, and their order for each file, are those of a `Job`. A file th
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Container, Iterator
+from collections.abc import Callable, Container, Iterable, Iterator
 from itertools import compress, islice
 from operator import itemgetter
 
@@ -73,6 +73,10 @@ class NewFiles:
             return file.item == item or file.entry == as_entry(item)
         is_aside = self._batch.beneath.copies_aside and has_copy_name(item.path)
         return file.entry == item and not (item.link_group or item.xattrs or is_aside)
+
+    def moving_in(self, directories: Iterable[TreePath]) -> contextlib.AbstractContextManager[None]:
+        """A block for `move_in`. fanotify would report those moves by the paths that the directories get later."""
+        return self._arrivals.expecting({path: set(self._waiting.get(path, ())) for path in directories}, self._paths)
 
     def move_in(self, directory: TreePath, fd: int) -> None:
         """Move a new directory's files into it while no user can reach it. `note_arrived` or `move_out` follows."""

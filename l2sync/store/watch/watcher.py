@@ -272,7 +272,10 @@ class OwnArrivals:
 
     @contextmanager
     def expecting(self, names: Names, paths: Iterable[TreePath]) -> Iterator[None]:
-        """A block that gives files these names, which have these paths. Their signatures must be taken after it."""
+        """A block that gives files these names, which have these paths.
+
+        Their signatures must be taken after it, unless no user can reach the files until then.
+        """
         if (watcher := self.watcher) is None or not names:
             yield
             return

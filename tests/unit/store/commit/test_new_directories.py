@@ -89,7 +89,7 @@ def test_a_kill_leaves_nothing_that_counts_as_a_users(trees, monkeypatch):
         once_after(monkeypatch, new_directories, "rename_beneath", kill)
         b.receive(a, entries)
 
-    until_killed(b, commit)
+    until_killed(a, b, commit)
     assert b.scan() == [] and is_tidy(b)
     b.receive(a, entries)
     assert not differences(a, b)
