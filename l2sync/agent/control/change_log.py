@@ -36,7 +36,6 @@ PIECE = 1 << 20
 """The bytes that are written at a time."""
 MAX_IN_REPLY = 10_000
 MOST_TOLD_BYTES = 8 << 20
-_LINES_AT_ONCE = 16
 _RECORD = 300
 """The bytes that a change takes besides its paths, roughly."""
 
@@ -265,5 +264,6 @@ def _piece(waiting: deque[ChangeRecord]) -> bytes:
     """Take the next waiting changes, and encode them as about `PIECE` bytes of lines."""
     lines = bytearray()
     while waiting and len(lines) < PIECE:
-        lines += _encoder.encode_lines([waiting.popleft() for _ in range(min(len(waiting), _LINES_AT_ONCE))])
+        _encoder.encode_into(waiting.popleft(), lines, -1)
+        lines += b"\n"
     return bytes(lines)

@@ -177,7 +177,7 @@ def create(a):
 
 
 def create_many(a):
-    (a.root / "e").mkdir()
+    (a.root / "e").mkdir(exist_ok=True)
     for number in range(20):
         (a.root / f"e/{number}").write_text("new content")
     return "e/7"
@@ -413,6 +413,8 @@ def test_lost_events_count_as_a_write(replica, monkeypatch):
 @pytest.mark.parametrize("renamed", [False, True])
 def test_only_files_beyond_the_budget_of_watches_count_as_written(replica, monkeypatch, renamed):
     a, b = synced(replica)
+    (a.root / "e").mkdir()
+    b.mirror(a)
     create_many(a)
     if renamed:
         b.mirror(a)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 import subprocess
 from collections.abc import Callable
 from pathlib import Path
@@ -12,7 +13,7 @@ import pytest
 from l2sync.modtree import TreePath, packed_entries
 from l2sync.store.commit import applier, new_files
 from l2sync.store.fs.stat import signature
-from l2sync.store.staging import staging
+from l2sync.store.staging import pending_io, staging
 from tests.rig.replica import Replica, chunk_table, differences, packed_targets
 from tests.unit.store.exchanges import amid_the_commit, exchange
 
@@ -75,7 +76,7 @@ def test_both_ways_leave_the_same(
         assert not result.failed and not result.changed and len(result.applied) == len(entries)
         assert differences(a, one) == []
         monkeypatch.setattr(new_files.NewFiles, "take", lambda self, entries, known: list(entries))
-        monkeypatch.setattr(staging, "MIN_CHUNKS", 1 << 30)
+        monkeypatch.setattr(pending_io, "write_files", lambda _, files: [None] * len(files))
     assert state(short) == state(general)
 
 
@@ -119,6 +120,8 @@ def test_a_file_that_is_replaced_before_it_is_recorded_gets_no_signature(
     pair: Pair, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     a, b = pair
+    (a.root / "d").mkdir()
+    b.mirror(a)
     fill(a.root / "d")
 
     def user() -> None:
@@ -133,8 +136,12 @@ def test_a_file_that_is_replaced_before_it_is_recorded_gets_no_signature(
     assert TreePath(b"d/f3") in [seen.path for seen in b.store.look_at([TreePath(b"d")])[0]]
 
 
-def test_packed_files_are_never_unpacked(pair: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("deleted_before", [False, True])
+def test_packed_files_are_never_unpacked(pair: Pair, monkeypatch: pytest.MonkeyPatch, deleted_before: bool) -> None:
     a, b = pair
+    for step in (fill, shutil.rmtree) * deleted_before:
+        step(a.root / "d")
+        b.mirror(a)
     fill(a.root / "d")
     entries = a.scan()
     key, _ = stage(b, a, entries)

@@ -14,9 +14,10 @@ import msgspec
 import pytest
 
 from l2sync.modtree import Kind, TreePath
+from l2sync.native import twin
 from l2sync.store import Paused
 from l2sync.store.index.index import Index
-from l2sync.store.staging import swap
+from l2sync.store.staging import pending_io, swap
 from tests.rig.replica import Replica, differences
 
 Pair = tuple[Replica, Replica]
@@ -268,6 +269,7 @@ def test_a_full_disk_pauses(synced: Pair, monkeypatch: pytest.MonkeyPatch) -> No
     with monkeypatch.context() as patch:
         patch.setattr(os, "pwrite", full)
         patch.setattr(os, "posix_fallocate", full)
+        patch.setattr(pending_io, "write_files", twin.write_files)
         with pytest.raises(Paused, match="no space"):
             b.mirror(a)
         assert "no space" in (b.store.health() or "")

@@ -68,6 +68,7 @@ def test_another_batch_is_committed_meanwhile(hosts, monkeypatch, call):
     gate = Gate(monkeypatch, call)
     key, entries = stage(a, b, many(a))
     assert gate.reached.wait(TIMEOUT_S)
+    monkeypatch.undo()  # the small file is written by the same function
     (a.root / "small").write_text("small")
     assert not b.mirror(a).failed
     assert (b.root / "small").exists() and b.pending(key)

@@ -9,7 +9,9 @@ from collections.abc import Callable
 import pytest
 
 from l2sync.modtree import Entry
+from l2sync.native import twin
 from l2sync.store import Paused
+from l2sync.store.staging import pending_io
 from tests.rig.replica import Replica, chunk_table, differences
 
 Pair = tuple[Replica, Replica]
@@ -149,6 +151,7 @@ def test_a_full_disk_costs_what_was_kept(
     with monkeypatch.context() as patch, pytest.raises(Paused, match="no space"):
         patch.setattr(os, "pwrite", full)
         patch.setattr(os, "posix_fallocate", full)
+        patch.setattr(pending_io, "write_files", twin.write_files)
         feed(a, b, made, (9, 2), range(1))
     assert b.store.health() is None
     assert [name.partition(".")[0] for name in staged(b)] == ["0000000000000009-2"]
