@@ -29,6 +29,7 @@ _MASK = (
     | flags.MOVED_FROM
     | flags.MOVED_TO
     | flags.ONLYDIR
+    | flags.MASK_ADD  # else a watch that is added again has no mask for a moment, and drops events
 )
 _STAGED = _MASK | flags.DONT_FOLLOW
 _ENTERS = flags.CREATE | flags.MOVED_TO
