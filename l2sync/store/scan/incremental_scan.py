@@ -108,7 +108,7 @@ class _Some(_Portioned):
     def run(self, paths: Set[TreePath]) -> _Portions:
         self._later = {}
         with Directories(self._beneath, fixed=True) as directories:
-            self._scan_paths(paths, directories)
+            paths = self._scan_paths(paths, directories)
         self._in_portions = not (self._conclusions.gone or self._kind_changed)
         for top, seen in self._later.items():
             yield from self._walk_in_portions(top, seen)

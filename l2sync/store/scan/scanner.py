@@ -124,9 +124,11 @@ class Scanner:
             self._scan_linked_names(directories)
         return self._done()
 
-    def _scan_paths(self, paths: Iterable[TreePath], directories: Directories) -> None:
+    def _scan_paths(self, paths: Iterable[TreePath], directories: Directories) -> set[TreePath]:
+        """Returns the paths that were to be scanned."""
         self._conclusions.found.too_little |= self._beneath.has_unscanned_copy
-        wanted = {path for path in paths if not self._listing.leaves_out(path)}
+        wanted = set(paths)
+        wanted = {path for path in wanted.union(self._orphans(wanted)) if not self._listing.leaves_out(path)}
         listed = {path for path in wanted if path not in self._attributes_only}
         tops = {path for path in wanted if path == ROOT or parent(path) not in listed}
         self._known = self._signatures(tops | directories_above(tops))
@@ -155,6 +157,16 @@ class Scanner:
             elif self._is_unlisted(path):
                 self._look_into(path, path in self._known, self._directories[path])
         self._search_opened()
+        return wanted
+
+    def _orphans(self, paths: set[TreePath]) -> list[TreePath]:
+        """The living paths below those that the index lacks, as after a commit whose new directory a user has changed.
+
+        Such a directory is walked, and a walk finds nothing missing.
+        """
+        if not (holders := self._index.with_alive_below(paths - {ROOT})):
+            return []
+        return [below for path in holders.difference(self._signatures(holders)) for below in self._index.alive(path)]
 
     def _signatures(self, paths: Iterable[TreePath]) -> dict[TreePath, bytes]:
         return {path: sig for path, _, sig in self._index.signatures(paths)}
@@ -256,9 +268,11 @@ class Scanner:
         if self._ignores_missing(top):
             return
         self._know(top)
-        if directories.stat(top) is not None:
+        if (status := directories.stat(top)) is not None:
             if top not in self._visited:
                 self._scan_named(top, directories)  # something else stands there now
+            if kind_of(status) is not Kind.DIR:
+                self._gone_below(top)
             return
         if top in self._known:
             self._missing(top)

@@ -2,6 +2,8 @@
 
 import errno
 import os
+import shutil
+from pathlib import Path
 
 import pytest
 
@@ -93,3 +95,18 @@ def test_a_kill_leaves_nothing_that_counts_as_a_users(trees, monkeypatch):
     assert b.scan() == [] and is_tidy(b)
     b.receive(a, entries)
     assert not differences(a, b)
+
+
+@pytest.mark.parametrize("paths", [[b"above/d"], [b"above", b"above/d"]])
+@pytest.mark.parametrize("successor", [Path.mkdir, Path.touch])
+@pytest.mark.parametrize("in_parts", [True, False])
+def test_its_files_are_missed_if_a_user_replaces_it_before_it_has_a_row(trees, monkeypatch, successor, paths, in_parts):
+    def replace():
+        shutil.rmtree(b.root / "above/d")
+        successor(b.root / "above/d")
+
+    a, b = trees
+    once_after(monkeypatch, new_directories.NewFiles, "place", replace)
+    assert b"above/d" in b.mirror(a).changed
+    b.take(b.store.look_at(paths)[0] if in_parts else b.store.scan(paths))
+    assert b.scan() == []
