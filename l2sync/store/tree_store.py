@@ -39,6 +39,7 @@ from .root.mounts import Mounts, View
 from .root.privileges import Privileges
 from .root.root_guard import Paused, RootGuard
 from .scan.explain import Seen, look_at
+from .scan.mapped_writes import flag_closed_files
 from .scan.scan_request import ScanReport, ScanRequest
 from .scan.scan_result import Deferral, Delay, ScanResult, unpack_files
 from .scan.scan_session import ScanSession
@@ -48,7 +49,7 @@ from .staging.io_threads import IoThreads, Meanwhile
 from .staging.prepare import StagingResult
 from .tree_access import TreeAccess
 from .tree_history import TreeHistory
-from .watch.watcher import OwnArrivals
+from .watch.watcher import OwnArrivals, take_closed_files
 
 
 class TreeStore:
@@ -434,7 +435,11 @@ class TreeStore:
                 self._scans.begin()
         with self._access.trusted() as beneath:
             self._batches.interrupted.adopt(beneath)
+            self._flag_closed_files(beneath)
             return self._scans.run(beneath, request, self.options.settle_ns)
+
+    def _flag_closed_files(self, beneath: Beneath) -> None:
+        flag_closed_files(beneath, self.index, self._scans.seen, take_closed_files(self._batches.arrivals.watcher))
 
     def take_scan_result(self) -> ScanResult:
         """All that the last scan, or its last portion, has found, beyond its observations. It is returned once."""
@@ -520,6 +525,7 @@ class TreeStore:
         replaces = any(old.kind is Kind.FILE for old in known)
         replaces = replaces or not all(map(is_deletion, filter(None, targets.expected)))
         with self._access.replacing() if replaces else self._access.trusted() as beneath:
+            self._flag_closed_files(beneath)
             local, refused = self.index.owners.targets(targets, self.index.entry)
             self._batches.note_unmapped(key, targets.entries() if refused else (), refused)
             result = self._batches.commit(beneath, key, local, last, self.options.devices)

@@ -191,5 +191,10 @@ def _has_write_lock(fd: int) -> bool:
 
 def is_remote(fd: int) -> bool:
     """Whether a file is on a network file system whose refusal of a lease says nothing about writers."""
+    return file_system_type(fd) in _REMOTE
+
+
+def file_system_type(fd: int) -> int:
+    """The ``f_type`` of statfs(2); 0 after an error."""
     status = (ctypes.c_ulong * _STATFS_LONGS)()
-    return libc.fstatfs(fd, status) == 0 and status[0] & 0xFFFFFFFF in _REMOTE
+    return status[0] & 0xFFFFFFFF if libc.fstatfs(fd, status) == 0 else 0

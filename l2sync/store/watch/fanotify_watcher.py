@@ -100,6 +100,8 @@ class FileSystemWatcher(Watcher):
         elif mask & ~fanotify.ATTRIB:
             self._writing.discard(path)
         self._touched.add(path)
+        if mask & fanotify.CLOSE_WRITE:
+            self._closed_files.append(path)
         if mask & (fanotify.CREATE | fanotify.DELETE):
             self._name(path, Naming.REMOVED if mask & fanotify.DELETE else Naming.CREATED)
         if mask & _MOVES and not self._fanotify.pairs_renames:

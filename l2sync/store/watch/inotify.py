@@ -36,6 +36,7 @@ _ENTERS = flags.CREATE | flags.MOVED_TO
 _NAMES = int(_ENTERS | flags.DELETE | flags.MOVED_FROM)
 _CREATE, _ATTRIB, _MOVED_FROM, _MOVED_TO = map(int, (flags.CREATE, flags.ATTRIB, flags.MOVED_FROM, flags.MOVED_TO))
 _ISDIR, _ENDS = int(flags.ISDIR), int(flags.IGNORED | flags.DELETE_SELF)
+_CLOSE_WRITE = int(flags.CLOSE_WRITE)
 _MAX_MOVES = 1024
 """Number of renames whose first half is remembered. Events of other processes may come between the halves."""
 _OPENS = flags.CREATE | flags.MODIFY
@@ -153,6 +154,8 @@ class InotifyWatcher(Watcher):
             self._name(path, Naming.CREATED)
         elif path is not None:
             self._touched.add(path)
+            if mask == _CLOSE_WRITE:
+                self._closed_files.append(path)
             if mask & _NAMES:
                 self._take_name(mask, cookie, path)
             if mask & _ISDIR:

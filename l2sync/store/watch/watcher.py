@@ -9,6 +9,7 @@ import struct
 import termios
 import threading
 from abc import ABC, abstractmethod
+from collections import deque
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
@@ -30,6 +31,7 @@ from l2sync.store.root.mounts import View
 from l2sync.store.root.root_identity import identity_at
 
 GONE = errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.EXDEV, errno.EACCES
+_MAX_CLOSED = 100_000
 _FEW = 200
 """Up to this number, events are handled faster at once than by a thread."""
 _OVERFLOW, _OF_DIRECTORY = 0x4000, 0x40000000
@@ -102,6 +104,8 @@ class Watcher(ABC):
         self._touched, self._writing, self._altered = set[TreePath](), set[TreePath](), set[TreePath]()
         self._named: dict[TreePath, Naming] = {}
         """The parts of `Touched`, by the events that are being handled."""
+        self._closed_files = deque[TreePath](maxlen=_MAX_CLOSED)
+        """See `take_closed_files`."""
         self._last_rename: tuple[TreePath, TreePath] | None = None
         self._closing = threading.Lock()
         self._closed = False
@@ -286,6 +290,12 @@ class OwnArrivals:
         finally:
             with suppress(OSError):  # the watcher's reader meets the same error
                 watcher._collect(arrived=True)  # noqa: SLF001
+
+
+def take_closed_files(watcher: Watcher | None) -> set[TreePath]:
+    """The files that writers have closed, by the events that were handled since the last call. In the tree's thread."""
+    closed = deque[TreePath]() if watcher is None else watcher._closed_files  # noqa: SLF001
+    return {closed.popleft() for _ in range(len(closed))}
 
 
 def has_lost_root(watcher: Watcher) -> bool:

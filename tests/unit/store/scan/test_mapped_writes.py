@@ -1,0 +1,53 @@
+"""On tmpfs, a write to a mapped page that was read before leaves the file's times as they are."""
+
+import mmap
+from contextlib import closing
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+import pytest
+
+from l2sync.store import TreeOptions, open_watcher
+from l2sync.store.tree_store import own_arrivals
+from tests.rig.replica import Replica
+from tests.unit.agent.watched_tree import WAYS
+
+
+@pytest.fixture(params=WAYS)
+def trees(request):
+    with TemporaryDirectory(dir="/dev/shm") as place:
+        a, b = (Replica(Path(place), name, TreeOptions()) for name in "ab")
+        (a.root / "f").write_text("old")
+        b.scan()
+        b.mirror(a)
+        with closing(a.store), closing(b.store):
+            own_arrivals(b.store).watcher = watcher = open_watcher(b.root, b.store.ignored, request.param, pytest.skip)
+            with closing(watcher):
+                yield a, b
+
+
+def write_mapped(one, change=bytes.upper):
+    with (one.root / "f").open("r+b") as file, mmap.mmap(file.fileno(), 0) as mapped:
+        mapped[:] = change(mapped[:])
+    return own_arrivals(one.store).watcher.read().paths
+
+
+def test_it_is_found_when_the_file_is_closed(trees):
+    _, b = trees
+    assert b.scan(*write_mapped(b, bytes)) == []
+    assert [entry.path for entry in b.scan(*write_mapped(b))] == [b"f"]
+
+
+def test_it_is_found_before_the_index_has_the_last_report(trees):
+    _, b = trees
+    (b.root / "f").write_text("mine")
+    [first] = b.store.scan([b"f"])
+    [second] = b.store.scan(write_mapped(b))
+    assert first.chunks != second.chunks
+
+
+def test_a_commit_does_not_replace_it(trees):
+    a, b = trees
+    (a.root / "f").write_text("new")
+    write_mapped(b)
+    assert b.mirror(a).changed == [b"f"] and (b.root / "f").read_text() == "OLD"
