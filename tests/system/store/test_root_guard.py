@@ -16,6 +16,7 @@ from l2sync.store import Paused
 from l2sync.store.fs import open_directories, openat, tree_root
 from l2sync.store.fs.open_directories import Directories
 from l2sync.store.fs.openat import Swapped
+from l2sync.store.staging import pending_io
 from tests.rig.replica import Replica
 
 Pair = tuple[Replica, Replica]
@@ -62,6 +63,7 @@ def test_one_users_used_up_quota_fails_what_is_his(
     (a.root / "bob" / "film").write_bytes(os.urandom(5 << 20))
     made = a.scan()
     refuse_chown(monkeypatch, error, ALICE)
+    monkeypatch.setattr(pending_io, "write_files", lambda _, files: [None] * len(files))  # it would meet the quota, too
 
     key, entries = b.prepare(made)
     if size:
