@@ -143,6 +143,8 @@ class Loss(Judge):
         for act in self.record.acts:
             if act.after is None or act.after.kind == "dir" or same_content(act.before, act.after):
                 continue
+            if self._is_of_a_synced_link(act):
+                continue
             is_destroyed = self.record.perished.get(act) in DESTROYED
             removers = [] if is_destroyed else [other for other in removals if self._removes(other, act)]
             if removers and all(other.moved and self.record.is_destroyed(other) for other in removers):
@@ -156,6 +158,14 @@ class Loss(Judge):
                 if not survives and self.record.void.get(act) in (UNDONE, *DESTROYED):
                     survives = act.moved and act.after in self.record.disks[0].view.values()  # at its old path
                 self.check(survives, f"{act} is lost", self.record.perished.get(act) or self._swept(act))
+
+    def _is_of_a_synced_link(self, act: Act) -> bool:
+        """Whether a write through a replaced file's mount has also reached a name in the tree. It is judged there."""
+        return act.path.startswith(".l2sync/aside/mounted-") and any(
+            (other.host, other.time, other.after) == (act.host, act.time, act.after)
+            for other in self.record.acts
+            if not other.path.startswith(".l2sync/")
+        )
 
     def _check_unmoved(self, act: Act, removals: list[Act]) -> None:
         """A rename that was destroyed with its disk leaves the content under one of its names, if a peer had it."""
