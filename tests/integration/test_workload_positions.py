@@ -238,7 +238,7 @@ def test_a_stopped_workload_starts_after_a_reboot_but_not_without_the_index(plac
         here.cut_power(here.replica)
         wipe(here.writer, "state")
         here.boot(here.writer)
-        run(here.writer, "workload", "start", "shop", "--no-wait")
+        assert wait(lambda: run(here.writer, "workload", "start", "shop", "--no-wait").returncode == 0)
         here.await_refusal()
         here.cut_power(here.writer)
         here.boot(here.replica)
