@@ -262,7 +262,8 @@ def _deferred(world: World, found: Entry, stands: Entry, final: dict[TreePath, E
     if found.dot == stands.dot or not stands.deleted:
         return found.dot != stands.dot and not _saw(found, stands)
     emptied = found.kind is Kind.DIR and any(path != ROOT and parent(path) == found.path for path in final)
-    return emptied or _is_stale(world, found, stands) or _gave_way(world, found)
+    beaten_by = (one for one in world.ledger.version_log.indexed[found.path] if one.deleted and _saw(one, found))
+    return emptied or any(_is_stale(world, found, one) for one in (stands, *beaten_by)) or _gave_way(world, found)
 
 
 def _gave_way(world: World, found: Entry) -> bool:
