@@ -147,7 +147,7 @@ class Loss(Judge):
                 continue
             is_destroyed = self.record.perished.get(act) in DESTROYED
             removers = [] if is_destroyed else [other for other in removals if self._removes(other, act)]
-            if removers and all(other.moved and self.record.is_destroyed(other) for other in removers):
+            if removers and all(map(self._is_destroyed_rename, removers)):
                 self._check_unmoved(act, removals)
             if not is_destroyed and not removers:
                 survives = any(disk.holds(act) for disk in self.record.disks)
@@ -166,6 +166,12 @@ class Loss(Judge):
             for other in self.record.acts
             if not other.path.startswith(".l2sync/")
         )
+
+    def _is_destroyed_rename(self, act: Act) -> bool:
+        """A rename onto a file is not destroyed if a peer that had staged it commits it afterwards."""
+        peers = (host for host in self.world.hosts if host.number != act.host)
+        has_overwritten = act.after is not None and any((host, act) in self.world.first_arrivals for host in peers)
+        return act.moved and self.record.is_destroyed(act) and not has_overwritten
 
     def _check_unmoved(self, act: Act, removals: list[Act]) -> None:
         """A rename that was destroyed with its disk leaves the content under one of its names, if a peer had it."""
