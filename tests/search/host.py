@@ -84,6 +84,8 @@ class AgentProcess:
     def __init__(self, host: Host) -> None:
         self.host, self.package, self.timeline = host, host.package, host.world.timeline
         self.alive = True
+        self.is_waiting = False
+        """Whether it waits for its next attempt to start. Until then it watches nothing."""
         self.databases: list[sqlite3.Connection] = []
         self.clients: set[trio.CancelScope] = set()
         self._agent: Any = None

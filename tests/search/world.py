@@ -210,7 +210,8 @@ class World:
         since, renamed = self.now - self._watching, {act.path for act in acts if act.moved}
         above = {path for act in acts for path in ancestors(act.path)} - renamed
         is_new = any(path not in before or self._appeared.get((host, path, before[path]), 0) > since for path in above)
-        return not is_new and not self.troubled(host, since, "down", "pause", "stall", "full")
+        is_waiting = host.agent is not None and host.agent.is_waiting
+        return not is_new and not is_waiting and not self.troubled(host, since, "down", "pause", "stall", "full")
 
     def agent_worked(self, host: Host, commanded: bool) -> None:
         """Call it after each job of an agent."""
