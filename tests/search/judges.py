@@ -168,9 +168,8 @@ class Loss(Judge):
         )
 
     def _is_destroyed_rename(self, act: Act) -> bool:
-        """A rename onto a file is not destroyed if a peer that had staged it commits it afterwards."""
-        peers = (host for host in self.world.hosts if host.number != act.host)
-        has_overwritten = act.after is not None and any((host, act) in self.world.first_arrivals for host in peers)
+        """A rename onto a file is not destroyed if a peer had staged it or its successor, and commits that later."""
+        has_overwritten = act.after is not None and any(disk.arrived & act.bit for disk in self.record.disks)
         return act.moved and self.record.is_destroyed(act) and not has_overwritten
 
     def _check_unmoved(self, act: Act, removals: list[Act]) -> None:
