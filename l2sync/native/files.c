@@ -341,23 +341,32 @@ PyObject *scan_files(PyObject *Py_UNUSED(module), PyObject *args) {
 
 /* --- read_files --- */
 
-static int parse_wanted(PyObject *arguments, struct item *file) {
-    const uint8_t *chunk;
-    Py_ssize_t size;
-    if (!is_tuple(arguments) || !PyArg_ParseTuple(arguments, "O&y#", child_name, &file->name, &chunk, &size)) return 0;
+static int set_chunk(struct item *file, const uint8_t *chunk, Py_ssize_t size) {
     if (size != CHUNK_RECORD_SIZE || get_big_endian(chunk + DIGEST_SIZE, 4) > MAX_SMALL_FILE)
         return value_error("no record of a small chunk") != NULL;
     memcpy(file->chunk, chunk, size);
     return 1;
 }
 
-static int read_file(const struct call *call, struct item *file) {
+static int parse_wanted(PyObject *arguments, struct item *file) {
+    const uint8_t *chunk;
+    Py_ssize_t size;
+    return is_tuple(arguments) && PyArg_ParseTuple(arguments, "O&y#", child_name, &file->name, &chunk, &size) &&
+           set_chunk(file, chunk, size);
+}
+
+static int begins_with_chunk(int fd, struct item *file) {
     uint8_t found[CHUNK_RECORD_SIZE];
+    return read_and_hash(fd, file, get_big_endian(file->chunk + DIGEST_SIZE, 4), found) &&
+           !memcmp(found, file->chunk, sizeof found);
+}
+
+static int read_file(const struct call *call, struct item *file) {
     int fd = openat(call->directory, file->name, READ);
     if (fd < 0) return 0;
-    int done = read_and_hash(fd, file, get_big_endian(file->chunk + DIGEST_SIZE, 4), found);
+    int done = begins_with_chunk(fd, file);
     close(fd);
-    return done && !memcmp(found, file->chunk, sizeof found);
+    return done;
 }
 
 static PyObject *content_of(const struct item *file) {
@@ -410,14 +419,15 @@ enum { UNTOUCHED, TAKEN, MOVED, SUSPECT };
 
 static int parse_removed(PyObject *arguments, struct item *file) {
     PyObject *signed_as, *version, *record;
-    Py_ssize_t size;
-    char *signature;
+    Py_ssize_t size, chunk_size;
+    char *signature, *chunk;
     file->ours = -1;
     if (!is_tuple(arguments) ||
-        !PyArg_ParseTuple(arguments, "O&OO&pOO", child_name, &file->name, &signed_as, child_name, &file->new_name,
-                          &file->exchange, &version, &record) ||
+        !PyArg_ParseTuple(arguments, "O&OO&pOOy#", child_name, &file->name, &signed_as, child_name, &file->new_name,
+                          &file->exchange, &version, &record, &chunk, &chunk_size) ||
         PyBytes_AsStringAndSize(signed_as, &signature, &size))
         return 0;
+    if (chunk_size && !set_chunk(file, (const uint8_t *)chunk, chunk_size)) return 0;
     file->signature = signature;
     return size == SIGNATURE_SIZE || value_error("no signature") != NULL;
 }
@@ -475,7 +485,10 @@ static int take_file(const struct call *call, struct item *file) {
     int fd = *call->stopped ? -1 : open_checked(call, file);
     if (fd < 0) return UNTOUCHED;
     dev_t device = file->status.st_dev;
-    int moved = gets_lease(fd) && move_out(call, file);
+    int compares = get_big_endian(file->chunk + DIGEST_SIZE, 4) > 0;
+    int moved = gets_lease(fd) && (!compares || begins_with_chunk(fd, file)) && move_out(call, file);
+    free(file->content);
+    file->content = NULL;
     /* The lease is first: after it, nobody can write the file. */
     int same = moved && gets_lease(fd) && !fstatat(call->target, file->new_name, &file->status, AT_SYMLINK_NOFOLLOW) &&
                file->status.st_dev == device && has_signature(file, 0);

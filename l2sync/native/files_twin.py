@@ -282,18 +282,28 @@ def read_files(directory: int, wanted: Sequence[tuple[bytes, bytes]]) -> list[by
     """Read the start of files, each given by its name and the record of a small chunk. None where that is not it."""
     for name, chunk in wanted:
         check_name(name)
-        if len(chunk) != len(_chunk_record(b"")) or int.from_bytes(chunk[-4:], "big") > MAX_SMALL_FILE:
-            raise ValueError("no record of a small chunk")
+        check_chunk(chunk)
     return [_read_file(directory, name, chunk) for name, chunk in wanted]
+
+
+def check_chunk(chunk: bytes) -> None:
+    """Raise ValueError unless this is the record of a small chunk."""
+    if len(chunk) != len(_chunk_record(b"")) or int.from_bytes(chunk[-4:], "big") > MAX_SMALL_FILE:
+        raise ValueError("no record of a small chunk")
+
+
+def read_chunk(fd: int, chunk: bytes) -> bytes | None:
+    """The start of an open file, if it has this record. Raises OSError."""
+    content = os.pread(fd, size, 0) if (size := int.from_bytes(chunk[-4:], "big")) else b""
+    return content if _chunk_record(content) == chunk else None
 
 
 def _read_file(directory: int, name: bytes, chunk: bytes) -> bytes | None:
     try:
-        fd, size = os.open(name, _READ, dir_fd=directory), int.from_bytes(chunk[-4:], "big")
+        fd = os.open(name, _READ, dir_fd=directory)
         try:
-            content = os.pread(fd, size, 0) if size else b""
+            return read_chunk(fd, chunk)
         finally:
             os.close(fd)
     except OSError:
         return None
-    return content if _chunk_record(content) == chunk else None

@@ -8,11 +8,22 @@ import stat
 from collections.abc import Sequence
 from typing import TypeAlias
 
-from .files_twin import RENAME_EXCHANGE, RENAME_NOREPLACE, check_name, open_beneath, rename, signature, take_lease
+from .files_twin import (
+    RENAME_EXCHANGE,
+    RENAME_NOREPLACE,
+    check_chunk,
+    check_name,
+    open_beneath,
+    read_chunk,
+    rename,
+    signature,
+    take_lease,
+)
 from .watch_twin import add_watch, remove_watches
 
-OldFile: TypeAlias = tuple[bytes, bytes, bytes, bool, bytes, bytes]
-"""Name, signature, name in the staging area, whether the two are exchanged, and the names of version and record."""
+OldFile: TypeAlias = tuple[bytes, bytes, bytes, bool, bytes, bytes, bytes]
+"""Name, signature, name in the staging area, whether the two are exchanged, the names of version and record, and the
+chunk record that its content must have; that is empty if the signature is proof enough."""
 Areas: TypeAlias = tuple[int, int, bytes, int]
 """Where files are kept: the open directories for their versions and their records, the name of the record to link to,
 and the most blocks that a file may have."""
@@ -42,7 +53,9 @@ def take_files(directory: int, area: int, areas: Areas, files: Sequence[OldFile]
     """
     if is_kept := areas[0] >= 0:
         check_name(areas[2])
-    for name, signed, spare, _, version, record in files:
+    for name, signed, spare, _, version, record, chunk in files:
+        if chunk:
+            check_chunk(chunk)
         for one in (name, spare, version, record) if is_kept else (name, spare):
             check_name(one)
         if len(signed) != _SIGNATURE_SIZE:
@@ -56,12 +69,13 @@ def take_files(directory: int, area: int, areas: Areas, files: Sequence[OldFile]
 
 
 def _take_file(directory: int, area: int, areas: Areas, file: OldFile, inotify: int) -> Result:
-    name, signed, spare, exchange, _, _ = file
+    name, signed, spare, exchange, _, _, chunk = file
     state, ours, staged = UNTOUCHED, -1, b""
     with contextlib.suppress(OSError):
         fd, before, watch = _open_checked(directory, name, signed, areas[3], inotify)
         try:
             take_lease(fd)
+            _require(not any(chunk[-4:]) or read_chunk(fd, chunk) is not None)
             if exchange:
                 ours = open_beneath(area, spare, _HOLD)
                 staged = signature(status := os.fstat(ours))
@@ -118,7 +132,7 @@ def _open_checked(
 
 
 def _keep(area: int, areas: Areas, file: OldFile) -> None:
-    (versions, records, source, _), (name, _, spare, _, version, record) = areas, file
+    (versions, records, source, _), (name, _, spare, _, version, record, _) = areas, file
     with contextlib.suppress(FileExistsError):
         os.mkdir(name, 0o700, dir_fd=versions)
     place = open_beneath(versions, name, _DIRECTORY)

@@ -39,7 +39,7 @@ from .root.mounts import Mounts, View
 from .root.privileges import Privileges
 from .root.root_guard import Paused, RootGuard
 from .scan.explain import Seen, look_at
-from .scan.mapped_writes import flag_closed_files
+from .scan.mapped_writes import flag_closed_files, flag_written_files
 from .scan.scan_request import ScanReport, ScanRequest
 from .scan.scan_result import Deferral, Delay, ScanResult, unpack_files
 from .scan.scan_session import ScanSession
@@ -436,6 +436,8 @@ class TreeStore:
         with self._access.trusted() as beneath:
             self._batches.interrupted.adopt(beneath)
             self._flag_closed_files(beneath)
+            if request.paths is None and not request.continues:
+                flag_written_files(beneath, self.index, self._scans.seen)
             return self._scans.run(beneath, request, self.options.settle_ns)
 
     def _flag_closed_files(self, beneath: Beneath) -> None:

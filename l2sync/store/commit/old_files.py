@@ -44,6 +44,8 @@ class _Old(NamedTuple):
     host: str
     row: Row
     staged: StagedFile | None
+    chunk: bytes
+    """The record that its content is compared with; empty where the signature shows every write."""
 
 
 class _Run(NamedTuple):
@@ -89,10 +91,11 @@ class OldFiles:
         for item, path, host, deleted, chunks in zip(*columns, strict=True):
             if path in skip or chunks in needed or not rows[path].signature:
                 continue
+            chunk = chunks if self._batch.beneath.home.hides_writes else b""
             if deleted:
-                self._deletions.append(_Old(item, path, host, rows[path], None))
+                self._deletions.append(_Old(item, path, host, rows[path], None, chunk))
             elif (file := self._batch.files.get(path)) and file.item == item and not file.left:
-                self._edits.append(_Old(item, path, host, rows[path], file))
+                self._edits.append(_Old(item, path, host, rows[path], file, chunk))
         return compared.entries.without({one.path for one in self._edits + self._deletions})
 
     def _is_possible(self) -> bool:
@@ -145,8 +148,8 @@ class OldFiles:
             len(run.directory) + bool(run.directory),
         )
         old: list[OldFile] = [
-            (path[start:], row.signature, staged.name if staged else self._batch.fresh_name(), bool(staged), *kept)
-            for (_, path, _, row, staged), kept in zip(files, names, strict=True)
+            (path[start:], row.signature, new.name if new else self._batch.fresh_name(), bool(new), *kept, chunk)
+            for (_, path, _, row, new, chunk), kept in zip(files, names, strict=True)
         ]
         areas = NO_AREAS if plan is None else plan.areas
         results = take_files(directory, self._batch.fd, areas, old, ONE_SHOTS.fileno())

@@ -27,3 +27,9 @@ def suppress_errno(*codes: int) -> Iterator[None]:
     except OSError as error:
         if error.errno not in codes:
             raise
+
+
+def file_system_type(fd: int) -> int:
+    """The ``f_type`` of statfs(2); 0 after an error."""
+    status = (ctypes.c_ulong * 32)()  # more than ``struct statfs`` on any architecture; its first field is the type
+    return status[0] & 0xFFFFFFFF if libc.fstatfs(fd, status) == 0 else 0

@@ -13,6 +13,7 @@ from l2sync.store.private_area import COPIES, check_private, refusal
 
 from . import selinux
 from .descriptor import Descriptor, opened
+from .libc import file_system_type
 from .mount_table import serving_user
 from .openat import DIRECTORY, open_beneath, sync_file_system
 from .timestamp_granularity import LONGEST_TICK_NS, may_be_coarse, measure_long_tick, tells_every_change
@@ -20,6 +21,7 @@ from .timestamp_range import TimestampRange
 from .xattrs import Xattrs
 
 _IN_PRIVATE = PRIVATE + b"/"
+_TMPFS_MAGIC = 0x01021994
 
 
 class System:
@@ -48,6 +50,11 @@ class System:
         """
         with opened(self.open(PRIVATE, DIRECTORY)) as directory:
             return Xattrs.probe(directory, selinux.policy is not None)
+
+    @cached_property
+    def hides_writes(self) -> bool:
+        """Whether a write through a memory mapping may change no time stamp: see `mapped_writes`."""
+        return file_system_type(self.fd) in (_TMPFS_MAGIC, 0)
 
     @cached_property
     def fine_times(self) -> bool:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import ctypes
 import errno
 import fcntl
 import os
@@ -19,7 +18,7 @@ from l2sync.base.display_path import display_path
 from .descriptor import opened
 from .lease_probe import LeaseFault, Probe, failed_probe, probe_leases, refusal_fault
 from .leases import GRANTED, try_lease, try_lease_as_owner
-from .libc import libc
+from .libc import file_system_type
 from .process_files import ProcessFiles, unseen_processes
 from .tree_root import Beneath, System
 
@@ -35,8 +34,6 @@ _REUSE_FACTOR = 4
 """Then a snapshot serves this many times as long as it took, so scans take at most a fifth of the time."""
 _FLOCK = struct.Struct("hhqqi4x")
 """``struct flock``: type, whence, start, length, pid."""
-_STATFS_LONGS = 32
-"""More than the size of ``struct statfs`` on any architecture. Its first field is the type."""
 _REMOTE = frozenset({0x6969, 0xFF534D42, 0xFE534D42})
 """NFS, CIFS and SMB2. They refuse a lease with EAGAIN also if the server has granted no delegation."""
 
@@ -192,9 +189,3 @@ def _has_write_lock(fd: int) -> bool:
 def is_remote(fd: int) -> bool:
     """Whether a file is on a network file system whose refusal of a lease says nothing about writers."""
     return file_system_type(fd) in _REMOTE
-
-
-def file_system_type(fd: int) -> int:
-    """The ``f_type`` of statfs(2); 0 after an error."""
-    status = (ctypes.c_ulong * _STATFS_LONGS)()
-    return status[0] & 0xFFFFFFFF if libc.fstatfs(fd, status) == 0 else 0

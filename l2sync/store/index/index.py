@@ -283,6 +283,11 @@ class Index(Database):
                 for one in some:
                     yield from self._db.execute(alone, (one, _CANDIDATES))
 
+    def files_after(self, path: TreePath, limit: int) -> list[tuple[TreePath, bytes, bytes]]:
+        """Path, signature and stored entry of the next regular files, in the order of their paths."""
+        query = "SELECT path, signature, packed FROM entry WHERE path>? AND +kind=? ORDER BY path LIMIT ?"
+        return self._db.execute(query, (path, int(Kind.FILE), limit)).fetchall()
+
     def sharing(self, inode: int) -> dict[TreePath, Row]:
         """The rows of the paths that were names of this inode when they were last scanned, on any file system."""
         where = "substr(signature, 1, 8)=? AND kind NOT IN (0, 2)"  # as the index of that name is declared

@@ -56,6 +56,10 @@ AddWatch: TypeAlias = Callable[[bytes, int], None]
 Divert: TypeAlias = Callable[[bytes, int, Keep | None], bool]
 """Is offered each file before it is kept or removed. Returns whether it has seen to both. Raises OSError."""
 
+CheckContent: TypeAlias = Callable[[bytes, int, os.stat_result], bool]
+"""Whether a child of an open directory, with this status, has no write that the status hides. Raises OSError."""
+
+_check_content = ContextVar[CheckContent | None]("check_content", default=None)
 _divert = ContextVar[Divert | None]("divert", default=None)
 _diverted = ContextVar[frozenset[tuple[int, int]]]("diverted", default=frozenset())
 _MOST_TIMES = 16
@@ -112,7 +116,19 @@ def _guarding(child: bytes, directory: int, expected: os.stat_result) -> Iterato
             raise Raced
         guard = FileGuard(file)
     with guard:
+        if (check := _check_content.get()) is not None and not check(child, directory, expected):
+            raise Raced
         yield _Old(expected, guard)
+
+
+@contextlib.contextmanager
+def checking_content(check: CheckContent) -> Iterator[None]:
+    """Within the block, a regular file loses its name only if it passes this check."""
+    token = _check_content.set(check)
+    try:
+        yield
+    finally:
+        _check_content.reset(token)
 
 
 def put(

@@ -8,6 +8,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 import pytest
+from blake3 import blake3
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -35,7 +36,7 @@ class Site:
         if exchange:
             (self.root / "area" / name).write_text("new")
         child = name.encode()
-        return child, signature((self.root / "tree" / name).stat()), child, exchange, b"id", child
+        return child, signature((self.root / "tree" / name).stat()), child, exchange, b"id", child, b""
 
     def take(self, native, areas, files, inotify=None):
         try:
@@ -96,6 +97,15 @@ def test_an_unusual_file_is_untouched_and_the_next_one_is_taken(native, refusal)
         before = site.contents()
         assert [one[0] for one in site.take(native, NO_AREAS, files)] == [UNTOUCHED, TAKEN]
         assert site.contents() | {"tree/g": "old"} == before
+
+
+@pytest.mark.parametrize(("content", "state"), [(b"old", TAKEN), (b"OLD", UNTOUCHED), (b"older", UNTOUCHED)])
+def test_content_is_compared_if_a_chunk_is_given(native, content, state):
+    with new_site() as site:
+        file, chunk = site.add("f", False)[:-1], blake3(content).digest() + len(content).to_bytes(4, "big")
+        with pytest.raises(ValueError, match="no record"):
+            site.take(native, NO_AREAS, [(*file, chunk[1:])])
+        assert site.take(native, NO_AREAS, [(*file, chunk)])[0][0] == state
 
 
 def test_a_file_with_too_many_blocks_is_untouched(native):

@@ -51,3 +51,35 @@ def test_a_commit_does_not_replace_it(trees):
     (a.root / "f").write_text("new")
     write_mapped(b)
     assert b.mirror(a).changed == [b"f"] and (b.root / "f").read_text() == "OLD"
+
+
+@pytest.fixture(params=[(1, 3), (5, 3), (2, 3 << 20)], ids=["one", "packed", "large"])
+def unwatched(request):
+    count, size = request.param
+    with TemporaryDirectory(dir="/dev/shm") as place:
+        a, b = (Replica(Path(place), name, TreeOptions()) for name in "ab")
+        with closing(a.store), closing(b.store):
+            for name in "fedcb"[:count]:
+                (a.root / name).write_bytes(b"old" + name.encode() * size)
+            b.scan()
+            b.mirror(a)
+            assert b.scan() == []
+            with (b.root / "f").open("r+b") as file, mmap.mmap(file.fileno(), 0) as mapped:
+                mapped[:3] = mapped[:3].upper()
+            yield a, b
+
+
+def test_a_full_scan_finds_it_without_an_event(unwatched):
+    _, b = unwatched
+    assert [entry.path for entry in b.scan()] == [b"f"]
+    assert b.scan() == []
+
+
+@pytest.mark.parametrize("change", [Path.unlink, lambda file: file.write_text("new" + file.name)])
+def test_a_commit_finds_it_without_an_event(unwatched, change):
+    a, b = unwatched
+    for file in a.root.glob("?"):
+        change(file)
+    assert b.mirror(a).changed == [b"f"]
+    assert (b.root / "f").read_bytes().startswith(b"OLD")
+    assert b"f" in [entry.path for entry in b.scan(b"f")]
