@@ -39,7 +39,7 @@ from .root.mounts import Mounts, View
 from .root.privileges import Privileges
 from .root.root_guard import Paused, RootGuard
 from .scan.explain import Seen, look_at
-from .scan.mapped_writes import flag_closed_files, flag_written_files
+from .scan.mapped_writes import flag_suspects, flag_written_files
 from .scan.scan_request import ScanReport, ScanRequest
 from .scan.scan_result import Deferral, Delay, ScanResult, unpack_files
 from .scan.scan_session import ScanSession
@@ -441,7 +441,7 @@ class TreeStore:
             return self._scans.run(beneath, request, self.options.settle_ns)
 
     def _flag_closed_files(self, beneath: Beneath) -> None:
-        flag_closed_files(beneath, self.index, self._scans.seen, take_closed_files(self._batches.arrivals.watcher))
+        flag_suspects(beneath, self.index, self._scans.seen, take_closed_files(self._batches.arrivals.watcher))
 
     def take_scan_result(self) -> ScanResult:
         """All that the last scan, or its last portion, has found, beyond its observations. It is returned once."""
@@ -531,6 +531,7 @@ class TreeStore:
             local, refused = self.index.owners.targets(targets, self.index.entry)
             self._batches.note_unmapped(key, targets.entries() if refused else (), refused)
             result = self._batches.commit(beneath, key, local, last, self.options.devices)
+            flag_suspects(beneath, self.index, self._scans.seen, set(result.changed))
             applied = self.index.owners.all_portable(result.applied)
             result.applied = applied if targets.files else list(applied)
             result.failed.update(refused)

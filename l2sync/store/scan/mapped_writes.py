@@ -1,7 +1,7 @@
 """Finds writes through a memory mapping on tmpfs, where one to a page that was read before changes no time stamp.
 
 The event when the file is closed finds it at once. That may be late or lost, so a scan of the whole tree compares the
-content of all files, and so does whatever takes a file's last name. A file that is found gets a racy signature.
+content of all files, and so does whatever takes a file's name. A file that is found gets a racy signature.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from l2sync.modtree import ROOT, Kind, TreePath, name
 from l2sync.native.batch_loops import by_directory, inspect_entries, read_files
 from l2sync.store.fs.holdings import read_again
 from l2sync.store.fs.open_directories import Directories
-from l2sync.store.fs.stat import as_racy, signature, signed_inode, signed_size, without_ctime
+from l2sync.store.fs.stat import as_racy, is_regular, signature, signed_size, without_ctime
 from l2sync.store.fs.tree_root import Beneath, System
 from l2sync.store.index.index import Index, Row
 from l2sync.store.staging.swap import checking_content
@@ -30,14 +30,18 @@ def _hides_writes(beneath: Beneath) -> bool:
     return any(system.hides_writes for system in beneath.systems)
 
 
-def flag_closed_files(beneath: Beneath, index: Index, seen: ReportedPaths, closed: Set[TreePath]) -> None:
-    """Flag the signatures of files as racy that a writer has ``closed``, and that look unchanged."""
-    if not closed or not _hides_writes(beneath):
+def flag_suspects(beneath: Beneath, index: Index, seen: ReportedPaths, suspects: Set[TreePath]) -> None:
+    """Flag the signatures of files as racy, under all their names, that may be written although they look unchanged."""
+    if not suspects or not _hides_writes(beneath):
         return
-    known = {path: sig for path, _, sig in index.signatures(closed)}
+    known = {path: sig for path, _, sig in index.signatures(suspects)}
+    found = dict[TreePath, bytes]()
     with Directories(beneath) as directories:
-        paths = sorted(known.keys() | seen.keys() & closed)
-        found = {path: signature(status) for path in paths if (status := directories.seen(path)) is not None}
+        for path in sorted(known.keys() | seen.keys() & suspects):
+            if (status := directories.seen(path)) is not None and is_regular(status):
+                names = index.sharing(status.st_ino) if status.st_nlink > 1 and path not in found else {}
+                known |= {other: row.signature for other, row in names.items()}
+                found |= dict.fromkeys([path, *(other for other in names if other not in found)], signature(status))
     index.set_signatures([(path, as_racy(sig)) for path, sig in found.items() if sig == known.get(path)])
     for path in seen.keys() & found.keys():
         if (reported := seen.packed[path])[0] == found[path]:
@@ -48,7 +52,7 @@ def flag_written_files(beneath: Beneath, index: Index, seen: ReportedPaths) -> N
     """Flag the signatures of all files as racy that look unchanged, unless their content is as the index has it."""
     if not _hides_writes(beneath):
         return
-    flag_closed_files(beneath, index, seen, {path for path, (sig, _) in seen.packed.items() if signed_inode(sig)})
+    flag_suspects(beneath, index, seen, seen.keys())
     last = ROOT
     with Directories(beneath) as directories:
         while files := index.files_after(last, _AT_ONCE):
@@ -87,12 +91,12 @@ def _has_content(child: bytes, directory: int, row: Row, system: System) -> bool
 
 
 def comparing_old_files(beneath: Beneath, index: Index) -> AbstractContextManager[None]:
-    """A block in which a file loses its last name only if it has the content that its signature stands for."""
+    """A block in which a file loses a name only if it has the content that its signature stands for."""
     return checking_content(partial(_is_as_indexed, beneath, index)) if _hides_writes(beneath) else nullcontext()
 
 
 def _is_as_indexed(beneath: Beneath, index: Index, child: bytes, directory: int, status: os.stat_result) -> bool:
-    if status.st_nlink > 1 or not status.st_size:
+    if not status.st_size:
         return True
     signed = without_ctime(signature(status))
     for path, row in index.sharing(status.st_ino).items():

@@ -1,6 +1,7 @@
 """On tmpfs, a write to a mapped page that was read before leaves the file's times as they are."""
 
 import mmap
+import os
 from contextlib import closing
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -83,3 +84,29 @@ def test_a_commit_finds_it_without_an_event(unwatched, change):
     assert b.mirror(a).changed == [b"f"]
     assert (b.root / "f").read_bytes().startswith(b"OLD")
     assert b"f" in [entry.path for entry in b.scan(b"f")]
+
+
+def test_a_new_owner_is_not_refused_for_ever(unwatched):
+    a, b = unwatched
+    if os.geteuid():
+        pytest.skip("chown needs root")
+    os.chown(a.root / "f", 5, 5)
+    assert b.mirror(a).changed == [b"f"]
+    assert [entry.path for entry in b.scan(b"f")] == [b"f"]
+
+
+def test_another_name_does_not_vouch_for_it(trees):
+    a, b = trees
+    os.link(a.root / "f", a.root / "h")
+    b.mirror(a)
+    assert b"f" in [entry.path for entry in b.scan(*write_mapped(b))]
+
+
+def test_a_name_outside_the_tree_does_not_count_as_a_copy(trees):
+    a, b = trees
+    os.link(b.root / "f", outside := b.root.parent / "outside")
+    b.scan()
+    with outside.open("r+b") as file, mmap.mmap(file.fileno(), 0) as mapped:
+        mapped[:] = mapped[:].upper()
+    (a.root / "f").write_text("new")
+    assert b.mirror(a).changed == [b"f"] and (b.root / "f").read_text() == "OLD"
