@@ -79,7 +79,9 @@ def source_checksum() -> int:
 
 NATIVE = Extension(
     "l2sync.native._compiled",
-    sources=[f"l2sync/native/{name}.c" for name in ("module", "aead", "blake3", "entries", "erasure", "files", "mmsg")],
+    sources=[
+        f"l2sync/native/{name}.c" for name in ("module", "aead", "blake3", "entries", "erasure", "files", "mmsg", "udp")
+    ],
     depends=["l2sync/native/compiled.h"],
     define_macros=[("SOURCE_CHECKSUM", f'"{source_checksum()}"')],
     libraries=["crypto", "isal"],

@@ -1,4 +1,4 @@
-"""The loops over batches of entries and files (decision 144): compiled, or their twins, as the package has chosen."""
+"""The loops over batches of entries, files and datagrams: compiled, or their twins, as the package has chosen."""
 
 from typing import TYPE_CHECKING
 
@@ -20,6 +20,8 @@ join_versions = _chosen.join_versions
 make_records = _chosen.make_records
 read_directory = _chosen.read_directory
 read_files = _chosen.read_files
+receive_datagrams = _chosen.receive_datagrams
 remove_watches = _chosen.remove_watches
 scan_files = _chosen.scan_files
+send_datagrams = _chosen.send_datagrams
 take_files = _chosen.take_files

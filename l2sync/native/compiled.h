@@ -37,6 +37,8 @@ PyObject *open_symbols(PyObject *module, PyObject *args);
 PyObject *interpolate(PyObject *module, PyObject *args);
 PyObject *send_frames(PyObject *module, PyObject *args);
 PyObject *receive_frames(PyObject *module, PyObject *args);
+PyObject *send_datagrams(PyObject *module, PyObject *args);
+PyObject *receive_datagrams(PyObject *module, PyObject *args);
 PyObject *write_files(PyObject *module, PyObject *args);
 PyObject *rename_files(PyObject *module, PyObject *args);
 PyObject *lstat_signatures(PyObject *module, PyObject *args);

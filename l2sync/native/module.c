@@ -7,6 +7,8 @@ static PyMethodDef methods[] = {
     {"interpolate", interpolate, METH_VARARGS, NULL},
     {"send_frames", send_frames, METH_VARARGS, NULL},
     {"receive_frames", receive_frames, METH_VARARGS, NULL},
+    {"send_datagrams", send_datagrams, METH_VARARGS, NULL},
+    {"receive_datagrams", receive_datagrams, METH_VARARGS, NULL},
     {"write_files", write_files, METH_VARARGS, NULL},
     {"rename_files", rename_files, METH_VARARGS, NULL},
     {"lstat_signatures", lstat_signatures, METH_VARARGS, NULL},

@@ -30,6 +30,8 @@ from .files_twin import scan_files as scan_files
 from .files_twin import write_files as write_files
 from .frame_run import HEADER_SIZE, LENGTH, SERIAL_AT, Buffer
 from .take_twin import take_files as take_files
+from .udp_twin import receive_datagrams as receive_datagrams
+from .udp_twin import send_datagrams as send_datagrams
 from .watch_twin import add_watches as add_watches
 from .watch_twin import remove_watches as remove_watches
 
