@@ -24,6 +24,7 @@ from l2sync.native.frame_run import BULK, LazyRun
 
 from .errors import LocalError, RemoteError
 from .header import (
+    ALONG_CHAIN,
     HEADER_SIZE,
     MAX_BODY,
     NOID,
@@ -177,9 +178,9 @@ class Keyring:
         except ValueError as error:
             raise LocalError(f"no frame can hold this: {error}") from error
 
-    def _seal_lazily(self, src: int, session: int, span: SymbolSpan, near_only: bool) -> LazyRun:
+    def _seal_lazily(self, src: int, session: int, span: SymbolSpan, near_only: bool, dst: int = NOID) -> LazyRun:
         length, prefix = DATA_OVERHEAD + span.size, pack_data(span.batch, span.generation, span.k, span.first, b"")
-        unsalted = pack_header(Kind.DATA, self.tag, self.active, src, NOID, session, _UNSALTED, span.serial, length)
+        unsalted = pack_header(Kind.DATA, self.tag, self.active, src, dst, session, _UNSALTED, span.serial, length)
         salt = self.draw(unsalted + prefix + span.symbols[:: max(1, len(span.symbols) // _SAMPLE)], SALT_SIZE)
         start = unsalted[: NONCE.start] + salt + unsalted[NONCE.start + SALT_SIZE :] + prefix
         seal = partial(seal_symbols, self._own(session).key(salt), start, span.symbols, span.frames, near_only)
@@ -306,6 +307,18 @@ def seal_for_sending(keyring: Keyring, src: int, session: int, span: SymbolSpan,
     if len(span.symbols) < BULK:
         return keyring.seal_span(src, session, span, near_only)
     return keyring._seal_lazily(src, session, span, near_only)  # noqa: SLF001
+
+
+def seal_for_chain(keyring: Keyring, src: int, session: int, span: SymbolSpan) -> FrameRun:
+    """As `seal_for_sending`, for frames that each receiver passes on."""
+    return keyring._seal_lazily(src, session, span, False, ALONG_CHAIN)  # noqa: SLF001
+
+
+def beacon_cipher(keyring: Keyring, key_id: int, salt: bytes) -> AESGCM:
+    """The cipher for the one beacon with this salt. Raises RemoteError: "unknown_key"."""
+    if (key := keyring._keys.get(key_id)) is None:  # noqa: SLF001
+        raise RemoteError("unknown_key", str(key_id))
+    return AESGCM(blake3(key + salt, derive_key_context="l2sync beacon 1").digest())
 
 
 def key_check(key: bytes) -> bytes:

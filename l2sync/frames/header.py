@@ -17,6 +17,8 @@ from .schema import Int48ub
 
 NOID = 0xFFFF
 """The node id of a node that has none yet. As a destination, it means all nodes."""
+ALONG_CHAIN = 0xFFFE
+"""The destination of data frames that go along their sender's bulk chain."""
 ETHERTYPE = 0x88B5
 """The default EtherType: "local experimental 1" of IEEE 802."""
 MAGIC = b"L2"
@@ -83,7 +85,7 @@ HEADER = Struct(
     "cluster" / Bytes(4) * "the first bytes of the BLAKE3 hash of `l2sync cluster` and the cluster's name",
     "key_id" / Int8ub * "the id of the key that sealed the frame",
     "src" / Int16ub * "the sender's node id; 0xFFFF before it has one",
-    "dst" / Int16ub * "the receiver's node id; 0xFFFF: all nodes",
+    "dst" / Int16ub * "the receiver's node id; 0xFFFF: all nodes; 0xFFFE in data: the sender's bulk chain",
     "session" / Int64ub * "a random number, drawn at each start of the sender",
     "salt"
     / Bytes(SALT_SIZE)

@@ -90,7 +90,10 @@ class Tally(Message):
 
 
 @declared(
-    Record("next" / Int16ub * "the node to which the receiver relays the sender's frames to all; 0xFFFF: relay nothing")
+    Record(
+        "next" / Int16ub * "the node to which the receiver relays the sender's frames to all; 0xFFFF: relay nothing; "
+        "flag 0x8000: relay only its data frames to 0xFFFE"
+    )
 )
 @dataclass(frozen=True, slots=True)
 class Chain(Message):
@@ -99,6 +102,8 @@ class Chain(Message):
     next: int
 
 
+BULK_ONLY = 0x8000
+"""A flag in `Chain.next`: only frames to `ALONG_CHAIN` are passed on. It is sent over UDP only."""
 MOST_PARTS = 64
 
 

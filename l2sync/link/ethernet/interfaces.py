@@ -102,11 +102,11 @@ def _from_netlink(name: str) -> Interface | None:
             return None
         raise OSError(code, os.strerror(code))
     _, hardware, _, flags, _ = _IFINFOMSG.unpack_from(reply, _HEADER.size)
-    attributes = _attributes(reply[_HEADER.size + _IFINFOMSG.size :])
+    attributes = parse_attributes(reply[_HEADER.size + _IFINFOMSG.size :])
     mtu, master, carrier = (
         int.from_bytes(attributes.get(key, b""), sys.byteorder) for key in (_IFLA_MTU, _IFLA_MASTER, _IFLA_CARRIER)
     )
-    kind = _attributes(attributes.get(_IFLA_LINKINFO, b"")).get(_IFLA_INFO_KIND, b"")
+    kind = parse_attributes(attributes.get(_IFLA_LINKINFO, b"")).get(_IFLA_INFO_KIND, b"")
     return Interface(
         name=name,
         ethernet=hardware == _ARPHRD_ETHER,
@@ -118,7 +118,7 @@ def _from_netlink(name: str) -> Interface | None:
     )
 
 
-def _attributes(data: bytes) -> dict[int, bytes]:
+def parse_attributes(data: bytes) -> dict[int, bytes]:
     """Parse a sequence of `struct rtattr`: the values by type."""
     values, offset = {}, 0
     while offset + _ATTRIBUTE.size <= len(data):

@@ -10,9 +10,7 @@ may be, the socket stays dead. Both cases raise `LinkDown`, and `reopen()` ends 
 from __future__ import annotations
 
 import contextlib
-import ctypes
 import errno
-import fcntl
 import mmap
 import os
 import socket
@@ -30,31 +28,33 @@ from l2sync.link.base import (
     ReceivedRun,
     one_by_one,
 )
+from l2sync.link.socket_options import (
+    RECEIVE_BUFFER,
+    SEND_BUFFER,
+    ask_interface,
+    attach_filter,
+    read_mtu,
+    set_receive_buffer,
+    set_send_buffer,
+)
 from l2sync.native import FrameRun, receive_frames, send_frames
 
 from .bpf import Port, Sieve, assemble, instructions
 
-RECEIVE_BUFFER = 32 << 20
 UNHURRIED_BUFFER = 4 << 20
 """The buffer for unhurried frames (bytes): some thousand frames."""
 STRANGERS_BUFFER = 32 << 10
 """The buffer for frames of unknown sessions (bytes): some dozens, because they are read rarely."""
 _SLOTS = 1024
 """The most frames that `receive_runs` reads at a time."""
-SEND_BUFFER = 256 << 10
-"""The send buffer (bytes). The kernel doubles it for its own overhead, so it has room for about 220 full frames."""
 
-# Not in the socket module: asm-generic/socket.h, linux/if_packet.h, linux/sockios.h, linux/if.h
-_SO_ATTACH_FILTER = 26
-_SO_SNDBUFFORCE = 32
-_SO_RCVBUFFORCE = 33
+# Not in the socket module: linux/if_packet.h, linux/sockios.h, linux/if.h
 _SOL_PACKET = 263
 _PACKET_STATISTICS = 6
 _PACKET_ADD_MEMBERSHIP = 1
 _PACKET_MR_MULTICAST = 0
 _PACKET_IGNORE_OUTGOING = 23
 _SIOCGIFFLAGS = 0x8913
-_SIOCGIFMTU = 0x8921
 _IFF_UP = 0x1
 _IFF_RUNNING = 0x40
 
@@ -315,8 +315,8 @@ class PacketLink:
         raw = socket.socket(socket.AF_PACKET, socket.SOCK_RAW | socket.SOCK_NONBLOCK, 0)
         try:
             attach_filter(raw, self._program(port))
-            _set_buffer(raw, _SO_RCVBUFFORCE, socket.SO_RCVBUF, room)
-            _set_buffer(raw, _SO_SNDBUFFORCE, socket.SO_SNDBUF, SEND_BUFFER)
+            set_receive_buffer(raw, room)
+            set_send_buffer(raw, SEND_BUFFER)
             raw.setsockopt(_SOL_PACKET, _PACKET_IGNORE_OUTGOING, 1)
             raw.bind((self.interface, self.ethertype))
             if self.group is not None:
@@ -344,7 +344,7 @@ class PacketLink:
 
     def _read_interface(self, raw: socket.socket) -> None:
         try:
-            self._mtu = struct.unpack_from("=i", _ask_interface(raw, self.interface, _SIOCGIFMTU))[0]
+            self._mtu = read_mtu(raw, self.interface)
             self._source = raw.getsockname()[4][:6]
         except OSError as error:
             raise self._explain(error, 0) from error
@@ -364,36 +364,14 @@ class PacketLink:
         return error
 
 
-def attach_filter(raw: socket.socket, program: bytes) -> None:
-    """Have the kernel drop what this BPF program doesn't let in. Raises OSError."""
-    # struct sock_fprog: a count and a pointer. The kernel reads the program during the call only.
-    buffer = ctypes.create_string_buffer(program, len(program))
-    raw.setsockopt(
-        socket.SOL_SOCKET, _SO_ATTACH_FILTER, struct.pack("@HP", len(program) // 8, ctypes.addressof(buffer))
-    )
-
-
 def _join(raw: socket.socket, interface: str, group: bytes) -> None:
     # struct packet_mreq: index, type, length of the address, address. The membership ends with the socket.
     request = struct.pack("=iHH8s", socket.if_nametoindex(interface), _PACKET_MR_MULTICAST, len(group), group)
     raw.setsockopt(_SOL_PACKET, _PACKET_ADD_MEMBERSHIP, request)
 
 
-def _set_buffer(raw: socket.socket, forced: int, plain: int, size: int) -> None:
-    # Only with CAP_NET_ADMIN may a buffer exceed net.core.rmem_max and wmem_max.
-    try:
-        raw.setsockopt(socket.SOL_SOCKET, forced, size)
-    except PermissionError:
-        raw.setsockopt(socket.SOL_SOCKET, plain, size)
-
-
-def _ask_interface(raw: socket.socket, interface: str, request: int) -> bytes:
-    """Return the union in `struct ifreq` that follows the name. Raises OSError (ENODEV: no such interface)."""
-    return fcntl.ioctl(raw.fileno(), request, struct.pack("16s24x", interface.encode()))[16:]
-
-
 def _read_flags(raw: socket.socket, interface: str) -> int:
-    flags: int = struct.unpack_from("=H", _ask_interface(raw, interface, _SIOCGIFFLAGS))[0]
+    flags: int = struct.unpack_from("=H", ask_interface(raw, interface, _SIOCGIFFLAGS))[0]
     return flags
 
 

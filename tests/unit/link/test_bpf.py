@@ -24,7 +24,7 @@ from l2sync.link.ethernet.bpf import (
     assemble,
     instructions,
 )
-from l2sync.link.ethernet.packet import attach_filter
+from l2sync.link.socket_options import attach_filter
 
 from .harness import ETHERTYPE, TAG
 from .machine import check, run

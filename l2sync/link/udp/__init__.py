@@ -1,0 +1,1 @@
+"""The link over one UDP socket, by multicast or by unicast (decision 146)."""
