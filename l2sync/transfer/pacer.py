@@ -219,8 +219,13 @@ class Pacer:
             return
         frames = sent.until(report.last_serial)
         receiver.count(report.batch, frames, report.symbols, now)
+        self._adapt(peer, report, frames, now)
+
+    def _adapt(self, peer: int, report: Repair, frames: int, now: int) -> None:
+        """Set the rate after a report that covers so many frames of its batch."""
+        receiver = self._receivers[peer]
         if self.starting:
-            self._start_up(receiver, frames, min(report.symbols, frames), now - sent.began)
+            self._start_up(receiver, frames, min(report.symbols, frames), now - self._by_batch[report.batch].began)
         # At a low rate a round takes longer. Otherwise none would count, and the rate would never grow again.
         if receiver.elapsed < max(self.settings.round, 2 * _LEAST_FRAMES * self._frame_size() * SECOND / self.rate):
             return
@@ -334,9 +339,12 @@ class Pacer:
             self._ready_at = self._refilled()
         return max(0, min(int(self._tokens), left)) if self._refilled() <= now else 0
 
+    def _least_quantum(self) -> float:
+        return min(self.rate * _BUCKET_TIME / SECOND, _SAFE_QUANTUM)
+
     def _refilled(self) -> int:
         """When there are tokens for a quantum (ns)."""
-        least = max(_MIN_QUANTUM, min(self.rate * _BUCKET_TIME / SECOND, _SAFE_QUANTUM))
+        least = max(_MIN_QUANTUM, self._least_quantum())
         quantum = min(max(min(least, self.settings.burst), self.rate * _QUANTUM_TIME / SECOND), _MAX_QUANTUM)
         short = quantum - self._tokens
         return (self._filled or 0) + (int(short * SECOND / max(self.rate, 1.0)) + 1 if short >= 1 else 0)

@@ -66,10 +66,12 @@ class OwedAcks:
 
 @dataclass(slots=True)
 class Relaying:
-    """Who relays frames of a peer, and frames to it. `RelayChain` writes ``after``, `RelayRoutes` the other fields."""
+    """Who relays frames of a peer, and frames to it. `RelayChain` writes the successors, `RelayRoutes` the rest."""
 
     after: int | None = None
     """The id of the node that we pass its broadcast frames on to, in a relay chain."""
+    bulk_after: int | None = None
+    """The same for its bulk data alone."""
     hears: int = 0
     """Bit mask of the node ids that it hears directly."""
     reached: bool = True

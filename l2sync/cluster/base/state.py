@@ -20,6 +20,7 @@ from .route_modes import JOINING, MEASURING, UNCOUNTED, FanOut
 from .settings import ClusterSettings
 from .stalls import Stalls
 from .streams import EpochStream
+from .underlay import Underlay
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,6 +132,7 @@ class ClusterState:
     stalls: Stalls = field(default_factory=Stalls)
     trials: int = 0
     sent_to_all: SentToAll = field(default_factory=SentToAll)
+    underlay: Underlay = field(default_factory=Underlay)
 
     def __post_init__(self) -> None:
         self.budget = Budget(self.settings.most_unfinished)

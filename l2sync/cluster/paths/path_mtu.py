@@ -27,6 +27,8 @@ _PLATEAUS = (
     *(16_384, 9216, 9000, 8000, 4470, 4096, 2304, 2000, 1600, 1500),
     *(1492, 1480, 1450, 1400, 1280, 1024, 768, LEAST),
 )
+_UDP_PLATEAUS = (8972, 8952, 8472, 4048, 1472, 1452, 1432, 1412, 1392, 1372, 1352, 1312, 1232, 1024, 768, LEAST)
+"""The usual MTUs of clouds and tunnels, less the headers of IP and UDP."""
 _PROBE_HEAD = 6
 _SETTLE = 300 * MS
 _SPREAD = 500 * MS
@@ -109,6 +111,8 @@ class PathMtu(Component):
 
     def limits(self) -> list[str]:
         """For the status: the peers that take smaller frames than this node could send, and the probable reason."""
+        if self.cluster_state.underlay.uses_udp:
+            return []  # tunnels and IP versions differ in their overhead, which is no fault
         told = []
         for peer in sorted(self.cluster_state.online(), key=lambda peer: peer.name):
             path = self._paths.get(peer.session)
@@ -263,7 +267,8 @@ class PathMtu(Component):
             path.searching = True
             self._at[peer.session] = now + max(_ANSWERED_WITHIN, 2 * peer.roundtrip.timeout)
             number = self._number(target)
-            usual = [size for size in _PLATEAUS if size < target]
+            plateaus = _UDP_PLATEAUS if self.cluster_state.underlay.uses_udp else _PLATEAUS
+            usual = [size for size in plateaus if size < target]
             for size in (*(target,) * _TARGETS, *(size for size in usual[:-1] for _ in range(_TWICE))):
                 self._send(peer, size, Asking.NOTHING, number)
             self._send(peer, usual[-1] if usual else target, Asking.TALLY, number)

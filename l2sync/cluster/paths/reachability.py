@@ -234,6 +234,11 @@ class Reachability(Component):
 
     # --- path probes ------------------------------------------------------------------------------
 
+    def retry_first(self) -> None:
+        """Try the configured mode again at once, if another one is in use."""
+        if self._return_at is not None:
+            self._return_at = 0
+
     def _begin_trial(self, count: int, size: int, now: int) -> None:
         online = self._reached()
         if not online:

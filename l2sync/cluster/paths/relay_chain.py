@@ -2,18 +2,28 @@
 
 The sender tells each node which node comes next in its chain. Nodes pass frames on unchanged, as the sender encrypted
 them. Each node passes on a serial only once, so that even a wrong chain ends.
+
+Where the link copies frames to each node, only bulk data takes a chain, through the receivers of its batch.
 """
 
 from __future__ import annotations
 
+from collections.abc import Collection, Mapping
 from itertools import pairwise
 
+from l2sync.base.time_units import SECOND
 from l2sync.cluster.base.component import Component
 from l2sync.cluster.base.peer import Peer, PeerState
 from l2sync.cluster.base.route_modes import UNCOUNTED, FanOut
 from l2sync.cluster.base.state import ClusterState
 from l2sync.cluster.delivery.messenger import Messenger
 from l2sync.frames import NOID, Chain, Header, Kind, Message
+from l2sync.frames.path_probe import BULK_ONLY
+
+from .bulk_chains import BulkChains
+
+_CHECK_MTU = 2 * SECOND
+"""How often the path MTU is probed while bulk data flows (ns). `Reachability` doesn't count those frames."""
 
 
 class RelayChain(Component):
@@ -24,6 +34,8 @@ class RelayChain(Component):
     def __init__(self, cluster_state: ClusterState, messenger: Messenger) -> None:
         self.cluster_state = cluster_state
         self.messenger = messenger
+        self.bulk = BulkChains()
+        self._check_mtu_at = 0
         self._told: dict[int, int] = {}
         self._way = cluster_state.way
         """The route mode that the chain was last made for."""
@@ -61,14 +73,32 @@ class RelayChain(Component):
             return
         order = self.order() if in_use else []
         follows = {peer.session: after.id for peer, after in pairwise(order)}
-        for peer in self.cluster_state.online():
+        self._tell(self.cluster_state.online(), follows, now)
+        if not in_use:
+            self._told.clear()
+        self.cluster_state.first_hop = order[0].address if order else None
+
+    def _tell(self, peers: list[Peer], follows: Mapping[int, int], now: int) -> None:
+        for peer in peers:
             after = follows.get(peer.session, NOID)
             if self._told.get(peer.session, NOID) != after:
                 self._told[peer.session] = after
                 self.messenger.send(Kind.CHAIN, Chain(after).pack(), now, peer)
-        if not in_use:
-            self._told.clear()
-        self.cluster_state.first_hop = order[0].address if order else None
+
+    def route_bulk(self, receivers: Collection[int], wanting: Collection[int], now: int) -> list[bytes]:
+        """Set up chains for data to these nodes. Returns their first addresses; none if the data has to go to all."""
+        if self.cluster_state.way is FanOut.CHAIN:
+            return []
+        peers = [peer for peer in self.order() if peer.id in receivers]
+        if not (chains := self.bulk.plan(peers, now)):
+            return []
+        follows = {peer.session: after.id | BULK_ONLY for chain in chains for peer, after in pairwise(chain)}
+        self._tell(peers, follows, now)
+        self.bulk.on_sent(chains, wanting, now)
+        if now >= self._check_mtu_at:
+            self._check_mtu_at = now + _CHECK_MTU
+            self.cluster_state.doubt_size(peer.session for peer in peers)
+        return [chain[0].address for chain in chains if chain[0].address is not None]
 
     def met(self, peer: Peer, now: int) -> None:
         """A peer that is online again has forgotten what it was told."""
@@ -80,18 +110,23 @@ class RelayChain(Component):
 
     def _forget(self, peer: Peer) -> None:
         self._told.pop(peer.session, None)
-        peer.relay.after = None
+        self.bulk.forget(peer.id)
+        peer.relay.after = peer.relay.bulk_after = None
         self._current = False
 
     def deliver(self, peer: Peer, message: Message, now: int) -> None:
         """Handle a peer's message that names our successor in its chain."""
         if not isinstance(message, Chain):
             return
-        peer.relay.after = None
-        if message.next == self.cluster_state.id:
+        peer.relay.after = peer.relay.bulk_after = None
+        if message.next == NOID:
+            return
+        if (after := message.next & ~BULK_ONLY) == self.cluster_state.id:
             self.cluster_state.report_violation(peer, "chain")
-        elif message.next != NOID:
-            peer.relay.after = message.next
+        elif message.next & BULK_ONLY:
+            peer.relay.bulk_after = after
+        else:
+            peer.relay.after = after
 
     def hand_on(self, header: Header) -> bytes | None:
         """The address to pass an authenticated frame on to; None if it isn't to be passed on, or was before."""
@@ -100,7 +135,9 @@ class RelayChain(Component):
         sender = self.cluster_state.sessions.get(header.session)
         if sender is None or sender.relay.after is None or sender.state is not PeerState.ONLINE:
             return None
-        after = self.cluster_state.peers.get(sender.relay.after)
-        if after is None or after is sender or after.state is not PeerState.ONLINE:
-            return None
-        return after.address if sender.replay.fresh(header.serial) else None
+        return self.successor(sender, sender.relay.after) if sender.replay.fresh(header.serial) else None
+
+    def successor(self, sender: Peer, node: int | None) -> bytes | None:
+        """The address of the node that a sender has named as the next; None if frames can't be passed on to it."""
+        after = None if node is None else self.cluster_state.peers.get(node)
+        return None if after is None or after is sender or after.state is not PeerState.ONLINE else after.address

@@ -2,20 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import TypeAlias
 
 from l2sync.base.wakeups import Urgency
 from l2sync.cluster import OutFrame
 from l2sync.frames import DATA_OVERHEAD, MORE_FOLLOWS, NOID, OVERHEAD, Keyring, Kind, SymbolSpan
-from l2sync.frames.crypto import seal_for_sending
+from l2sync.frames.crypto import seal_for_chain, seal_for_sending
 from l2sync.frames.segmentation import WHOLE as COMES_IN_PARTS
 from l2sync.frames.segmentation import cut
 from l2sync.node.api import Send, SendRun
 
 from .context import Context
 
-SendData: TypeAlias = Callable[[SymbolSpan, bool], None]
+SendData: TypeAlias = Callable[[SymbolSpan, bool, Sequence[bytes]], None]
 """See `FrameSender.send_data`."""
 
 _FRAMES_OUT = {int(kind): f"frames_out_{kind.name.lower()}" for kind in Kind}
@@ -31,10 +31,11 @@ class FrameSender:
         self._cluster = context.cluster
         self._counters = context.counters
 
-    def send_data(self, span: SymbolSpan, near_only: bool) -> None:
+    def send_data(self, span: SymbolSpan, near_only: bool, chains: Sequence[bytes]) -> None:
         """Send the data frames of a span to all, with the session's next serials.
 
-        ``near_only``: no bridge is to take them to other segments.
+        ``near_only``: no bridge is to take them to other segments. ``chains``: if there are any, the frames go only
+        along the bulk chains that begin at these addresses.
         """
         cluster, cluster_state = self._cluster, self._cluster.cluster_state
         if cluster_state.out:
@@ -45,14 +46,17 @@ class FrameSender:
             return
         # Frames that were sent in parts have taken more serials than the span's maker could know of.
         span = span._replace(serial=cluster_state.next_serials(span.frames))
-        (address,) = cluster_state.to_all()
-        if near_only:
-            cluster_state.sent_to_all.keep_near(span.frames, span.body_bytes)
-        frames = seal_for_sending(self._keyring, cluster.source_id, cluster.session, span, near_only)
-        self._context.emit(SendRun(frames, address))
+        if chains:
+            frames = seal_for_chain(self._keyring, cluster.source_id, cluster.session, span)
+        else:
+            frames = seal_for_sending(self._keyring, cluster.source_id, cluster.session, span, near_only)
+            cluster_state.sent(span.frames, span.body_bytes)
+            if near_only:
+                cluster_state.sent_to_all.keep_near(span.frames, span.body_bytes)
+        for address in chains or cluster_state.to_all():
+            self._context.emit(SendRun(frames, address))
         self._counters["bytes_out_data"] += span.body_bytes + OVERHEAD * span.frames
         self._counters["frames_out_data"] += span.frames
-        cluster_state.sent(span.frames, span.body_bytes)
 
     def _send_data_in_parts(self, bodies: list[bytes]) -> None:
         """Send symbols of a generation that was begun when frames could be larger."""

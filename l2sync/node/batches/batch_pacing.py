@@ -10,10 +10,11 @@ from collections.abc import Collection, Iterator, Mapping
 
 from l2sync.base.time_units import SECOND
 from l2sync.cluster import FanOut
+from l2sync.cluster.base.underlay import Underlay
 from l2sync.node.base.context import Context
 from l2sync.node.tree.unsent_changes import MAX_URGENT
 from l2sync.transfer import FarPacer, Pacer
-from l2sync.transfer.near_pacer import NearPacer
+from l2sync.transfer.routed_pacer import RoutedPacer
 
 from .outgoing_batch import OutgoingBatch, Pass
 
@@ -28,7 +29,7 @@ class BatchPacing:
 
     def __init__(self, context: Context, batches: Mapping[int, OutgoingBatch]) -> None:
         self.ctx = context
-        self.near, self.far = NearPacer(), FarPacer()
+        self.near, self.far = RoutedPacer(), FarPacer()
         self._batches = batches
         self.limit(context.settings.most_rate)
 
@@ -37,6 +38,12 @@ class BatchPacing:
         self._limited = most_rate is not None
         self.near.limit(most_rate)
         self.far.limit(most_rate)
+
+    def set_underlay(self, underlay: Underlay) -> None:
+        """Adapt to the network below the node."""
+        if underlay.is_routed != self.near.is_routed:
+            self.ctx.cluster.reachability.retry_first()
+        self.ctx.cluster.cluster_state.underlay, self.near.is_routed = underlay, underlay.is_routed
 
     def begin(self, batch: OutgoingBatch, peer: int, now: int) -> None:
         """A receiver begins to get data."""
@@ -82,6 +89,19 @@ class BatchPacing:
             return (self.near,)
         # All frames cross, whoever needs them.
         return (self.far,) if batch.receivers() <= batch.far else (self.near, self.far)
+
+    def chains(self, batch: OutgoingBatch, now: int) -> list[bytes]:
+        """The first addresses of the chains that a batch's data takes; none if it goes to all directly."""
+        cluster, sender = self.ctx.cluster, batch.batch_sender
+        if not cluster.cluster_state.underlay.chains_bulk:
+            return []
+        batch.is_bulk |= sender.left > self.ctx.settings.small_bytes
+        if not batch.is_bulk:
+            return []
+        # One chain serves all batches. A change for each would misdirect the frames that are on their way.
+        under_way = [one for one in self._batches.values() if one.is_bulk and not one.batch_sender.finished]
+        receivers = batch.receivers().union(*(one.receivers() for one in under_way))
+        return cluster.relay_chain.route_bulk(receivers, sender.active_peers, now)
 
     def in_turn(self) -> Iterator[tuple[OutgoingBatch, bool]]:
         """All batches, each with whether it may send new data. Those that only late receivers need come last.

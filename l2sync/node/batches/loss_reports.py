@@ -11,6 +11,7 @@ from l2sync.frames import Kind, Repair, Want
 from l2sync.node.api import BatchKey
 from l2sync.node.base.context import Context
 from l2sync.transfer import FeedbackSchedule
+from l2sync.transfer.feedback import SMALL
 
 from .incoming_batch import IncomingBatch
 from .shared_chunks import SharedChunks
@@ -35,6 +36,8 @@ class LossReports:
         sharing = [peer for peer, _ in self.ctx.sharing(batch.shared)]
         greatest = max((peer.rtt_ns or 0 for peer in sharing if not peer.far or peer.id == batch.peer), default=0)
         far = any(peer.far for peer in sharing if peer.id == batch.peer)
+        if self.ctx.cluster.cluster_state.underlay.is_routed:  # each path has its own losses and congestion window
+            return FeedbackSchedule(min(len(sharing), SMALL), greatest, self.ctx.rng, far)
         return FeedbackSchedule(len(sharing), greatest, self.ctx.rng, far)
 
     def begin(self, batch: IncomingBatch, now: int) -> None:

@@ -116,6 +116,8 @@ class OutgoingBatch:
     lane: Lane = Lane.ORDINARY
     tiny: bool = False
     """Whether it has so little content that it may be sent while the window is closed."""
+    is_bulk: bool = field(default=False, init=False)
+    """Whether its data takes a relay chain on a routed network."""
     precedes_pointers: bool = False
     """Whether the tree's current group of pointers waits for its commit."""
     maybe_missed: bool = False

@@ -191,6 +191,8 @@ class OutgoingBatches(Component):
         if batch.audience.get(peer) not in (Progress.STAGED, Progress.COMMITTED):
             batch.reports(peer, now)
             self.pacing.of(batch, peer).on_report(peer, report, now)
+            if batch.is_bulk:
+                self.ctx.cluster.relay_chain.bulk.on_report(peer, report.last_serial)
             batch.batch_sender.repair(peer, report, now)
 
     def done(self, peer: int, message: Done, now: int) -> None:
@@ -388,6 +390,7 @@ class OutgoingBatches(Component):
         budget = min(_BURST, *(pacer.budget(now, batch.tiny) for pacer in pacers))
         if budget <= 0:
             return
+        chains = self.pacing.chains(batch, now)  # first: its messages take serials
         first = self.ctx.cluster.cluster_state.serial
         batch.batch_sender.room = self.room
         left = batch.batch_sender.left
@@ -397,7 +400,7 @@ class OutgoingBatches(Component):
         self.sent[batch.shared.name] += left - batch.batch_sender.left
         if spans:
             for span in spans:
-                self._send_data(span, batch.current_pass is Pass.NEAR)
+                self._send_data(span, batch.current_pass is Pass.NEAR, chains)
             frames, size = sum(span.frames for span in spans), sum(span.body_bytes for span in spans)
             for pacer in pacers:
                 pacer.on_sent(batch.number, first + frames - 1, frames, size)

@@ -9,7 +9,7 @@ from itertools import islice
 from l2sync import __version__
 from l2sync.base.display_path import display_path, display_paths
 from l2sync.base.time_units import SECOND
-from l2sync.cluster import Peer, PeerState
+from l2sync.cluster import FanOut, Peer, PeerState
 from l2sync.frames import NOID, OVERHEAD, KnownKey
 from l2sync.modtree import ROOT, TreePath, covers
 from l2sync.node.base.context import Context, exclusion
@@ -97,7 +97,7 @@ class StatusBuilder:
     def _segment(self, now: int) -> SegmentInfo:
         cluster_state = self.ctx.cluster.cluster_state
         suspects = (*self.ctx.cluster.reachability.diagnoses.values(), *self.ctx.cluster.path_mtu.limits())
-        suspects += self.version_mismatches.told(now)
+        suspects += self.version_mismatches.told(now) + cluster_state.underlay.faults
         unopened = sum(self.ctx.counters[reason] for reason in _NOT_OPENED)
         if any(self.ctx.online()):
             self._unopened_in_company = unopened
@@ -105,7 +105,10 @@ class StatusBuilder:
             suspects += (_ANOTHER_KEY,)
         suspects += tuple(filter(None, [self.ctx.cluster.relay_routes.told()]))
         other_version = self.version_mismatches.heard_lately(now)
-        return SegmentInfo(cluster_state.way.value, cluster_state.room + OVERHEAD, suspects, other_key, other_version)
+        way, underlay = cluster_state.way.value, cluster_state.underlay
+        if underlay.is_udp_only and cluster_state.way is not FanOut.CHAIN:
+            way = "UDP unicast" if underlay.is_routed else "UDP multicast" if any(self.ctx.online()) else "UDP"
+        return SegmentInfo(way, cluster_state.room + OVERHEAD, suspects, other_key, other_version)
 
     def _reasons(self, refused: str | None) -> list[str]:
         if refused is not None:

@@ -168,7 +168,7 @@ class SurveyClient:
             return f"hosts of {cluster} are on this segment, but run an incompatible version of l2sync"
         if self.heard["opened"]:
             return f"hosts of {cluster} are on this segment, but none answers: do they run this version of l2sync?"
-        return f"no host of {cluster} answers: does l2sync run on another host of this segment, with this cluster name?"
+        return f"no host of {cluster} answers: does l2sync run on another host of this network, with this cluster name?"
 
     # --- frames -----------------------------------------------------------------------------------
 
