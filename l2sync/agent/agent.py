@@ -20,7 +20,7 @@ from l2sync.base.backoff import Backoff
 from l2sync.base.error_text import reason_of
 from l2sync.base.transitions import observed
 from l2sync.frames import UNHURRIED, Keyring
-from l2sync.link import GateLink, LinkDown, MultiLink, PacketLink
+from l2sync.link import GateLink, LinkDown
 from l2sync.system.late import NotYet, log_wait, may_pass, require_file, require_mount, waiting_text
 
 from .config.ambiguities import ambiguities
@@ -45,7 +45,8 @@ from .host.startup import RETRY_S, start_when_possible
 from .host.systemd import Notifier
 from .log.logging import set_up_logs, warn_of_unlisted
 from .node_runtime import NodeRuntime, SessionInputs, build
-from .runtime.open_link import open_link
+from .runtime.open_link import OpenLink, open_link
+from .runtime.udp_service import UdpService
 from .stored_formats import format_faults
 
 LEAVE_S = 3.0
@@ -273,14 +274,17 @@ class Agent:
         self._wait_for("starting")
         gate = GateLink(UNHURRIED) if config.cluster.segment else None
         steps = load_steps(Path(config.node.state_dir))
-        link, keyring = await self._open_link(gate, steps.apply(keys))
+        link, keyring, udp = await self._open_link(gate, steps.apply(keys))
         try:
             self._wait_for("reading the indexes")
             session, nonce = secrets.randbits(64), secrets.token_bytes(8)
             of_agent = self.control.group, self.coalesced_timers, self._reloads, self.sessions_failed
-            inputs = SessionInputs(config, keys, steps, keyring, link, gate, *of_agent)
+            inputs = SessionInputs(config, keys, steps, keyring, link, gate, *of_agent, udp)
             running = await build(inputs, session, nonce, random.Random(secrets.randbits(128)))
             try:
+                if udp is not None:
+                    self._wait_for("calling the peers")
+                    await udp.discover()
                 self._running, self._lived = running, True
                 # The configuration may have been reloaded while the indexes were read. If this node can take the new
                 # settings, it gets them now. If not, its scope was cancelled, and it ends at the next checkpoint.
@@ -300,7 +304,7 @@ class Agent:
         finally:
             link.close()
 
-    async def _hold(self, running: NodeRuntime, link: PacketLink | MultiLink) -> None:
+    async def _hold(self, running: NodeRuntime, link: OpenLink) -> None:
         async with trio.open_nursery() as nursery:
             # The driver runs in a shield, because the goodbye still needs it. It is cancelled after that.
             stopping = trio.Event()
@@ -314,11 +318,11 @@ class Agent:
                         await running.driver.leave()
                     shield.cancel()
 
-    async def _end_when_outworn(self, running: NodeRuntime, link: PacketLink | MultiLink) -> None:
+    async def _end_when_outworn(self, running: NodeRuntime, link: OpenLink) -> None:
         await self.wait_until_outworn(running, link)
         self._scope.cancel()
 
-    async def wait_until_outworn(self, running: NodeRuntime, link: PacketLink | MultiLink) -> None:
+    async def wait_until_outworn(self, running: NodeRuntime, link: OpenLink) -> None:
         """Return when the node needs a new session: after a refusal, a resumed host, or a change of the MTU."""
         clocks = Clocks()
         while True:
@@ -355,13 +359,16 @@ class Agent:
                 remedy="if there is a copy of this host, switch it off; if not, replace the key: a ban does not help",
             )
 
-    async def _open_link(self, gate: GateLink | None, keys: dict[int, bytes]) -> tuple[PacketLink | MultiLink, Keyring]:
+    async def _open_link(
+        self, gate: GateLink | None, keys: dict[int, bytes]
+    ) -> tuple[OpenLink, Keyring, UdpService | None]:
         cluster = self.config.cluster
         told = ""
         while True:
             keyring = Keyring(cluster.name, keys, next(iter(keys)), fresh, bool(cluster.segment))
+            udp = UdpService(self.config, keyring) if cluster.uses_udp else None
             try:
-                return open_link(cluster.interfaces, cluster.ethertype, keyring, gate), keyring
+                return open_link(cluster.ethernet_interfaces, cluster.ethertype, keyring, gate, udp=udp), keyring, udp
             except LinkDown as down:
                 if told != str(down):
                     told = str(down)

@@ -23,7 +23,7 @@ def bridge_info(config: Config) -> BridgeInfo:
     if not cluster.segment:
         return BridgeInfo("", cluster.name, name)
     return BridgeInfo(
-        "", cluster.name, name, cluster.segment, str(_socket(config)), has_interface=bool(cluster.interfaces)
+        "", cluster.name, name, cluster.segment, str(_socket(config)), has_interface=bool(cluster.ethernet_interfaces)
     )
 
 
@@ -33,7 +33,10 @@ def segment_bridge(config: Config, gate: GateLink, group: int | None, node: Node
     return SegmentBridge(
         _socket(config),
         group,
-        [partial(SegmentTap, one, cluster.ethertype, tag, group_address(tag), UNHURRIED) for one in cluster.interfaces],
+        [
+            partial(SegmentTap, one, cluster.ethertype, tag, group_address(tag), UNHURRIED)
+            for one in cluster.ethernet_interfaces
+        ],
         gate,
         lambda: Keyring(cluster.name, keys.keys, next(iter(keys.keys))),
         lambda: node.cluster.source_id,

@@ -81,6 +81,7 @@ from .runtime.last_final import LastFinalFile
 from .runtime.rate_limit import RateLimit
 from .runtime.tree_executor import kept_back
 from .runtime.tree_watch import NodeView, TreeWatch
+from .runtime.udp_service import UdpService
 from .runtime.worker import Worker
 
 WALL_S = 60.0
@@ -104,6 +105,7 @@ class SessionInputs(NamedTuple):
     coalesced_timers: CoalescedTimers
     reloads: ReloadState
     sessions_failed: int
+    udp: UdpService | None = None
 
 
 class _OpenTree(NamedTuple):
@@ -126,7 +128,7 @@ class NodeRuntime:
         self, inputs: SessionInputs, node: Node, trees: Sequence[_OpenTree], looker: Worker, change_log: ChangeLog
     ) -> None:
         config, timers, state_dir = inputs.config, inputs.coalesced_timers, Path(inputs.config.node.state_dir)
-        self.node, self._looker = node, looker
+        self.node, self._looker, self._udp = node, looker, inputs.udp
         attendance = Attendance(state_dir, config.cluster.expect, config.cluster.min_nodes)
         savers = partial(NODES.save, state_dir), partial(BANS.save, state_dir), partial(save_join_mark, state_dir)
         handlers = EffectHandlers(*savers, attendance.forget, self._quorum_message, self._quorum_peer_lost)
@@ -216,6 +218,9 @@ class NodeRuntime:
             nursery.start_soon(self.key_rotation.run)
             if self._bridge is not None:
                 nursery.start_soon(self._bridge.run)
+            if self._udp is not None:
+                set_underlay = self.node.outgoing_batches.pacing.set_underlay
+                nursery.start_soon(self._udp.run, self.driver.coalesced_timers, set_underlay)
             for watch in self.watches.values():
                 nursery.start_soon(watch.run)
 

@@ -94,7 +94,7 @@ def preview(config: Config, tree: TreeSection, invited: bool = False) -> Preview
     else:
         why = "the agent runs on this host, so its trees are merged already: see l2sync status and l2sync conflicts"
         raise CannotPreview(why)
-    if not config.cluster.interfaces:
+    if not config.cluster.interfaces and not config.cluster.uses_udp:
         raise CannotPreview("this host has no interface, and a preview needs another host on its Ethernet segment")
     try:
         there = visit(config, tree.name, shared_options(tree))

@@ -17,6 +17,7 @@ from .control import change_log, event_journal
 from .host.attendance import HEARD
 from .host.join_marks import join_file
 from .host.key_steps import KEY_STEPS
+from .host.known_peers import KNOWN_PEERS
 from .host.machine_identity import MACHINE
 from .host.node_ids import BANS, NODES
 from .host.state_file import StateFile, later_format_fault
@@ -33,7 +34,7 @@ def format_faults(config: Config) -> Iterator[Fault]:
 
 def _stored(config: Config) -> Iterator[tuple[Path, Callable[[], None]]]:
     state_dir = Path(config.node.state_dir)
-    files: list[StateFile[Any]] = [MACHINE, NODES, BANS, HEARD, KEY_STEPS]
+    files: list[StateFile[Any]] = [MACHINE, NODES, BANS, HEARD, KEY_STEPS, KNOWN_PEERS]
     for file in files + [join_file(tree.name) for tree in config.trees]:
         yield state_dir / file.name, partial(file.check_version, state_dir)
     indexes = [index_place(state_dir, tree.name, by_name) for tree in config.trees for by_name in (False, True)]

@@ -8,6 +8,8 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
+import trio
+
 from l2sync.frames import Keyring, TreeOption
 from l2sync.link import LinkDown
 from l2sync.node.queries.survey_client import CannotSurvey, SurveyClient
@@ -17,8 +19,11 @@ from .host.entropy import fresh
 from .host.key_file import read_keys
 from .runtime.interfaces import SocketLink
 from .runtime.open_link import open_link
+from .runtime.udp_service import UdpService
 
 _AT_ONCE = 256
+_SAFE_DATAGRAM = 1232
+"""A visitor probes no path MTU. So many bytes fit the least one of IPv6."""
 
 
 def visit(config: Config, tree: str, options: TreeOption) -> SurveyClient:
@@ -28,15 +33,19 @@ def visit(config: Config, tree: str, options: TreeOption) -> SurveyClient:
     """
     keys = read_keys(Path(config.cluster.key_file))
     ring = Keyring(config.cluster.name, keys, next(iter(keys)), fresh)
+    udp = UdpService(config, ring, is_visitor=True) if config.cluster.uses_udp else None
     try:
-        link = open_link(config.cluster.interfaces, config.cluster.ethertype, ring, unhurried=b"")
+        link = open_link(config.cluster.ethernet_interfaces, config.cluster.ethertype, ring, unhurried=b"", udp=udp)
     except LinkDown as error:
         raise CannotSurvey(str(error)) from None
     except PermissionError:
         raise CannotSurvey("raw Ethernet sockets are not permitted: run it as root") from None
     session, nonce = secrets.randbits(64), secrets.token_bytes(8)
-    visitor = SurveyClient(config.node.name, config.cluster.name, tree, ring, session, nonce, link.mtu, options)
+    mtu = link.mtu if udp is None else min(link.mtu, _SAFE_DATAGRAM)
+    visitor = SurveyClient(config.node.name, config.cluster.name, tree, ring, session, nonce, mtu, options)
     try:
+        if udp is not None:
+            trio.run(udp.discover)
         _run(visitor, link, lambda: visitor.called)
         visitor.read(time.monotonic_ns())
         _run(visitor, link, lambda: visitor.done)

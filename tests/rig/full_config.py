@@ -12,6 +12,9 @@ expect = ["web1", "web2"]
 min_nodes = 0
 segment = ""
 remote_wait_s = 1
+transport = ["ethernet", "udp"]
+peers = ["10.0.1.5"]
+port = 5560
 
 [node]
 name = "web1"

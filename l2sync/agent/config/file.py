@@ -14,6 +14,7 @@ from typing import Annotated, Any, Literal, get_args
 
 import msgspec
 
+from l2sync.base.peer_address import DEFAULT_UDP_PORT, parse_peer
 from l2sync.base.values import parse_rate_limit, parse_size, value_faults
 from l2sync.schema.events import EventKind
 from l2sync.schema.queues import QueueId
@@ -33,6 +34,7 @@ MAX_TREE_NAME = 64
 """The most bytes in a tree's name, because it is part of a file name."""
 MAX_INTERFACE = 15
 MOST_INTERFACES = 8
+MAX_PEERS = 256
 MAX_SOCKET = 107
 _TREE_NAME = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]*")
 
@@ -51,6 +53,9 @@ class ClusterSection(msgspec.Struct, frozen=True):
 
     Several interfaces may lead to one segment or to different ones. If one fails, the others take over. The agent
     chooses the interfaces for each frame, and prefers the first. The list may be empty if `segment` is set.
+
+    Over UDP, the first interface is used for multicast, and sets the MTU. With `transport = "udp"` the key may be left
+    out; then only unicast is used.
     """
     ethertype: Annotated[int, msgspec.Meta(ge=0x0600, le=0xFFFF)] = DEFAULT_ETHERTYPE
     """The EtherType of all frames, the same on all nodes. IEEE 802 reserves the default, 0x88B5, for experiments."""
@@ -83,6 +88,33 @@ class ClusterSection(msgspec.Struct, frozen=True):
     """How many seconds longer a change waits for nodes on other segments than for those on this one. After that they
     are left behind, and catch up.
     """
+    transport: Literal["ethernet", "udp"] | tuple[Literal["ethernet", "udp"], ...] = "ethernet"
+    """What carries the frames: raw Ethernet, or UDP over IPv4 or IPv6, which also crosses routers (docs/udp.md). With
+    `["ethernet", "udp"]` a host uses both, so that a running cluster can move host by host.
+    """
+    peers: tuple[str, ...] = ()
+    """Addresses or names of other hosts, for UDP without multicast, such as `["10.0.1.5", "web2.example.org:5561"]`.
+
+    One live host is enough: members tell each other their addresses, and remember them. The list may contain this
+    host, so it can be the same on all.
+    """
+    port: Annotated[int, msgspec.Meta(ge=1, le=0xFFFF)] = DEFAULT_UDP_PORT
+    """This host's UDP port, and that of each of the `peers` that names none. Multicast needs the same on all hosts."""
+
+    @property
+    def transports(self) -> tuple[str, ...]:
+        """All transports, the preferred one first."""
+        return (self.transport,) if isinstance(self.transport, str) else self.transport
+
+    @property
+    def uses_udp(self) -> bool:
+        """Whether UDP is among the transports."""
+        return "udp" in self.transports
+
+    @property
+    def ethernet_interfaces(self) -> tuple[str, ...]:
+        """The interfaces that carry raw frames."""
+        return self.interfaces if "ethernet" in self.transports else ()
 
     @property
     def interfaces(self) -> tuple[str, ...]:
@@ -164,8 +196,8 @@ class TreeSection(msgspec.Struct, frozen=True):
     always id 0. All hosts must have the same value.
 
     With `"name"`, a path fails if its owner has no name on the host that wrote it, or no account on one that receives
-    it. So does all below such a directory. It is synced within seconds after the account is made. The service has no IP
-    sockets, so the accounts of a directory server have to come through a local daemon such as sssd, nslcd or nscd.
+    it. So does all below such a directory. It is synced within seconds after the account is made. The service opens no
+    IP sockets, so the accounts of a directory server must come through a local daemon such as sssd, nslcd or nscd.
 
     After a change to `"name"`, each host reads the paths again that it wrote last, and sends them with its names. Other
     paths keep their numbers until they are touched. After a change back, the tree's state counts as lost, and the
@@ -313,6 +345,9 @@ _REMEDIES = {
     "cluster.min_nodes": "give a number of nodes, this one included, such as min_nodes = 3",
     "cluster.segment": 'remove it if the cluster has one segment, or name the host\'s own, such as segment = "rack1"',
     "cluster.remote_wait_s": "give a number of seconds from 0 to 60, such as remote_wait_s = 1",
+    "cluster.transport": 'write transport = "ethernet", "udp" or ["ethernet", "udp"]',
+    "cluster.peers": 'give a list, such as peers = ["10.0.1.5", "web2.example.org"], and set transport = "udp"',
+    "cluster.port": f"give a UDP port from 1 to 65535, such as port = {DEFAULT_UDP_PORT}",
     "node": "write it as a table, beginning with [node]",
     "log": "write it as a table, beginning with [log]",
     "node.name": "remove it to use the host name, or set a unique name",
@@ -392,7 +427,10 @@ class _Reader(TableReader):
 
     def read(self, document: dict[str, Any]) -> Config:
         self.refuse_unknown("", document, [*_TABLES, "queue", *_GATE, _HOOK])
-        cluster = self.section(ClusterSection, "cluster", document.get("cluster"))
+        table = document.get("cluster")
+        if isinstance(table, dict) and table.get("transport") in ("udp", ["udp"]):
+            table = {"interface": [], **table}
+        cluster = self.section(ClusterSection, "cluster", table)
         node = self.section(NodeSection, "node", document.get("node", {}))
         log = self.section(LogSection, "log", document.get("log", {}))
         trees = self._trees(document.get("tree"))
@@ -466,7 +504,9 @@ class _Reader(TableReader):
 def _cluster_faults(cluster: ClusterSection) -> Iterator[tuple[str, str]]:
     yield from name_faults(cluster.name)
     yield from path_faults("key_file", cluster.key_file)
-    yield from (("interface", reason) for reason in _interface_faults(cluster.interfaces, bool(cluster.segment)))
+    is_optional = bool(cluster.segment) or cluster.uses_udp
+    yield from (("interface", reason) for reason in _interface_faults(cluster.interfaces, is_optional))
+    yield from _transport_faults(cluster)
     yield from value_faults("max_rate", parse_rate_limit, cluster.max_rate)
     if cluster.segment:
         yield from (("segment", reason) for _, reason in name_faults(cluster.segment))
@@ -474,8 +514,21 @@ def _cluster_faults(cluster: ClusterSection) -> Iterator[tuple[str, str]]:
         yield from (("expect", f"{name!r}: {reason}") for _, reason in name_faults(name))
 
 
-def _interface_faults(names: tuple[str, ...], has_segment: bool) -> Iterator[str]:
-    if not names and not has_segment:
+def _transport_faults(cluster: ClusterSection) -> Iterator[tuple[str, str]]:
+    if not cluster.transports:
+        yield "transport", "the list is empty"
+    if len(set(cluster.transports)) < len(cluster.transports):
+        yield "transport", "a transport is named twice"
+    if cluster.peers and not cluster.uses_udp:
+        yield "peers", "they are reached over UDP only"
+    if len(cluster.peers) > MAX_PEERS:
+        yield "peers", f"there are more than {MAX_PEERS}"
+    for peer in cluster.peers:
+        yield from value_faults("peers", parse_peer, peer)
+
+
+def _interface_faults(names: tuple[str, ...], is_optional: bool) -> Iterator[str]:
+    if not names and not is_optional:
         yield "without an interface, this host reaches no other, unless `segment` is set"
     if len(names) > MOST_INTERFACES:
         yield f"there are more than {MOST_INTERFACES}"

@@ -31,6 +31,7 @@ _SAYINGS = {
     "restored_narrowed": "{tree}: {path} is restored, but {reason}",
     "not_set_aside": "{tree}: {path} cannot be moved aside: {reason}",
     "waiting_at_start": "{reason}",
+    "no_udp_peer": "no member is found over UDP: {reason}",
     "waiting_for_link": "waiting for the interface: {reason}",
     "not_reloaded": "the configuration could not be reloaded: {fault}",
     "restart_needed": "{reason}",

@@ -143,6 +143,8 @@ class FrameReader:
             self._hand_over(batch, now)
             handed_over()
             pause = flow.pause(batch, now - before, self._node.expected_bytes) if frame_count(batch) < _BATCH else None
+            if pause is not None and self._node.cluster.cluster_state.underlay.is_routed:
+                pause = _GATHER  # pauses add up along a chain, and the sender would take them for a queue
             if pause is not None or _AWAITED.isdisjoint(map(_kind, batch)):
                 self._awake()
             if pause is not None:

@@ -1,10 +1,11 @@
-"""Opens the link to the cluster: one interface, or several as one."""
+"""Opens the link to the cluster: an interface, a UDP socket, or several as one."""
 
 from __future__ import annotations
 
 import os
 from collections.abc import Callable, Sequence
 from functools import partial
+from typing import TypeAlias
 
 import structlog
 
@@ -21,6 +22,11 @@ from l2sync.frames import (
 )
 from l2sync.link import MultiLink, PacketLink, Port, ProvenPing
 from l2sync.link.ethernet.send_thread import MIN_CPUS, ThreadedLink
+from l2sync.link.udp.link import UdpLink
+
+from .udp_service import UdpService
+
+OpenLink: TypeAlias = PacketLink | UdpLink | MultiLink
 
 _PINGS = frozenset((int(Kind.PING), Kind.PING | HANDED_ON))
 EVERYWHERE = bytes(
@@ -35,9 +41,14 @@ Pings show which interfaces work, and nobody knows where strangers are."""
 
 
 def open_link(
-    interfaces: Sequence[str], ethertype: int, keyring: Keyring, gate: Port | None = None, unhurried: bytes = UNHURRIED
-) -> PacketLink | MultiLink:
-    """Open the interfaces with these names. ``gate``: the link to other segments, if there is one.
+    interfaces: Sequence[str],
+    ethertype: int,
+    keyring: Keyring,
+    gate: Port | None = None,
+    unhurried: bytes = UNHURRIED,
+    udp: UdpService | None = None,
+) -> OpenLink:
+    """Open the interfaces with these names, and ``udp``. ``gate``: the link to other segments, if there is one.
 
     ``unhurried``: the kind bytes of frames that have to be read apart, because they wake nobody.
     Raises LinkDown if none can be opened and there is no gate, and PermissionError without CAP_NET_RAW.
@@ -48,11 +59,12 @@ def open_link(
     def opener(interface: str) -> PacketLink:
         return kind(interface, ethertype, keyring.tag, group_address(keyring.tag), unhurried, FROM_ANYBODY)
 
-    if len(interfaces) == 1 and gate is None:
-        return opener(interfaces[0])
-    return MultiLink(
-        {name: partial(opener, name) for name in interfaces}, EVERYWHERE, gate, _tell, prove=ping_opener(keyring)
-    )
+    openers: dict[str, Callable[[], PacketLink | UdpLink]] = {name: partial(opener, name) for name in interfaces}
+    if udp is not None:
+        openers = {udp.name: udp.open} | openers if udp.is_preferred else openers | {udp.name: udp.open}
+    if len(openers) == 1 and gate is None:
+        return openers.popitem()[1]()
+    return MultiLink(openers, EVERYWHERE, gate, _tell, prove=ping_opener(keyring))
 
 
 def _tell(interface: str, reason: str | None) -> None:

@@ -212,3 +212,20 @@ def test_interfaces_that_cannot_be_meant_are_refused(written: str, told: str) ->
     with pytest.raises(ConfigError, match=r"cluster\.interface") as raised:
         parse_config(text, "f")
     assert told in str(raised.value)
+
+
+def test_udp_needs_no_interface():
+    peers = '["10.0.1.5", " web2.example.org.:7", "fd00::5", "[fd00::5]:7", "fe80::1%eth0"]'
+    cluster = parse_config(GOOD.replace('interface = "eth0"', f'transport = "udp"\npeers = {peers}'), "f.toml").cluster
+    assert cluster.uses_udp and cluster.interfaces == () and len(cluster.peers) == 5
+
+
+@pytest.mark.parametrize("peer", ["", "10.0.1", "10.0.1.256", "10.0.1.5/24", "a:0", "a:70000", "udp://a", "a, b", "::"])
+def test_a_bad_peer_is_named(peer):
+    faults = faults_of(GOOD.replace("[node]", f'transport = "udp"\npeers = ["{peer}"]\n[node]'))
+    assert repr(peer) in faults["cluster.peers"]
+
+
+@pytest.mark.parametrize("line", ['transport = "tcp"', "transport = []", 'peers = ["web2"]', "port = 0"])
+def test_a_bad_transport_setting_is_named(line):
+    assert [*faults_of(GOOD.replace("[node]", f"{line}\n[node]"))] == [f"cluster.{line.split()[0]}"]

@@ -43,7 +43,16 @@ OPTIONS_WITHOUT_UNIT = {
     "--port",
     "number",
 }
-FIELDS_WITHOUT_UNIT = {"ethertype", "min_nodes", "max_delete_percent", "queue", "cpu", "max_deliveries", "number"}
+FIELDS_WITHOUT_UNIT = {
+    "ethertype",
+    "min_nodes",
+    "port",
+    "max_delete_percent",
+    "queue",
+    "cpu",
+    "max_deliveries",
+    "number",
+}
 FIELDS_WITHOUT_UNIT |= {"after", "version", "token", "sender", "id", "max_conflicts"}
 
 
