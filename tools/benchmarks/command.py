@@ -98,7 +98,8 @@ def _table(bench: Bench, peers: Sequence[type[Peer]], options: Namespace) -> int
 def _conditions(bench: Bench) -> str:
     rate = "each scenario's own rate" if bench.rate is None else f"{bench.rate:g} Mbit/s on every port"
     rate = "not shaped" if bench.rate == 0 else rate
-    return f"{bench.receivers} receivers, {rate}, MTU {bench.mtu}, loss {bench.loss:g}"
+    network = f"{bench.network}, RTT {bench.rtt_ms:g} ms, offloads {'on' if bench.offloads else 'off'}"
+    return f"{bench.receivers} receivers, {rate}, MTU {bench.mtu}, loss {bench.loss:g}, {network}"
 
 
 def _bench(options: Namespace) -> Bench:
@@ -109,6 +110,10 @@ def _bench(options: Namespace) -> Bench:
         rate=options.rate,
         mtu=options.mtu,
         loss=options.loss,
+        network=options.network,
+        rtt_ms=options.rtt,
+        offloads=options.offloads,
+        queue_ms=options.queue,
         timeout=options.timeout,
         keep=options.keep,
         counts=options.counts,

@@ -5,6 +5,7 @@ from __future__ import annotations
 import importlib.util
 import os
 import platform
+import shutil
 import subprocess
 import sys
 from collections.abc import Sequence
@@ -42,6 +43,8 @@ def description() -> str:
 def install(peers: Sequence[str], picture: bool, source_tree: bool) -> int:
     """Install what the peers lack, from Debian, what pictures need, and the source tree; returns an exit status."""
     packages = sorted({package for name in peers for package in PEERS[name].missing().values()})
+    if shutil.which("ethtool") is None:
+        packages.append("ethtool")
     if source_tree and not source.ARCHIVE.exists():
         packages.append(source.PACKAGE)
     if packages:

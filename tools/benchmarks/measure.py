@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 
 MIB = 1 << 20
+NETWORKS = ETHERNET, MULTICAST, ROUTED = "ethernet", "multicast", "routed"
+"""Raw frames on a bridge, UDP on a bridge, and UDP through a router."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,12 +54,15 @@ class Sizes:
 
 @dataclass(frozen=True, slots=True)
 class Conditions:
-    """The segment that a result was got on. rate: Mbit/s of each port, 0 for not shaped."""
+    """The network that a result was got on. rate: Mbit/s of each port, 0 for not shaped."""
 
     receivers: int = 8
     rate: float = 100.0
     mtu: int = 1500
     loss: float = 0.0
+    network: str = ETHERNET
+    rtt_ms: float = 0.0
+    offloads: bool = True
 
 
 @dataclass(slots=True)

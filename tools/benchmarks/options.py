@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from benchmarks import machine, plot, table
-from benchmarks.measure import Sizes
+from benchmarks.measure import ETHERNET, NETWORKS, ROUTED, Sizes
 from benchmarks.peers import PEERS
 from benchmarks.scenarios import SCENARIOS, USUAL
 
@@ -17,9 +17,11 @@ _USUAL_PEERS = ["l2sync", "rsync", "udpcast"]
 _EPILOG = """\
 x link: times as long as one copy of the payload takes at the ports' rate; x PEER: as that peer takes.
 sent/byte: bytes on the sender's wire for each byte of payload; wire/byte: bytes that all hosts together sent.
-TCP peers' bytes are 2 to 5 % too low: segmentation offload hides headers. cpu s: all processes on all hosts;
+Not shaped, bytes over TCP and UDP are 2 to 5 % too low: offloads hide headers. cpu s: all processes on all hosts;
 sender, receiver: those of the sender, and of the busiest receiver. Kernel threads are not counted.
 Not shaped (--rate 0), the figures measure this machine's processors, since all hosts share them.
+--loss drops single packets at the router. On the bridge it drops all segments of a send call, for UDP unless
+--no-offloads is given. --rtt and a router's --loss are the work of a process, which suffices for about 100 Mbit/s.
 docs/performance.md says what each figure means.
 """
 
@@ -39,12 +41,18 @@ def parse(arguments: Sequence[str] | None) -> Namespace:
         parser.error("receivers and runs are at least 1, the scale is above 0, the loss from 0 to below 1")
     if min(options.counts) < 1 or not all(0 <= loss < 1 for loss in options.losses):
         parser.error("--counts are at least 1 each, --losses from 0 to below 1")
+    if options.rtt < 0 or options.queue <= 0:
+        parser.error("--rtt is 0 or more, --queue above 0")
+    if options.rtt and options.network != ROUTED:
+        parser.error("only the router delays packets: --rtt needs --network routed")
     if options.table and options.scenarios:
         parser.error("--table runs what it needs; name no scenarios with it")
     options.sizes = Sizes().scaled(options.scale)
     if options.install:
         return options
     options.scenarios = options.scenarios or list(USUAL)
+    if "storm" in options.scenarios and options.network != ETHERNET:
+        parser.error("storm throttles raw frames: it needs --network ethernet")
     if "slow" in options.scenarios and options.receivers < 2:
         parser.error("slow compares one receiver with the others: it needs --receivers 2 or more")
     if options.plot is not None and (options.table or not plot.drawable(options.scenarios)):
@@ -79,6 +87,10 @@ def _parser() -> argparse.ArgumentParser:
     add("--rate", type=_rate, metavar="R", help="Mbit/s of each port, 0: not shaped (default: 100, receivers 50, …)")
     add("--loss", type=float, default=0.0, metavar="P", help="probability that a receiver loses a frame (%(default)g)")
     add("--mtu", type=int, default=1500, help="of every interface (default: %(default)s)")
+    add("--network", choices=NETWORKS, default=ETHERNET, help="raw frames (default), or UDP: on a bridge, or routed")
+    add("--rtt", type=float, default=0.0, metavar="MS", help="round-trip time through the router (%(default)g)")
+    add("--no-offloads", dest="offloads", action="store_false", help="the kernel segments UDP, as with plain cards")
+    add("--queue", type=float, default=20.0, metavar="MS", help="at the bottleneck of scenario share (%(default)g)")
     add("--counts", type=_counts, default=(1, 2, 4, 8, 16), metavar="N,…", help="of receivers (1,2,4,8,16)")
     add("--losses", type=_losses, default=(0.0, 0.05), metavar="P,…", help="of scenario loss (0,0.05)")
     add("--runs", type=int, default=1, help="how often; the median is shown (default: %(default)s)")

@@ -14,8 +14,9 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from benchmarks.measure import Conditions, Result, Sizes
+from benchmarks.measure import ETHERNET, Conditions, Result, Sizes
 from benchmarks.meters import sampling
+from benchmarks.networks import open_lab
 from benchmarks.peers import L2sync, Peer
 from benchmarks.peers.base import SENDER, Unable
 from benchmarks.reserve import Reserve, is_tmpfs
@@ -44,6 +45,10 @@ class Bench:
     rate: float | None = None
     mtu: int = 1500
     loss: float = 0.0
+    network: str = ETHERNET
+    rtt_ms: float = 0.0
+    offloads: bool = True
+    queue_ms: float = 20.0
     timeout: float = 600.0
     keep: bool = False
     counts: tuple[int, ...] = (1, 2, 4, 8, 16)
@@ -82,6 +87,9 @@ class Bench:
             rate if self.rate is None else self.rate,
             self.mtu,
             self.loss if loss is None else loss,
+            self.network,
+            self.rtt_ms,
+            self.offloads,
         )
 
     @contextmanager
@@ -95,8 +103,9 @@ class Bench:
         patience: float = _START_PATIENCE,
     ) -> Iterator[Stage]:
         """A lab with the peer running on fresh trees; `before` may fill them first. All of it ends with the block."""
-        hosts = conditions.receivers + 1
-        with self.place(kind) as place, Lab(hosts, rate=conditions.rate, mtu=conditions.mtu, addresses=True) as lab:
+        if issubclass(kind, L2sync):
+            kind = type(kind.__name__, (kind,), {"network": conditions.network})
+        with self.place(kind) as place, open_lab(conditions) as lab:
             peer = kind(lab, place, eager)
             try:
                 if before is not None:
@@ -190,7 +199,9 @@ class Stage:
         self.judge(result)
 
     def traffic(self) -> list[int]:
-        """Bytes that each of the peer's hosts has sent."""
+        """Bytes that each of the peer's hosts has sent. Only a shaper counts the headers of offloaded segments."""
+        if self.lab.rate:
+            return [host.shaped_bytes() for host in self.peer.hosts]
         return [port.sent for port in self.lab.traffic()[: len(self.peer.hosts)]]
 
     def sent_since(self, before: list[int]) -> tuple[int, int]:

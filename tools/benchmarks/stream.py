@@ -1,6 +1,6 @@
 """A TCP stream at a steady rate, and what arrives of it.
 
-`stream.py sink FILE PORT` receives, `stream.py source ADDRESS PORT MBIT` sends.
+`stream.py sink FILE PORT` receives, `stream.py source ADDRESS PORT MBIT [CONGESTION_CONTROL]` sends.
 
 The sink writes a line for each tenth of a second: the monotonic clock, and the bytes received so far.
 """
@@ -31,10 +31,14 @@ def sink(path: str, port: int) -> None:
                 following = now + _STEP
 
 
-def source(address: str, port: int, mbit: float) -> None:
-    """Send until ended, at no more than that rate: the kernel's own pacing spaces the segments."""
-    connection = socket.create_connection((address, port))
-    connection.setsockopt(socket.SOL_SOCKET, _SO_MAX_PACING_RATE, int(mbit * 1e6 / 8))
+def source(address: str, port: int, mbit: float, algorithm: str = "") -> None:
+    """Send until ended, at no more than that rate (0: any): the kernel's own pacing spaces the segments."""
+    connection = socket.socket()
+    if algorithm:
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_CONGESTION, algorithm.encode())
+    connection.connect((address, port))
+    if mbit:
+        connection.setsockopt(socket.SOL_SOCKET, _SO_MAX_PACING_RATE, int(mbit * 1e6 / 8))
     piece = bytes(_PIECE)
     with contextlib.suppress(ConnectionError):  # the sink ends first
         while True:
@@ -58,4 +62,4 @@ if __name__ == "__main__":
     if sys.argv[1] == "sink":
         sink(sys.argv[2], int(sys.argv[3]))
     else:
-        source(sys.argv[2], int(sys.argv[3]), float(sys.argv[4]))
+        source(sys.argv[2], int(sys.argv[3]), float(sys.argv[4]), *sys.argv[5:])

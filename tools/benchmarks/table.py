@@ -8,7 +8,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from benchmarks.measure import Result, Sizes
+from benchmarks.measure import MULTICAST, ROUTED, Result, Sizes
 from benchmarks.peers import PEERS, Peer
 from benchmarks.report import median
 from benchmarks.run import run
@@ -88,6 +88,16 @@ def _samples_shared(sizes: Sizes, runs: int) -> Sizes:
 
 _OPEN: Mapping[str, Any] = {"rate": 0.0}
 _GIGABIT: Mapping[str, Any] = {"rate": 1000.0, "receivers": 2}
+_DISTANT: Mapping[str, Any] = {"network": ROUTED, "rate": 100.0, "rtt_ms": 20.0}
+_UDP_ROUNDS = {
+    "routed-2": Round(("big",), (_SSH,), {**_GIGABIT, "network": ROUTED}),
+    "routed-8": Round(("big",), (_SSH,), {"rate": 1000.0, "network": ROUTED}),
+    "routed-loss": Round(("big",), (_SSH,), {**_DISTANT, "receivers": 2, "loss": 0.01}),
+    "multicast-8": Round(("big",), (_SSH,), {"rate": 1000.0, "network": MULTICAST}),
+    "multicast-2": Round(("big",), (_SSH,), {**_GIGABIT, "network": MULTICAST}, _twice_as_big),
+    "killed": Round(("killed",), settings={"rate": 200.0, "receivers": 4}),
+}
+"""Each has a twin with the offloads off, whose name ends with `-plain`."""
 ROUNDS: dict[str, Round] = {
     "source-2": Round(("source",), (_SSH,), _GIGABIT),
     "source-1": Round(("source",), (_SSH,), {**_GIGABIT, "receivers": 1}),
@@ -112,6 +122,11 @@ ROUNDS: dict[str, Round] = {
     "rename": Round(("rename",), settings=_OPEN),
     "crowd": Round(("crowd",)),
     "shared": Round(("fair",), settings={"rate": 1000.0}),
+    **_UDP_ROUNDS,
+    **{
+        f"{name}-plain": replace(one, settings={**one.settings, "offloads": False}) for name, one in _UDP_ROUNDS.items()
+    },
+    "bottleneck": Round(("share",), settings=_DISTANT),
 }
 PEERS_USED = tuple(peer for peer in PEERS if any(one.admits(peer) for one in ROUNDS.values()))
 
@@ -177,6 +192,22 @@ def _since_release(line: str, figure: str, name: str, scenario: str, value: Figu
 _SOURCE = "25,000 files of Linux's source, 1 Gbit/s"
 _SOURCE_1, _SOURCE_2 = f"{_SOURCE}, on a disk, 1 receiver", f"{_SOURCE}, on a disk, 2 receivers"
 _PER_SYNCED = "time / rsync over ssh, and sync"
+_ROUTED_2, _ROUTED_8 = (f"routed, 256 MiB, {count} receivers, 1 Gbit/s" for count in (2, 8))
+_ROUTED_LOST = "routed, 256 MiB, 2 receivers, 20 ms RTT, 1 % loss, 100 Mbit/s"
+_MULTICAST_8, _MULTICAST_2 = "UDP multicast, 256 MiB, 8 receivers, 1 Gbit/s", f"UDP multicast, {_FAST}"
+_KILLED = "routed, 256 MiB, one of a chain of 4 killed, 200 Mbit/s"
+_BOTTLENECK = "routed, beside one TCP flow, 20 ms RTT, 100 Mbit/s"
+_UDP_LINES = (
+    Line(_ROUTED_2, _PER_SSH, "routed-2", "big", _seconds, 0.8, against=_SSH),
+    Line(_ROUTED_8, _PER_BYTE, "routed-8", "big", _sent, 1.15),
+    Line(_ROUTED_8, _PER_SSH, "routed-8", "big", _seconds, against=_SSH),
+    Line(_ROUTED_LOST, _PER_COPY, "routed-loss", "big", _link, 1.4),
+    Line(_ROUTED_LOST, _PER_SSH, "routed-loss", "big", _seconds, against=_SSH),
+    Line(_MULTICAST_8, _PER_SSH, "multicast-8", "big", _seconds, 0.3, against=_SSH),
+    Line(_MULTICAST_2, _PER_COPY, "multicast-2", "big", _link, 1.2),
+    Line(_MULTICAST_2, _PER_SSH, "multicast-2", "big", _seconds, against=_SSH),
+    Line(_KILLED, "s that the others finish later", "killed", "killed", _special("later_s"), 5.0),
+)
 LINES = (
     Line(_SOURCE_2, _PER_SYNCED, "source-2", "source", _seconds, 1.0, pick="first", against=_SSH),
     Line(_SOURCE_1, _PER_SYNCED, "source-1", "source", _seconds, 1.2, pick="first", against=_SSH),
@@ -244,6 +275,10 @@ LINES = (
     Line(_CROWD, "frames sent per node", "crowd", "crowd", _special("frames_mean"), 20.0),
     Line(_CROWD, "simulated s", "crowd", "crowd", _special("simulated_s"), 3.0),
     Line(_TCP, "what TCP keeps", "shared", "fair", _special("tcp_kept"), least=0.4),
+    *_UDP_LINES,
+    *(replace(line, line=f"{line.line}, offloads off", round=f"{line.round}-plain") for line in _UDP_LINES),
+    Line(_BOTTLENECK, "share beside cubic", "bottleneck", "share", _special("own_share"), pick="cubic"),
+    Line(_BOTTLENECK, "share beside bbr", "bottleneck", "share", _special("own_share"), pick="bbr"),
 )
 
 

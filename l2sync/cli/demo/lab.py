@@ -86,6 +86,11 @@ class Host:
         with entered(self.namespace):
             yield
 
+    def shaped_bytes(self) -> int:
+        """The bytes that the host has sent since the lab has a rate, with the headers of each offloaded segment."""
+        shown = command_output(["tc", "-n", self.namespace, "-s", "-j", "qdisc", "show", "dev", self.interface, "root"])
+        return int(json.loads(shown)[0]["bytes"])
+
     def pull_cable(self) -> None:
         """Pull the host's cable. The interface loses its carrier, but stays up."""
         ip(self.lab.bridge, f"link set {self.port} down")
@@ -170,11 +175,7 @@ class Lab:
 
     def connect(self, host: Host) -> None:
         """Connect a host without a cable to the bridge."""
-        ip(
-            None,
-            f"link add {host.port} netns {self.bridge} mtu {self.mtu} type veth "
-            f"peer name {host.interface} netns {host.namespace} mtu {self.mtu}",
-        )
+        self._add_cable(host)
         ip(self.bridge, f"link set {host.port} master br0 up")
         commands = [f"link set {host.interface} up"]
         if host.address is not None:
@@ -295,9 +296,19 @@ class Lab:
         self._built = True
         ip(None, f"netns add {self.bridge}")
         quiet_ipv6(self.bridge)
-        ip(self.bridge, "link add br0 type bridge stp_state 0 forward_delay 0 mcast_snooping 0", "link set br0 up")
+        self._build_switch()
         for _ in range(self._wanted):
             self.add_host()
+
+    def _build_switch(self) -> None:
+        ip(self.bridge, "link add br0 type bridge stp_state 0 forward_delay 0 mcast_snooping 0", "link set br0 up")
+
+    def _add_cable(self, host: Host) -> None:
+        ip(
+            None,
+            f"link add {host.port} netns {self.bridge} mtu {self.mtu} type veth "
+            f"peer name {host.interface} netns {host.namespace} mtu {self.mtu}",
+        )
 
     def _shape(self, host: Host) -> None:
         for namespace, interface in ((host.namespace, host.interface), (self.bridge, host.port)):

@@ -12,6 +12,7 @@ from typing import Any, ClassVar
 
 from benchmarks import builds
 from benchmarks.builds import Build
+from benchmarks.measure import ETHERNET, ROUTED
 from benchmarks.meters import Metered
 from benchmarks.peers.base import Unable, Watcher
 from benchmarks.trees import Mark
@@ -26,7 +27,7 @@ name = "bench"
 key_file = "{key}"
 interface = "eth0"
 destination = "{destination}"
-
+{transport}
 [node]
 name = "host{number}"
 state_dir = "{state}"
@@ -47,9 +48,10 @@ class L2sync(Watcher):
     """Agents that run all the time; a transfer is what they do by themselves when the tree changes."""
 
     name = "l2sync"
-    scenarios = Watcher.scenarios | {"idle", "million", "storm"} | _IN_PROCESS
+    scenarios = Watcher.scenarios | {"idle", "million", "storm", "killed"} | _IN_PROCESS
     build: ClassVar[Build] = Build(paths=(builds.ROOT,))
     destination: ClassVar[str] = "broadcast"
+    network: ClassVar[str] = ETHERNET
 
     @classmethod
     def version(cls) -> str:
@@ -79,6 +81,9 @@ class L2sync(Watcher):
 
     def configuration(self, host: Host, key: Path) -> str:
         """What the agent of a host reads."""
+        transport = "" if self.network == ETHERNET else 'transport = "udp"\n'
+        if self.network == ROUTED:
+            transport += f'peers = ["{self.hosts[0].address}"]\n'
         return _CONFIGURATION.format(
             key=key,
             number=host.number,
@@ -87,6 +92,7 @@ class L2sync(Watcher):
             tree=self.trees[host.number],
             settle=0 if self.eager else _SETTLE,
             destination=self.destination,
+            transport=transport,
             settings=self.tree_settings,
         )
 

@@ -5,10 +5,11 @@ from __future__ import annotations
 from benchmarks.scenarios.base import Scenario
 from benchmarks.scenarios.copies import BIG, EDITS, TREE
 from benchmarks.scenarios.crowd import CROWD
-from benchmarks.scenarios.fairness import FAIR
+from benchmarks.scenarios.fairness import FAIR, SHARE
 from benchmarks.scenarios.huge import DELTA, RENAME
 from benchmarks.scenarios.ideal import IDEAL
 from benchmarks.scenarios.idle import IDLE, MILLION
+from benchmarks.scenarios.killed import KILLED
 from benchmarks.scenarios.latency import LATENCY, SETTLE0
 from benchmarks.scenarios.replay import REPLAY
 from benchmarks.scenarios.source import SOURCE, SOURCE_TMPFS
@@ -34,6 +35,8 @@ _ALL = (
     CP,
     WIDE,
     FAIR,
+    SHARE,
+    KILLED,
     MILLION,
     CROWD,
     REPLAY,
