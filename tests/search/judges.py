@@ -869,6 +869,15 @@ class Wire(Judge):
         self._sent = self._lost = self._unlisted = 0
         self._awaits_list = False
         """Whether a receiver has lost a lock or an updtree, and no host has asked for content since."""
+        self._datagrams: set[int] = set()
+        """The hashes of the data frames that were sent over UDP."""
+
+    def _is_copy(self, payload: bytes) -> bool:
+        """Whether this very frame was sent before. By unicast, each receiver needs a copy, which no switch makes."""
+        is_copy = hash(payload) in self._datagrams
+        if self.world.scenario.udp:
+            self._datagrams.add(hash(payload))
+        return is_copy
 
     def frame_sent(self, payload: bytes) -> None:
         kind, lost = payload[3] & ~MORE_FOLLOWS, self.world.switch.segment.counters["lost"]
@@ -877,7 +886,11 @@ class Wire(Judge):
         elif kind == Kind.WANT:
             self._awaits_list = False
         self._lost = lost
-        if payload[3] == Kind.DATA and self.world.is_calm(self.world.now, self.world.now):
+        if (
+            payload[3] == Kind.DATA
+            and not self._is_copy(payload)
+            and self.world.is_calm(self.world.now, self.world.now)
+        ):
             self._sent += len(payload)
             self._unlisted += len(payload) * self._awaits_list
         if MARK in payload:

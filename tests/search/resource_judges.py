@@ -153,7 +153,8 @@ class Cards(Judge):
     def jammed(self, host: Host, since: int, status: Status) -> None:
         has_standby = host.standby_port is not None
         told = [one.text for one in status.problems if one.code == ("interface" if has_standby else "link")]
-        self.check(any("sim0" in text for text in told), f"{host.name} doesn't name its card: {status.verdict}")
+        name = "UDP port" if self.world.scenario.udp else "sim0"
+        self.check(any(name in text for text in told), f"{host.name} doesn't name its card: {status.verdict}")
         online = len(self.world.hosts) - 1 if has_standby else 0
         self.check(status.attendance.here == online, f"{host.name} says {status.verdict}")
         for act in self.record.acts if has_standby else ():

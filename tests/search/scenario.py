@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
+from typing import Literal
 
 import msgspec
 
@@ -54,6 +55,8 @@ class Scenario(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_f
     """If set, a few files count as many, and other threads write and sync them, each job after up to so long."""
     standby: bool = False
     """Whether each host has a second interface. Faults concern the first."""
+    udp: Literal["", "multicast", "unicast"] = ""
+    """If set, the transport is UDP. With unicast, each host's `peers` names host 0 only."""
     versions_kib: int = 0
     """If set, `keep_versions_size`."""
     max_conflicts: int = 0
