@@ -17,7 +17,7 @@ from random import Random
 
 import msgspec
 
-from .generator import OPERATIONS, make, mutate
+from .generator import OPERATIONS, make, make_udp, mutate
 from .judges import Judge
 from .loader import MEASURED
 from .plants import PLANTS
@@ -41,6 +41,7 @@ def _arguments(given: Sequence[str] | None) -> argparse.Namespace:
     add("--from", type=int, default=0, dest="first", metavar="S", help="the first seed (0)")
     add("--minutes", type=float, metavar="M", help="stop after so many minutes")
     add("--jobs", type=int, default=1, metavar="J", help="processes to run them in (1)")
+    add("--udp", action="store_true", help="run all new scenarios over UDP, instead of one in nine")
     add("--plant", choices=sorted(PLANTS), metavar="BUG", help="plant a bug, to see that it is found")
     add("--plants", action="store_true", help="list the bugs that can be planted")
     add("--replay", type=Path, metavar="FILE", help="run one stored scenario, and print its history")
@@ -74,6 +75,8 @@ def _arguments(given: Sequence[str] | None) -> argparse.Namespace:
 
 def _check(scenario: Scenario) -> None:
     """Raises ValueError if a scenario can't be run."""
+    if scenario.udp and (scenario.released or scenario.standby):
+        raise ValueError("udp goes with neither released nor standby")
     for op in (*scenario.initial, *scenario.operations):
         if op.do not in OPERATIONS:
             raise ValueError(f"there is no operation {op.do!r}")
@@ -129,7 +132,7 @@ class Search:
                 # Later ones reach rarer code. They also tend to be slow, so the faster of two is taken.
                 pair = (self._corpus[int(len(self._corpus) * rng.random() ** 0.5)] for _ in range(2))
                 return mutate(min(pair, key=lambda kept: kept[0])[1], seed), True
-            return make(seed), False
+            return (make_udp if self._arguments.udp else make)(seed), False
 
     def _add(self, scenario: Scenario, outcome: Outcome, is_mutated: bool) -> None:
         with self._lock:

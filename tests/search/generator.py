@@ -80,9 +80,28 @@ _SERVERS = 0.15
 """The share of scenarios with an episode of `_on_a_server`."""
 _TRANSFERS = 0.005
 """The share of scenarios in which a small write meets a transfer that lasts far longer than the write may take."""
+_UDP = 0.12
+"""The share of scenarios over UDP, of those that have neither an old release nor a standby interface."""
 
 
 def make(seed: int) -> Scenario:
+    scenario = _over_ethernet(seed)
+    is_udp = Random(f"udp {seed}").random() < _UDP and not (scenario.released or scenario.standby)
+    return make_udp(seed) if is_udp else scenario
+
+
+def make_udp(seed: int) -> Scenario:
+    """A scenario over UDP. Most get a third host, since two use neither the multicast group nor a bulk chain."""
+    scenario, rng = _over_ethernet(seed), Random(f"network {seed}")
+    hosts = max(scenario.hosts, rng.choice((2, 3, 3, 3, 3, 4)))
+    scenario = replace(scenario, hosts=hosts, released=(), standby=False, udp="multicast")
+    if rng.random() < 0.4:
+        return scenario
+    operations = _with_large_files(list(scenario.operations), rng) if rng.random() < 0.6 else scenario.operations
+    return replace(scenario, operations=tuple(operations), udp="unicast")
+
+
+def _over_ethernet(seed: int) -> Scenario:
     rng = Random(seed)
     hosts = rng.choice((2, 2, 2, 3))
     chooser = _Chooser(rng, hosts)

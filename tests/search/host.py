@@ -21,7 +21,8 @@ import trio.testing
 
 from l2sync.agent.config.template import configuration_text
 from l2sync.agent.host.join_marks import clear_invited, mark_invited
-from l2sync.agent.runtime.open_link import EVERYWHERE, ping_opener
+from l2sync.agent.runtime import udp_service
+from l2sync.agent.runtime.open_link import EVERYWHERE, OpenLink, open_link, ping_opener
 from l2sync.link import MultiLink
 from l2sync.schema.named import Named
 from l2sync.schema.requests import Reply, StatusQuery, decode_reply, encode_line
@@ -32,6 +33,7 @@ from .kernel import MS, stat_calls
 from .runner import RELEASED
 from .simulated_io import IN_REQUEST, PROCESS, Link, SimulatedWorker, run_in_no_thread
 from .simulated_names import has_names
+from .simulated_udp import SimulatedUdpSocket, ip_address_of
 
 if TYPE_CHECKING:
     from .world import World
@@ -51,6 +53,7 @@ def replace_io() -> None:
         ending = _module(package, "agent.runtime.worker").Ending
         _module(package, "agent.node_runtime").Worker = partial(SimulatedWorker, ending)
         _module(package, "agent.agent").open_link = _open_link
+    udp_service.bind_udp, udp_service.UdpSocket = lambda port: None, _open_udp_socket
     trio.to_thread.run_sync = run_in_no_thread
     msgspec.structs.fields = cache(msgspec.structs.fields)  # it evaluates annotations for each configuration
     sqlite3.connect = partial(_connect, sqlite3.connect)
@@ -61,7 +64,16 @@ def current_agent() -> AgentProcess | None:
     return cast(AgentProcess | None, PROCESS.get(None))
 
 
-def _open_link(interfaces: object, ethertype: int, keyring: Any, gate: None) -> Link | MultiLink:
+def _open_udp_socket(bound: None, cluster_tag: bytes, port: int, interface: str) -> SimulatedUdpSocket:
+    host = cast(AgentProcess, PROCESS.get()).host
+    return SimulatedUdpSocket(host.world.switch, host.port, len(host.world.hosts), cluster_tag, bool(interface))
+
+
+def _open_link(
+    interfaces: tuple[str, ...], ethertype: int, keyring: Any, gate: None, udp: udp_service.UdpService | None = None
+) -> Link | OpenLink:
+    if udp is not None:
+        return open_link(interfaces, ethertype, keyring, udp=udp)
     process = cast(AgentProcess, PROCESS.get())
     host, down = process.host, _module(process.package, "link").LinkDown
     if host.standby_port is None:
@@ -279,6 +291,9 @@ class Host:
             tree["owners"] = "name"
         key, trees = str(self.world.key_file), [(TREE, str(self.disk.root))]
         options: dict[str, Any] = {"settings": {"node": node}, "tree_settings": {TREE: tree}}
+        if udp := self.world.scenario.udp:
+            unicast = {"interface": [], "peers": [ip_address_of(0)]} if udp == "unicast" else {}
+            options["settings"]["cluster"] = {"transport": "udp", **unicast}
         text = configuration_text("search", key, Link.interface, self.name, trees, **options)
         self.config.write_text(re.sub(r"max_conflicts = \d+\n", "", text) if self.released else text)
         self.invited = invited

@@ -26,7 +26,7 @@ def _simpler(scenario: Scenario) -> Iterator[Scenario]:
     operations = scenario.operations
     for at in range(len(operations)):
         yield replace(scenario, operations=_without(operations, at))
-    for name in ("released", "loss", "jitter_us", "rate_mbit", "slow_jobs", "aside"):
+    for name in ("released", "udp", "loss", "jitter_us", "rate_mbit", "slow_jobs", "aside"):
         if value := getattr(scenario, name):
             yield replace(scenario, **{name: type(value)()})
     used = {op.host for op in operations} | set(scenario.released)

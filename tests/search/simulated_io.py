@@ -154,13 +154,26 @@ async def run_in_no_thread(function: Callable[..., T], *arguments: object, **opt
     return result.unwrap()
 
 
+class Attached(Protocol):
+    """A link or a socket at a port of the switch."""
+
+    def arrive(self, payload: bytes, source: bytes) -> None:
+        """Take a payload from this Ethernet address."""
+
+    def wake(self) -> None:
+        """The cable was pulled."""
+
+    def close(self) -> None:
+        """Leave the port."""
+
+
 class Switch:
     """A simulated segment that delivers its frames by itself."""
 
     def __init__(self, segment: SimulatedSegment, timeline: Timeline, tap: Callable[[bytes], None]) -> None:
         """``tap`` is called with each frame that is sent."""
         self.segment, self.timeline, self.tap = segment, timeline, tap
-        self.links: dict[int, Link] = {}
+        self.links: dict[int, Attached] = {}
         """By port: the link that an agent has open."""
         self.cuts = Counter[tuple[int, int]]()
         """By source and receiving port: the number of faults that drop these frames."""

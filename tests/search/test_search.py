@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from .__main__ import main
-from .generator import OPERATIONS, make, mutate
+from .generator import OPERATIONS, make, make_udp, mutate
 from .loader import ROOT
 from .plants import PLANTS
 from .runner import Runner, Unavailable
@@ -43,6 +43,13 @@ def test_scenarios_keep_all_promises(runner: Runner, seed: int) -> None:
     """To shrink one that fails: tools/search --from SEED --seeds 1"""
     for number in range(seed, seed + SEEDS_PER_TEST):
         assert_passes(runner, make(number))
+
+
+@pytest.mark.seeds(quick=1, deep=20, step=SEEDS_PER_TEST)
+def test_scenarios_over_udp_keep_all_promises(runner: Runner, seed: int) -> None:
+    """To shrink one that fails: tools/search --udp --from SEED --seeds 1"""
+    for number in range(seed, seed + SEEDS_PER_TEST):
+        assert_passes(runner, make_udp(number))
 
 
 @pytest.mark.slow
@@ -111,7 +118,7 @@ def test_renames_onto_one_file_count_as_a_mass_deletion(runner):
 
 def assert_repeats(runner: Runner, seed: int) -> None:
     with started(measure=True) as other:
-        for scenario in map(make, range(seed, seed + 3)):
+        for scenario in (maker(number) for number in range(seed, seed + 3) for maker in (make, make_udp)):
             first, second = (one.run(scenario, history=True) for one in (runner, other))
             assert (first.history, first.trace) == (second.history, second.trace)
             assert any(second.branches)
@@ -155,6 +162,7 @@ def test_a_file_that_is_no_scenario_is_refused(option, capsys):
         ('"operation": []', "unknown field `operation`"),
         ('"operations": [{"do": "wrte"}]', "no operation 'wrte'"),
         ('"operations": [{"do": "write", "host": 2}]', "on host 2, of 2"),
+        ('"udp": "unicast", "released": [1]', "udp goes with neither"),
     ],
 )
 def test_a_misspelt_scenario_is_refused(rest, reason, tmp_path, capsys):

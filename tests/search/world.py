@@ -114,7 +114,9 @@ class World:
         self.first_arrivals: dict[tuple[Host, Act], int] = {}
         """After a rollback, an act arrives a second time."""
         rate = scenario.rate_mbit * 1_000_000
-        rules = Rules(loss=scenario.loss, jitter=scenario.jitter_us * 1000, rate=rate, mtu=scenario.mtu)
+        rules = Rules(
+            loss=scenario.loss, jitter=scenario.jitter_us * 1000, rate=rate, mtu=scenario.mtu, pad=not scenario.udp
+        )
         self.switch = Switch(SimulatedSegment(Random(scenario.seed), rules), self.timeline, self._frame_sent)
         self.hosts = [Host(self, number, home / f"h{number}") for number in range(scenario.hosts)]
         self.names = SimulatedNames(self)
