@@ -3,14 +3,20 @@ from __future__ import annotations
 import os
 import shutil
 from collections.abc import Iterator
+from functools import partial
 
 import pytest
 
 from l2sync.cli.demo.lab import Lab
 
-from .harness import Bench, PacketBench, SimulatedBench, wait_for_carrier
+from .harness import Bench, PacketBench, SimulatedBench, UdpBench, wait_for_carrier
 
 HOSTS = 3
+_REAL = {
+    "packet": PacketBench,
+    "udp-multicast": partial(UdpBench, has_multicast=True),
+    "udp-unicast": partial(UdpBench, has_multicast=False),
+}
 
 
 @pytest.fixture(scope="module")
@@ -23,9 +29,13 @@ def lab() -> Iterator[Lab]:
         yield made
 
 
-@pytest.fixture(params=["simulated", pytest.param("packet", marks=[pytest.mark.root, pytest.mark.slow])])
+@pytest.fixture(
+    params=["simulated", *(pytest.param(name, marks=[pytest.mark.root, pytest.mark.slow]) for name in _REAL)]
+)
 def bench(request: pytest.FixtureRequest) -> Iterator[Bench]:
-    made: Bench = SimulatedBench(HOSTS) if request.param == "simulated" else PacketBench(request.getfixturevalue("lab"))
+    made = (
+        SimulatedBench(HOSTS) if request.param == "simulated" else _REAL[request.param](request.getfixturevalue("lab"))
+    )
     yield made
     made.close()
 

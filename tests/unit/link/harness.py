@@ -1,15 +1,22 @@
-"""One shape for the two kinds of segment that the conformance suite runs on."""
+"""One shape for the kinds of link that the conformance suite runs on."""
 
 from __future__ import annotations
 
+import os
 import select
 import subprocess
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from random import Random
 
-from l2sync.cli.demo.lab import INTERFACE, Host, Lab
+from l2sync.base.peer_address import DEFAULT_UDP_PORT
+from l2sync.base.time_units import MS
+from l2sync.cli.demo.lab import INTERFACE, Host, Lab, ip
+from l2sync.frames import Keyring
 from l2sync.link import Link, LinkDown, PacketLink, Received
+from l2sync.link.udp.endpoint import pack_endpoint
+from l2sync.link.udp.link import UdpLink
+from l2sync.link.udp.udp_socket import UdpSocket, bind_udp
 from tests.rig.agents import wait
 from tests.rig.simulated_segment import Rules, SimulatedLink, SimulatedSegment
 
@@ -39,6 +46,12 @@ class Bench(ABC):
     """Links on one segment, and hands on its cables."""
 
     links: Sequence[Link]
+    overhead = 0
+    """The bytes of an interface's MTU that the link's own headers take."""
+    copies = 1
+    """How many frames a link sends, and counts, for one to all."""
+    reports_down = True
+    """Whether a link raises LinkDown while its interface is down."""
 
     @abstractmethod
     def collect(self, index: int, count: int) -> list[Received]:
@@ -156,6 +169,45 @@ class PacketBench(Bench):
         for host in self.unplugged:  # after a failure, which shall not fail the tests that share the lab
             host.plug_cable()
             wait_for_carrier(host)
+
+
+class UdpBench(PacketBench):
+    """Real UDP sockets. Their clock stands still once they have met, so that no beacon comes between the frames."""
+
+    overhead, reports_down = 28, False
+
+    def __init__(self, lab: Lab, has_multicast: bool) -> None:
+        self.copies = 1 if has_multicast else len(lab.hosts) - 1
+        self._interface, self._now = INTERFACE if has_multicast else "", 0
+        for index, host in enumerate(lab.hosts):
+            wait_for_carrier(host)
+            ip(host.namespace, f"address replace 192.0.2.{index + 1}/24 dev {INTERFACE}")
+        super().__init__(lab)
+        for link in () if has_multicast else self.links[1:]:
+            link.neighbors.set_seeds([pack_endpoint("192.0.2.1", DEFAULT_UDP_PORT)], self._now)
+        assert wait(self._have_met, 10)
+
+    def open(self, index: int, tag: bytes = TAG) -> UdpLink:
+        def open_socket() -> UdpSocket:
+            return UdpSocket(bind_udp(DEFAULT_UDP_PORT), tag, DEFAULT_UDP_PORT, self._interface)
+
+        keyring = Keyring("test", {1: bytes(32)}, 1, lambda: os.urandom(16))
+        keyring.tag = tag
+        with self.lab.hosts[index].entered():
+            return UdpLink(open_socket, keyring, lambda: self._now, Random(index), unhurried=UNHURRIED)
+
+    def _have_met(self) -> bool:
+        self._now += 50 * MS
+        ready = self.links
+        while ready:
+            assert not any(link.receive() for link in ready)
+            ready = select.select(self.links, [], [], 0.01)[0]
+        tables = [link.neighbors for link in self.links]
+        return all(len(one.members) == len(tables) - 1 and len(one.to_all) == self.copies for one in tables)
+
+    def stranger(self, tag: bytes) -> Link:
+        """Link 0 itself: a link of another cluster would have no neighbor to send to."""
+        return self.links[0]
 
 
 def reopen(bench: Bench, index: int) -> None:
