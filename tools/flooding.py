@@ -5,7 +5,6 @@ from __future__ import annotations
 import argparse
 import os
 import statistics
-import subprocess
 import sys
 import tempfile
 import time
@@ -13,8 +12,11 @@ from pathlib import Path
 
 from tests.rig.agents import Agent, Cluster, wait
 from tests.rig.flood import KINDS, ON_THE_WIRE, WAYS
+from tests.rig.flooded_cluster import FloodedCluster
+from tests.rig.udp_flood import BEACON_WAYS, HEADERS
 
 _PATIENCE = 600
+_REJOIN_TIMEOUT_S = 60
 
 
 def main() -> None:
@@ -23,6 +25,7 @@ def main() -> None:
     parser.add_argument(
         "ways", nargs="*", metavar="WAY", help=f"of {', '.join(WAYS)}, or kinds; default: all of either"
     )
+    parser.add_argument("--udp", action="store_true", help=f"over UDP multicast; more ways: {', '.join(BEACON_WAYS)}")
     parser.add_argument("--small", action="store_true", help="small changes under frames of each kind, see --frames")
     parser.add_argument("--frames", type=int, default=10_000, help="frames a second with --small (default 10000)")
     parser.add_argument("--changes", type=int, default=20, help="small changes that are timed (default 20)")
@@ -32,7 +35,9 @@ def main() -> None:
     parser.add_argument("--mib", type=int, default=32, help="honest bytes, in MiB (default 32)")
     parser.add_argument("--hosts", type=int, default=3, help="honest hosts (default 3)")
     chosen = parser.parse_args()
-    known = [*WAYS, *_of_kinds()] if not chosen.small else [*_of_kinds(), *WAYS]
+    if chosen.udp and chosen.hosts < 3:
+        parser.error("two hosts send each other unicast, which the stranger can't record: give --hosts 3 or more")
+    known = [*WAYS, *_of_kinds(), *BEACON_WAYS * chosen.udp]
     if unknown := set(chosen.ways) - set(known):
         parser.error(f"no such way: {', '.join(unknown)}")
     chosen.size = chosen.size or (80 if chosen.small else 1400)
@@ -51,8 +56,9 @@ def _large(chosen: argparse.Namespace) -> None:
     junk = chosen.rate / 2 if chosen.flood is None else chosen.flood
     print(f"{chosen.hosts} hosts, ports of {chosen.rate:g} Mbit/s, one file of {chosen.mib} MiB until it is on all;")
     print(f"{junk:g} Mbit/s of junk in frames of {chosen.size} bytes")
-    print("way        alone Mbit/s  under flood  ratio  left offline  memory MiB before / after")
-    for way in chosen.ways or WAYS[:-1]:
+    more = "  replies  restart s" * chosen.udp
+    print(f"way             alone Mbit/s  under flood  ratio  left offline  memory MiB before / after{more}")
+    for way in chosen.ways or WAYS[:-1] + BEACON_WAYS * chosen.udp:
         _measure(way, junk, chosen)
 
 
@@ -62,25 +68,19 @@ def _small(chosen: argparse.Namespace) -> None:
     print(f"{chosen.frames} forged frames of {chosen.size} bytes a second, load {os.getloadavg()[0]:.1f}")
     print("way                    quiet         under flood    ratio  left offline")
     place = Path(tempfile.mkdtemp(prefix="l2s-flood-", dir="/dev/shm"))
-    mbit = chosen.frames * (chosen.size + ON_THE_WIRE) * 8 / 1e6
+    mbit = chosen.frames * (chosen.size + ON_THE_WIRE + HEADERS * chosen.udp) * 8 / 1e6
     worst = 0.0
-    with Cluster(chosen.hosts + 1, place) as cluster:
-        stranger = cluster.agents.pop()
+    with FloodedCluster(chosen.hosts, place, chosen.udp) as cluster:
         cluster.start()
         cluster.settle()
         for way in chosen.ways or _of_kinds():
             quiet = _changes(cluster, f"quiet-{way}", chosen.changes)
             before = _offline(cluster)
-            command = [sys.executable, "-m", "tests.rig.flood", "eth0", way, str(mbit), str(chosen.size)]
-            flood = stranger.host.popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
-            assert flood.stdin is not None and flood.stdout is not None
-            assert flood.stdout.readline().startswith("heard")
-            flood.stdin.write("\n")
-            flood.stdin.flush()
+            cluster.prepare_flood(way, mbit, chosen.size)
+            cluster.start_flood()
             time.sleep(1)
             under = _changes(cluster, f"under-{way}", chosen.changes)
-            flood.kill()
-            flood.wait(20)
+            cluster.end_flood()
             ratio = statistics.median(under) / statistics.median(quiet)
             worst = max(worst, ratio)
             told = f"{_ms(quiet)}  {_ms(under)}  {ratio:5.2f}  {_offline(cluster) - before:12}"
@@ -119,23 +119,33 @@ def _offline(cluster: Cluster) -> int:
 
 def _measure(way: str, junk: float, chosen: argparse.Namespace) -> None:
     place = Path(tempfile.mkdtemp(prefix="l2s-flood-", dir="/dev/shm"))
-    with Cluster(chosen.hosts + 1, place) as cluster:
-        stranger = cluster.agents.pop()
+    with FloodedCluster(chosen.hosts, place, chosen.udp) as cluster:
         cluster.lab.shape(chosen.rate)
         cluster.start()
         cluster.settle()
-        command = [sys.executable, "-m", "tests.rig.flood", "eth0", way, str(junk), str(chosen.size)]
-        flood = stranger.host.popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        cluster.prepare_flood(way, junk, chosen.size)
         alone = _rate(cluster, "alone", chosen.mib)
         before = max(map(_memory, cluster.agents))
-        assert flood.stdin is not None and flood.stdout is not None and flood.stdout.readline().startswith("heard")
-        flood.stdin.write("\n")
-        flood.stdin.flush()
+        cluster.start_flood()
         under = _rate(cluster, "under", chosen.mib)
         after = max(map(_memory, cluster.agents))
         lost = _offline(cluster)
-        told = f"{alone:12.1f}  {under:11.1f}  {under / alone:5.2f}  {lost:12}  {before:.0f} / {after:.0f}"
-        print(f"{way:9}  {told}", flush=True)
+        told = f"{alone:12.1f}  {under:11.1f}  {under / alone:5.2f}  {lost:12}  {before:17.0f} / {after:5.0f}"
+        if chosen.udp:
+            told += f"  {cluster.replies():7}  {_restart(cluster):9.1f}"
+        print(f"{way:14}  {told}", flush=True)
+
+
+def _restart(cluster: Cluster) -> float:
+    """Seconds from the new start of an agent until it is in sync with all; infinite after the timeout."""
+    cluster.agents[-1].end()
+    begun = time.monotonic()
+    cluster.start()
+    try:
+        cluster.settle(_REJOIN_TIMEOUT_S)
+    except AssertionError:
+        return float("inf")
+    return time.monotonic() - begun
 
 
 def _rate(cluster: Cluster, name: str, mib: int) -> float:

@@ -16,13 +16,19 @@ from pathlib import Path
 import atheris
 
 with atheris.instrument_imports(include=["l2sync"]):
-    from tests.rig.fuzzing import frame_seeds, input_seeds
+    from tests.rig.fuzzing import beacon_targets, frame_seeds, input_seeds
     from tests.rig.fuzzing import frame_targets as targets
 
 CORPUS = Path(__file__).resolve().parent.parent / "tests" / "adversarial" / "corpus"
 _INNER = "L2SYNC_FUZZ_TARGET"
 _LONGEST = {"parser": 2048, "node": 8192, "control": 4096, "config": 4096, "key": 1024, "ignore": 2048, "index": 2048}
-_SEEDS = {"parser": frame_seeds.parser_seeds, "node": frame_seeds.node_seeds, **input_seeds.SEEDS}
+_LONGEST |= {"beacon": 1100, "neighbors": 1024}
+_SEEDS = {
+    "parser": frame_seeds.parser_seeds,
+    "node": frame_seeds.node_seeds,
+    **beacon_targets.SEEDS,
+    **input_seeds.SEEDS,
+}
 
 
 def main() -> None:

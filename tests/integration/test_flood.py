@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.rig.agents import Agent, Cluster, wait
+from tests.rig.flooded_cluster import FloodedCluster
 
 pytestmark = [pytest.mark.root, pytest.mark.slow]
 Make = Callable[[int], Cluster]
@@ -59,6 +60,28 @@ def test_work_goes_on_under_a_flood_of_junk_from_spoofed_addresses(cluster: Make
     flood.wait(60)
     made.flush()
     made.judge()
+
+
+def test_over_udp_forgeries_get_no_reply_and_a_flood_stops_neither_work_nor_a_restart(place: Path) -> None:
+    with FloodedCluster(3, place, udp=True) as made:
+        made.prepare_flood("beacons", 6, 0)
+        made.start()
+        made.settle()
+        made.start_flood()
+        made.agents[2].end()
+        made.start()
+        made.settle()
+        made.end_flood()
+        assert made.replies() == 0
+        made.prepare_flood("mixed", 10, 1400)
+        before = [memory(agent) for agent in made.agents]
+        made.start_flood()
+        (made.agents[0].tree / "under").write_bytes(os.urandom(3 << 20))
+        assert wait(lambda: sum(counted(agent, "bad_forged") for agent in made.agents) > 100)
+        made.flush()
+        made.end_flood()
+        made.judge()
+        assert all(memory(agent) < held + MOST_MIB for agent, held in zip(made.agents, before, strict=True))
 
 
 def counted(agent: Agent, counter: str) -> int:

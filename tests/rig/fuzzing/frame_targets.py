@@ -29,7 +29,7 @@ from l2sync.modtree import InvalidPath, MalformedEntry, tree_path, unpack_entry
 from l2sync.node.api import Persist, Send, SendRun
 from tests.rig.world import KEY, MS, SECOND, Host, World
 
-from . import input_targets
+from . import beacon_targets, input_targets
 
 TO_ONE, RAW, UNFINISHED, NOBODY, STRANGER, LEAP = 1, 2, 4, 8, 16, 32
 """Flags of a step: for one node; with a prefix of its own; more follows; without an id; of another session; a leap."""
@@ -187,4 +187,4 @@ def node(data: bytes) -> None:
     Attack().run(data)
 
 
-TARGETS = {"parser": parser, "node": node, **input_targets.TARGETS}
+TARGETS = {"parser": parser, "node": node, **beacon_targets.TARGETS, **input_targets.TARGETS}
